@@ -108,10 +108,11 @@ class Suspicions:
         return sorted(node for node in heard if self._nobody_suspected(node, now - config.join / 2))
 
     def _heard_meanwhile(self, node: int, before: _Proposal, config: TotemConfig, now: float) -> bool:
-        """Return whether ``node`` sent the reporter's sets while the reporter waited: twice, or once if all nodes did.
+        """Return whether ``node`` sent the same sets as the reporter while the reporter waited for it.
 
-        A node that has seen consensus waits for the commit token and does not repeat its join. The network may lose that one
-        join, but not the commit token too, which is retransmitted; the reporter received neither.
+        Normally that takes two joins. One is enough if all nodes sent those sets, because a node that has seen consensus waits
+        for the commit token and does not repeat its join. The network may lose that one join, but not the commit token too, which
+        is retransmitted; the reporter received neither.
         """
         proposal = self._proposals.get(node)
         if proposal is None or not proposal.same(before):
@@ -178,7 +179,7 @@ class PairRecord:
     hold: Record | None = None
     """The last hold for this pair; the quarantine drops it if the node joins a ring without the other end."""
     soon_until: float = -inf
-    """If that hold ends before this time, another node needed the excluded one."""
+    """A release before this time counts as an early return, which means that another node proposed the excluded one."""
     peer_absent_since: float = inf
     """When the other end was first missing from a configuration."""
     returns: int = 0
@@ -186,7 +187,7 @@ class PairRecord:
     max_returns: int = RETURNS
     """Returns after which the other end is excluded instead. Doubles with each change, so that the nodes converge."""
     needed: int = 0
-    """The end that kept returning, or 0."""
+    """The end that kept returning early and must not be excluded again, or 0."""
 
     def see(self, gather: int, window: float, now: float) -> bool:
         """Count a suspicion, at most once per gather; return whether the pair is broken."""
@@ -209,13 +210,13 @@ class PairStatus(NamedTuple):
 
     ends: NodePair
     excluded: int
-    """The node excluded for it; 0 if this node is an end and others decide."""
+    """The node excluded because of this pair; 0 if this node is an end and others decide."""
     silent: bool
     """Whether the only evidence is that the excluded node transmits but does not respond."""
     backoff: int
     """Length of the last back-off in seconds."""
     left: int
-    """Seconds remaining."""
+    """Seconds until the hold ends."""
 
 
 class BrokenPairs:

@@ -18,7 +18,7 @@ from typing import Final
 from corosyncd.totem.wire import CommitToken, MembJoin, is_exit_notice
 
 PROVING_VISITS: Final = 2
-"""Token visits that enclose one whole rotation."""
+"""Number of token visits needed to prove that the token has made a full rotation."""
 
 
 def count_member(token: CommitToken) -> CommitToken:
@@ -49,12 +49,14 @@ class EarlyGather:
 
     def begin(self, deadline: float, now: float, *, operational: bool) -> None:
         """Start a gather, from an ``operational`` ring or from one that was being formed."""
-        # After a gather that only corosyncd had reason for, Corosync would still be waiting for its timeouts.
+        # If only corosyncd had reason to start the previous gather, Corosync would still be waiting for its timeouts.
         self._in_step = self._corosync_gathers or now >= self.deadline
         self.deadline, self._from_operational, self._corosync_gathers = deadline, operational, False
 
     def accuse(self, member: int, gives_up_at: float) -> None:
-        """Wait for a member to separate, at least until ``gives_up_at``: after a token loss ``begin`` sets no deadline."""
+        """Wait until at least ``gives_up_at`` for an accused member to leave, since ``begin`` sets no deadline after a token
+        loss.
+        """
         self.accused.add(member)
         self.deadline = max(self.deadline, gives_up_at)
 

@@ -73,11 +73,11 @@ def observe(state: RingState, join: MembJoin, now: float) -> bool:
         return False
     accused = join.nodeid and member and not late and node in join.failed and state.memb_state is not State.GATHER
     if accused and quarantine.enforcing:
-        # This node's reply fails the accuser, and a member that missed the accusation would adopt that. Wait for it to be
-        # repeated.
+        # This node's reply lists the accuser as failed, and a member that missed the accusation would adopt that. Delay the reply
+        # until the accusation has been repeated.
         state.no_join_before = now + ACCUSATION_JOINS * state.config.join
     if join.nodeid and sender in join.failed and not late:
-        blame(state, (sender,), now)  # It has failed to receive.
+        blame(state, (sender,), now)  # The sender has failed to receive.
     quarantine.proposed(asked_for - {sender}, sender, now)
     return True
 
@@ -168,7 +168,7 @@ def review(state: RingState, now: float) -> None:
     quarantine.review(state.membership.members, now)
     state.roll_call_after = max(roll_call.START, config.hold / config.token + IDLE_MARGIN) if quarantine.enforcing else inf
     if quarantine.enforcing and uptime < quarantine.longest_hold:
-        # Members that have a record of this node learn that it has restarted.
+        # Tell members that have a fault record of this node that it has restarted.
         state.effects.multicast([health_wire.encode(Report(state.node_id, uptime, FAILING))])
 
 

@@ -24,7 +24,7 @@ JOIN_SPAN: Final = 0.1
 REPEATED_JOINS: Final = 50
 """Joins per span above which duplicates are dropped. A gathering node sends two, plus one for each change of its sets."""
 JOINS_AT_MOST: Final = 400
-"""Joins per span above which all are dropped. Enough for the largest ring when all its nodes start together."""
+"""Joins per span above which all are dropped. The limit allows for the largest ring when all its nodes start together."""
 PARTING_JOINS: Final = 10
 """Join periods after which a node that fails to receive forms its own ring: the others continue on its first join."""
 GOLDEN_RATIO: Final = 0x9E3779B1

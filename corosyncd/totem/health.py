@@ -19,7 +19,7 @@ from corosyncd.totem.timers import STOPPED
 from corosyncd.totem.wire import Reason
 
 ANNOUNCERS: Final = 2
-"""The members with the lowest ids send the periodic notices. Two do, since a held node may be unable to hear one."""
+"""Number of members, by lowest id, that send the periodic notices. One is too few, as a held node may be unable to hear it."""
 SMALL_PROBE: Final = 32
 
 

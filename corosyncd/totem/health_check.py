@@ -19,13 +19,13 @@ NOTICE_LIFETIME: Final = 3.0
 """Seconds without a notice after which a node no longer considers itself quarantined."""
 SMALL_ECHOES: Final = 3
 SMALL_WINDOW: Final = 2.0
-"""The test fails with fewer than SMALL_ECHOES in this many seconds."""
+"""The check fails if fewer than SMALL_ECHOES small probes are echoed in this many seconds."""
 LARGE_WINDOW: Final = 6.0
-"""The test fails without a full-size echo for this many seconds."""
+"""The check fails if no full-size probe is echoed for this many seconds."""
 LEAST_EXCHANGES: Final = 8
-"""Full-size echoes before the test is passed, if there are fewer members: a lossy node should not pass by luck."""
+"""Minimum number of full-size echoes to pass the check, so that a lossy node in a small ring does not pass by luck."""
 LARGEST_PROBE: Final = 9000
-"""Bytes: a jumbo frame. knet's much larger frames are fragmented to at most that size."""
+"""Maximum probe size in bytes: one jumbo frame. knet fragments its larger frames to at most that size."""
 
 
 class HealthCheck:

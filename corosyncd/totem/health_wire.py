@@ -22,15 +22,15 @@ class Cause(IntEnum):
     """The kind of fault attributed to a node."""
 
     DEPARTED = 1
-    """It left without notice."""
+    """The node left without notice."""
     UNRESPONSIVE = 2
-    """The token was lost while it missed a roll call."""
+    """The token was lost while the node missed a roll call."""
     STALLED = 3
-    """Frames to or from it were lost, or it did not finish a synchronisation."""
+    """Frames to or from the node were lost, or it did not finish a synchronisation."""
     UNREACHABLE = 4
-    """It and one member cannot reach each other."""
+    """The node and one member cannot reach each other."""
     SILENT = 5
-    """It transmits, but never responds."""
+    """The node transmits, but never responds."""
 
 
 class Beacon(NamedTuple):
@@ -42,7 +42,8 @@ class Beacon(NamedTuple):
     ready: bool
     """Whether the sender has listened for long enough to fill ``unheard``."""
     token_size: int
-    """Bytes. Beacons are padded to the size of the late token, so a node that loses such packets misses the roll call too."""
+    """The size in bytes of the late token. Beacons are padded to it, so a node that loses such packets fails the roll call too.
+    """
     unheard: tuple[int, ...]
 
 

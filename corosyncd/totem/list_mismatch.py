@@ -111,7 +111,7 @@ def replace_list(state: RingState, addresses: Mapping[int, str], now: float) -> 
 
 
 def retry(state: RingState) -> bool:
-    """Retry the nodes that differ; return whether this node was isolated and must therefore start the gather."""
+    """Forget all list mismatches so that the nodes can try to merge; return whether this node was isolated and must gather."""
     state.timers.list_retry = STOPPED
     state.node_list.clear_compatibility()
     isolated, state.effects.muted = state.effects.muted, False

@@ -159,7 +159,7 @@ def _end_visit(state: RingState, token: OrfToken, queue: SortQueue, now: float) 
 
 
 def request_gather(state: RingState, now: float) -> None:
-    """Re-form the ring. Corosync members would exclude a silent node early, so a rotation must first show that there is none."""
+    """Re-form the ring. Corosync would exclude a silent member early, so in a mixed ring first wait for a full rotation."""
     if state.early_gather.all_wait:
         enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
     elif not state.early_gather.visits_left:

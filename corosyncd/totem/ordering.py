@@ -26,7 +26,7 @@ Every frame that a member lacks may be retransmitted in the next recovery, durin
 leaves room for duplicates from several members, without which that recovery could not finish.
 """
 YIELD_VISITS: Final = 8
-"""One visit in this many leaves the retransmits to the next node. More often would hide persistent loss from ``FrameLoss``."""
+"""Retransmits are left to the next node once in this many visits. More often would hide persistent loss from ``FrameLoss``."""
 QUIET_VISITS: Final = 2
 """Consecutive visits with an unchanged token seq, beyond which no node has sent anything for a full rotation."""
 

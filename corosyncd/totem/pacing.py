@@ -18,7 +18,7 @@ SAMPLE_VISITS: Final = 32
 SAMPLE_TIME: Final = 0.1
 REVIEW_VISITS: Final = 8
 WORTHWHILE: Final = 16
-"""Messages that a paced visit must carry on average."""
+"""Minimum average number of messages per paced visit for pacing to continue."""
 EARLY_RATIO: Final = 0.8
 GAIN: Final = 1.05
 """Pacing must reach this multiple of the baseline rate; ``EARLY_RATIO`` during its first ``SAMPLE_TIME``, which is noisy."""
@@ -37,7 +37,7 @@ class Pacing:
         self.submitted = 0
         """Messages since the last visit."""
         self.until = -inf
-        """A token that arrives before this time waits."""
+        """A token that arrives before this time is held until then."""
         self._baseline = 0.0
         """Messages per second without pacing; 0 while the node does not pace."""
         self._backoff = SHORTEST_BACKOFF

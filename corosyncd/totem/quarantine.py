@@ -24,7 +24,7 @@ FIRST_HOLD: Final = 30.0
 MEMORY: Final = 600.0
 """Seconds after which an absent node is forgotten, and the longest time between two trials."""
 STALL_BUDGET: Final = 10.0
-"""Seconds for which a node that survives its outages may stall the ring in total. Evicting it gets it fenced."""
+"""Total seconds for which a node may stall the ring before it is evicted. Eviction is costly, as it gets the node fenced."""
 REFUSALS: Final = 2
 """Failed attempts to join after which a node is held; a single one is an ordinary race between joins."""
 RELEASE_NOTICE: Final = 1.0
@@ -61,32 +61,33 @@ class Record:
     alive_at: float = -inf
     """When the disrupted ring was installed. A process younger than that was started after the fault."""
     restarted: bool = False
-    """Whether it has used up the one restart (as after fencing) that clears its hold-down."""
+    """Whether the node has used up the one restart (as after fencing) that clears its hold-down."""
     back_since: float = inf
     """When the node was readmitted after its last fault."""
     stalled: float = 0.0
-    """Total seconds for which it has stalled the ring, excluding the stall that began at ``stall_began``."""
+    """Total seconds for which the node has stalled the ring, excluding the stall that began at ``stall_began``."""
     stall_began: float = inf
     refusals: int = 0
-    """Consecutive rings for which it was proposed but that formed without it."""
+    """Consecutive rings that formed without the node although it was proposed."""
     hold: float = 0.0
-    """The hold-down: seconds for which it must pass the health check."""
+    """The hold-down: seconds for which the node must pass the health check."""
     held: bool = False
     settled: bool = False
-    """Whether a ring was installed without it. Until then, joins that propose it predate the hold."""
+    """Whether a ring was installed without the node. Until then, joins that propose it predate the hold."""
     held_at: float = -inf
     released_at: float = -inf
     backoff: float = 0.0
-    """Seconds from ``held_at`` to the next trial, if it cannot be tested."""
+    """Seconds from ``held_at`` to the next trial, if the node cannot run the health check."""
     healthy: float = FAILING
     reported_at: float = -inf
     passed_at: float = -inf
-    """When it last passed the health check. The current result is less reliable, since a member's failure also fails it."""
+    """When the node last passed the health check. Its current result is less reliable: a member's failure also fails the check.
+    """
     heard_at: float = -inf
     asking_since: float = inf
-    """When it began to propose this node without sending health reports."""
+    """When the held node began to propose this one without sending health reports."""
     exited: bool = False
-    """Whether its last fault was a crash with an exit notice, which does not stall the ring."""
+    """Whether the node's last fault was a crash with an exit notice, which does not stall the ring."""
     evict_at: float = inf
     announce: bool = False
     """Whether this member has to send a notice, even if others send the regular ones."""
@@ -277,7 +278,7 @@ class Quarantine:
         self._logger.notice("node_readmitted", node=node, reason=reason.value, requested_by=by)
 
     def review(self, nodes: Collection[int], now: float) -> list[int]:
-        """End all hold-downs unless ``nodes`` can do without the held ones; return the released nodes that are running."""
+        """End all hold-downs unless ``nodes`` have a majority without the held ones; return the released nodes still running."""
         supported = self.supported and self.longest_hold > 0
         self.enforcing = supported and self.majority.held_by([node for node in nodes if not self.holds(node)])
         running = []
@@ -298,7 +299,7 @@ class Quarantine:
                 self.release(node, Release.PROPOSED, now, by)
 
     def answered(self, node: int, timeout: float, now: float) -> None:
-        """Record that a node's join proposes this node. If it sends no report for ``timeout`` seconds, assume it cannot."""
+        """Record that a held node proposes this one. If it sends no report in ``timeout`` seconds, assume that it cannot."""
         record = self.records.get(node)
         if record is None or not record.held:
             return

@@ -35,11 +35,11 @@ from corosyncd.totem.wire import (
 __all__ = ["Ring", "State"]
 
 LONGEST_TOKEN_DELAY: Final = 0.25
-"""Fraction of ``token_retransmit``. A longer delay would cause token retransmits."""
+"""Upper limit for ``token_delay``, as a fraction of ``token_retransmit``. A longer delay would cause token retransmits."""
 TYPE_OFFSET: Final = HEADER.offsets["type"]
 MEMBERSHIP_TYPES: Final = frozenset(bytes((kind,)) for kind in (FrameType.MEMB_JOIN, FrameType.MERGE_DETECT))
 PAUSE_FRACTION: Final = 0.2
-"""Fraction of the token timeout. After a longer pause, the driver calls ``resume_after_pause``."""
+"""A pause longer than this fraction of the token timeout makes the driver call ``resume_after_pause``."""
 
 Handler = Callable[[RingState, bytes, bool, float], None]
 

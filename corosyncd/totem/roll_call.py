@@ -31,7 +31,7 @@ ENOUGH: Final = 10
 SILENCE: Final = 7
 """Periods without a beacon that suggest an outage or a pause rather than packet loss."""
 WELL_HEARD: Final = 0.55
-"""Beacons received from a node, as a fraction of those sent by this one. A ring copes with a node that loses a third."""
+"""A node counts as well heard if at least this fraction of its beacons arrives. A ring tolerates a node that loses a third."""
 
 
 class RollCall:

@@ -15,7 +15,7 @@ from corosyncd.totem.events import Group
 from corosyncd.totem.packing import GROUP_HEADERS, LENGTH_SIZE, lengths_layout
 
 SHORTEST_RUN: Final = 4
-"""Fewer messages are cheaper to handle one by one."""
+"""Minimum number of messages in a run; fewer are cheaper to handle one by one."""
 SHORTEST_MESSAGE: Final = 16
 """Bytes of the header that every engine message has."""
 

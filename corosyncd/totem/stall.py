@@ -19,7 +19,7 @@ from corosyncd.totem.timers import STOPPED
 from corosyncd.totem.wire import OrfToken, RetransmitRequest
 
 STANDSTILL_VISITS: Final = 5
-"""Visits without progress, beyond ``miss_count_const``, that make a stall. With a slow token, time alone proves nothing."""
+"""Visits without progress, beyond ``miss_count_const``, that count as a stall. Time alone is no proof if the token is slow."""
 ALONE_FACTOR: Final = 1.25
 """Token timeouts before a node concludes that it alone lacks a frame.
 
