@@ -11,7 +11,10 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import select
+from collections.abc import Iterable
 from typing import Protocol
+
+from coroipc.server.queued_events import QueuedEvents
 
 OVERFLOW_LIMIT = 128 << 20
 """Maximum bytes of events queued for one client."""
@@ -58,7 +61,7 @@ class Backlog:
         self.user_limit = limit * USER_OVERFLOW_LIMIT // OVERFLOW_LIMIT
         self._loop = loop
         self._waiting: dict[int, Waiting] = {}
-        self._by_user: dict[int, int] = {}
+        self._by_user: dict[int, QueuedEvents] = {}
         self._total = self._peak = 0
         self._handle: asyncio.TimerHandle | None = None
         self._delay = SHORTEST_RETRY
@@ -91,24 +94,38 @@ class Backlog:
             self._handle.cancel()
             self._handle = None
 
-    def count(self, uid: int, size: int) -> None:
-        """Add ``size``, which may be negative, to a user's queued bytes. Over the limit, the user's largest queue overflows."""
-        self._total += size
+    def charge(self, uid: int, events: Iterable[bytes]) -> None:
+        """Count newly queued events against a user's limit. Over the limit, the user's largest queue overflows."""
+        queued = self._by_user.get(uid)
+        if queued is None:
+            queued = self._by_user[uid] = QueuedEvents()
+        before = queued.size
+        queued.add(events)
+        self._total += queued.size - before
         self._peak = max(self._peak, self._total)
-        waiting = self._by_user.pop(uid, 0) + size
-        if waiting:
-            self._by_user[uid] = waiting
-        if size > 0 and waiting > self.user_limit:
+        if queued.size > self.user_limit:
             largest = max((client for client in self._waiting.values() if client.uid == uid), key=lambda c: c.queued_bytes)
-            largest.overflow(f"{waiting} bytes of events are queued for clients of user {uid}; the limit is {self.user_limit}")
-        elif self._peak >= TRIM_BYTES and self._total < self._peak // 4:
+            largest.overflow(
+                f"{queued.size} bytes of events are queued for clients of user {uid}; the limit is {self.user_limit}"
+            )
+
+    def release(self, uid: int, events: Iterable[bytes]) -> None:
+        """Stop counting events that were charged to a user."""
+        queued = self._by_user[uid]
+        before = queued.size
+        queued.remove(events)
+        self._total += queued.size - before
+        if not queued.size:
+            del self._by_user[uid]
+        if self._peak >= TRIM_BYTES and self._total < self._peak // 4:
             self._peak = self._total
             if _malloc_trim is not None:
                 self._loop.call_soon(_malloc_trim, 0)
 
     def fill(self, client: Waiting) -> float:
         """Return the fraction of its allowance that a client has queued. The user's other clients can reduce the allowance."""
-        others = self._by_user.get(client.uid, 0) - client.queued_bytes
+        queued = self._by_user.get(client.uid)
+        others = queued.size - client.queued_bytes if queued else 0
         return client.queued_bytes / max(1, min(self.limit, self.user_limit - others))
 
     def _taken(self) -> None:

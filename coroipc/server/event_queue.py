@@ -137,7 +137,7 @@ class EventQueue:
         written = self._write(queue, REFILL_PARTS)
         if written <= 0:
             return False
-        self._count(-sum(len(queue.popleft()) for _ in range(written)))
+        self._release([queue.popleft() for _ in range(written)])
         self._read_at = self._loop.time()
         self._portion = PORTION
         self._taken = 0
@@ -178,7 +178,7 @@ class EventQueue:
         if self._loop.time() - self._asked_at > ACTIVE_SECONDS:
             self._owner.close(reason)
             return
-        self._count(-self.queued_bytes)
+        self._release(self._queue)
         # Keep the queue non-empty, so that ``put`` never writes events after the gap.
         self._queue = deque((b"",))
         try:
@@ -190,17 +190,17 @@ class EventQueue:
 
     def stop(self) -> None:
         """Discard all queued events and wake-ups, because the client is unreachable."""
+        self._release(self._queue)
         self._queue.clear()
-        if self.queued_bytes:
-            self._count(-self.queued_bytes)
         self._backlog.remove(self)
         if self._unsent_wakeups:
             self._unsent_wakeups = 0
             self._loop.remove_writer(self.descriptor)
 
-    def _count(self, size: int) -> None:
-        self.queued_bytes += size
-        self._backlog.count(self.uid, size)
+    def _release(self, events: Sequence[bytes]) -> None:
+        if self.queued_bytes:  # After an overflow, the queue holds only a marker that was never charged.
+            self.queued_bytes -= sum(len(event) for event in events)
+            self._backlog.release(self.uid, events)
 
     def _hang_up_if_reading(self) -> None:
         try:
@@ -239,7 +239,8 @@ class EventQueue:
             size += len(event)
         self._queue.extend(events)
         self._backlog.add(self)
-        self._count(size)
+        self.queued_bytes += size
+        self._backlog.charge(self.uid, events)
         queued = self.queued_bytes
         limit = READ_ONLY_OVERFLOW_LIMIT if self._owner.read_only else self._backlog.limit
         if queued > limit:

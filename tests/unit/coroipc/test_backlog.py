@@ -20,6 +20,7 @@ from coroipc.server.backlog import LONGEST_RETRY, SHORTEST_RETRY, Backlog
 from coroipc.server.client_ring import ClientProcess, ClientRing, MemoryNote
 from coroipc.server.connection import BATCH, SURPLUS_WAKEUPS, Connection
 from coroipc.server.event_queue import ACTIVE_SECONDS, LONGEST_PAUSE, PORTION
+from coroipc.server.queued_events import REFERENCE_SIZE
 
 LIMIT = 1 << 20
 RING = 1 << 18
@@ -381,14 +382,31 @@ def test_a_sender_that_reads_less_than_it_gets_is_slowed_down_until_it_reads(ser
     assert len(server.handed) == 7
 
 
+def unshared(count):
+    return [bytes(bytearray(EVENT)) for _ in range(count)]
+
+
+def test_event_that_a_users_clients_share_counts_once(server, connect):
+    clients, events = [connect() for _ in range(10)], unshared(IN_RING + 20)
+    for client in clients:
+        client.connection.notify(events)
+    assert not server.said
+    assert server.backlog._total == 20 * (len(EVENT) + 9 * REFERENCE_SIZE)
+    for client in clients[1:]:
+        client.connection.close("done")
+    assert server.backlog._total == 20 * len(EVENT)
+    clients[0].connection.close("done")
+    assert (server.backlog._total, server.backlog._by_user) == (0, {})
+
+
 def test_events_of_a_users_other_programs_count_only_when_they_leave_less_than_the_limit(
     server: _Server, connect: Connect
 ) -> None:
     hoarder, second, sender = connect(), connect(), connect()
-    sender.connection.notify([EVENT] * (IN_RING + 1))
-    hoarder.connection.notify([EVENT] * (IN_RING + 31))
+    sender.connection.notify(unshared(IN_RING + 1))
+    hoarder.connection.notify(unshared(IN_RING + 31))
     assert server.backlog.fill(sender.connection._event_queue) == 1 / 32
-    second.connection.notify([EVENT] * (IN_RING + 31))
+    second.connection.notify(unshared(IN_RING + 31))
     assert server.backlog.fill(sender.connection._event_queue) == 1 / 2
 
 
@@ -436,11 +454,11 @@ def test_past_a_users_limit_the_client_for_which_most_waits_gives_way(
     monkeypatch.setattr(backlog_module, "TRIM_BYTES", LIMIT)
     clients = [connect(1000) for _ in range(3)]
     other = connect(1001)
-    other.connection.notify([EVENT] * (IN_RING + 10))
+    other.connection.notify(unshared(IN_RING + 10))
     for client, count in zip(clients, (30, 20, 14), strict=True):
-        client.connection.notify([EVENT] * (IN_RING + count))
+        client.connection.notify(unshared(IN_RING + count))
     assert not server.said
-    clients[2].connection.notify([EVENT])
+    clients[2].connection.notify(unshared(1))
     assert server.said == [f"{65 * len(EVENT)} bytes of events are queued for clients of user 1000; the limit is {2 * LIMIT}"]
     assert [client.connection.closed for client in clients] == [True, False, False]
     assert not trimmed

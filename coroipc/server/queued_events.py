@@ -1,0 +1,37 @@
+"""Accounts for the memory of the events that are queued for one user's clients."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+REFERENCE_SIZE: Final = 8
+"""Bytes of a queue's reference to an event."""
+
+
+class QueuedEvents:
+    """The members of a group share each event, so it counts once, plus a reference for each further queue."""
+
+    def __init__(self) -> None:
+        self.size = 0
+        self._references: dict[int, int] = {}
+        """By the event's ``id``, which stays valid because the queues keep the event alive."""
+
+    def add(self, events: Iterable[bytes]) -> None:
+        """Count events that a queue has taken."""
+        references = self._references
+        for event in events:
+            key = id(event)
+            count = references.get(key, 0)
+            references[key] = count + 1
+            self.size += REFERENCE_SIZE if count else len(event)
+
+    def remove(self, events: Iterable[bytes]) -> None:
+        """Stop counting events that have left a queue."""
+        references = self._references
+        for event in events:
+            key = id(event)
+            count = references.pop(key) - 1
+            if count:
+                references[key] = count
+            self.size -= REFERENCE_SIZE if count else len(event)
