@@ -7,14 +7,11 @@ import importlib.util
 import json
 import os
 import shutil
-import signal
 import subprocess
 import sys
 from pathlib import Path
-from types import FrameType
-from typing import NoReturn
 
-from bench import profiler, report
+from bench import command_line, profiler, report
 from bench.figures import COMPILED, SIDES, USUAL, WINDOWS, rows
 from bench.programs import BenchError, MissingRequirement, compiled
 from bench.run import run
@@ -36,7 +33,6 @@ PYTHON_PACKAGES = ("msgpack", "posix_ipc", "rich", "setproctitle", "sysv_ipc", "
 def main() -> int:
     """Run the benchmark and print the results. Return 0, 1 on failure, or 2 if a requirement is missing."""
     options = _options()
-    signal.signal(signal.SIGTERM, _terminated)  # Raise an exception, so that cleanup runs.
     try:
         _check_requirements()
         py_spy = profiler.find() if options.profile else None
@@ -52,8 +48,6 @@ def main() -> int:
     except (BenchError, LabError) as error:
         print(f"bench: {error}", file=sys.stderr)
         return EXIT_FAILED
-    except KeyboardInterrupt:
-        return 128 + signal.SIGINT
     table = list(rows(samples, plan.sides))
     report.show(table, facts)
     if options.json is not None:
@@ -71,7 +65,7 @@ def _options() -> argparse.Namespace:
     )
     parser.add_argument(
         "--compiled",
-        type=_installation,
+        type=command_line.compiled_build,
         metavar="FOLDER",
         help="where the compiled build is (make bench: build/compiled); else it is left out",
     )
@@ -83,9 +77,11 @@ def _options() -> argparse.Namespace:
         default=[window.name for window in USUAL],
         help="settings of the ring to measure (all but wide, a larger window, and unpaced)",
     )
-    parser.add_argument("--seconds", type=_positive, help="of each load (3; quick: 1)")
+    parser.add_argument("--seconds", type=command_line.seconds, help="of each load (3; quick: 1)")
     parser.add_argument(
-        "--repeats", type=_count, help="trials of each side in each setting; the table has median and range (5; quick: 1)"
+        "--repeats",
+        type=command_line.count,
+        help="trials of each side in each setting; the table has median and range (5; quick: 1)",
     )
     parser.add_argument(
         "--sched-rr",
@@ -125,36 +121,11 @@ def _plan(options: argparse.Namespace) -> Plan:
     )
 
 
-def _positive(text: str) -> float:
-    value = float(text)
-    if not 0 < value <= 3600:
-        raise argparse.ArgumentTypeError("a number of seconds, above 0 and at most 3600")
-    return value
-
-
-def _count(text: str) -> int:
-    value = int(text)
-    if not 1 <= value <= 1000:
-        raise argparse.ArgumentTypeError("a whole number from 1 to 1000")
-    return value
-
-
-def _installation(text: str) -> Path:
-    path = Path(text).absolute()
-    if not (path / "corosyncd").is_dir():
-        raise argparse.ArgumentTypeError(f"{text} holds no corosyncd; make compiled makes build/compiled")
-    return path
-
-
 def _writable(text: str) -> Path:
     path = Path(text).absolute()
     if path.is_dir() or not os.access(path if path.exists() else path.parent, os.W_OK):
         raise argparse.ArgumentTypeError(f"{text} cannot be written")
     return path
-
-
-def _terminated(number: int, _frame: FrameType | None) -> NoReturn:
-    raise SystemExit(128 + number)
 
 
 def _check_requirements() -> None:
@@ -175,4 +146,4 @@ def _say(text: str) -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    command_line.run_main(main)

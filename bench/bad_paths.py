@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from bench.trial import scheduling
 from corosynclab import DEADLINE, Lab
 from corosynclab.namespaces import Namespaces
 from corosynclab.waiting import execute
@@ -25,8 +26,9 @@ SETTLE: Final = 3.0
 JUMBO: Final = "9000"
 
 
-def _lab(packages: Path, *, upstream: bool, links: int) -> Lab:
-    return Lab(3, namespaces=True, links=links, upstream=NODES if upstream else (), packages=packages)
+def _lab(packages: Path, sched_rr: str, *, upstream: bool, links: int) -> Lab:
+    system = scheduling(sched_rr)
+    return Lab(3, namespaces=True, links=links, upstream=NODES if upstream else (), packages=packages, system=system)
 
 
 @contextmanager
@@ -51,9 +53,9 @@ def _transfer(sender: Cpg, receiver: Cpg, size: int, limit: float) -> float | No
     return None
 
 
-def lossy_link(packages: Path, *, upstream: bool) -> str:
+def lossy_link(packages: Path, sched_rr: str, *, upstream: bool) -> str:
     """Return the seconds from the onset of 20 % loss on link 0 until latency is normal for ``CLEAN_MESSAGES`` in a row."""
-    with _lab(packages, upstream=upstream, links=2) as lab, _clients(lab) as (sender, receiver):
+    with _lab(packages, sched_rr, upstream=upstream, links=2) as lab, _clients(lab) as (sender, receiver):
         for node in lab:
             node.faults.drop(200, link=0)
         began = time.monotonic()
@@ -69,9 +71,9 @@ def lossy_link(packages: Path, *, upstream: bool) -> str:
         return f"{recovered - began:.1f}"
 
 
-def shrunken_mtu(packages: Path, *, upstream: bool) -> str:
+def shrunken_mtu(packages: Path, sched_rr: str, *, upstream: bool) -> str:
     """Return the latency in seconds of a 20 KB message after a switch port has silently stopped passing jumbo frames."""
-    with _lab(packages, upstream=upstream, links=1) as lab:
+    with _lab(packages, sched_rr, upstream=upstream, links=1) as lab:
         network = lab.network
         assert isinstance(network, Namespaces)
         for node in lab:

@@ -17,7 +17,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
-from bench import conditions
+from bench import command_line, conditions
 from bench.figures import COMPILED, PURE, UPSTREAM
 from bench.report import median_and_range
 from bench.trial import scheduling
@@ -33,10 +33,11 @@ SETTLE: Final = 3.0
 """Seconds for path MTU discovery to finish and the ring to become idle."""
 IDLE_SECONDS: Final = 8.0
 CLIENTS: Final = 1000
+SIZES: Final = range(3, 129)
 COLUMNS: Final = ("Formation, s", "Join, s", "Lost host, s", "Idle CPU per node, %")
 
 
-def lab_of(size: int, side: str, packages: Path, sched_rr: str = "no") -> Lab:
+def lab_of(size: int, side: str, packages: Path, sched_rr: str) -> Lab:
     """Return a lab with encrypted knet."""
     upstream = range(1, size + 1) if side == UPSTREAM else ()
     totem = FAILURE_TIMERS | {"interface": [{"linknumber": 0} | LINK_TIMERS]}
@@ -102,9 +103,9 @@ def compare(size: int, sides: Sequence[tuple[str, Path]], sched_rr: str, repeats
     print(f"| {size} | advantage | {advantages} | |", flush=True)
 
 
-def idle_with_clients(side: str, packages: Path) -> float:
+def idle_with_clients(side: str, packages: Path, sched_rr: str) -> float:
     """Return the CPU usage, in per cent, of one of three nodes with ``CLIENTS`` idle clients, each in its own group."""
-    with lab_of(3, side, packages) as lab, ExitStack() as stack:
+    with lab_of(3, side, packages, sched_rr) as lab, ExitStack() as stack:
         lab.start()
         for number in range(CLIENTS):
             stack.enter_context(lab[1].connect(Cpg, timeout=DEADLINE)).join(f"idle {number}")
@@ -115,26 +116,29 @@ def idle_with_clients(side: str, packages: Path) -> float:
 def main() -> int:
     """Print the table. Return 0, 1 on failure, or 2 if a requirement is missing."""
     parser = argparse.ArgumentParser(prog="bench.cluster_size", description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--compiled", type=Path, metavar="FOLDER", help="the compiled build (default: this checkout, pure)")
-    parser.add_argument("--sizes", type=int, nargs="*", default=[3, 16, 32], metavar="NODES", help="at least 3 (3 16 32)")
-    parser.add_argument("--repeats", type=int, default=5, help="runs of each daemon at each size (5)")
+    parser.add_argument(
+        "--compiled", type=command_line.compiled_build, metavar="FOLDER", help="the compiled build (default: this checkout, pure)"
+    )
+    parser.add_argument("--sizes", type=int, nargs="*", default=[3, 16, 32], metavar="NODES", help="(3 16 32)")
+    parser.add_argument("--repeats", type=command_line.count, default=5, help="runs of each daemon at each size (5)")
     parser.add_argument("--sched-rr", choices=("yes", "no", "auto"), default="no", help="auto leaves each at its default (no)")
     options = parser.parse_args()
-    if options.repeats < 1 or min(options.sizes, default=3) < 3:
-        parser.error("expected at least 1 repeat and at least 3 nodes")
+    if not all(size in SIZES for size in options.sizes):
+        parser.error(f"--sizes: expected {SIZES[0]} to {SIZES[-1]} nodes, got {options.sizes}")
     if missing := missing_requirements():
         print(f"{parser.prog}: this needs {'; '.join(missing)}.", file=sys.stderr)
         return 2
     _, limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
     sides = ((COMPILED, options.compiled.absolute()) if options.compiled else (PURE, PACKAGES), (UPSTREAM, PACKAGES))
-    facts = conditions.of_machine()
+    facts = conditions.of_machine() | {"system.sched_rr": options.sched_rr}
     print(f"| Nodes | Daemon | {' | '.join(COLUMNS)} | Evicted by a {PAUSE} s pause |\n|--:|---|{'--:|' * (len(COLUMNS) + 1)}")
     try:
         for size in options.sizes:
             compare(size, sides, options.sched_rr, options.repeats)
         for side, packages in sides:
-            print(f"idle CPU with {CLIENTS} clients, {side}: {idle_with_clients(side, packages):.2f} %", flush=True)
+            share = idle_with_clients(side, packages, options.sched_rr)
+            print(f"idle CPU with {CLIENTS} clients, {side}, one run: {share:.2f} %", flush=True)
     except LabError as error:
         print(f"{parser.prog}: {error}", file=sys.stderr)
         return 1
@@ -143,4 +147,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    command_line.run_main(main)

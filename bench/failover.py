@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Final
 
-from bench import conditions
+from bench import command_line, conditions
 from corosynclab import Lab, LabError, Node, wait_until
 from corosynclab.namespaces import missing_requirements
 
@@ -42,7 +42,10 @@ def main() -> int:
     """Run the benchmark and print the results. Return 0, 1 on failure, or 2 if a requirement is missing."""
     parser = argparse.ArgumentParser(prog="bench.failover", description="Kill daemons and measure how soon the others go on.")
     parser.add_argument(
-        "--kills", type=int, metavar="N", help="kills of each node under each load (default 20 of corosyncd, 2 of upstream)"
+        "--kills",
+        type=command_line.count,
+        metavar="N",
+        help="kills of each node under each load (default 20 of corosyncd, 2 of upstream)",
     )
     parser.add_argument("--side", choices=SIDES, help="only this side")
     options = parser.parse_args()
@@ -129,4 +132,4 @@ def show(times: Times) -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    command_line.run_main(main)

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from bench import bad_paths, conditions
+from bench import bad_paths, command_line, conditions
 from bench.figures import COMPILED, ENCRYPTED, PURE, UPSTREAM
 from bench.programs import BenchError, MissingRequirement, Programs, compiled
 from bench.report import median_and_range
@@ -60,8 +60,10 @@ def compare(sides: Sequence[tuple[str, Path]], options: argparse.Namespace) -> d
         upstream = side == UPSTREAM
         columns[side] = {label: median_and_range([run[label] for run in runs[side]], 1) for label in runs[side][0]} | {
             REFORMED: f"{sum(run[REFORMED] for run in runs[side])} of {options.repeats}",
-            "20 % loss on one of two links: back to clean latency, s": bad_paths.lossy_link(packages, upstream=upstream),
-            "path MTU shrinks: stall, s": bad_paths.shrunken_mtu(packages, upstream=upstream),
+            "20 % loss on one of two links: back to clean latency, s (one run)": bad_paths.lossy_link(
+                packages, options.sched_rr, upstream=upstream
+            ),
+            "path MTU shrinks: stall, s (one run)": bad_paths.shrunken_mtu(packages, options.sched_rr, upstream=upstream),
         }
     return columns
 
@@ -76,20 +78,20 @@ def _lose(ring: Cluster, permille: int) -> None:
 def main() -> int:
     """Measure both daemons and print a table. Return 0, 1 on failure, or 2 if a requirement is missing."""
     parser = argparse.ArgumentParser(prog="bench.packet_loss", description=__doc__)
-    parser.add_argument("--compiled", type=Path, metavar="FOLDER", help="the compiled build (default: this checkout, pure)")
-    parser.add_argument("--seconds", type=float, default=20.0, help="duration of each latency measurement (20)")
-    parser.add_argument("--repeats", type=int, default=5, help="runs of each daemon under random loss (5)")
+    parser.add_argument(
+        "--compiled", type=command_line.compiled_build, metavar="FOLDER", help="the compiled build (default: this checkout, pure)"
+    )
+    parser.add_argument("--seconds", type=command_line.seconds, default=20.0, help="duration of each latency measurement (20)")
+    parser.add_argument("--repeats", type=command_line.count, default=5, help="runs of each daemon under random loss (5)")
     parser.add_argument(
         "--sched-rr", choices=("yes", "no", "auto"), default="auto", help="auto leaves each at its default (auto)"
     )
     options = parser.parse_args()
-    if options.repeats < 1:
-        parser.error(f"--repeats: expected at least 1, got {options.repeats}")
     ours = (COMPILED, options.compiled.absolute()) if options.compiled else (PURE, PACKAGES)
     try:
         if missing := missing_requirements():
             raise MissingRequirement(f"this needs {'; '.join(missing)}.")
-        facts = conditions.of_machine()
+        facts = conditions.of_machine() | {"system.sched_rr": options.sched_rr}
         columns = compare((ours, (UPSTREAM, PACKAGES)), options)
     except (MissingRequirement, BenchError, LabError) as error:
         print(f"{parser.prog}: {error}", file=sys.stderr)
@@ -102,4 +104,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    command_line.run_main(main)

@@ -19,7 +19,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from bench import conditions
+from bench import command_line, conditions
 from bench.pacemaker.cluster import CLUSTERS, Cluster, started
 from bench.pacemaker.hosts import history, now
 from bench.report import median_and_range
@@ -67,10 +67,10 @@ def measure(fault: str, busy: bool, upstream: bool, packages: Path) -> float:
             )
             cluster.wait(lambda: not in_real_time(cluster), "the end of the real-time phase that follows a start")
         with load(busy):
-            struck = now()
             if fault == "crash":
-                cluster.strike("kill")
+                struck = cluster.strike("kill")
             else:
+                struck = now()
                 subprocess.run([cluster.victim.node.folder / "power-off"], check=True)
             cluster.wait(lambda: cluster.running() - {cluster.victim.name}, "the resource on another node")
         return max(event.time for event in history(cluster.lab) if event.kind == "start") - struck
@@ -79,13 +79,13 @@ def measure(fault: str, busy: bool, upstream: bool, packages: Path) -> float:
 def main() -> int:
     """Print a table. Exit with 1 after a failure, and with 2 if a requirement is missing."""
     parser = argparse.ArgumentParser(prog="bench.pacemaker", description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--compiled", type=Path, metavar="FOLDER", help="the compiled build (default: this checkout, pure)")
+    parser.add_argument(
+        "--compiled", type=command_line.compiled_build, metavar="FOLDER", help="the compiled build (default: this checkout, pure)"
+    )
     parser.add_argument("--faults", nargs="+", choices=FAULTS, default=FAULTS, help="(all)")
     parser.add_argument("--loads", nargs="+", choices=LOADS, default=LOADS, help="(all)")
-    parser.add_argument("--repeats", type=int, default=5, help="runs of each daemon in each situation (5)")
+    parser.add_argument("--repeats", type=command_line.count, default=5, help="runs of each daemon in each situation (5)")
     options = parser.parse_args()
-    if options.repeats < 1:
-        parser.error(f"--repeats: expected at least 1, got {options.repeats}")
     absent = [f"the package {package}" for path, package in REQUIRED.items() if not os.path.exists(path)]
     if missing := missing_requirements() + absent:
         print(f"{parser.prog}: this needs {'; '.join(missing)}.", file=sys.stderr)
@@ -110,4 +110,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    command_line.run_main(main)

@@ -133,3 +133,15 @@ def test_a_run_that_is_told_to_end_removes_everything(tmp_path: Path) -> None:
         finally:
             process.kill()
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize("module", ["bench", "bench.cluster_size", "bench.packet_loss", "bench.pacemaker"])
+@pytest.mark.parametrize(
+    ("option", "value", "complaint"), [("--compiled", ".", "not a compiled build"), ("--repeats", "0", "got 0")]
+)
+def test_bad_option_is_rejected_before_anything_starts(module, option, value, complaint):
+    done = subprocess.run(
+        [sys.executable, "-m", module, option, value], cwd=PACKAGES, capture_output=True, text=True, timeout=DEADLINE, check=False
+    )
+    assert done.returncode == 2
+    assert complaint in done.stderr
