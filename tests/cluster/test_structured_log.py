@@ -18,7 +18,7 @@ def test_link_failure_can_be_filtered_by_node_and_link():
     entries = {entry["event"]: entry for entry in map(json.loads, lines)}
     assert [entries["link_down"][field] for field in ("node", "link", "reachable")] == [2, 0, False]
     origins = {
-        "link_down": "knet.py",
+        "link_down": "monitor.py",
         "membership_formed": "commit.py",
         "engine_loaded": "executive.py",
         "quorum_gained": "engine.py",
