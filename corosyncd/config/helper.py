@@ -126,9 +126,12 @@ def in_child(work: Callable[[], bytes]) -> tuple[bytes, int]:
     Raises OSError.
     """
     reader, writer = os.pipe()
+    # Python discards an exception that a signal handler raises inside an at-fork hook, so defer signals until after the hooks.
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     try:
         pid = os.fork()
     except OSError:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         os.close(reader)
         os.close(writer)
         raise
@@ -138,6 +141,7 @@ def in_child(work: Callable[[], bytes]) -> tuple[bytes, int]:
             core_dumps.forbid()
             signal.signal(signal.SIGALRM, signal.SIG_DFL)  # The default action terminates the process.
             signal.setitimer(signal.ITIMER_REAL, TIMEOUT_SECONDS)
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
             with open(writer, "wb") as file:
                 file.write(work())
         finally:
@@ -145,6 +149,7 @@ def in_child(work: Callable[[], bytes]) -> tuple[bytes, int]:
     os.close(writer)
     try:
         with open(reader, "rb") as file:
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
             answer = file.read()
     except BaseException:  # A signal handler raised an exception.
         os.kill(pid, signal.SIGKILL)

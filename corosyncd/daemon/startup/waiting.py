@@ -30,6 +30,23 @@ class Stopped(BaseException):
     """A signal has ended the wait."""
 
 
+class _StopHandler:
+    """Interrupts the wait with Stopped, and remembers the signal, because Python discards exceptions raised in a finaliser."""
+
+    def __init__(self) -> None:
+        self.received = False
+
+    def __call__(self, _number: int, _frame: FrameType | None) -> NoReturn:
+        self.received = True
+        for number in STOP_SIGNALS:
+            signal.signal(number, signal.SIG_IGN)
+        raise Stopped
+
+    def check(self) -> None:
+        if self.received:
+            raise Stopped
+
+
 def must_wait(outcome: Outcome) -> bool:
     """Whether the file is valid, but the node cannot start yet."""
     return not outcome.errors and outcome.local is None
@@ -47,24 +64,21 @@ def wait(outcome: Outcome, read: Callable[[], Outcome], log: EarlyLog, caller: b
     with ExitStack() as stack:
         stack.callback(PidLock(log.pid_file).release)
         stack.callback(notify, "STATUS=")  # systemd shows the last status of a stopped unit too.
+        stop = _StopHandler()
         for number in STOP_SIGNALS:
-            stack.callback(signal.signal, number, signal.signal(number, _stop))
+            stack.callback(signal.signal, number, signal.signal(number, stop))
         try:
             while must_wait(outcome):
                 _report(outcome, log, caller)
                 gc.collect(1)  # Automatic collection is off, and the wait may last for days.
+                stop.check()
                 time.sleep(RETRY_SECONDS)
                 outcome = read()
+                stop.check()
         except Stopped:
             log.stopped()
             raise
     return outcome
-
-
-def _stop(_number: int, _frame: FrameType | None) -> NoReturn:
-    for number in STOP_SIGNALS:
-        signal.signal(number, signal.SIG_IGN)
-    raise Stopped
 
 
 def _report(outcome: Outcome, log: EarlyLog, caller: background.Outcome | None) -> None:

@@ -130,6 +130,38 @@ def test_a_stopped_unit_does_not_claim_to_be_waiting(tmp_path, monkeypatch):
     assert notices[-1] == "STATUS="
 
 
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+def test_a_stop_signal_handled_inside_a_finaliser_ends_the_wait(tmp_path, monkeypatch):
+    class Garbage:
+        def __del__(self):
+            signal.raise_signal(signal.SIGTERM)
+
+    def read():
+        Garbage()
+        return next(outcomes)
+
+    monkeypatch.setattr(waiting, "time", SimpleNamespace(sleep=lambda _seconds: None))
+    unready = without(tmp_path, "a0", "b1")
+    outcomes = iter([unready])
+
+    with pytest.raises(waiting.Stopped):
+        waiting.wait(unready, read, Mock(pid_file=tmp_path / "pid"), None)
+
+
+SIGNAL_DURING_FORK = """
+import os, signal, sys
+from corosyncd.config.helper import in_child
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(7))
+os.register_at_fork(after_in_parent=lambda: signal.raise_signal(signal.SIGTERM))
+in_child(lambda: b"")
+"""
+
+
+def test_a_stop_signal_that_arrives_while_the_configuration_helper_is_forked_is_not_lost():
+    done = subprocess.run([sys.executable, "-c", SIGNAL_DURING_FORK], capture_output=True, timeout=DEADLINE, check=False)
+    assert (done.returncode, done.stderr) == (7, b"")
+
+
 def test_a_lookup_that_never_returns_ends_the_process_so_that_it_is_replaced():
     program = """
 import os, threading
