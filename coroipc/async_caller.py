@@ -200,7 +200,7 @@ class AsyncCaller:
             if not channel.wake():
                 return
         except LibraryError:
-            pass  # Pending calls will notice that the connection is lost.
+            pass  # Pending calls will detect the lost connection themselves.
         asyncio.get_running_loop().remove_writer(channel.fileno())
 
     async def _next_response(self) -> bytes:
@@ -213,9 +213,9 @@ class AsyncCaller:
             channel = self._open_channel()
             if self._waiting is None:
                 channel.check_alive()
-                # One bounded wait at a time, so that a dead daemon is noticed.
+                # Limit each wait, so that a dead daemon is detected between waits.
                 self._waiting = asyncio.get_running_loop().run_in_executor(self._thread, channel.take_response, LIVENESS_INTERVAL)
-            # If this call is cancelled, the next one collects the future's result.
+            # If this call is cancelled, the next call collects the future's result.
             response = await asyncio.shield(self._waiting)
             self._waiting = None
         self._owed_responses -= 1

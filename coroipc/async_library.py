@@ -17,7 +17,10 @@ R = TypeVar("R")
 E = TypeVar("E")
 
 CANCELLED_CLOSE_TIMEOUT = 0.25
-"""Replaces CLOSE_TIMEOUT when a block ends by cancellation or a timeout, since the daemon may be the cause."""
+"""The timeout used instead of CLOSE_TIMEOUT when an ``async with`` block is cancelled or times out.
+
+It is short because the daemon may be unresponsive.
+"""
 
 
 class AsyncLibrary(Generic[E]):
@@ -175,4 +178,4 @@ class AsyncLibrary(Generic[E]):
             result: R = end.value
             return result
         finally:
-            operation.close()  # Release its resources now: a traceback could keep the generator alive.
+            operation.close()  # Release the generator's resources now: a traceback could keep it alive.

@@ -194,7 +194,8 @@ class BlockingCaller:
                 raise TimedOut(self.service)
             return self._exchange_locked(request, flow_limit, deadline, answered)
         finally:
-            with suppress(RuntimeError):  # Not acquired. Acquiring outside the try would leak the lock if a handler raised.
+            # The lock may not be held. It is acquired inside the try block, or an exception from a signal handler could leak it.
+            with suppress(RuntimeError):
                 self._lock.release()
 
     def _exchange_locked(self, request: bytes, flow_limit: int, deadline: float | None, answered: bool) -> bytes:
@@ -205,7 +206,7 @@ class BlockingCaller:
             channel = self._open_channel()
             while answered and self._owed_responses:
                 self._next_response(channel, deadline)
-            # A committed request cannot be withdrawn and must get its wake-up byte, so wait for room in the socket first.
+            # A request in the ring cannot be withdrawn, and its wake-up byte must follow. So wait for room in the socket first.
             if deadline is not None and not channel.wait_for(select.POLLOUT, remaining(deadline)):
                 raise TimedOut(self.service)
             self._put(channel, request, flow_limit, answered)
@@ -260,7 +261,7 @@ class BlockingCaller:
 
 
 def __getattr__(name: str) -> object:
-    """Provide ``AsyncCaller`` at its former path, without making blocking clients import asyncio."""
+    """Keep ``AsyncCaller`` importable from this module, without making blocking clients import asyncio."""
     if name != "AsyncCaller":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     warnings.warn(

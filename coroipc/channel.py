@@ -98,7 +98,7 @@ class Channel:
             # A killed daemon never clears the flow-control word, so retrying would loop forever.
             self.check_alive()
             raise TryAgain(self.service)
-        # Count the wake-up before writing: Corosync hangs on a missing byte, but tolerates an extra one.
+        # Count the wake-up byte before writing the request: Corosync hangs on a missing byte, but tolerates an extra one.
         self._unsent_wakeups += 1
         try:
             written = self._requests.write((request,))
@@ -124,7 +124,10 @@ class Channel:
         return True
 
     def flush(self, timeout: float) -> None:
-        """Wait up to ``timeout`` seconds until the daemon has read every request. Corosync discards them on a hang-up."""
+        """Wait up to ``timeout`` seconds until the daemon has read every request.
+
+        Corosync discards unread requests when a client disconnects.
+        """
         deadline = time.monotonic() + timeout
         with suppress(LibraryError):
             while self._requests.semaphore.value() > 0:
@@ -203,7 +206,7 @@ class Channel:
 
     def hang_up(self) -> None:
         """Shut down the socket, which wakes any thread blocked in ``wait_for``. Idempotent; ``close`` must follow."""
-        if os.getpid() != self._pid:  # A fork in C code does not run Python's hooks.
+        if os.getpid() != self._pid:  # Compare pids, because a fork in C code does not run Python's at-fork hooks.
             self._detach()
         if self._dead is None:
             self._dead = self.lost or bool(self._polled(0, 0) & _HANG_UP)
@@ -272,8 +275,8 @@ class Channel:
     def _server_has_died(self) -> bool:
         """Return whether the server is known to be dead, so that its files can be removed.
 
-        This cannot be determined across PID namespaces. It is also False for a server run by another non-root user, who chose the
-        paths and may have replaced the files since.
+        This cannot be determined across PID namespaces. The result is also False for a server run by another non-root user,
+        because that user chose the paths and may have replaced the files since.
         """
         server = self._accepted.server_pid
         if server <= 0 or self._accepted.server_uid not in (0, os.geteuid()):

@@ -15,7 +15,7 @@ from weakref import WeakKeyDictionary
 T = TypeVar("T")
 
 no_fork: Final = threading.RLock()
-"""Held from acquiring a resource until it is registered, so that another thread cannot fork in between."""
+"""A lock that prevents other threads from forking between the acquisition of a resource and its registration."""
 
 _resources: Final[WeakKeyDictionary[Any, Callable[[Any], None]]] = WeakKeyDictionary()
 

@@ -37,7 +37,7 @@ SHARED_MEMORY_TRANSPORT = 1
 LARGE_MESSAGES = 1 << 20
 """The maximum message size, in bytes, that all of Corosync's libraries request."""
 SMALL_MESSAGES = 64 << 10
-"""A size that suffices for all services but cpg. Allocating the three ring buffers dominates the time to connect."""
+"""A maximum message size that suffices for all services but cpg. Smaller ring buffers make connecting much faster."""
 
 FORCE_MARKER = "/etc/libqb/force-filesystem-sockets"
 """If this file exists, clients and servers use file-system sockets instead of abstract ones."""
@@ -47,7 +47,7 @@ DEFAULT_SOCKET_DIRECTORY = "/run"
 _ABSTRACT_PATH_SIZE = 108
 
 BACKLOG_PAUSE = 0.01
-"""Seconds between attempts to connect while the listener's backlog is full, which cannot be polled for."""
+"""Seconds between connection attempts while the listener's backlog is full; poll(2) cannot wait for that to change."""
 LONGEST_POLL = 86400.0
 """The longest single wait, in seconds. poll(2) takes milliseconds as a 32-bit integer."""
 
@@ -58,7 +58,7 @@ class Daemon(TypedDict, total=False):
     instance: str | None
     """The instance name. Default: COROSYNC_INSTANCE, or the unnamed instance."""
     socket_directory: str | None
-    """The directory of file-system sockets. The function of the same name supplies the default."""
+    """The directory of file-system sockets. See the function ``socket_directory`` for the default."""
     server_user: int | str | None
     """The daemon's user, if neither root nor the caller. Default: COROSYNC_SERVER_USER."""
 
@@ -150,7 +150,10 @@ class Accepted(NamedTuple):
 
 
 Handshake = Generator[socket.socket | None, None, tuple[socket.socket, Accepted]]
-"""Yields the socket to wait until it is readable, or None to pause for ``BACKLOG_PAUSE``. Closing it abandons the attempt."""
+"""A handshake in progress, as a generator. Closing it abandons the attempt.
+
+It yields the socket when it must wait for input, or None when it must pause for ``BACKLOG_PAUSE``.
+"""
 
 
 def connect(

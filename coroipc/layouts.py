@@ -8,8 +8,8 @@ A message is a NamedTuple. Each field's annotation gives its encoding, and the f
         pid: U32
 
 ``encode`` and ``decode`` convert between such tuples and bytes. The client packages declare the messages, and the engines share
-those declarations. Declaring modules avoid ``from __future__ import annotations``, which would make Python compile every field's
-annotation at each start.
+those declarations. Modules that declare messages avoid ``from __future__ import annotations``, which would make Python compile
+every field's annotation at each start.
 
 Source: docs/protocol/client-api.md §1.1 (headers, alignment, the trailing padding of messages that end in a list).
 """
@@ -25,7 +25,7 @@ from coroipc.cpu import REFUSAL
 from coroipc.errors import MessageError, Status
 from coroipc.messages import response
 
-if sys.byteorder != "little":  # Even the handshake would fail, so report the reason now.
+if sys.byteorder != "little":  # Even the handshake would fail on a big-endian host, so report the reason at import time.
     raise ImportError(REFUSAL)
 
 M = TypeVar("M", bound=tuple[Any, ...])
@@ -241,7 +241,7 @@ def decode_event_of(kinds: tuple[type[tuple[Any, ...]], ...], octets: Buffer) ->
 
 
 def status_response(identifier: int, status: int = Status.OK) -> bytes:
-    """Encode a header-only response. With id 0 it is the generic error that can replace any response."""
+    """Encode a header-only response. A response with id 0 is a generic error, which can replace any other response."""
     return response(identifier, status)
 
 

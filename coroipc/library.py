@@ -115,7 +115,7 @@ class Deadline:
 
 
 def was_refused(step: Step, response: bytes) -> bool:
-    """Return whether the daemon asks for this request to be repeated."""
+    """Return whether the daemon's response asks the client to retry the request."""
     return isinstance(step, Call) and step.has_status and status_of(response) == Status.TRY_AGAIN
 
 
@@ -287,7 +287,7 @@ class BlockingLibrary(Generic[E]):
             result: R = end.value
             return result
         finally:
-            operation.close()  # Release its resources now: a traceback could keep the generator alive.
+            operation.close()  # Release the generator's resources now: a traceback could keep it alive.
 
 
 def on_demand(package: str, name: str) -> Callable[[str], Any]:

@@ -9,7 +9,7 @@ from coroipc.syscalls import pidfd_open
 
 
 def is_dead(pid: int) -> bool:
-    """Return whether ``pid`` does not exist or is a zombie. The number is untrusted: it may come from a file name.
+    """Return whether ``pid`` does not exist or is a zombie. The pid is untrusted: it may come from a file name.
 
     Zombies count as dead because PID 1 of many containers never reaps orphans, such as the engines of a killed executive.
     """
@@ -24,9 +24,9 @@ def is_dead(pid: int) -> bool:
     except ProcessLookupError:
         return True
     except OSError:
-        return False  # The kernel or sandbox lacks pidfds. Assume that it is alive, so that its files are kept.
+        return False  # The kernel or sandbox lacks pidfds. Assume that the process is alive, so that its files are kept.
     poll = select.poll()
     poll.register(descriptor, select.POLLIN)
-    ended = bool(poll.poll(0))  # Readable once all threads have exited; see pidfd_open(2).
+    ended = bool(poll.poll(0))  # A pidfd becomes readable once all threads have exited; see pidfd_open(2).
     os.close(descriptor)
     return ended

@@ -37,7 +37,7 @@ class Mapping:
     """A shared, writable mapping of a file. ``characters`` is valid until ``close``.
 
     ``characters`` is a ctypes array: slicing it copies to ``bytes``, and ``memoryview(characters)`` gives in-place access.
-    Release every view before ``close``, because it would then point to unmapped memory.
+    Release every view before ``close``, or the view would point to unmapped memory.
     """
 
     __slots__ = ("_address", "_size", "characters")

@@ -16,8 +16,6 @@ The data area is a ring of chunks, each made of its size in bytes, a magic word,
 may wrap at any word boundary. Neither side trusts the other: each keeps private copies of its own pointer and the sizes, and
 loads the peer's words once and checks their bounds.
 
-Neither side trusts the other: each keeps its own pointer and the sizes in private, loads the peer's words once and bounds them.
-
 Memory ordering: the writer publishes a chunk with a release (libqb: the store of the magic), and the reader looks at it after
 an acquire. The reader returns the space with a release, and the writer reuses it after an acquire. On x86-64 plain whole-word
 accesses have these properties. tests/release/test_barriers.py checks the placement against Arm's memory model.
@@ -205,7 +203,7 @@ class RingBuffer:
 
     def free_bytes(self) -> int:
         """Return the space available to the writer (docs/protocol/ipc.md §3.4). Raises RingCorrupt."""
-        # On a full ring the pointers never meet (FREE_MARGIN), so equal means empty whatever the semaphore says.
+        # A full ring's pointers never meet (FREE_MARGIN), so equal pointers mean an empty ring, whatever the semaphore's value.
         read = self._header[READ_POINTER]
         if WEAKLY_ORDERED:
             fence()  # Acquire: the reader has finished with the space before we overwrite it.
@@ -238,7 +236,7 @@ class RingBuffer:
         words[start] = size
         self._advance_write(start + 2 + ((size + 3) >> 2))
         if WEAKLY_ORDERED:
-            fence()  # Release: the chunk must be visible before its magic.
+            fence()  # Release: the chunk must be visible before its magic word.
         words[magic] = COMMITTED
         self._post(1)
         return True
@@ -284,7 +282,7 @@ class RingBuffer:
             self._copy_in(position, b"".join(parts))
             self._advance_write(start + words)
             if WEAKLY_ORDERED:
-                fence()  # Release: the chunks must be visible before the posts.
+                fence()  # Release: the chunks must be visible before the semaphore is posted.
             self._post(count)
         return count
 
@@ -426,7 +424,7 @@ class RingBuffer:
 
     def _advance_read(self, read: int) -> None:
         if WEAKLY_ORDERED:
-            fence()  # Release: otherwise copying or clearing the old chunk could hit the writer's next one.
+            fence()  # Release: finish copying and clearing this chunk before the writer can reuse its space.
         self._read = read
         self._header[READ_POINTER] = read
 

@@ -90,7 +90,7 @@ class ProcessSharedSemaphore:
         self._value = ctypes.c_int()
         self._value_reference = ctypes.byref(self._value)
         self.asleep = False
-        """After ``wait`` has raised: whether the exception interrupted the sleep, so that the semaphore was not decremented."""
+        """Whether the last exception from ``wait`` was raised while it was blocked, so that the semaphore was not decremented."""
         if initialise and _sem_init(self._reference, 1, 0) != 0:
             raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
 
@@ -143,7 +143,7 @@ class ProcessSharedSemaphore:
             if number == errno.EINTR:
                 _run_signal_handlers()
         except BaseException:
-            # A handler can also raise just after a successful call. errno is then still 0, so undo the decrement.
+            # A signal handler can also raise just after a successful wait. errno is then still 0, so undo the decrement.
             if _get_errno() == 0:
                 _sem_post(self._reference)
             raise
@@ -224,8 +224,8 @@ class NamedSemaphore:
 class SystemVSemaphore:
     """A System V semaphore (sysv_ipc), for containers without a usable /dev/shm. Its maximum value is 32,767.
 
-    Unlike a POSIX semaphore, it disappears for all users as soon as one removes it. Its value then reads as 0, and the doorbell
-    reports that the peer has exited.
+    Unlike a POSIX semaphore, it disappears for all users as soon as any of them removes it. Its value then reads as 0, and the
+    engine link's wake-up channel reports that the peer has exited.
     """
 
     __slots__ = ("_busy", "_removed", "_semaphore", "key")

@@ -1,7 +1,7 @@
 """Linux system calls that some builds of Python lack.
 
-CPython omits a function if the headers that it was built with are too old, as in conda-forge's builds and some of uv's.
-Each function here has the contract of its namesake in ``os`` or ``signal``, and uses that one if it exists.
+CPython omits a function if the headers that it was built with are too old, as in conda-forge's builds and some of uv's. Each
+function here has the contract of its namesake in ``os`` or ``signal``, and calls the standard function if it exists.
 """
 
 from __future__ import annotations

@@ -39,7 +39,7 @@ _LARGEST_MESSAGE = 2 << 20
 
 
 class Waiting(Protocol):
-    """An ``EventQueue`` whose ring is full, as the backlog sees it."""
+    """The backlog's interface to an ``EventQueue`` whose ring is full."""
 
     descriptor: int
     uid: int
@@ -95,7 +95,7 @@ class Backlog:
             self._handle = None
 
     def charge(self, uid: int, events: Iterable[bytes]) -> None:
-        """Count newly queued events against a user's limit. Over the limit, the user's largest queue overflows."""
+        """Count newly queued events against a user's limit. If it is exceeded, call ``overflow`` on the user's largest queue."""
         queued = self._by_user.get(uid)
         if queued is None:
             queued = self._by_user[uid] = QueuedEvents()

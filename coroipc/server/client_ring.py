@@ -16,7 +16,7 @@ Arguments = TypeVarTuple("Arguments")
 Result = TypeVar("Result")
 
 _IN_USE: Final = 1 << 32
-"""Set during an access. The pid alone cannot indicate that, because it is 0 for a process in another PID namespace."""
+"""A flag that is set during an access. A non-zero pid cannot serve as the flag: clients in other PID namespaces have pid 0."""
 
 
 class ClientProcess(NamedTuple):

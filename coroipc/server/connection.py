@@ -22,7 +22,7 @@ BATCH: Final = 64
 """Maximum number of requests read before yielding to other connections."""
 
 SURPLUS_WAKEUPS: Final = 4096
-"""Wake-up bytes without a request after which a client is considered hostile. C clients send none."""
+"""The number of wake-up bytes without a matching request at which a client is considered hostile. C clients send no extras."""
 
 STREAM_WAKEUPS: Final = 6
 COALESCE_SECONDS: Final = 0.001
@@ -81,7 +81,7 @@ def orphan(client: socket.socket) -> None:
 
 
 class Registry(Protocol):
-    """The server, as its connections see it."""
+    """The interface through which connections call their server."""
 
     handler: Handler
     loop: asyncio.AbstractEventLoop
@@ -110,13 +110,13 @@ class Connection:
     orphaned: bool = False
     """Whether ``orphan`` shut the connection down."""
     state: object | None = None
-    """Reserved for the handler."""
+    """Per-connection state that the handler may set."""
     requests: int = 0
     responses: int = 0
     recv_retries: int = 0
     flow_control_count: int = 0
     invalid_request: int = 0
-    """Counted by the handler, as is ``overload``."""
+    """The number of invalid requests. The handler increments this counter and ``overload``."""
     overload: int = 0
     _event_queue: EventQueue = field(init=False)
     _wakeups: int = 0
@@ -210,7 +210,8 @@ class Connection:
         self._event_queue.stop()
         ring = self._files.requests
         ring.refuse()
-        # Bound the drain: a child of the dead client may still be writing, and the semaphore may be corrupt.
+        # Limit the number of remaining requests: a child of the dead client may still be writing, and the semaphore may be
+        # corrupt.
         self._drain = min(ring.unread(), ring.largest // 12)
         self.has_read()
         if not self._gated:
@@ -354,7 +355,7 @@ class Connection:
         if self._leaving and (pending == 0 or self._drain <= 0):
             self.close(self._end_reason)
         elif pending > self.max_message_size:
-            # No budget can cover this request, so it would block the connection and its final drain forever.
+            # This request exceeds any budget, so it would block the connection forever, even while the connection is closing.
             self.close(f"its request is too long ({pending} bytes)")
         elif pending > budget:
             self._gated = True

@@ -1,4 +1,4 @@
-"""The events for one client: they go into its ring with one wake-up byte each, or into an overflow queue if it is full.
+"""Delivers events to one client through its ring, with one wake-up byte each, and queues them while the ring is full.
 
 Source: docs/protocol/ipc.md §4.2 and §4.6.
 """
@@ -27,10 +27,13 @@ REFILL_PARTS: Final = 4
 """The wake-up bytes of a refill are sent in this many parts, so that the next refill starts while the client is reading."""
 
 PAUSE_FROM: Final = 1 / 64
-"""The fraction of its limit above which a slow reader's requests are throttled."""
+"""The fraction of its queue limit above which a slow client's requests are throttled."""
 PAUSE: Final = 0.01
 LONGEST_PAUSE: Final = 1.0
-"""The pause in seconds starts at ``PAUSE``, doubles at a quarter of the limit, and reaches this value at half of it."""
+"""The longest pause, in seconds, in reading a throttled client's requests.
+
+The pause starts at ``PAUSE``, doubles when the queue is at a quarter of its limit, and reaches this value at half the limit.
+"""
 PORTION: Final = 65536
 LARGEST_PORTION: Final = 1 << 20
 """Bounds on the bytes of requests read between pauses. The amount doubles after each pause in which the client read nothing."""
@@ -65,8 +68,8 @@ class Owner(Protocol):
 class EventQueue:
     """The outgoing events of one connection.
 
-    ``dispatched`` counts the events written to the ring. So does ``sent``, but as upstream does, it is reset whenever queueing
-    starts or stops.
+    ``dispatched`` counts the events written to the ring. ``sent`` counts the same events but, as in upstream, is reset whenever
+    queueing starts or stops.
     """
 
     _owner: Owner
@@ -179,7 +182,7 @@ class EventQueue:
             self._owner.close(reason)
             return
         self._release(self._queue)
-        # Keep the queue non-empty, so that ``put`` never writes events after the gap.
+        # Keep the queue non-empty, so that ``put`` never writes the events that follow the dropped ones.
         self._queue = deque((b"",))
         try:
             self._free_at_loss = self._ring.free_bytes()

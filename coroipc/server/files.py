@@ -134,7 +134,10 @@ def sweep(pid_is_dead: Callable[[int], bool], base: str = DEFAULT_DIRECTORY, sec
 
 
 def is_spare(descriptor: int) -> bool:
-    """Return whether a descriptor is in the reserved range. The kernel allocates the lowest free number, so few remain."""
+    """Return whether a descriptor is in the reserved range.
+
+    The kernel allocates the lowest free number, so such a descriptor means that few are left.
+    """
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
     return limit != resource.RLIM_INFINITY and descriptor >= limit - SPARE_DESCRIPTORS
 
@@ -152,13 +155,14 @@ def _hand_over(directory: str, uid: int, gid: int) -> None:
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
     try:
         os.fchmod(descriptor, 0o770)
-        with suppress(PermissionError):  # Not root: either the client has the same user, or its open fails.
+        # Only root may chown. An unprivileged server's client either has the same user or fails to open the files.
+        with suppress(PermissionError):
             os.fchown(descriptor, uid, gid)
     finally:
         os.close(descriptor)
 
 
 def _refuse(header: str, uid: int) -> None:
-    """Mark a ring as refused without mapping it, since its client owns the file."""
+    """Mark a ring as closed to writers. The file is not mapped, because the client owns it and could truncate it."""
     with suppress(OSError), open(open_owned(header, uid), "r+b", buffering=0) as file:
         os.pwrite(file.fileno(), bytes(4), 4 * REFERENCE_COUNT)

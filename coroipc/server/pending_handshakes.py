@@ -44,7 +44,7 @@ class PendingHandshakes:
         expiry = self._loop.call_later(HANDSHAKE_TIMEOUT, self._discard, connection)
         self._sockets[connection] = _Request(expiry)
         self._loop.add_reader(connection.fileno(), self._readable, connection)
-        # C clients have usually sent their request by the time it is accepted.
+        # A C client has usually sent its request by the time its connection is accepted.
         self._readable(connection)
 
     def close(self) -> None:

@@ -10,15 +10,18 @@ REFERENCE_SIZE: Final = 8
 
 
 class QueuedEvents:
-    """The members of a group share each event, so it counts once, plus a reference for each further queue."""
+    """The memory used by one user's queued events.
+
+    Several queues may share an event. Its size is counted once, plus ``REFERENCE_SIZE`` for each additional queue.
+    """
 
     def __init__(self) -> None:
         self.size = 0
         self._references: dict[int, int] = {}
-        """By the event's ``id``, which stays valid because the queues keep the event alive."""
+        """The number of queue references to each event, keyed by its ``id``, which is stable while the event is queued."""
 
     def add(self, events: Iterable[bytes]) -> None:
-        """Count events that a queue has taken."""
+        """Count events that were added to a queue."""
         references = self._references
         for event in events:
             key = id(event)

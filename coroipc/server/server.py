@@ -167,7 +167,7 @@ class Server:
         if not _answer(connection, connection_response(0, max_message_size, identifier, files.prefixes)):
             files.remove()
             with suppress(OSError):
-                connection.shutdown(socket.SHUT_RDWR)  # ``on_accept`` may have kept a copy.
+                connection.shutdown(socket.SHUT_RDWR)  # ``on_accept`` may have kept a duplicate of the socket.
             connection.close()
             return
         self.connections[identifier] = accepted
@@ -180,7 +180,7 @@ class Server:
             raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
         readers = (other.read_only and not other.closed for other in self.connections.values())
         if read_only and sum(readers) >= READ_ONLY_CONNECTION_LIMIT:
-            # Libraries report EMFILE as if the daemon were down, which would be a false alarm.
+            # Use EAGAIN, because the client libraries would report EMFILE as if the daemon were down.
             raise OSError(errno.EAGAIN, f"the limit of {READ_ONLY_CONNECTION_LIMIT} read-only connections is reached")
         same_user = (other.uid == client.uid and not other.closed for other in self.connections.values())
         if client.uid and sum(same_user) >= self._user_connection_limit:

@@ -31,7 +31,7 @@ class SharedFile:
     __slots__ = ("_descriptor", "size")
 
     def __init__(self, descriptor: int, size: int) -> None:
-        """Use ``take``."""
+        """Do not construct this directly; use ``take``."""
         self._descriptor = descriptor
         self.size = size
 
