@@ -40,7 +40,7 @@ JOBS_LIMIT = 256
 SHRUNK_LIMIT = 3
 """Maximum number of failing seeds that one command shrinks."""
 CAMPAIGN = ("--level", "cluster", "--links", "1-2", "--encrypted", "--nodes", "2-5", "--minutes", "0.5")
-"""The options with which ``run`` and ``replay`` reproduce a campaign's runs."""
+"""The options with which ``run`` and ``replay`` reproduce the runs of the ``campaign`` command."""
 CAMPAIGN_SEEDS = (1, 1000)
 PROGRESS_SEEDS = 50
 """Number of seeds between a campaign's progress lines, which show where to resume."""
@@ -181,7 +181,7 @@ def _run_seeds(options: argparse.Namespace, seeds: range) -> Generator[TaskResul
     def run_seed(seed: int) -> Report:
         plan = _plan(options, seed)
         adapt, prepare = changes(_mutant(plan, options.defect))
-        sink = (lambda _line: None) if options.digest else None  # Without a sink, nothing is traced.
+        sink = (lambda _line: None) if options.digest else None  # A digest needs a trace, and tracing is off without a sink.
         return execute(plan, sink=sink, adapt=adapt, prepare=prepare)[0]
 
     return parallel_map(run_seed, seeds, options.jobs)

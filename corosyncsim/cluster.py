@@ -93,7 +93,7 @@ class Cluster:
         self.odd_nodes = OddNodes(self, make)
         self._machines = self.nodes | self.odd_nodes.nodes
 
-    # Manual control, for tests and scenarios.
+    # Methods with which tests and scenarios control the cluster.
 
     def start(self) -> None:
         """Start every node."""
@@ -155,7 +155,8 @@ class Cluster:
         seal = self.key_file.crypto(salts(self.plan.seed, str(node.process))) if self.key_file else None
         settings = config(options, node.node_id, node.listing.hosts, self.parameters.token)
         links = KnetLinks(node.node_id, settings, seal, options.interface_mtu, self.networks, node.now)
-        if self.plan.aged and node.incarnation == 1:  # Peers recognise a restart by sequence number 0.
+        # Age only the first incarnation: a restarted node must begin at sequence number 0, by which its peers detect the restart.
+        if self.plan.aged and node.incarnation == 1:
             links.knet._sequence = ageing.AGED_KNET_SEQUENCE
         if node.node_id in self.link_defects:
             self.link_defects[node.node_id](links.knet)

@@ -132,7 +132,7 @@ class _Path:
     last_arrival: float = 0.0
     in_flight: int = 0
     epoch: int = 0
-    """Datagrams sent in an earlier epoch do not arrive."""
+    """The path's generation number. Datagrams that were sent in an earlier generation are dropped."""
     cuts: int = 0
     size_limits: list[int] = field(default_factory=list)
     muted_types: list[int] = field(default_factory=list)
@@ -170,7 +170,7 @@ class Network:
         self.ingress: dict[int, Bottleneck] = {}
         """The bottleneck for each host's incoming datagrams."""
         self.host_loss: dict[int, float] = {}
-        """By host: the share of its datagrams that are lost, in both directions."""
+        """The share of each host's datagrams that are lost, in both directions."""
         self._backpressure = conditions.backpressure
         self._damaged = damaged or _damaged
         self._carries_frames = damaged is None
@@ -217,7 +217,10 @@ class Network:
         return bool(self._paths[source, destination].muted_types)
 
     def swallows(self, source: int, destination: int, frame_type: int) -> bool:
-        """Return whether a frame is muted, and count it if so. The receiver calls this, because knet packets hide the type."""
+        """Return whether a frame's type is muted on this path, and count the frame if so.
+
+        The receiver calls this, because the type is not visible inside a knet packet.
+        """
         swallowed = frame_type in self._paths[source, destination].muted_types
         self.counters.cut += swallowed
         return swallowed
@@ -235,7 +238,7 @@ class Network:
         for path in self._paths.values():
             path.epoch += path.source == source
 
-    # Sending.
+    # Sending datagrams.
 
     def accepts(self, source: int, count: int) -> int:
         """Return how many of ``count`` datagrams the host's queue would accept now."""

@@ -114,7 +114,7 @@ def execute(
         cluster.recorder.note("phase", "quiet")
         history.quiet = quiet_phase(cluster)
     except OSError:
-        raise  # The core does no I/O, so the trace's reader must have closed the pipe.
+        raise  # The core does no I/O, so this must come from writing the trace to a closed pipe.
     except Exception as error:
         raised = (raised_by(cluster, error),)
     return evaluate(cluster, injector, raised), history

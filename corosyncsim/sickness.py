@@ -126,7 +126,7 @@ class Outcome(NamedTuple):
 
 @dataclass(slots=True)
 class VotingRing:
-    """A running ring of nodes 1 to n, whose votes are set directly instead of by votequorum."""
+    """A running ring of nodes 1 to n, whose votes are set directly rather than obtained from votequorum."""
 
     cluster: Cluster
 
@@ -155,7 +155,8 @@ class VotingRing:
             return voting
 
         timeouts = {"quarantine_hold": DEFAULTS["quarantine_hold"], **settings}
-        barrier = nodes < NODES_LIMIT  # Higher ids do not fit into a message, so these rings do not synchronise.
+        # Higher node ids do not fit in a message's identity field, so larger rings skip the synchronisation barrier.
+        barrier = nodes < NODES_LIMIT
         plan = Plan(seed, tuple(weights), timeouts, Conditions(delay=0.0002), _IDLE, barrier, (), 0.0)
         cluster = Cluster(replace(plan, knet=KnetOptions() if knet else None), adapt=adapt)
         cluster.start()

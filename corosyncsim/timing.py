@@ -1,4 +1,4 @@
-"""Derives from a run's plan the times that the checkers use in their bounds."""
+"""Derives the checkers' time bounds from a run's plan."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from corosyncsim.plan.options import SYNC_TIMEOUT, Options
 from corosyncsim.record.history import Timing
 
 JOINS: Final = 4
-"""Join intervals needed for all members to agree on their sets."""
+"""Join intervals needed for all members to agree on the sets of live and failed nodes."""
 ROTATIONS: Final = 20
 """Token rotations to form a ring: two for commit, up to six for recovery, and three for each of four synchronised services."""
 SLOWEST_HOP: Final = 2.0
@@ -19,7 +19,7 @@ BACKLOG: Final = 2_200_000
 """Bytes that recovery may have to retransmit if clients send huge messages: two messages of the maximum size."""
 AMPLE_RATE: Final = 1e9
 AMPLE_QUEUE: Final = 1000
-"""Links with this rate and queue neither drop nor noticeably delay a burst."""
+"""Links with ``AMPLE_RATE`` and a queue of this length neither drop nor noticeably delay a burst."""
 
 
 def ample(plan: Plan) -> bool:

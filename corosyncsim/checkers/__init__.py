@@ -119,10 +119,13 @@ PROPERTIES: dict[int, str] = {
 }
 """Property names by number."""
 ABOVE_THE_RING: Final = (16, 17, 18, 19, 20, 21, 26, 27, 28)
-"""Properties that need full nodes, because they are checked against what clients observe."""
+"""The properties that are checked against what clients observe, and so need nodes that run the executive and engines."""
 ON_BARE_RINGS: Final = frozenset(PROPERTIES).difference(ABOVE_THE_RING)
 ON_FULL_NODES: Final = frozenset(PROPERTIES) - frozenset((1, 2, 7, 8, 9, 10, 11, 12))
-"""The properties checked on full nodes. The ring's checkers cannot identify their messages, so property 17 checks delivery."""
+"""The properties checked on nodes that run the executive and engines.
+
+The ring-level checkers cannot identify those nodes' messages, so property 17 checks their delivery instead.
+"""
 
 
 def check_history(history: History) -> Iterator[Violation]:

@@ -16,7 +16,10 @@ PROPERTY = Property(8, "failure atomicity")
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Report messages delivered by only some of the processes that moved together. Linear in the number of deliveries."""
+    """Report messages delivered by only some of the processes that changed configuration together.
+
+    Linear in the number of deliveries.
+    """
     companions: dict[tuple[Ring, Ring], list[Epoch]] = {}
     for epochs in history.epochs.values():
         for epoch in epochs:

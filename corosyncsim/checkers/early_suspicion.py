@@ -48,9 +48,9 @@ class _Incarnation:
     members: tuple[int, ...] = ()
     has_joined: bool = False
     justified: set[int] = field(default_factory=set)
-    """Nodes that it may suspect immediately, because others suspect them or they suspect this node."""
+    """Nodes that this node may suspect immediately, because others suspect them or they suspect this node."""
     reporters: set[int] = field(default_factory=set)
-    """Nodes that have reported a suspicion, and so may be excluded as one end of a broken pair."""
+    """Nodes that have reported a suspicion, and so may be excluded as one of two nodes that cannot reach each other."""
     left: set[int] = field(default_factory=set)
     exited: set[int] = field(default_factory=set)
     refusals: set[int] = field(default_factory=set)
@@ -58,7 +58,7 @@ class _Incarnation:
     proc: frozenset[int] = frozenset()
     suspected: frozenset[int] = frozenset()
     changed: float = -inf
-    """When the sets in its joins last changed."""
+    """When the membership sets in this node's join messages last changed."""
     grace_until: float = -inf
     """End of the grace period that follows a pause."""
 
@@ -117,9 +117,9 @@ class EarlySuspicions:
             incarnation.exited.add(join.sender)
 
     def join_sent(self, node_id: int, join: Join, now: float, clock: float) -> None:
-        """Check an outgoing join.
+        """Check an outgoing join message.
 
-        Suspicions in the first join of a round need evidence, and later ones need enough elapsed time.
+        A suspicion in the first join of a membership round needs evidence. A suspicion in a later join needs enough elapsed time.
         """
         incarnation = self._incarnations[node_id]
         proc, failed = frozenset(join.proc), frozenset(join.failed)

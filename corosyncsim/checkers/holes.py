@@ -51,6 +51,6 @@ def _holes(history: History, epoch: Epoch, places: Places) -> Iterator[tuple[flo
 
 
 def _furthest(epoch: Epoch, deliveries: list[Delivered], places: Places) -> int:
-    """Return the highest position on the epoch's ring among ``deliveries``, or -1 if there is none."""
+    """Return the highest position in the ring's order among ``deliveries`` sent on the epoch's ring, or -1 if there are none."""
     found = [places[delivery.message] for delivery in deliveries if delivery.message in places]
     return max((place for ring, place in found if ring == epoch.ring), default=-1)

@@ -4,8 +4,8 @@ This holds with the default knet and totem timeouts, on links without random los
 tick after half the token timeout. A token lost on it is retransmitted over another link one token retransmit timeout later.
 Together with an idle ring's hold time, this adds up to slightly less than the token timeout.
 
-As in upstream, it does not hold shortly after another fault. A link's timeout is longer during its first ten seconds and after an
-outage, and a recovered link needs three pongs before it can replace another.
+As in upstream, the property does not hold shortly after another fault. A link's timeout is longer during its first ten seconds
+and after an outage, and a recovered link needs three pongs before it can replace another.
 
 Source: docs/protocol/knet.md §3.1 to §3.4.
 """

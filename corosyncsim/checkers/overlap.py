@@ -36,7 +36,7 @@ def _apart(first: Belief, second: Belief) -> bool:
 def quorum_overlap(history: History, nodes: int, end: float) -> float:
     """Return a run's longest quorum overlap up to ``end``, excluding time during which a node was paused and could not act.
 
-    A bare ring has no quorum service, so any majority of the ``nodes`` counts as quorate.
+    A run without services has no quorum service, so any majority of the ``nodes`` counts as quorate.
     """
     beliefs = beliefs_of(history) if history.services else _majorities(history, nodes)
     return longest_overlap([part for belief in beliefs for part in _scheduled(belief, history, end)])

@@ -36,7 +36,7 @@ class Segment(NamedTuple):
     member: ClientJournal
     steps: list[Step]
     joins: bool
-    """Whether it starts with the member's own join, partway through the ring's history."""
+    """Whether the segment starts with the member's own join, partway through the ring's history."""
     ends: bool
     """Whether the member exited or was disconnected, and so missed the ring's remaining events."""
     next_ring: RingId | None = None
@@ -165,7 +165,8 @@ def _divergence(one: Segment, other: Segment, history: History, ring: Ring) -> s
     """
     first, second = _overlap(one, other)
     lengths = len(first), len(second)
-    if one.next_ring != other.next_ring:  # Transitions to different rings have different changes.
+    # Members that move to different rings see different membership changes in the transition.
+    if one.next_ring != other.next_ring:
         lengths = len(first) - one.transition_length, len(second) - other.transition_length
     for index, (mine, theirs) in enumerate(zip(first[: lengths[0]], second[: lengths[1]], strict=False)):
         if mine[1:] == theirs[1:]:
@@ -198,13 +199,13 @@ def _from(join: Step, steps: list[Step]) -> list[Step]:
 
 
 def _sees_leave(steps: Sequence[Step], other: ClientJournal) -> bool:
-    """Return whether ``steps`` report that ``other`` left, or contain no membership change, so that the report may be pending."""
+    """Return whether ``steps`` report that ``other`` left, or might still report it because they have no membership change."""
     changes = [step for step in steps if isinstance(step, Changed)]
     return not changes or any(place(other) == (node, pid) for change in changes for node, pid, _ in change.left)
 
 
 def _cut_off(ended: Segment, other: Segment, history: History, ring: Ring) -> bool:
-    """Return whether the members' nodes were partitioned and the first member exited before it could be notified."""
+    """Return whether the two members' nodes were partitioned, and the member of ``ended`` exited before it could be notified."""
     member = ended.member
     if not ended.ends:
         return False

@@ -1,8 +1,8 @@
 """Property 18, quorum: two disjoint parts of the cluster are never quorate at the same time.
 
-Each decision must follow from the members' votes and the quorum options (``corosyncsim.record.electorate``). A node keeps its
-decision until the next one; property 27 limits how long it may conflict with a later one elsewhere. Source: votequorum(5);
-docs/protocol/services.md §4.
+Each decision must follow from the members' votes and the quorum options (``corosyncsim.record.electorate``). A decision stays in
+force until the node's next decision; property 27 limits how long it may conflict with a later decision on another node. Source:
+votequorum(5); docs/protocol/services.md §4.
 """
 
 from __future__ import annotations

@@ -2,11 +2,11 @@
 
 Two quorate nodes conflict if the membership of one lacks the other. The bounds follow from the timers (``Timing``):
 
-- After a clean partition of a stable ring, both sides run the same timers, regardless of crashes on the winning side. They differ
-  by the time that an idle ring holds the token, and by the time to form a ring. A leave or a join starts the timers early, as in
-  Corosync.
-- Otherwise Totem may need two membership rounds, because the first can fail on stale information. Each fault restarts this clock,
-  and the clock stops during faults under which Totem guarantees no progress, such as a one-way cut or a stalled process.
+- After a clean partition of a stable ring, both sides run the same timers, regardless of crashes on the winning side. Their
+decisions differ by the time that an idle ring holds the token, and by the time to form a ring. A leave or a join starts the
+timers early, as in Corosync. - Otherwise Totem may need two membership rounds, because the first can fail on stale information.
+Each fault restarts this clock, and the clock stops during faults under which Totem guarantees no progress, such as a one-way cut
+or a stalled process.
 
 The second bound also applies to a quorum that depends on a device which no longer votes.
 """
@@ -109,7 +109,10 @@ def _votes(polls: list[Poll], timeout: float) -> Iterator[Span]:
 
 
 def _overdue(span: Span, excused: Iterable[Span], bound: float) -> float | None:
-    """Return the first time in ``span`` that is ``bound`` seconds clear of the sorted ``excused`` spans, or None."""
+    """Return the first time at which ``span`` has lasted ``bound`` seconds without overlapping an ``excused`` span, or None.
+
+    ``excused`` must be sorted.
+    """
     since, end = span
     for begins, ends in excused:
         if begins > since + bound:
@@ -119,7 +122,10 @@ def _overdue(span: Span, excused: Iterable[Span], bound: float) -> float | None:
 
 
 def _parted_cleanly(history: History, timing: Timing, loser: Belief, winner: Belief, healed: float) -> bool:
-    """Return whether one partition of a stable ring explains the conflict, with at most ``ENDINGS`` on the winning side."""
+    """Return whether a single partition of a stable ring explains the conflict.
+
+    The only other faults allowed are those in ``ENDINGS``, on the side that keeps quorum.
+    """
     assert history.services is not None
     if not timing.lossless or timing.device or winner.node_id not in loser.members:
         return False

@@ -19,7 +19,7 @@ from libvotequorum.messages import Request
 
 PROPERTY = Property(28, "responsiveness")
 BOUND: Final = 0.25
-"""Seconds allowed for a response, excluding injected stalls of the node's processes. It depends on no ring timer."""
+"""Seconds allowed for a response, excluding injected stalls of the node's processes. No ring timer affects it."""
 
 
 def check(history: History) -> Iterator[Violation]:

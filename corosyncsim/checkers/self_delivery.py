@@ -28,5 +28,5 @@ def check(history: History) -> Iterator[Violation]:
 
 
 def _settled(history: History, epoch: Epoch) -> bool:
-    """Return whether the run drained, so that the messages of a final epoch had time to arrive."""
+    """Return whether all queues drained at the end of the run, so that messages sent in the last configuration could arrive."""
     return history.quiet is not None and history.quiet.drained_at is not None

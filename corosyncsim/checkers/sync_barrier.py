@@ -31,7 +31,7 @@ def check(history: History) -> Iterator[Violation]:
             if not isinstance(entry, MessageReceived):
                 continue
             for early in waiting.get((client.node_id, entry.sender, entry.size, entry.digest), ()):
-                # Only the client's own incarnation of the node matters, because earlier ones had exited by then.
+                # Earlier incarnations of the client's node need no check, because they had exited before this client ran.
                 due = released.get((early.node_id, early.ring_id))
                 if early.time <= entry.time and (due is None or entry.time < due):
                     expected = f"{client} should receive {entry.digest:08x} only after ring {early.ring_id} is synchronised"
@@ -46,7 +46,10 @@ def _residue(journal: Journal) -> Iterator[Violation]:
 
 
 def _releases(journal: Journal) -> dict[tuple[int, RingId], float]:
-    """Return when each node finished synchronising on each ring, or left it. Clients may receive its messages from then on."""
+    """Return when each node finished synchronising on each ring, or left the ring.
+
+    From then on, the node's clients may receive that ring's messages.
+    """
     released: dict[tuple[int, RingId], float] = {}
     for process, events in journal.nodes.items():
         for event in events:

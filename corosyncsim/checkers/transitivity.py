@@ -1,8 +1,9 @@
 """Property 22: the ring remains stable when connectivity is not transitive.
 
-This holds if there is one broken pair, or if all broken pairs share a node. The nodes that can reach each other keep one
-configuration, and retry a broken pair at most once per back-off period. It is checked while such a cut is the only fault, after
-the nodes have had time to detect it. ``corosyncd.totem.connectivity`` implements the rule.
+This holds if there is one broken pair (two nodes that cannot reach each other), or if all broken pairs share a node. The nodes
+that can reach each other keep one configuration, and retry a broken pair at most once per back-off period. The property is
+checked while such a cut is the only fault, after the nodes have had time to detect it. ``corosyncd.totem.connectivity``
+implements the rule.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ SETTLING: Final = 4.0
 """Detection time as a multiple of the merge bound. It allows for two consecutive suspicions, each followed by a new ring."""
 CONFIGURATIONS_A_TRIAL: Final = 2
 FIRST_BACKOFF: Final = 30.0
-"""Seconds, as specified in docs/internals/membership.md."""
+"""The first back-off period in seconds, as specified in docs/internals/membership.md."""
 
 
 def check(history: History) -> Iterator[Violation]:
@@ -61,7 +62,7 @@ def _share_a_node(cuts: list[InjectedFault]) -> bool:
 
 
 def _excluded(cuts: list[InjectedFault]) -> set[int]:
-    """Return the excluded node of each broken pair: the one that is in more broken pairs, or else the one with the higher id."""
+    """Return the node to exclude from each pair that cannot communicate: the node in more such pairs, or else the higher id."""
     count = Counter(node for pair in {frozenset(cut.nodes) for cut in cuts} for node in pair)
     return {max(cut.nodes, key=lambda node: (count[node], node)) for cut in cuts}
 

@@ -164,7 +164,7 @@ class Mutated:
         self.core.count_refusals(count)
 
     def port_refused(self, node: int, now: float) -> None:
-        """Run the mutation's hook."""
+        """Notify the mutation that a node's port is closed."""
         self._mutation.refused(self.core, node, now)
 
 
@@ -284,7 +284,7 @@ class LosesSubmissions(Mutation):
 
 
 class IgnoresPauses(Mutation):
-    """Ignores its own pauses, and so blames other nodes for the silence."""
+    """Ignores pauses of its own process, and so treats the other nodes as failed after a pause."""
 
     def notices_pauses(self) -> bool:
         return False
@@ -371,7 +371,7 @@ class HastySafeDelivery(Mutation):
 
 
 class TrustsIcmp(Mutation):
-    """Evicts a node after ``refusals`` "port unreachable" errors in the given state, either once or ``repeatedly``."""
+    """Evicts a node after receiving ``refusals`` "port unreachable" errors in the given state, either once or ``repeatedly``."""
 
     def __init__(self, refusals: int, state: State = State.OPERATIONAL, *, repeatedly: bool = False) -> None:
         self._refusals = refusals

@@ -123,7 +123,8 @@ class Injector:
         node.crash()
 
         def restart() -> None:
-            # A node restarted early by the quiet phase keeps its disk: see the operational rule in ``faults``.
+            # If the quiet phase restarts the node early, keep its disk: a node that lost its disk may rejoin only after the
+            # others have noticed its absence.
             if node.incarnation == incarnation and self._cluster.kernel.now >= fault.time + fault.duration:
                 node.lose_storage()
             node.start()
@@ -202,7 +203,7 @@ class Injector:
         return _apply(Network.limit_size, Network.lift_size_limit, self._networks(fault), limits)
 
     def _reject(self, fault: Fault) -> Undo:
-        """Put a rejecting firewall between two nodes, from the first to the second or in both directions."""
+        """Put a firewall that returns ICMP errors between two nodes, from the first to the second or in both directions."""
         one, other = fault.nodes
         from_router = fault.number == faults.FROM_ROUTER
         paths = [(one, other, 0 if from_router else other), (other, one, 0 if from_router else one)]

@@ -18,16 +18,16 @@ LEAST_TOKEN: Final = 1000
 PER_LINK_KINDS: Final = frozenset((*LOSSES, faults.BLACK_HOLE, faults.STORM, faults.REJECT))
 """Fault kinds that can be confined to one link."""
 ONE_LINK: Final = 0.7
-"""Probability that such a fault is confined to one link."""
+"""Probability that a fault of a kind in ``PER_LINK_KINDS`` is confined to one link."""
 CALM: Final = 0.5
 """Share of multi-link runs whose only faults are single link failures, one at a time."""
 CYCLES: Final = 0.5
-"""Share of the remaining runs that combine packet loss with reused knet sequence numbers."""
+"""Share of the runs not selected by ``CALM`` that combine packet loss with reused knet sequence numbers."""
 LONGEST_DELAY: Final = 0.001
-"""Maximum delay in seconds. The default timeouts leave a margin of only tens of milliseconds."""
+"""Maximum network delay in seconds. The default timeouts leave a margin of only tens of milliseconds."""
 CONSENSUS: Final = 1.2
 SETTLED: Final = 13.0
-"""Seconds before each link failure, so that all links are up and use their configured timeout."""
+"""Fault-free seconds before each link failure, so that all links are up and use their configured timeout."""
 
 
 def draw_with_links(

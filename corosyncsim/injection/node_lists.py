@@ -30,7 +30,7 @@ from corosyncsim.plan.listing import (
 )
 
 NOBODY: Final = 60
-"""Higher than every node id and host number in a simulated cluster."""
+"""A number above every node id and host number in a simulated cluster."""
 STEADY: Final = Load(pause=0.1, burst=1, large=0.0, largest=0, answers=0.0)
 """A continuous load, so that a stalled ring shows up as a gap in deliveries."""
 
@@ -44,7 +44,7 @@ def mistake(random: Random, hosts: Sequence[int], right: Sequence[int], host: in
     nobody = NOBODY + host
     one, two = random.sample(right, 2)
     names = {where: where for where in hosts}
-    """Node ids by host."""
+    """The node id that the wrong list gives to each host."""
     if kind == OWN_ID:
         names[host] = nobody
     elif kind == OTHER_ID:
@@ -66,7 +66,7 @@ def mistake(random: Random, hosts: Sequence[int], right: Sequence[int], host: in
 
 
 def with_mistakes(plan: Plan) -> Plan:
-    """Replace the plan's faults with wrong node lists, which fewer than half of the nodes start with or reload."""
+    """Replace the plan's faults with wrong node lists. Fewer than half of the nodes get one, at startup or on a reload."""
     random = Random(plan.seed * 2_654_435_761 + 3)
     hosts = plan.node_ids
     wrong = random.sample(hosts, random.randint(1, (len(hosts) - 1) // 2))

@@ -56,7 +56,7 @@ def _options(random: Random, plan: Plan, options: Options) -> Options:
             window = plan.timeouts["token"] / 1000 * random.choice((0.5, 2.0))
             return replace(options, last_man_standing=window, tie_breaker=random.choice(("", "lowest")) if count % 2 == 0 else "")
         case "downscale":
-            away = 2 * plan.timeouts["token"] / 1000  # Long enough for several nodes to leave.
+            away = 2 * plan.timeouts["token"] / 1000  # A restart delay in which several nodes can leave.
             return replace(options, allow_downscale=True, expected_votes=random.randint(2, count - 1), restart_delay=away)
         case "ffsplit" | "lms" as algorithm:
             return replace(options, device=algorithm, device_timeout=random.choice(DEVICE_TIMEOUTS))

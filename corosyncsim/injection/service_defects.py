@@ -30,7 +30,7 @@ from corosyncsim.services.stack import SETTINGS_PREFIX, Port, Stack
 from libvotequorum.messages import QdevicePollRequest, Request
 
 PERIOD: Final = 5
-"""A recurring defect acts on one call in this many."""
+"""A recurring defect acts once every this many calls."""
 
 
 class _EveryNth:
@@ -145,7 +145,7 @@ class _Hasty(Router):
     __slots__ = ()
 
     def hold(self) -> None:
-        """Pass on messages that follow the last barrier, even though some engines have not activated yet."""
+        """Pass on the messages that follow the last synchronisation barrier, even if some engines are not yet activated."""
 
 
 def _hasty(stack: Stack) -> None:
@@ -153,7 +153,7 @@ def _hasty(stack: Stack) -> None:
 
 
 class _KeepsEverything(Port):
-    """Queues sync data without its round's tag, so that it cannot be withdrawn."""
+    """Queues sync data without tagging it with its synchronisation round, so that it cannot be withdrawn."""
 
     def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0) -> None:
         super().submit(group, messages, queue, 0 if queue is Queue.SYNC else tag)
@@ -191,7 +191,10 @@ def _disconnect_bystanders(stack: Stack) -> None:
 
 
 def _answer_if(stack: Stack, rule: Callable[[Callable[[], bool]], bool]) -> None:
-    """Let ``rule`` decide whether an engine may answer; it is given the engine's own check."""
+    """Let ``rule`` decide whether an engine may reply to clients.
+
+    ``rule`` receives the engine's original check as its argument.
+    """
     spawn = stack._spawn
 
     def spawn_overruled(action: SpawnEngine) -> None:

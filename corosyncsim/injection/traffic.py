@@ -17,22 +17,28 @@ RATES: Final = (0.0, 10e6, 100e6, 1e9, 1e9)
 """Link rates in bits per second, where 0 is unlimited."""
 QUEUES: Final = (100, 1000, 1000, 10_000)
 SHORTEST_SILENT_QUEUE: Final = 1000
-"""Shorter queues apply backpressure instead of dropping packets; losing most copies of large frames would break any ring."""
+"""The shortest queue that drops packets when full.
+
+Shorter queues apply backpressure instead, because losing most copies of large frames would break any ring.
+"""
 UTILISATION: Final = 0.3
 """Mean link utilisation. Bursts still saturate the link; constant overload would only leave a backlog for the quiet phase."""
 HUGE_BYTES: Final = 150_000
 """Maximum bytes per second in huge messages, or about a dozen messages in 30 s. More would dominate the CPU time."""
 MESSAGES: Final = 100
-"""Maximum messages per second from all clients, excluding a stream."""
+"""Maximum messages per second from all clients, excluding any high-rate streaming client."""
 IDLE_ROTATIONS: Final = (30, 6, 3)
-"""``seqno_unchanged_const``. With the default of 30, idle rotations take most of the CPU time, and the token is rarely held."""
+"""Values for ``seqno_unchanged_const``.
+
+With the default of 30, idle rotations take most of the CPU time, and the token is rarely held.
+"""
 OVERHEAD: Final = 400
 """Header bytes per message."""
 STREAMING: Final = 0.1
 """The share of runs in which a client sends fast enough for token pacing."""
 STREAM_SECONDS: Final = 0.15
 STREAM_DELAY: Final = 0.0001
-"""Network delay in seconds during a stream. Only a fast ring is paced."""
+"""Network delay in seconds in runs with a streaming client. It is low because token pacing applies only to a fast ring."""
 
 
 def with_traffic(plan: Plan) -> Plan:

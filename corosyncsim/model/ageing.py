@@ -16,7 +16,10 @@ AGED_KNET_SEQUENCE: Final = KNET_CYCLE - 100
 
 
 def first_sequence(seed: int) -> int:
-    """Return an aged ring's first sequence number: just below 2**32, or just below 2**31, where Totem's comparison changes."""
+    """Return the first sequence number for a ring with simulated uptime.
+
+    It is just below 2**32, or just below 2**31, where Totem's comparison of sequence numbers changes.
+    """
     return (1 << (32 if seed % 3 else 31)) - 2 - seed * 7 % 60
 
 
@@ -37,7 +40,7 @@ def reuse_knet_sequences(
     def advance_to(target: int) -> None:
         while distance := (target - knet._sequence) % KNET_CYCLE:
             for network in networks:
-                network.expire(node.node_id)  # No datagram is in flight for a whole cycle.
+                network.expire(node.node_id)  # No real datagram stays in flight for a whole cycle of sequence numbers.
             sequence = knet._sequence = (knet._sequence + min(distance, WINDOW // 2) - 1) % KNET_CYCLE + 1
             filler = fragments(b"\0", sequence, node.node_id, payload=1, to_all=True)
             for peer in peers:

@@ -1,4 +1,7 @@
-"""The user of a bare ring: it sends self-identifying messages, and replaces synchronisation with a single barrier."""
+"""The layer above a bare ring, that is, a ring without an executive or engines.
+
+It sends self-identifying messages, and replaces synchronisation with a single barrier.
+"""
 
 from __future__ import annotations
 

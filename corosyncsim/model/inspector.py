@@ -25,7 +25,7 @@ class Inspector:
     def stepped(self, process: Process, core: RingCore) -> None:
         """Report the node's progress to the recorder, unless it is unchanged since the last step."""
         while type(core) is not Ring:
-            wrapped = getattr(core, "core", None)  # A deliberate defect wraps the ring.
+            wrapped = getattr(core, "core", None)  # If a defect is injected, the real ring is inside a wrapper.
             if wrapped is None:
                 return
             core = wrapped

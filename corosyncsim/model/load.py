@@ -1,4 +1,4 @@
-"""The workload of a bare ring: bursts of messages and replies, throttled when the ring is slow."""
+"""The workload of a ring without services: bursts of messages and replies, throttled when the ring is slow."""
 
 from __future__ import annotations
 
@@ -37,10 +37,10 @@ class Programs:
         self._bare: dict[int, Bare] = {}
         self._stopped = True
         self.fault_handlers: dict[str, Callable[[Fault], Callable[[], None] | None]] = {}
-        """Empty, because a bare ring has no service faults."""
+        """The handlers of service faults. There are none, because this ring runs no services."""
 
     def upper(self, node: SimulatedNode, core: RingCore) -> Bare:
-        """Create the ring user for a node that is starting."""
+        """Create the layer above the ring for a node that is starting."""
         cluster = self._cluster
         bare = Bare(cluster.recorder, node, core, self._answer, barrier=cluster.plan.barrier)
         self._bare[node.node_id] = bare
@@ -66,7 +66,7 @@ class Programs:
         return message
 
     def still_apart(self) -> list[str]:
-        """Return the reasons why the nodes have not converged: always none, as a bare ring needs only a common configuration."""
+        """Return the reasons why the services have not converged. The list is always empty, because there are no services."""
         return []
 
     @property

@@ -50,7 +50,7 @@ class _Crashed(Exception):
 MakeCore = Callable[[int, int, float], RingCore]
 """Creates a core from the node id, the stored ring sequence number and the current time."""
 MakeRingUser = Callable[["SimulatedNode", RingCore], RingUser]
-"""Creates the ring user each time a node starts."""
+"""Creates the layer above the ring each time a node starts."""
 MakeLinks = Callable[["SimulatedNode"], KnetLinks | None]
 """Creates the knet links each time a node starts, or returns None if the run does not use knet."""
 
@@ -116,7 +116,7 @@ class SimulatedNode:
         """The number of times that the node has started."""
         return self.process.incarnation
 
-    # Faults.
+    # Fault injection.
 
     def start(self) -> None:
         """Start a new incarnation from the state on disk. Does nothing unless the node is down."""
@@ -223,7 +223,10 @@ class SimulatedNode:
         return self._kernel.now + self.clock_ahead
 
     def reload(self, listing: Listing, grace_period: float) -> None:
-        """Reload the node list as the daemon does. Current members that it omits stay listed for a grace period, in seconds."""
+        """Reload the node list as the daemon does.
+
+        Current members that the new list omits stay listed for ``grace_period`` seconds.
+        """
         if self.core is None:
             return
         known = self.listing.addresses()
@@ -235,7 +238,7 @@ class SimulatedNode:
         leaving = {node: self.listing.hosts[node] for node in self.core.members if node in known and node not in listing.hosts}
         self._take_list(self.incarnation, Listing({**listing.hosts, **leaving}))
         if leaving:
-            # Apply whichever list is the most recent by then.
+            # When the grace period ends, apply the list that was read most recently.
             self._kernel.after(grace_period, lambda incarnation: self._take_list(incarnation, self._file), self.incarnation)
 
     def _take_list(self, incarnation: int, listing: Listing) -> None:
@@ -387,7 +390,7 @@ class SimulatedNode:
         else:
             self._crash_point()
 
-    # The driver's NodeIO.
+    # The NodeIO interface, which the driver calls.
 
     def receive(self) -> list[tuple[bytes, int, int]]:
         received: list[tuple[bytes, int, int]] = []

@@ -25,7 +25,7 @@ GAP_BOUND: Final = 2.0
 
 
 class OddNodes:
-    """The nodes whose initial node list keeps them out of the ring. Those with a wrong node id are not checked."""
+    """The nodes whose initial node list keeps them out of the ring. Properties are not checked on those with a wrong node id."""
 
     def __init__(self, cluster: World, make: Callable[[int, Recorder, Callable[[SimulatedNode, RingCore], Bare]], SimulatedNode]):
         """``make`` builds a node from its host number, its recorder and a factory for its ring user."""
@@ -37,7 +37,8 @@ class OddNodes:
         self.nodes: dict[int, SimulatedNode] = {}
         for mistake in plan.mistakes:
             if mistake.host not in plan.node_ids:
-                # A node with the right id may share a ring with others until they notice, so all properties apply to it.
+                # A node with the correct id may share a ring with others until they detect its wrong list, so all properties
+                # apply to it.
                 rightful = mistake.node_id == mistake.host
                 recorder = cluster.recorder if rightful else Recorder(cluster.kernel, cluster.trace, cluster.parameters)
                 self._recorders[mistake.host] = recorder

@@ -52,7 +52,10 @@ class Recorder:
     """Receives every event from the nodes of one run."""
 
     def __init__(self, kernel: Kernel, trace: Trace, parameters: TotemConfig, *, names_messages: bool = True) -> None:
-        """If ``names_messages`` is true, bodies are self-identifying and messages are tracked. Otherwise only frames are."""
+        """If ``names_messages`` is true, track individual messages by the identity in their bodies.
+
+        Otherwise track only frames.
+        """
         self.history = History()
         self.rules = RingRules(parameters.window_size)
         self.suspicions = EarlySuspicions(parameters)
@@ -127,7 +130,7 @@ class Recorder:
         self.note(process, f"resumes after {self._kernel.now - paused_at:.3f} s")
 
     def caught_up(self, process: Process) -> None:
-        """Record that a process is detecting a long pause of its own."""
+        """Record that a process has detected that it was paused for a long time."""
         self.suspicions.resumed(process.node_id, self._clock(process))
 
     def fault_injected(self, kind: str, nodes: tuple[int, ...], duration: float, text: str, link: int | None = None) -> None:

@@ -64,4 +64,4 @@ class RingUser(driver_ports.RingUser, Protocol):
         """Begin a clean shutdown, and call ``SimulatedNode.stop`` when it is complete."""
 
     def end(self, *, machine: bool) -> None:
-        """Clean up after the daemon has exited. ``machine`` is true if the whole host went down."""
+        """Clean up after the daemon has exited. ``machine`` is true if the whole host went down with it."""

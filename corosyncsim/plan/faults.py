@@ -46,7 +46,7 @@ KINDS: Final = (
 KNET_CYCLES: Final = "reuse knet sequences"
 """A fault that needs knet links."""
 KILL_ENGINE, STALL, PROGRAM_STALL, MACHINE_PAUSE = "kill an engine", "stall an engine", "stall programs", "pause a machine"
-"""Faults that need full nodes."""
+"""Faults that need nodes with an executive and engines."""
 DEVICE_CUT: Final = "cut off qnetd"
 """A fault that needs a quorum device."""
 STALLS: Final = frozenset((PAUSE, SLOW, STALL, PROGRAM_STALL, MACHINE_PAUSE))
@@ -54,7 +54,7 @@ STALLS: Final = frozenset((PAUSE, SLOW, STALL, PROGRAM_STALL, MACHINE_PAUSE))
 TYPE_NAMES: Final = ("token", "mcast", "merge", "join", "commit", "cancel")
 """The Totem frame types that can be muted, indexed by their number on the wire."""
 UNAGED_EVERY: Final = 8
-"""One seed in this many starts its sequence numbers at zero, as a real ring does."""
+"""One seed in this many starts its sequence numbers at zero, as a new ring does, rather than just before wraparound."""
 NEED_RUNNING_NODE: Final = frozenset((CRASH, CRASH_IN_STEP, LEAVE, PAUSE, GATHER))
 """Faults that have no effect on a node that is down."""
 
@@ -145,7 +145,10 @@ DISTANCES: Final = {
     "site": Distance((-3.2, -2.2), inf, 1_000_000),
     "far": Distance((-2.0, -1.5), 50.0, 20_000),
 }
-"""One busy site (0.6 to 6 ms), and distant sites (10 to 32 ms), where the window limits seven nodes to about 100 kB/s."""
+"""The network profiles: one busy site (0.6 to 6 ms), and distant sites (10 to 32 ms).
+
+Between distant sites, Totem's window limits seven nodes to about 100 kB/s.
+"""
 
 
 def draw(seed: int, nodes: tuple[int, int], duration: float, distance: str = "site", least_token: int = LEAST_TOKEN) -> Plan:
@@ -212,7 +215,8 @@ def _fault(random: Random, kind: str, time: float, node_ids: tuple[int, ...], co
         case "crash in a step":
             return Fault(time, kind, length, one, number=random.randrange(1, 12))
         case "crash and lose storage":
-            # Operational rule: a node that lost its disk may rejoin only after the others have noticed its absence.
+            # A node that lost its disk may rejoin only after the others have noticed its absence, so keep it down for long
+            # enough.
             return Fault(time, kind, 8.0 * token, one)
         case "rolling restart":
             return Fault(time, kind, length, tuple(random.sample(node_ids, len(node_ids))))

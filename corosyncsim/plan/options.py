@@ -41,7 +41,7 @@ class Options:
     wake_delay: float = 50e-6
     """Mean scheduling delay of a process that has input."""
     frames_at_once: int = 4
-    """Maximum number of link frames that an engine reads per turn."""
+    """Maximum number of frames from the executive that an engine reads each time it is scheduled."""
     start_delay: float = 0.02
     """Mean time from spawning an engine to its first message."""
     restart_delay: float = 0.5

@@ -39,7 +39,7 @@ class Changed(NamedTuple):
     left: frozenset[Address]
     joined: frozenset[Address]
     of_a_round: bool = False
-    """Whether the reasons suggest that synchronisation caused it: nodes left or joined, or processes exited."""
+    """Whether synchronisation may have caused the change, judging by its reasons: nodes left or joined, or processes exited."""
 
 
 class RingChange(NamedTuple):
@@ -81,7 +81,10 @@ class View(NamedTuple):
 
 
 class _Incarnation:
-    """Splits a client's events into views and messages. Changes from synchronisation just before a ring form its transition."""
+    """Splits a client's events into views and messages.
+
+    Membership changes that synchronisation causes just before a new ring are treated as the transition to that ring.
+    """
 
     def __init__(self) -> None:
         self._ring_id: RingId | None = None
@@ -149,7 +152,7 @@ def incarnations(programs: Sequence[Program]) -> list[list[list[Step]]]:
 
 
 def _share_holes(nodes: Sequence[int], steps: Sequence[Sequence[Step]], holes: Sequence[dict[RingId, int]]) -> None:
-    """Extend each hole to the clients on the same node that joined after it, although they missed no message themselves."""
+    """Extend each gap in a client's deliveries to clients that joined later on the same node, even though they missed nothing."""
     for node_id, sequence, behind in list(zip(nodes, steps, [dict(each) for each in holes], strict=True)):
         for ring_id, start in behind.items():
             late = {item for index, ring, item in _items(sequence) if ring == ring_id and index >= start and item is not None}
@@ -204,8 +207,8 @@ def _holes(
     for index, ring_id, item in _items(sequence):
         step = sequence[index]
         if isinstance(step, View) and (step.by_ring or not joined):
-            # A joining client does not know its node's previous ring, so it treats all members as new senders. A sender that was
-            # silent on the previous ring remains new.
+            # A joining client does not know its node's previous ring, so it treats all members as new senders. A sender that sent
+            # nothing on the previous ring also counts as new.
             silent = {each for each in new_senders & step.members if (previous, each) not in spoke}
             new_senders = step.members - step.companions | silent if step.by_ring else step.members
         elif item is not None and joined and ring_id not in found:

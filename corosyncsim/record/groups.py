@@ -72,7 +72,8 @@ class _Reader:
         self._sent: dict[Message, Sent] = {}
 
     def history(self, quiet: Quiet | None) -> History:
-        for own in (True, False):  # A message's view is that of its sender's delivery, or else that of any delivery.
+        # A message belongs to the view in which its sender received it or, failing that, in which any client did.
+        for own in (True, False):
             for process in self._incarnations:
                 self._place_sendings(process, own=own)
         self._find_late_beginnings()
@@ -162,7 +163,10 @@ class _Reader:
         return {place: rank for rank, place in enumerate(_sorted(order, sorted(first, key=lambda place: first[place])), 1)}
 
     def _place_sendings(self, process: Process, *, own: bool) -> None:
-        """Record each unassigned message that a process received (only its ``own``, if set) as sent in the current view."""
+        """Assign each message that a process received to the view in which it arrived, unless it is already assigned.
+
+        With ``own``, consider only the process's own messages.
+        """
         ring = NO_RING
         for step in self._incarnations[process]:
             if isinstance(step, View):
@@ -176,7 +180,7 @@ class _Reader:
     def _find_late_beginnings(self) -> None:
         """Mark a sender's first messages on a ring as begun on an earlier ring if clients from a different ring lack them."""
         arrivals: dict[RingId, dict[Process, tuple[int, int]]] = {}
-        """By ring and process: the number of earlier views, and the rank from which the process was a member on that ring."""
+        """For each ring and process: the number of its earlier views, and the rank (in total order) at which it joined."""
         views: dict[Process, list[Ring]] = {}
         delivered: dict[Process, set[Message]] = {}
         for process, steps in self._incarnations.items():
@@ -231,7 +235,7 @@ class _Reader:
             if isinstance(following, View) and following.by_ring:
                 events.append(self._transition(following, following.companions, self._ranks[ring] * _STEPS + 2))
             elif following is None and failed:
-                # It may have failed while moving alone to a ring that was never reported to it.
+                # The client may have failed while moving alone to a ring that was never reported to it.
                 nowhere = Ring(0, process.node_id)
                 events.append(
                     Installed(events[-1].order + 1, view.time, ConfigurationKind.TRANSITIONAL, nowhere, (process.node_id,))

@@ -85,7 +85,7 @@ class Delivered(NamedTuple):
     size: int
     digest: int
     marked: bool = False
-    """The application was warned that some members may lack this safe message."""
+    """Whether the application was warned that some members may lack this safe message."""
 
 
 class Installed(NamedTuple):
@@ -283,7 +283,7 @@ class History:
         """Return whether two members of ``ring`` later installed different sequences of rings.
 
         The sequence for ``process`` extends one ring past the time ``until``, because its last deliveries may belong to a ring
-        that it was about to leave. A process that fails before then counts as separated.
+        that it was about to leave. A process that fails before then counts as having a different sequence.
         """
         others = self._path.get(other, [])
         rings: list[Ring] = []

@@ -128,13 +128,13 @@ class ClientJournal:
     pid: int
     service: str
     process: Process = NOBODY
-    """The incarnation of the node that it last tried to connect to."""
+    """The incarnation of the node that the client last tried to connect to."""
     group: bytes | None = None
     connected_at: float | None = None
     ended_at: float | None = None
     lost_at: float | None = None
     left_at: float | None = None
-    """When it asked to leave its group."""
+    """When the client asked to leave its group."""
     entries: list[Entry] = field(default_factory=list)
     sent: list[Sent] = field(default_factory=list)
     began_at: float = field(init=False)
@@ -278,7 +278,7 @@ class EngineTimedOut(NamedTuple):
 
 
 class Decided(NamedTuple):
-    """The quorum engine was notified of a decision by votequorum."""
+    """A quorum decision that votequorum sent to the quorum engine."""
 
     time: float
     quorate: bool
@@ -325,7 +325,7 @@ class Early(NamedTuple):
 
 
 class Stale(NamedTuple):
-    """Sync data that was delivered on a different ring from the one that it was created for."""
+    """Synchronisation data that was delivered on a different ring from the one that it was created for."""
 
     time: float
     node_id: int

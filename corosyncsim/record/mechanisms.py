@@ -1,4 +1,4 @@
-"""The mechanisms that a campaign must exercise: those that Corosync lacks, and every quorum option."""
+"""The mechanisms that a simulation campaign must exercise: every quorum option, and the features that Corosync lacks."""
 
 from __future__ import annotations
 

@@ -19,7 +19,10 @@ LARGEST: Final = 1_048_576 - 16
 NODES_LIMIT: Final = 1 << 5
 INCARNATIONS_LIMIT: Final = 1 << 10
 EARLY_INCARNATIONS: Final = 1 << 7
-"""Incarnations below this can send MESSAGES_LIMIT messages. Later ones, which are short-lived, get LATE_MESSAGES_LIMIT."""
+"""Incarnations numbered below this can send MESSAGES_LIMIT messages.
+
+Later ones are short-lived, and are limited to LATE_MESSAGES_LIMIT.
+"""
 MESSAGES_LIMIT: Final = 1 << 20
 LATE_MESSAGES_LIMIT: Final = 1 << 12
 _IDENTITY = Struct("<I")
@@ -37,7 +40,7 @@ def body(message: Message, size: int) -> bytes:
     if not SMALLEST <= size <= LARGEST:
         raise ValueError(f"a body of {size} bytes is outside {SMALLEST}..{LARGEST}")
     offset = (node_id * 31 + incarnation * 17 + number) * _PATTERN_STRIDE % (128 * 1024)
-    # From EARLY_INCARNATIONS on, the incarnation field is wider. The top five bits are then zero, which marks that layout.
+    # From EARLY_INCARNATIONS on, the incarnation field is wider. That layout is identified by its top five bits being zero.
     identity = _IDENTITY.pack(node_id << 27 | incarnation << 20 | number if early else node_id << 22 | incarnation << 12 | number)
     return identity + _PATTERN[offset : offset + size - SMALLEST]
 

@@ -212,7 +212,7 @@ class ScenarioRunner:
         self.report = evaluate(self._require_cluster(), self._require_injector(), raised)
         return format_violations(self.report.violations) or ["no violation"]
 
-    # Output.
+    # Output formatting.
 
     def _new_events(self) -> Iterator[str]:
         """Yield each process's events since the last call, grouping processes whose events are identical."""

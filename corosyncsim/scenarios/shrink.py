@@ -109,7 +109,7 @@ def shrink(plan: Plan, number: int, defect: Mutant | None = None, runs_limit: in
 def _explicit(plan: Plan, defect: Mutant | None) -> Iterator[Script]:
     """Rerun the plan, and yield scripts that spell out its starts, faults and messages.
 
-    With full nodes there are two: one replays only the group members' actions, and the other keeps the random workload.
+    A run with services yields two scripts: one replays only the group members' actions, and the other keeps the random workload.
     """
     adapt, prepare = changes(defect)
     cluster = Cluster(plan, adapt=adapt)

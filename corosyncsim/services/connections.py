@@ -54,12 +54,13 @@ class IpcConnection:
         self.unread: deque[bytes] = deque()
         self.waiting: deque[bytes] = deque()
         self.events: list[bytes] = []
-        # As in the daemon, a new connection ignores closed admission, so requests that need no ring are served immediately.
+        # As in the daemon, admission flow control starts off for a new connection, so requests that need no ring are served
+        # immediately.
         self.admission_flow = 0
         self.engine_flow = 0
         self._wake = wake
 
-    # Client side.
+    # Called by the client.
 
     def put(self, request: bytes, flow_limit: int) -> None:
         """Queue a request. Raises LibraryError or TryAgain."""
@@ -76,7 +77,7 @@ class IpcConnection:
             self.left = True
             self._wake()
 
-    # Engine side.
+    # Used by the engine.
 
     @property
     def held(self) -> bool:
@@ -85,7 +86,7 @@ class IpcConnection:
 
 
 class Connections(Clients):
-    """The ``Clients`` of one engine's host; ``backlog`` outlives the engine, as the listening socket does."""
+    """Implements ``Clients`` for one engine's host. ``backlog`` outlives the engine, as the listening socket does."""
 
     def __init__(
         self,
@@ -131,7 +132,7 @@ class Connections(Clients):
         return more
 
     def flush(self) -> None:
-        """Make the events of this turn visible."""
+        """Make the queued events visible to their clients."""
         for connection in self._with_events:
             self._write_events(connection)
         self._with_events.clear()
@@ -187,7 +188,7 @@ class Connections(Clients):
             connection.peer.receive("response", response)
 
     def notify(self, client: Client, event: bytes) -> None:
-        """Queue an event, which becomes visible at the end of the turn."""
+        """Queue an event. It becomes visible to the client at the next ``flush``."""
         connection = self.open.get(client.identifier)
         if connection is not None and not connection.closed:
             if not connection.events:

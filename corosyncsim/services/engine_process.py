@@ -70,7 +70,7 @@ class EngineProcess:
         self.dies_after: int | None = None
         """If set, the process dies after handling this many more messages from the executive."""
         self.dies_between = False
-        """Whether it dies in its next turn, between notifying its clients and notifying the executive."""
+        """Whether the process dies the next time it runs, between notifying its clients and notifying the executive."""
         self.writer = FrameWriter(TO_EXECUTIVE)
         self.connections = Connections(backlog, serial << 32, self.wake, self._replied, serves_later=serves_later)
         self._kernel = kernel
@@ -94,7 +94,7 @@ class EngineProcess:
         self.wake()
 
     def wake(self) -> None:
-        """Schedule a turn after a random delay, unless one is already due."""
+        """Schedule the process to run after a random delay, unless it is already scheduled."""
         if self.alive and not self._turn_due:
             self._turn_due = True
             self._kernel.after(self._delay(), self._turn)
@@ -156,7 +156,7 @@ class EngineProcess:
         return False
 
     def _finish(self) -> None:
-        """Flush client events before link frames, so that clients can see everything that the executive learns of."""
+        """Flush output, clients first, so that the executive never learns of an event that the clients cannot see yet."""
         self.connections.flush()
         if self.dies_between:
             self.die("killed before it could tell the executive")

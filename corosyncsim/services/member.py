@@ -37,17 +37,17 @@ class Member:
 
     @property
     def node_id(self) -> int:
-        """The id of the node that it runs on."""
+        """The id of the node that this member runs on."""
         return self._program.node_id
 
     @property
     def place(self) -> Place:
-        """The (node id, pid) that identifies it in the group."""
+        """The (node id, pid) that identifies this member in the group."""
         return self._program.node_id, self._program.pid
 
     @property
     def joined(self) -> bool:
-        """Whether its latest view of the group includes itself."""
+        """Whether this member is in the group, according to the last membership that it received."""
         return self.place in self.members
 
     @property
@@ -57,7 +57,7 @@ class Member:
 
     @property
     def deliveries(self) -> list[bytes]:
-        """The messages delivered to it, in order."""
+        """The messages delivered to this member, in order."""
         return [event.data for event in self.events if isinstance(event, Deliver)]
 
     @property
@@ -67,7 +67,7 @@ class Member:
 
     @property
     def last_word(self) -> int:
-        """The checksum of the last message that it sent, or 0 if it has sent none."""
+        """The checksum of the last message that this member sent, or 0 if it has sent none."""
         sent = self._program.journal.sent
         return sent[-1].digest if sent else 0
 
@@ -82,7 +82,7 @@ class Member:
         self._do(lambda: self._session.mcast(data, guarantee))
 
     def leave(self) -> None:
-        """Leave the group. A ConfigurationChange that lists this member as left confirms it."""
+        """Leave the group. The leave is confirmed by a ConfigurationChange that lists this member as left."""
         self._program.journal.leaves()
         self._do(lambda: self._session.leave(self._program.journal.group or b""))
 

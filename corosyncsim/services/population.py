@@ -49,7 +49,10 @@ POLL_PERIOD: Final = 1.0
 
 
 class Population:
-    """Runs random clients on every node until ``stop``. The counterpart of ``corosyncsim.model.load`` for full nodes."""
+    """Runs random clients on every node until ``stop``.
+
+    The counterpart of ``corosyncsim.model.load`` for nodes that run services.
+    """
 
     def __init__(self, cluster: World, options: Options) -> None:
         self.services = Services(cluster, options)
@@ -64,7 +67,7 @@ class Population:
         self._watchers: dict[tuple[int, str], Program] = {}
 
     def upper(self, node: SimulatedNode, core: RingCore) -> Stack:
-        """Create the ring user for a node that is starting."""
+        """Create the layer above the ring for a node that is starting."""
         return self.services.upper(node, core)
 
     def _guarantee(self, data: bytes) -> int:
@@ -209,7 +212,7 @@ class Population:
 
         return session.event, incarnation()
 
-    # The end of the run.
+    # Checks at the end of the run.
 
     def still_apart(self) -> list[str]:
         """Return the reasons why the nodes have not all synchronised."""

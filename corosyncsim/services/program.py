@@ -99,7 +99,7 @@ class Program:
 
     @property
     def asking(self) -> bool:
-        """Whether it is waiting for a response."""
+        """Whether the client is waiting for a response."""
         return self._asked and not self.over
 
     # Callbacks from the connection (connections.Peer).
@@ -173,7 +173,7 @@ class Program:
             self._go(lambda: self._script.throw(LibraryError(reason)))
 
     def _go(self, advance: Callable[[], Step | Park]) -> None:
-        """Run the script until it has to wait."""
+        """Run the script until it has to wait for a step to complete."""
         if self.over:
             return
         try:

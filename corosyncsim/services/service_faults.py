@@ -26,14 +26,14 @@ KINDS: Final = (KILL_ENGINE, KILL_IN_FRAME, KILL_BETWEEN, STALL, PROGRAM_STALL, 
 ROTATE_KEY: Final = "rotate the key"
 """A fault that needs encrypted links."""
 STREAM: Final = "stream"
-"""A fault in which a new client sends ``STREAM_RATE`` small messages per second."""
+"""A fault that starts a client sending ``STREAM_RATE`` small messages per second."""
 STREAM_RATE: Final = 10_000
 STREAM_BATCH: Final = 5
 NEED_RUNNING_NODE: Final = frozenset(KINDS) - {RELOAD}
 """Faults that have no effect on a node that is down."""
 NAMES: Final = tuple(engine.description.name for engine in ENGINES)
 WORDS: Final = 12
-"""An engine that is killed within a frame first handles fewer than this many messages."""
+"""The upper bound (exclusive) on the number of messages that an engine handles before it is killed in the middle of a frame."""
 SETTINGS: Final = tuple(SETTINGS_PREFIX + name for name in ("one", "two", "three"))
 
 
@@ -78,9 +78,10 @@ def with_services(plan: Plan, distance: str = "site") -> Plan:
 
 
 def _draw(random: Random, kind: str, time: float, node_ids: tuple[int, ...]) -> Fault:
-    """Generate a fault whose ``number`` encodes the engine and, for a kill within a frame, the messages handled first."""
+    """Generate a fault. Its ``number`` encodes the engine and, for a kill within a frame, how many messages are handled first."""
     engine = random.randrange(len(NAMES))
-    length = 10 ** random.uniform(-2.5, 1.1 if kind == STALL else 0.5)  # Some stalls exceed the progress limit.
+    # Some stalls are long enough for the executive to time out the engine.
+    length = 10 ** random.uniform(-2.5, 1.1 if kind == STALL else 0.5)
     return Fault(time, kind, length, (random.choice(node_ids),), engine + len(NAMES) * random.randrange(WORDS))
 
 

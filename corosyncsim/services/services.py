@@ -29,7 +29,7 @@ from corosyncsim.services.stack import Stack
 
 FIRST_PID: Final = 1000
 PIDS: Final = 40
-"""Size of each host's pid range. Free pids are reused when it wraps."""
+"""Size of each host's pid range. When allocation wraps around, free pids are reused."""
 
 
 class Services:
@@ -124,7 +124,7 @@ class Services:
                 stack.node.step()
             self.kernel.after(self.parameters.token / 2, self._reload_until_read, rotation)
 
-    # Clients.
+    # Starting clients.
 
     def program(
         self,

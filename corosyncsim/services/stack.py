@@ -192,7 +192,10 @@ class Stack:
             config_map.set(name, value, client=False)
         self._synchronised = NO_RING
         self._open: list[bytes] = []
-        """Messages partly sent at the end of the last step. Saved because one step can both change the ring and send the rest."""
+        """The messages that were partly sent at the end of the last step.
+
+        They are saved because a single step can both change the ring and send their remaining fragments.
+        """
         self.executive = Executive(
             node.node_id,
             Port(self, core),
@@ -321,7 +324,7 @@ class Stack:
         """Write a line to the trace."""
         self.services.trace.write(f"{self.process}/{who}", what)
 
-    # Faults.
+    # Fault injection.
 
     def kill(self, name: str, reason: str) -> None:
         """Kill an engine's process. The executive notices once the process has been reaped."""
@@ -333,7 +336,7 @@ class Stack:
         """Reload the configuration file, as a cfg request would."""
         self.services.kernel.after(self.services.start_delay(), self._apply_settings)
 
-    # Executive actions.
+    # Performing the executive's actions.
 
     def _wake(self) -> None:
         if self.alive:

@@ -21,14 +21,14 @@ class Vote(Enum):
 
 
 class Kind(Enum):
-    """Message types. The reply to ``INIT`` and ``ECHO`` has the same type."""
+    """Message types. A reply to ``INIT`` or ``ECHO`` has the same type as its request."""
 
     INIT = auto()
     ECHO = auto()
     MEMBERSHIP = auto()
     QUORUM = auto()
     VOTE = auto()
-    """A vote from qnetd. The client confirms it if it has a sequence number."""
+    """A vote from qnetd. The client must confirm a vote that carries a sequence number."""
     CONFIRM = auto()
     CLOSE = auto()
 

@@ -34,7 +34,7 @@ RESTART: Final = 0.5
 
 
 class QuorumDevice:
-    """qnetd, and a client on every node that is restarted whenever it exits."""
+    """A simulated quorum device: qnetd, and a corosync-qdevice client on every node, which is restarted whenever it exits."""
 
     def __init__(self, services: Services) -> None:
         self.routes = {node_id: Route(services.kernel, DELAY) for node_id in services.programs}
@@ -66,7 +66,7 @@ class Qdevice:
         self._server = server
         self._work: deque[Callable[[], object]] = deque()
         self._due: deque[bool] = deque()
-        """The vote of each pending poll."""
+        """For each pending poll, whether it casts the vote."""
         self._connection: QnetdConnection | None = None
         self._established = self._echo_pending = self._quorate = self._accepted = False
         self._vote = Vote.WAIT
@@ -76,7 +76,7 @@ class Qdevice:
 
     @property
     def casts_vote(self) -> bool:
-        """Whether it is connected to qnetd, and the engine has accepted its vote."""
+        """Whether this process is connected to qnetd, and the engine has accepted its vote."""
         return self._established and self._vote is Vote.ACK and self._accepted and not self.program.over
 
     # The event loop.

@@ -29,9 +29,9 @@ class Client:
     ring_id: RingId
     members: frozenset[int] = frozenset()
     vote: Vote | None = None
-    """ffsplit: the vote that the client has yet to confirm. lms: the last result."""
+    """With ffsplit, the vote that the client has yet to confirm. With lms, the last result."""
     sequence: int = 0
-    """ffsplit: the sequence number of the last vote sent. lms: the generation of the active retry timer."""
+    """With ffsplit, the sequence number of the last vote sent. With lms, the generation of the active retry timer."""
 
     @property
     def node_id(self) -> int:
@@ -81,7 +81,11 @@ class Qnetd:
 
 
 class FiftyFiftySplit(Qnetd):
-    """Waits until all clients agree on the partitions, and withdraws its vote from the losers before the winner gets it."""
+    """The ffsplit algorithm.
+
+    It waits until all clients agree on the partitions, and withdraws the vote from the losing partitions before granting it to
+    the winner.
+    """
 
     _winner: frozenset[int] = frozenset()
     _withdrawing = False
@@ -133,7 +137,10 @@ class FiftyFiftySplit(Qnetd):
 
 
 class LastManStanding(Qnetd):
-    """Decides for each client separately, so a partition that holds the vote is not notified when a larger one appears."""
+    """The lms algorithm.
+
+    It decides for each client separately, so a partition that holds the vote is not notified when a larger partition appears.
+    """
 
     def _handle(self, client: Client, message: Message) -> None:
         if message.kind is Kind.MEMBERSHIP:
