@@ -35,7 +35,7 @@ def main(arguments: list[str] | None = None) -> int:
             with needs("ctl"):
                 status: int = options.run(options)
             return status
-        except TryAgain as error:  # Nothing was done: a new membership is being synchronised.
+        except TryAgain as error:  # The daemon is synchronising a new membership, so the command had no effect.
             if time.monotonic() > deadline:
                 print(f"corosyncctl: {error}", file=sys.stderr)
                 return UNREACHABLE

@@ -38,7 +38,7 @@ OPTIONS: Final = (
     "ClearAllForwardings=yes",
     "ForwardX11=no",
     "Tunnel=no",
-    "ControlMaster=no",  # Use an existing control master, but start none: it would die with the command that started it.
+    "ControlMaster=no",  # Use an existing control master, but do not start one: it would exit with the command that started it.
     "SessionType=default",
     "StdinNull=no",
     "ForkAfterAuthentication=no",
@@ -76,7 +76,7 @@ class TargetHost(NamedTuple):
 
 
 class Reply(NamedTuple):
-    """A command's standard output, and why it failed, with the remedy; ``error`` is empty on success."""
+    """A command's standard output and, if it failed, the reason and the remedy. ``error`` is empty on success."""
 
     output: str
     error: str
@@ -85,16 +85,17 @@ class Reply(NamedTuple):
 
 
 class Session:
-    """One running command. Its input stays open if ``request`` is None."""
+    """One running command. Its standard input stays open if ``request`` is None."""
 
     def __init__(self, words: Sequence[str], request: bytes | None) -> None:
         """Start the command. Raises OSError."""
         self.received = bytearray()
         self._errors = _memory_file(b"")
-        # Neither kind of input can raise SIGPIPE: one is a file, and the pipe's reading end stays open here.
+        # Neither kind of standard input can raise SIGPIPE: a request is passed as a file, and this process keeps a pipe's read
+        # end open.
         self._feed: IO[bytes] | None
         self._input, self._feed = (_memory_file(request), None) if request is not None else _pipe()
-        # In its own session, so that a hangup of the terminal cannot interrupt it halfway.
+        # Run the process in its own session, so that a terminal hangup cannot interrupt it.
         self._process = subprocess.Popen(
             words, stdin=self._input, stdout=subprocess.PIPE, stderr=self._errors, bufsize=0, start_new_session=True
         )
@@ -277,7 +278,7 @@ def _destinations(host: TargetHost) -> Iterator[tuple[str, ...]]:
     yield "--", host.name
     if host.address and host.address != host.name:
         yield "--", host.address
-        # For a Host section that gives the name a user, port or identity, but no HostName.
+        # Covers an ssh_config Host section that sets a user, port or identity for the name, but no HostName.
         yield "-o", f"HostName={host.address.replace('%', '%%')}", "--", host.name
 
 

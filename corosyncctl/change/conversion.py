@@ -66,7 +66,10 @@ def convert(path: str, *, on_this_host: bool = True) -> Converted:
 
 
 def _refused_on_this_host(path: str, name: str, text: str) -> list[Problem]:
-    """Return the errors that the result has but the input lacks. Shared errors may mean that the file is for another host."""
+    """Return the errors that only the converted file has.
+
+    Errors in both files may just mean that it is meant for another host.
+    """
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, name).write_bytes(text.encode(errors="surrogateescape"))
         errors = load(f"{folder}/{name}").errors

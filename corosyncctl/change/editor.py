@@ -41,7 +41,10 @@ class _Section(NamedTuple):
 
 
 class Editor:
-    """The text of one file. Each method parses it at most twice, and raises Failed for a layout that it cannot handle."""
+    """An editor for the text of one file.
+
+    Each method parses the text at most twice, and raises Failed for an unsupported layout.
+    """
 
     def __init__(self, name: str, text: str) -> None:
         """Wrap a file's text. ``name`` determines the format, and appears in error messages."""
@@ -63,7 +66,10 @@ class Editor:
         return next((each[key] for each in reversed(self.sections(path)) if key in each), None)
 
     def put(self, path: Path, key: str, value: str | None) -> None:
-        """Set a value in whichever occurrence of a section has it, or else in the first. None deletes it from all."""
+        """Set a key in the occurrence of a section that already has it, or else in the first occurrence.
+
+        If ``value`` is None, delete the key from all occurrences.
+        """
         sections = self.sections(path)
         holders = [index for index, section in enumerate(sections) if key in section]
         if value is None:
@@ -78,7 +84,7 @@ class Editor:
         self.update(path, key, {index: value})
 
     def delete(self, path: Path, index: int, key: str) -> None:
-        """Delete a value that exists."""
+        """Delete an existing key."""
         self.update(path, key, {index: None})
 
     def update(self, path: Path, key: str, values: Values[int, str | None]) -> None:
@@ -101,12 +107,16 @@ class Editor:
         self._commit((*path, key), splices, expected.values())
 
     def append(self, path: Path, values: Values[str, str]) -> None:
-        """Add an occurrence of a section after the last one, in the same style; or the first one, to its parent."""
+        """Add an occurrence of a section after the last one, in the same style.
+
+        If there is none, add the section to its parent.
+        """
         if existing := self._find(path):
             splice = self._layout().add_occurrence(existing[-1].ancestors[-1], path[-1], values)
         else:
             index = self._first(path[:-1])
-            if any(key.text == path[-1] for key, _ in self._find(path[:-1])[index].mapping.entries):  # An empty YAML section.
+            # The section exists in the YAML file but is empty, so delete it first.
+            if any(key.text == path[-1] for key, _ in self._find(path[:-1])[index].mapping.entries):
                 splices = self._layout().delete(self._find(path[:-1])[index].mapping, path[-1])
                 self._commit(path, splices, map(_Section.content, self._all()))
             splice = self._layout().add_section(self._find(path[:-1])[self._first(path[:-1])].mapping, path[-1], values)
@@ -126,7 +136,10 @@ class Editor:
         return [section for section in self._all() if section.path == path]
 
     def _first(self, path: Path) -> int:
-        """Return the first occurrence that can take a key. The section ``a`` that ``a.b {`` implies cannot."""
+        """Return the index of the first occurrence that can take a key.
+
+        A section ``a`` that is only implied by ``a.b {`` cannot.
+        """
         for index, section in enumerate(self._find(path)):
             if section.mapping.span != NOWHERE or not path:
                 return index
@@ -156,13 +169,13 @@ def editor(name: str, text: str) -> Editor:
     return Editor(name, text)
 
 
-@lru_cache(maxsize=16)  # Most nodes have the same text.
+@lru_cache(maxsize=16)  # Cached, because most nodes have identical files.
 def _parse(name: str, text: str, is_conf: bool) -> list[_Section]:
     problems = Problems()
     if is_conf:
         problems.corosync_confs.add(name)
     root = (conf_file if is_conf else yaml_file).parse(name, text.encode(errors="surrogateescape"), problems)
-    if problems.errors:  # The message could quote totem.key.
+    if problems.errors:  # Report only the line number, because the parser's message could quote totem.key.
         raise Failed(f"{name} is not a valid configuration (line {problems.errors[0].line}); run corosyncctl config check there")
     return list(_walk(_Section((), root, ())))
 

@@ -32,7 +32,7 @@ _INLINE_KEY: Final = re.compile(
 
 
 def name_of(node: Mapping[str, str]) -> str:
-    """Return the name of a nodelist entry; without one, its first address."""
+    """Return the name of a nodelist entry, or its first address if it has no name."""
     return node.get("name") or next(iter(addresses_of(node).values()), "")
 
 
@@ -42,7 +42,7 @@ def addresses_of(node: Mapping[str, str]) -> dict[int, str]:
 
 
 def add_node(file: Editor, name: str, node_id: int, addresses: Mapping[int, str], *, two_node: bool = True) -> None:
-    """Add a node with one vote. ``two_node`` says whether that setting may be turned on."""
+    """Add a node with one vote. ``two_node`` permits turning on quorum.two_node."""
     nodes = file.sections(NODES)
     if name not in map(name_of, nodes):
         values = {"name": name, "nodeid": str(node_id)} | {f"ring{link}_addr": address for link, address in addresses.items()}
@@ -51,7 +51,7 @@ def add_node(file: Editor, name: str, node_id: int, addresses: Mapping[int, str]
 
 
 def remove_node(file: Editor, name: str, *, two_node: bool = True) -> None:
-    """Remove a node. ``two_node`` says whether that setting may be turned on."""
+    """Remove a node. ``two_node`` permits turning on quorum.two_node."""
     for index, node in enumerate(file.sections(NODES)):
         if name_of(node) == name:
             file.remove(NODES, index)
@@ -64,14 +64,16 @@ def _adjust_quorum(file: Editor, votes: int, two_node: bool) -> None:
         return
     total = sum(node_votes(file))
     if file.get(NET, "algorithm") == "lms" and file.get(DEVICE, "votes") == str(total - votes - 1) and total:
-        file.put(DEVICE, "votes", str(total - 1))  # Gives any one node quorum, but not the device alone.
+        # With these votes, the device and any one node have quorum, but the device alone does not.
+        file.put(DEVICE, "votes", str(total - 1))
         votes *= 2
     if expected := _number(file.get(QUORUM, "expected_votes") or "0"):
-        # Expected votes above the listed total stand for future nodes, and a new node is one of those.
+        # Expected votes above the listed total are reserved for future nodes, so a new node uses those first.
         limit = max(expected, total + _number(file.get(DEVICE, "votes") or "0"))
         file.put(QUORUM, "expected_votes", str(max(1, min(expected + votes, limit))))
     has_arbiter = file.get(DEVICE, "model") or is_on(file, "auto_tie_breaker")
-    if file.get(QUORUM, "two_node") is not None and not is_on(file, "two_node"):  # The administrator has turned it off.
+    # The administrator has explicitly turned two_node off.
+    if file.get(QUORUM, "two_node") is not None and not is_on(file, "two_node"):
         return
     if node_votes(file) != [1, 1]:
         file.put(QUORUM, "two_node", None)
@@ -91,7 +93,7 @@ def is_on(file: Editor, option: str) -> bool:
 
 
 def add_link(file: Editor, link: int, addresses: Mapping[str, str]) -> None:
-    """Give every node, by name, its address on a new link. It gets the timers of ``config new`` if another link has them."""
+    """Add a link, given each node's address by name. The link gets the timers of ``config new`` if another link has them."""
     timers = {key: str(value) for key, value in LINK_TIMERS.items()}
     sections = file.sections(INTERFACES)
     if any(timers.items() <= each.items() for each in sections) and str(link) not in map(_link_number, sections):
@@ -125,9 +127,9 @@ def _number(text: str) -> int:
     return int(text)
 
 
-@lru_cache(maxsize=16)  # Most nodes have the same text.
+@lru_cache(maxsize=16)  # Cached, because most nodes have identical files.
 def settings_of(name: str, text: str) -> dict[str, str]:
-    """Return a file's keys in a form that is independent of its format and order; nothing if it cannot be parsed."""
+    """Return a file's keys in a form that is independent of its format and order. The result is empty if parsing fails."""
     problems, data = Problems(), text.encode(errors="surrogateescape")
     if is_conf := source.is_corosync_conf(name, data):
         problems.corosync_confs.add(name)
@@ -136,13 +138,16 @@ def settings_of(name: str, text: str) -> dict[str, str]:
 
 
 def shared_settings(name: str, text: str, *, version: bool = False) -> dict[str, str]:
-    """Return the settings on which all nodes must agree; config_version only on request."""
+    """Return the settings on which all nodes must agree, including config_version only if ``version`` is true."""
     settings = settings_of(name, text)
     return {key: value for key, value in settings.items() if _SHARED.match(key) or (version and key == "totem.config_version")}
 
 
 def copy_for(node: str, name: str, text: str, target: str) -> str:
-    """Return a file as another node needs it: in the format of its file ``target``, and with its own system.local_node."""
+    """Adapt a file for another node.
+
+    Convert it to the format of that node's file ``target``, and set system.local_node to ``node`` if the key is present.
+    """
     if source.is_corosync_conf(name) != source.is_corosync_conf(target):
         with tempfile.TemporaryDirectory() as folder:
             copy = Path(folder, Path(name).name)

@@ -26,7 +26,7 @@ def _read(path: str) -> bytes | None:
 
 
 def read_text(path: str) -> str | None:
-    """Return a file's text with its line endings and undecodable bytes, or None if it does not exist."""
+    """Return a file's text, preserving line endings and undecodable bytes, or None if it does not exist."""
     data = _read(path)
     return None if data is None else data.decode(errors="surrogateescape")
 

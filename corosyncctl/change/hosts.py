@@ -34,7 +34,7 @@ class State:
     snapshot: Snapshot | None
     node: int | None
     files: dict[str, str]
-    """The configuration by path; there are two if the host has both formats."""
+    """The text of each configuration file, by path. There are two files if the host has both formats."""
     default_file: str
     errors: list[str]
     pending: list[str]
@@ -44,7 +44,7 @@ class State:
     key_digest: str | None
     proxmox: bool
     needing_corosync_conf: Sequence[str] = ()
-    """Installed programs, such as pcs. Version 0.1.0 does not report them."""
+    """The installed programs that need corosync.conf, such as pcs. Version 0.1.0 does not report them."""
     voting: dict[str, int | str] | None = None
     """votequorum's keys in force. This field and the next two are reported on request, and not before version 0.3.0."""
     previous_files: dict[str, str] = field(default_factory=dict)
@@ -79,9 +79,9 @@ class State:
 
 
 def known_hosts(state: State) -> list[TargetHost]:
-    """Return the nodes of a host's file, and those that only its daemon still lists."""
+    """Return the nodes in a host's configuration file, plus any that only its running daemon still lists."""
     hosts = []
-    with suppress(Failed):  # It has no usable file.
+    with suppress(Failed):  # The host has no usable configuration file.
         hosts = state.hosts()
     ids = {host.id for host in hosts}
     running = (node for node in (state.snapshot.nodes if state.snapshot else ()) if node.id not in ids)
@@ -89,7 +89,7 @@ def known_hosts(state: State) -> list[TargetHost]:
 
 
 class Agents:
-    """The agents of a cluster."""
+    """A client for the ``corosyncctl agent`` commands on a cluster's hosts."""
 
     def __init__(self, config: str = "") -> None:
         """Set the path of the configuration on every host. By default, each host uses its own."""

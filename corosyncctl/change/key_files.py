@@ -19,7 +19,7 @@ _PREAMBLE: Final = 'set -e; digest() { sha256sum < "$1" | cut -c1-64; }'
 
 
 class Checksums(NamedTuple):
-    """SHA-256 of a node's key file and of ``KEY.old``; the two are equal if that does not exist."""
+    """The SHA-256 of a node's key file and of ``KEY.old``. The two are equal if ``KEY.old`` does not exist."""
 
     key: str
     previous: str
@@ -58,7 +58,7 @@ class KeyFiles:
         return found
 
     def stage(self, key: bytes) -> None:
-        """Write and verify ``KEY.new``."""
+        """Write the new key to ``KEY.new`` on every host, and verify it."""
         new = self._new
         self._run(f"umask 077; rm -f {new}; cat > {new}; chmod 400 {new}; sync {new}; {self._verify(key)}", key)
 

@@ -20,12 +20,12 @@ _DASH = re.compile(r"(?<![^\r\n]) *-(?=\s)")
 
 
 def occurrences(node: Node) -> list[Node]:
-    """Return the items of a list, or else the node itself."""
+    """Return the items of a list node, or the node itself if it is not a list."""
     return node.items if isinstance(node, Sequence) else [node]
 
 
 class Layout(ABC):
-    """The text of a file, to which the spans of the nodes refer."""
+    """The text of a file, for computing replacements at the positions that the parser recorded."""
 
     def __init__(self, name: str, text: str) -> None:
         """Wrap a file's text. ``name`` appears in error messages."""
@@ -47,7 +47,7 @@ class Layout(ABC):
 
     @abstractmethod
     def add_occurrence(self, parent: Mapping, key: str, values: Values[str, str]) -> Splice:
-        """Repeat a subsection."""
+        """Add another occurrence of an existing subsection."""
 
     @abstractmethod
     def delete(self, section: Mapping, key: str) -> list[Splice]:
@@ -101,7 +101,7 @@ class ConfLayout(Layout):
         return self._insert_lines(self._line_start(parent.span[1]) - 1, _block(f"{key} {{", values, outer, inner))
 
     def add_occurrence(self, parent: Mapping, key: str, values: Values[str, str]) -> Splice:
-        """Add a subsection like the last one."""
+        """Add another occurrence of a subsection, formatted like the last one."""
         last = [each for each in occurrences(_entry(parent, key)[1]) if isinstance(each, Mapping)][-1]
         start, end = last.span
         head = self._text[start : self._text.index("{", start) + 1]
@@ -153,7 +153,7 @@ class YamlLayout(Layout):
         return self._add_entry(parent, [f"{key}:", *(f"  {entry}" for entry in _entries(values))])
 
     def add_occurrence(self, parent: Mapping, key: str, values: Values[str, str]) -> Splice:
-        """Add an item like the last one."""
+        """Add a list item, formatted like the last one."""
         sequence = _entry(parent, key)[1]
         if not isinstance(sequence, Sequence):
             raise Failed(f"{self._name}: write '{key}' as a list, with '-' before each item")
@@ -181,7 +181,7 @@ class YamlLayout(Layout):
         if not self._before(start).strip():
             return [self._cut_lines(start, end, comments)]
         if index + 1 < len(spans) and not comments and not self._text[end : spans[index + 1][0]].strip():
-            return [(start, spans[index + 1][0], "")]  # The next key moves up to the dash.
+            return [(start, spans[index + 1][0], "")]  # Move the next key up to follow the list item's dash.
         return [(start, end, " ".join(comments))]
 
     def remove(self, parent: Mapping, key: str, section: Mapping) -> list[Splice]:

@@ -2,7 +2,7 @@
 
 It needs neither a daemon nor corosyncctl on the hosts. Only root can open the lock file, which contains the holder's name and
 token. The agent checks that token before each step, so a step that arrives after the lock has changed hands does nothing. A
-running step locks a second file, for which the next holder waits.
+running step locks a second file, so that the next holder of the cluster lock waits for the step to finish.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ from corosyncd.config import source
 LOCK_FILE: Final = ".corosyncctl.lock"
 STEP_FILE: Final = ".corosyncctl.step"
 LEASE_SECONDS: Final = 30
-"""A host releases the lock after this long without a heartbeat. It waits twice as long for the first."""
+"""Seconds without a heartbeat after which a host releases the lock. It allows twice as long for the first heartbeat."""
 LOST_SECONDS: Final = 20.0
-"""The holder gives up after this long without a reply, which is before the host can have released the lock."""
+"""Seconds without a reply after which the holder considers the lock lost. This is before the host can have released it."""
 HEARTBEAT_SECONDS: Final = 3.0
 WAIT_SECONDS: Final = 5
-"""How long to wait for another holder, which may just have exited."""
+"""Seconds to wait for another command to release the lock, since that command may have just exited."""
 _BUSY: Final = "the cluster is being changed by "
 _SCRIPT: Final = "; ".join(
     (
@@ -51,12 +51,15 @@ _SCRIPT: Final = "; ".join(
 
 
 def lock_folder(config: str) -> str:
-    """Return the directory of the lock files, which is the configuration's."""
+    """Return the directory of the lock files, which is the one that contains the configuration file."""
     return os.path.dirname(source.choose(config)[0]) or "."
 
 
 class ClusterLock:
-    """The lock of one command. Its hosts must overlap with those of any other command, which ``quorum_guard`` ensures."""
+    """The cluster lock, as held by one command.
+
+    It excludes other commands only if their sets of hosts overlap, which ``quorum_guard`` ensures.
+    """
 
     def __init__(self, ssh: Ssh, config: str) -> None:
         """Initialise the lock without contacting any host."""
@@ -70,7 +73,7 @@ class ClusterLock:
         self._released = threading.Event()
 
     def acquire(self, hosts: Collection[TargetHost]) -> dict[TargetHost, Reply]:
-        """Lock the hosts, and return the replies of those that failed. Raises Failed if another command holds any.
+        """Lock the hosts, and return the replies of those that failed. Raises Failed if another command holds any of the locks.
 
         All hosts are tried in parallel. On contention they are locked one by one in name order, so that exactly one command wins.
         """
@@ -89,7 +92,7 @@ class ClusterLock:
         command = printable(shlex.join(["corosyncctl", *sys.argv[1:]]))[:200]
         user = os.environ.get("SUDO_USER") or os.environ.get("LOGNAME") or f"user {os.getuid()}"
         holder = f"{user} on {socket.gethostname()} (pid {os.getpid()}, since {time.strftime('%H:%M:%S %Z')}): {command}"
-        holder = holder.replace("\\", "/").replace("!", ".")  # Some shells would interpret them.
+        holder = holder.replace("\\", "/").replace("!", ".")  # Some login shells would interpret these characters.
         words = ["sh", "-c", _SCRIPT, "sh", self._folder, self._token, holder, str(wait), str(LEASE_SECONDS)]
         results = self._ssh.open(dict.fromkeys(hosts, words), f"{self._token}:locked".encode(), LEASE_SECONDS + 20)
         opened = {host: result for host, result in results.items() if isinstance(result, Session)}
@@ -148,7 +151,10 @@ def _now() -> float:
 
 @contextmanager
 def fenced(folder: str, token: str | None = None) -> Iterator[None]:
-    """Guard one step on this host. Raises Failed if ``token`` no longer holds the lock. Earlier versions send no token."""
+    """Guard one step on this host.
+
+    Raises Failed if ``token`` no longer holds the lock. Earlier versions of corosyncctl send no token.
+    """
     os.makedirs(folder, exist_ok=True)
     with open(os.open(Path(folder, STEP_FILE), os.O_WRONLY | os.O_CREAT, 0o600), "wb") as step:
         fcntl.flock(step, fcntl.LOCK_EX)

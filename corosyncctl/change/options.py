@@ -1,4 +1,4 @@
-"""The options that all cluster changes share. They have their own module so that ``config`` loads quickly."""
+"""The options shared by all commands that change the cluster. They are in a separate module so that ``config`` loads quickly."""
 
 import argparse
 

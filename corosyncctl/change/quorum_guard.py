@@ -1,7 +1,8 @@
 """Refuses a change that could cost quorum, make two partitions quorate, or run at the same time as another one.
 
-A change has these steps: the leaving node stops; the others get their files and reload, in any order; joining nodes get theirs.
-It can be interrupted anywhere, any node can restart with the file that it then has, and absent nodes keep their old one.
+A change has these steps: the leaving node stops; the remaining nodes receive their files and reload, in any order; then joining
+nodes receive their files. The change can be interrupted at any point, any node can restart with whichever file it has at that
+point, and absent nodes keep their old files.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ class Participant(NamedTuple):
     """The node's snapshot; None if its daemon is stopped."""
     in_force: Keys
     current: Keys | None
-    """The keys of its current file; None for a joining node, which has no file of this cluster."""
+    """The keys in the node's current file; None for a joining node, which has no configuration for this cluster yet."""
     planned: Keys
 
 
@@ -72,11 +73,11 @@ def check(plan: Plan) -> bool:
 
 
 def keys_of(files: Mapping[str, str]) -> Keys:
-    """Return votequorum's keys in the file that a host reads; none if it cannot be parsed."""
+    """Return votequorum's keys in the file that a host reads. The result is empty if the file cannot be parsed."""
     return next((_parsed(*file) for file in files.items()), {})
 
 
-@lru_cache(maxsize=16)  # Most nodes have the same text.
+@lru_cache(maxsize=16)  # Cached, because most nodes have identical files.
 def _parsed(name: str, text: str) -> Keys:
     problems, data = Problems(), text.encode(errors="surrogateescape")
     if is_conf := source.is_corosync_conf(name, data):
@@ -87,7 +88,7 @@ def _parsed(name: str, text: str) -> Keys:
 
 
 def _at_start(keys: Keys | None, node: int) -> Electorate | None:
-    """Return the electorate with which a node would start; None if the file is invalid or has no quorum provider."""
+    """Return the quorum settings with which a node would start; None if the file is invalid or has no quorum provider."""
     if keys and "quorum.provider" in keys:
         with suppress(Conflict):
             return Electorate.of(keys, read(StaticKeys(keys), node, 0).settings)
@@ -96,7 +97,7 @@ def _at_start(keys: Keys | None, node: int) -> Electorate | None:
 
 @dataclass
 class _Node:
-    """A participant's configurations: as it runs and as it would restart, before the change and after it."""
+    """A participant's running configuration and the one that it would restart with, both before and after the change."""
 
     joining: bool
     file: Electorate | None
@@ -140,7 +141,7 @@ class _Guard:
         return f". Only if {self._named(absent)} {'is' if len(absent) == 1 else 'are'} powered off, see --assume-down"
 
     def require_exclusion(self) -> None:
-        """Refuse the change if the absent nodes, which are not locked, could pass this same test and make a concurrent one."""
+        """Refuse the change if the absent nodes, which are not locked, could also pass this check and run a concurrent change."""
         has_device = any(each.view and each.view.votes and each.view.votes.device_votes for each in self._plan.participants)
         for electorate in (each.without_two_node() for each in self._in_force or self._old):
             if absent := self._absent(electorate):
@@ -201,7 +202,10 @@ class _Guard:
             )
 
     def _may_bridge(self, partition: Partition, leaver: int) -> bool:
-        """Return whether two_node may be turned on temporarily on one of two nodes: the other must not be quorate alone."""
+        """Return whether two_node may be turned on temporarily while one of two nodes leaves.
+
+        This is safe only if the leaving node cannot be quorate alone.
+        """
         electorate = self._nodes[partition.votes.own_id].in_force
         assert electorate is not None
         alone = electorate.is_quorate(electorate.claims([leaver]), device=True)
@@ -226,7 +230,7 @@ class _Guard:
         raise LosesQuorum(f"the cluster would lose quorum{when}: {numbers}{advice}")
 
     def prevent_split(self) -> None:
-        """Compare each new configuration with every one that a node may have at the same time."""
+        """Refuse the change if a new configuration and any that may coexist with it could make two partitions quorate."""
         nodes = self._nodes.values()
         if all(node.in_force == node.reloaded and node.file == node.new_file for node in nodes):
             return
@@ -249,7 +253,7 @@ class _Guard:
                         )
 
     def require_recovery(self) -> None:
-        """Refuse a configuration that keeps quorum now but can never regain it, unless the cluster is in that state already."""
+        """Refuse a configuration that keeps quorum now but could never regain it, unless the current one has the same flaw."""
         nodes = self._nodes.values()
         for before, after in (
             (self._in_force, _distinct(node.reloaded for node in nodes)),

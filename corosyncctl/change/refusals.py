@@ -1,4 +1,4 @@
-"""Safety checks of a change that do not concern votes. ``replies`` are the participants' replies to ``check``."""
+"""Safety checks for a change, other than those on votes. ``replies`` are the participants' replies to ``check``."""
 
 from __future__ import annotations
 

@@ -53,7 +53,7 @@ def show_effects(users: Mapping[TargetHost, Collection[str]], replies: Mapping[T
 
 
 def _show_grouped(prefix: str, lines: Mapping[TargetHost, Iterable[str]]) -> None:
-    """Print each distinct line once, with its hosts unless it comes from all."""
+    """Print each distinct line once, naming the hosts that reported it unless all of them did."""
     hosts: dict[str, list[str]] = {}
     for host, each in lines.items():
         for line in each:
@@ -64,7 +64,10 @@ def _show_grouped(prefix: str, lines: Mapping[TargetHost, Iterable[str]]) -> Non
 
 
 def _content(files: Mapping[str, str]) -> set[tuple[str, str]]:
-    """Return the files' comments and settings. Cluster-wide settings omit their values, which the change is meant to align."""
+    """Return the files' comments and settings.
+
+    The values of cluster-wide settings are omitted, because the change is meant to overwrite them.
+    """
     found = set()
     for path, text in files.items():
         shared = shared_settings(path, text, version=True)

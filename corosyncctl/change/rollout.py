@@ -1,8 +1,8 @@
 """The steps of every cluster change: lock, inspect, validate, stop the leaving node, write, reload, and set up joining nodes.
 
-A rollout keeps no state and only moves forward. Each step is derived from what the nodes have now, so rerunning an interrupted
-command completes it. Nothing is written until every node has validated its file, and nothing is reloaded until all have it.
-All guards are in ``begin`` and ``validate``, which must precede ``apply``.
+A rollout keeps no state and never rolls back. Each step is derived from what the nodes have now, so rerunning an interrupted
+command completes it. Nothing is written until every node has validated its file, and nothing is reloaded until every node has
+received its file. All guards are in ``begin`` and ``validate``, which must precede ``apply``.
 """
 
 from __future__ import annotations
@@ -34,7 +34,10 @@ POLL_SECONDS: Final = 0.5
 
 
 class Rollout:
-    """One change. Callers ``begin``, fill ``files`` and ``keys``, ``validate``, and then ``apply``. Each raises Failed."""
+    """One change to the cluster's configuration.
+
+    Call ``begin``, fill in ``files`` and ``keys``, and then call ``validate`` and ``apply``. Each method raises Failed.
+    """
 
     def __init__(self, options: argparse.Namespace) -> None:
         """Initialise the rollout without contacting any host."""
@@ -56,7 +59,10 @@ class Rollout:
         self.superseded: dict[TargetHost, list[str]] = {}
         """Files that are renamed when the host gets its configuration in the other format."""
         self.joiners: set[TargetHost] = set()
-        """Stopped hosts without a file of this cluster. Their files are written last, so that they cannot vote too early."""
+        """Stopped hosts that have no configuration for this cluster.
+
+        They get their files last, so that they cannot vote early.
+        """
         self.leaver: TargetHost | None = None
         """The node that is being removed."""
         self.leaver_failure = ""
@@ -71,8 +77,8 @@ class Rollout:
     def begin(self, *, joiner: TargetHost | None = None, leaver: str = "", check_names: bool = True) -> list[TargetHost]:
         """Lock and inspect this node's cluster. Return the nodes that stay in it and are not skipped, this node first.
 
-        A ``joiner``, and the ``leaver`` with this name or id, are locked as well, but are not returned.
-        Without ``check_names``, the caller must ``refuse_unknown`` itself.
+        A ``joiner``, and the ``leaver`` with this name or id, are locked as well, but are not returned. Without ``check_names``,
+        the caller must call ``refuse_unknown`` itself.
         """
         before = self.agents.local_state()
         refuse_proxmox(before, "this host")
@@ -105,7 +111,7 @@ class Rollout:
                 raise Failed(f"cannot skip {name}: expected another node, such as {others}; omit a node that is already removed")
 
     def lock(self, hosts: Collection[TargetHost], *, skippable: Collection[TargetHost] = ()) -> None:
-        """Take the cluster lock on these hosts, and on the leaver if it is reachable. A dry run takes none."""
+        """Take the cluster lock on these hosts, and on the leaving node if it is reachable. A dry run takes no locks."""
         if self.leaver and self.leaver.name in self._skipped:
             self.leaver_failure = "it is skipped"
         leavers = [self.leaver] if self.leaver and not self.leaver_failure else []
@@ -162,7 +168,7 @@ class Rollout:
         return [name for name in dict.fromkeys(names) if name not in self._assumed_down]
 
     def plan_again(self, hosts: Iterable[TargetHost]) -> None:
-        """Begin a further change under the same lock. Each FILE.bak keeps the content from before the command."""
+        """Begin another change under the same lock. Each FILE.bak keeps the content from before the first change."""
         self.files, self.keys, self.users, self.superseded, self.joiners = {}, {}, {}, {}, set()
         self._assumed_down = [name for name in self._assumed_down if not (self.leaver and self.leaver.name == name)]
         self.leaver, self._backup = None, False
@@ -179,7 +185,7 @@ class Rollout:
             raise Failed(f"the host that ssh reaches as {leaver.name} is another node, or belongs to another cluster")
 
     def recall_leaver(self, leaver: TargetHost) -> None:
-        """Find out whether a node that an earlier run has removed was also stopped."""
+        """Record a node that an earlier run removed as the leaving node, and check whether its daemon was stopped."""
         state = "it is skipped" if leaver.name in self._skipped else self.agents.states([leaver], compare=False)[leaver]
         self.leaver = leaver
         self.leaver_failure = state if isinstance(state, str) else "" if state.daemon == "stopped" else "it is running"
@@ -218,7 +224,7 @@ class Rollout:
         return max((node.config_version or 0 for view in self.views.values() for node in view.nodes if node.member), default=0)
 
     def set_version(self, version: int, used: bool) -> None:
-        """Give all files this config_version, if the cluster uses that setting."""
+        """Set config_version in all planned files, if the cluster uses that setting."""
         for files in self.files.values() if used else ():
             for path, text in files.items():
                 file = editor(path, text)
@@ -232,7 +238,8 @@ class Rollout:
     def validate(self, *, device_stopped: bool = False) -> None:
         """Have every host check its file, show the change, and refuse it unless it is safe.
 
-        ``device_stopped`` promises that the quorum device stops voting before the reload. A new one must not vote until after it.
+        ``device_stopped`` promises that the quorum device stops voting before the reload. A newly added device must not vote
+        until after the reload.
         """
         requests = {
             host: {"files": files, "node": host.id, "new_key": host in self.keys, "users": self.users.get(host, {})}
@@ -260,7 +267,7 @@ class Rollout:
             if not state.snapshot and (not state.files or _cluster_name(state.files) != _cluster_name(files)):
                 self.joiners.add(host)
             current = None if host in self.joiners else keys_of(state.files)
-            voting = state.voting or fallback  # Agents of earlier releases do not report it.
+            voting = state.voting or fallback  # Agents of earlier releases do not report ``voting``.
             participants.append(
                 Participant(host.id, state.snapshot, keys_from(voting) if voting else current or {}, current, keys_of(files))
             )
@@ -304,7 +311,10 @@ class Rollout:
         self.wait("leave", self.views, f"continues without {leaver.name}", obstacle)
 
     def _write(self, hosts: Iterable[TargetHost]) -> None:
-        """Install the changed files. The lowest node id goes first, so that a concurrent older, lockless command fails there."""
+        """Install the changed files.
+
+        The node with the lowest id is written first. Older versions take no lock, so a concurrent command fails on that node.
+        """
         requests: dict[TargetHost, Json] = {}
         for host in sorted(hosts):
             if files := uploads(self.states[host], self.files[host], self.keys.get(host), self.users.get(host, {})):
@@ -334,7 +344,7 @@ class Rollout:
     def wait(
         self, title: str, hosts: Iterable[TargetHost], result: str, obstacle: Callable[[State], object], *, compare: bool = False
     ) -> None:
-        """Poll each host until ``obstacle`` returns nothing for it."""
+        """Poll each host until ``obstacle`` reports no reason to keep waiting for it."""
         waiting = list(hosts)
         deadline = time.monotonic() + SETTLE_SECONDS
         with terminal.progress(title, (host.name for host in waiting)) as finished:

@@ -39,7 +39,7 @@ def version(snapshot: Snapshot | None) -> str:
 
 
 def start(config: str, *, running: bool) -> str:
-    """Start the daemon and enable it at boot. Return what was done. Raises Failed."""
+    """Start the daemon and enable it at boot. Return a description of what was done. Raises Failed."""
     if shutil.which("systemctl"):
         status, output = _run("systemctl", "enable", "--now", "corosync")
         if status == 0:

@@ -57,7 +57,7 @@ class Electorate:
         return replace(self, rules=replace(self.rules, two_node=False))
 
     def claims(self, nodes: Iterable[int]) -> Claims:
-        """Return those of the nodes that are listed, with their votes."""
+        """Return the id and votes of each of ``nodes`` that is in the nodelist."""
         return tuple((node, self.votes[node]) for node in nodes if node in self.votes)
 
     def can_gain_quorum(self) -> bool:
@@ -67,7 +67,8 @@ class Electorate:
     def is_quorate(self, members: Claims, *, device: bool, waiting: bool = False) -> bool:
         """Return whether these nodes have quorum when they split from the rest, with or without the ``device``'s vote.
 
-        Nodes that are ``waiting`` have had no quorum so far, so wait_for_all applies and they know no lowest or highest node.
+        With ``waiting``, the nodes have never had quorum, so wait_for_all applies and the tie breaker's lowest and highest node
+        ids are unknown.
         """
         if not members:
             return False
@@ -95,10 +96,11 @@ Holdings = Mapping[int, Collection[Electorate]]
 def find_split(first: Electorate, second: Electorate, holdings: Holdings, *, device: bool) -> tuple[list[int], list[int]] | None:
     """Return two disjoint sets that are quorate under ``first`` and ``second`` respectively, or None.
 
-    With ``device``, the quorum device votes for one of them, whichever it may choose.
+    With ``device``, the quorum device may vote for either set.
     """
     electorates = (first, second)
-    # Maps the first set's votes and both sets' flags (has its configuration, has its tie breaker) to the best second set.
+    # Each key is the first set's votes, and two flags per set: whether it contains a node with its configuration, and whether it
+    # contains its tie breaker. The value is the split with the most votes in the second set.
     best: dict[tuple[int, int], tuple[int, Claims, Claims]] = {(0, 0): (0, (), ())}
     for node, held in holdings.items():
         choices = {

@@ -14,7 +14,7 @@ from corosyncd.config.load import USERS_DIRECTORY
 
 
 def uploads(state: State, planned: Mapping[str, str], key: bytes | None, users: Mapping[str, str]) -> Json:
-    """Return what a host needs, by path, in the order of installation: uidgid.d, the key, and then the changed configuration."""
+    """Return the files that a host needs, by path, in installation order: uidgid.d, the key, then the changed configuration."""
     files = {}
     for name, text in users.items():
         path = os.path.join(os.path.dirname(next(iter(planned))), USERS_DIRECTORY, name)

@@ -11,7 +11,10 @@ PREFIX: Final = "stats.confinement."
 
 
 class Confinement(NamedTuple):
-    """The confinement of one process, such as ``log`` or ``engine cpg``. Both collections are empty if it has opted out."""
+    """The confinement of one process, such as ``log`` or ``engine cpg``.
+
+    Both collections are empty if the process has opted out of confinement.
+    """
 
     process: str
     active: tuple[str, ...]

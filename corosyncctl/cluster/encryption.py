@@ -9,7 +9,7 @@ from libcmap import Cmap, Map
 
 
 def fingerprint_in_force() -> int | None:
-    """Return the fingerprint of the daemon's key, cipher and hash; None from upstream or without knet. Raises CorosyncError."""
+    """Return the fingerprint of the daemon's key, cipher and hash; None for Corosync or without knet. Raises CorosyncError."""
     with Cmap(Map.STATS) as statistics:
         try:
             value = statistics.get("stats.knet.handle.key_fingerprint")

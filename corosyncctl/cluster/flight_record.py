@@ -26,7 +26,7 @@ class Entry(NamedTuple):
     text: str
     boot: str
     event: str = ""
-    """Empty for free text, and in records written before events had names."""
+    """The event name; empty for free text, and in records written before events had names."""
     fields: Fields = NO_FIELDS
 
 

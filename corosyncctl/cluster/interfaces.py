@@ -22,7 +22,7 @@ class Interface(NamedTuple):
     link: int
     address: str
     name: str = ""
-    """Empty if no interface that is up has the address."""
+    """The interface name; empty if the address is not on any interface that is up."""
     carrier: bool = False
     mtu: int = 0
 

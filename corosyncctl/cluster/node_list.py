@@ -29,7 +29,7 @@ def setting(cmap: Cmap, key: str) -> Plain | None:
 
 
 def node_names(cmap: Cmap) -> dict[int, str]:
-    """Return the configured names by node id, using a third of the requests of ``configured_nodes``.
+    """Return the configured names by node id. This needs a third as many requests as ``configured_nodes``.
 
     The scan stops at the first gap in the list, which exists only if an operator has deleted keys.
     """
@@ -43,7 +43,10 @@ def node_names(cmap: Cmap) -> dict[int, str]:
 
 
 def node_list(cmap: Cmap) -> list[ConfiguredNode]:
-    """Return the nodelist, using about half the requests of ``configured_nodes``. All nodes must have the same links."""
+    """Return the nodelist, assuming that all nodes have the same links.
+
+    This needs about half as many requests as ``configured_nodes``.
+    """
 
     def get(place: int, name: str) -> Plain | None:
         try:

@@ -36,7 +36,10 @@ def voting_values(cmap: Cmap) -> dict[str, int | str]:
 
 
 def keys_from(values: Mapping[str, int | str]) -> Keys:
-    """Invert ``voting_values``. Integer widths are irrelevant to the engine, and values out of range are dropped."""
+    """Convert the result of ``voting_values`` back to map values.
+
+    The engine ignores integer widths; values that are out of range are dropped.
+    """
     usable = {key: value for key, value in values.items() if isinstance(value, str) or 0 <= value < 1 << 32}
     return {key: text(value) if isinstance(value, str) else uint32(value) for key, value in usable.items()}
 
@@ -51,7 +54,7 @@ def weights(keys: Keys) -> dict[int, int]:
 
 
 class _NoHost:
-    """A stub host that ignores all calls. Dropping last_man_standing's timer is safe, since it only lowers the votes needed."""
+    """A stub host that ignores all calls. Ignoring last_man_standing's timer is safe: it could only lower the votes needed."""
 
     def __getattr__(self, _name: str) -> _NoHost:
         return self
@@ -157,9 +160,9 @@ class Partition:
         return Partition(count.votes, self.settings, self.interrupted or not count.votes.quorate)
 
     def reloaded(self, files: Mapping[int, Keys]) -> Partition:
-        """Return the state once these members, which include this node, have reloaded these keys. Raises Conflict.
+        """Return the state after each member in ``files``, including this node, has reloaded its keys. Raises Conflict.
 
-        Members finish reloading in any order, so the result is ``interrupted`` if any of the extreme orders costs quorum.
+        Members finish reloading in any order, so the result is ``interrupted`` if quorum is lost in any of the worst-case orders.
         """
         before = self.votes.nodes
         read: list[tuple[Keys, Settings, dict[int, int]]] = []

@@ -22,11 +22,14 @@ GROUP_PREFIX: Final = b"corosyncctl-probe-"
 _RETRY_SECONDS: Final = 0.05
 _POLL_SECONDS: Final = 0.01
 _CALL_SECONDS: Final = 0.5
-"""Corosync leaves cpg requests unanswered while a ring fails to form, which must not look like a hung daemon."""
+"""The time limit for one cpg call.
+
+Corosync does not reply to cpg requests while a ring fails to form, and that must not be mistaken for a hung daemon.
+"""
 
 
 class Probe:
-    """A client in a group of its own, with at most one message in flight. The first message is its join.
+    """A client that sends test messages to a private group, one at a time. Its join serves as the first test message.
 
     A read-only client may not join, and polls for the daemon's own test messages instead.
     """
@@ -82,7 +85,8 @@ class Probe:
 
     def _send(self) -> None:
         if not self._sent:
-            with suppress(TryAgain, TimedOut):  # The ring is being re-formed, or its queue is full: that counts as waiting.
+            # The ring is being re-formed, or its queue is full. This counts as time spent waiting for delivery.
+            with suppress(TryAgain, TimedOut):
                 if self._joined:
                     self._cpg.mcast(b"?")
                 else:
@@ -98,7 +102,7 @@ class Probe:
 
 
 class Result(NamedTuple):
-    """The fields of a snapshot that a test message determines."""
+    """The outcome of sending a test message, as fields of a snapshot."""
 
     stalled: bool | None = None
     cpg_refused: bool = False
@@ -115,4 +119,4 @@ def send_test_message() -> Result:
     with suppress(CorosyncError), closing(probe):
         probe.start()
         return Result(stalled=probe.waiting(STALL_SECONDS) > 0)
-    return Result()  # The engine has died meanwhile.
+    return Result()  # The cpg engine died during the test.

@@ -1,4 +1,4 @@
-"""A node's quarantine entry in the statistics map, and the wording that all views share."""
+"""Reads a node's quarantine entry from the statistics map, and describes it in the same words for all commands."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ _CAUSES: Final = {
 """The reason and the remedy for each cause."""
 _OTHER_CAUSE: Final = ("it disrupted the ring ({cause})", "Check its log.")
 _RETRIED: Final = ("unreachable", "silent")
-"""The causes for which ``left`` counts down to a readmission attempt, which may fail."""
+"""The causes for which ``Quarantine.left`` is the time until a readmission attempt, which may fail."""
 
 
 def reason(cause: str, peer: str) -> str:
-    """Return a cause as a clause about the node; ``peer`` is a name."""
+    """Describe a cause as a clause about the node. ``peer`` is the name of the node that it cannot reach."""
     return _CAUSES.get(cause, _OTHER_CAUSE)[0].format(cause=cause, peer=peer)
 
 
@@ -40,15 +40,15 @@ class Quarantine(NamedTuple):
     """The local daemon's record of a node that has disrupted the ring. Times are in seconds."""
 
     state: str
-    """``held``: kept out of the ring. ``watched``: admitted, but it had a fault recently."""
+    """``held`` if the node is kept out of the ring, or ``watched`` if it is admitted but had a recent fault."""
     cause: str
     peer: int = 0
-    """The node that it cannot reach, if that is the cause."""
+    """The id of the peer that the node cannot reach, if that is the cause."""
     faults: int = 0
     hold: int = 0
-    """How long the node must pass the heartbeat and full-size packet test."""
+    """How long the node must pass the health check (heartbeats and full-size packets) before it is readmitted."""
     healthy: int = 0
-    """How long it has been passing that test."""
+    """How long the node has been passing the health check."""
     left: int = 0
     """The time until readmission if the node keeps passing, or until the next readmission attempt."""
     passing: bool = False
@@ -79,7 +79,7 @@ class Quarantine(NamedTuple):
         return f"{self.headline(name)}{faults}: {because}."
 
     def until(self) -> str:
-        """Return when a held node is readmitted, as a sentence."""
+        """Return a sentence that states when a quarantined node will be readmitted."""
         if not self.passing:
             when = f"{self.hold} s after" if self.hold else "as soon as"
             return f"It fails the health check, and returns {when} it is repaired."
@@ -88,7 +88,7 @@ class Quarantine(NamedTuple):
         return f"It passes the health check, and returns in {self.left} s if it stays healthy."
 
     def advice(self, node: int) -> str:
-        """Return what to do, as sentences."""
+        """Return the recommended action, in complete sentences."""
         remedy = _CAUSES.get(self.cause, _OTHER_CAUSE)[1]
         return f"{remedy} To readmit it now: corosyncctl quarantine release {node}" if self.held else remedy
 

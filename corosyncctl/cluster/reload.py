@@ -15,7 +15,7 @@ from libcfg import Cfg
 from libcmap import Cmap, Plain
 
 RELOAD_SECONDS: Final = 150.0
-"""A reload may wait for the previous one, and each may wait a minute for a name server."""
+"""The time limit for a reload. It may have to wait for the previous reload, and each may wait a minute for a name server."""
 RESULT_SECONDS: Final = 70.0
 """How much longer than the local node another node may take to read its file."""
 FIRST_REPORT_SECONDS: Final = 3.0
@@ -63,7 +63,8 @@ def _await_reports(cmap: Cmap, own: int) -> dict[str, Plain]:
             keys = {key: value.value for prefix in _PREFIXES for key, value in cmap.items(prefix)}
             states = {result.id: result.status for result in _results(keys)}
             now = time.monotonic()
-            # Only corosyncd has the summary key. A stalled ring delays all reports, including the local one.
+            # Keep waiting while the local report is outstanding, because a stalled ring delays all reports. The summary key shows
+            # that the local daemon is corosyncd, and so will report.
             if states.get(own) == "reading" or (states.get(own) == "unknown" and RELOAD_SUMMARY in keys):
                 unfinished_at = now
             waiting = {"reading", "unknown"} if now - unfinished_at < FIRST_REPORT_SECONDS else {"reading"}

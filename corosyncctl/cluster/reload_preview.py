@@ -134,7 +134,7 @@ def _addresses(cfg: Cfg, current: Mapping[str, Value], node: ConfiguredNode) -> 
     found = {link: text_of(current.get(f"{RESOLVED}{node.id}.ring{link}_addr")) or text for link, text in node.addresses.items()}
     if all(map(is_numeric, found.values())):
         return {link: address if "%" in address else str(ip_address(address)) for link, address in found.items()}
-    try:  # Upstream's map does not show what names resolved to.
+    try:  # Ask cfg, because Corosync's map does not show the addresses that names resolved to.
         return dict(zip(found, cfg.node_addresses(node.id), strict=True))
     except (CorosyncError, ValueError):
         return {}
@@ -239,7 +239,7 @@ def _votes(
     if view.votes is not None:
         removed = [node.id for node in view.nodes if loaded.links and node.id not in loaded.links]
         partition = Partition.of(view, current).without(removed)
-        with suppress(votes.Conflict):  # The engine would keep its settings.
+        with suppress(votes.Conflict):  # On a conflict the engine would keep its current settings, so nothing would change.
             needed = partition.reloaded(dict.fromkeys(partition.votes.members, after)).needed
             if needed != view.votes.needed:
                 yield Change("votes needed", str(view.votes.needed), str(needed))

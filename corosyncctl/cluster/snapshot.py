@@ -45,7 +45,7 @@ class ObservedLink(NamedTuple):
     """Bytes of payload in a packet, as knet has discovered it."""
     down_count: int | None = None
     packets_received: int | None = None
-    """Read only while the link is down: if it still rises, the link has failed in one direction."""
+    """The packet count, read only while the link is down. If it still rises, the link has failed in one direction only."""
 
 
 class ObservedNode(NamedTuple):
@@ -257,7 +257,7 @@ def take_probed() -> Snapshot:
 
 
 def heard_between(earlier: Snapshot, later: Snapshot) -> set[tuple[int, int]]:
-    """Return node and link number of the links that are down in both snapshots, but received packets in between."""
+    """Return the (node id, link number) of each link that is down in both snapshots, but received packets in between."""
     before = {(node.id, link.number): link.packets_received for node in earlier.nodes for link in node.links}
     return {
         (node.id, link.number)
@@ -270,7 +270,7 @@ def heard_between(earlier: Snapshot, later: Snapshot) -> set[tuple[int, int]]:
 def listen(snapshot: Snapshot) -> tuple[Snapshot, set[tuple[int, int]]]:
     """Watch suspect links briefly. Return a new snapshot, and the links that are down although packets arrive on them.
 
-    knet pings four times per token timeout, and takes a link down after half of it.
+    knet pings four times per token timeout, and marks a link down after half the token timeout.
     """
     started = time.monotonic()
     later, token = snapshot, snapshot.token_timeout_seconds
@@ -365,7 +365,7 @@ class Reader:
         try:
             return self._votequorum.getinfo(node) if self._votequorum else None
         except CorosyncError:
-            return None  # It was never a member.
+            return None  # The node was never a member.
 
     def _node(self, node: ConfiguredNode, member: bool, device: bool) -> ObservedNode:
         name = printable(node.name or node.addresses.get(0, "")) or f"node {node.id}"
@@ -392,7 +392,8 @@ class Reader:
         def counter(name: str) -> int | None:
             return number(self.statistics, f"stats.knet.node{node}.link{link}.{name}")
 
-        if not member and not counter("rx_total_packets"):  # One request instead of three, for each node that is switched off.
+        # Return early for a node that has never sent a packet, which takes one request instead of three.
+        if not member and not counter("rx_total_packets"):
             return ObservedLink(link, address, False, packets_received=0)
         if not counter("connected"):
             return ObservedLink(
@@ -405,7 +406,7 @@ class Reader:
 
 
 def number(cmap: Cmap, key: str) -> int | None:
-    """Return an integer of the map, or None if the daemon has no such key. Raises CorosyncError."""
+    """Return an integer value from the map, or None if the daemon has no such key. Raises CorosyncError."""
     try:
         value = cmap.get(key)
     except NotExist:

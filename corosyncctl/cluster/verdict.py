@@ -27,7 +27,7 @@ def verdict(snapshot: Snapshot) -> str:
 def quorum_advice(snapshot: Snapshot, running: Sequence[ObservedNode] | None = ()) -> str:
     """Describe which voters would restore quorum, and what to do if they never return.
 
-    ``running`` lists missing nodes that respond although their links are down, or is None if that was not checked. Lowering the
+    ``running`` lists missing nodes that respond although their links are down, or is None if they were not probed. Lowering the
     expected votes while one of them runs could leave two quorate partitions.
     """
     absent, votes = snapshot.missing, snapshot.votes

@@ -35,7 +35,8 @@ def add_reload(parser: argparse.ArgumentParser) -> None:
 def reload(options: argparse.Namespace) -> int:
     """Reload every member; return 1 if any refuses its file or does not finish, or if the dry run predicts a refusal."""
     if options.dry_run:
-        from corosyncctl.commands.dry_run import dry_run  # Imports the configuration parser, which is slow.
+        # Imported lazily, because it loads the configuration parser, which is slow.
+        from corosyncctl.commands.dry_run import dry_run
 
         result = dry_run(options.config)
         print(json.dumps(result.as_json()) if options.json else result.report())
@@ -81,7 +82,7 @@ def leave(options: argparse.Namespace) -> int:
 
 
 def cost(snapshot: Snapshot, leaver: int) -> str | None:
-    """Return why a node should not leave, or None if the others stay quorate or have no quorum to lose."""
+    """Return why a node should not leave, or None if the remaining nodes keep quorum or already lack it."""
     others = [node for node in snapshot.nodes if node.member and node.id != leaver]
     if snapshot.votes is None or not snapshot.quorate or not others:
         return None

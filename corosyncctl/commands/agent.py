@@ -57,7 +57,8 @@ def add_agent(parser: argparse.ArgumentParser) -> None:
 
 def agent(options: argparse.Namespace) -> int:
     """Run one operation to completion, even if the caller disconnects."""
-    signal.signal(signal.SIGHUP, lambda _number, _frame: None)  # SIG_IGN would be inherited by a daemon.
+    # Use a no-op handler, because a daemon started from here would inherit SIG_IGN.
+    signal.signal(signal.SIGHUP, lambda _number, _frame: None)
     try:
         request = json.loads(sys.stdin.buffer.read(LARGEST_REQUEST))
         if request["protocol"] != PROTOCOL:
@@ -182,7 +183,7 @@ def _check(config: str, request: Json) -> Json:
 
 
 def _write(_config: str, request: Json) -> Json:
-    """Install files in the given order. Each has ``data``, the digest of its ``previous`` content, and perhaps a ``mode``.
+    """Install files in the given order. Each has ``data``, the digest of its ``previous`` content, and an optional ``mode``.
 
     Then rename the ``superseded`` files to FILE.bak.
     """
@@ -201,7 +202,7 @@ def _write(_config: str, request: Json) -> Json:
 
 
 def _stand_alone(_config: str, request: Json) -> Json:
-    """Turn two_node ``on`` or off in this daemon only, until the next reload."""
+    """Set two_node to the request's ``on`` value in this daemon only, until the next reload."""
     with time_limit(ANSWER_SECONDS), Cmap() as cmap:
         cmap.set("quorum.two_node", int(request["on"]), ValueType.UINT8)
     return {}

@@ -8,7 +8,7 @@ import sys
 from corosyncctl.change.conversion import Converted, convert
 from corosyncctl.tool import FAILURE
 
-__all__ = ["Converted", "convert", "write_converted"]  # Earlier releases defined the first two here.
+__all__ = ["Converted", "convert", "write_converted"]  # Earlier releases defined ``Converted`` and ``convert`` in this module.
 
 
 def write_converted(options: argparse.Namespace) -> int:

@@ -110,7 +110,7 @@ def _refuse_unsuitable(rollout: Rollout, host: TargetHost) -> None:
 
 
 def _refuse_namesake(rollout: Rollout, nodes: Clients, server: ServerState, host: TargetHost) -> None:
-    """Refuse a server with another cluster of the same name. qnetd would treat the two as partitions of one cluster."""
+    """Refuse a server that already serves another cluster of this name. qnetd would treat both as partitions of one cluster."""
     absent = {each.id for each in rollout.local.hosts()} - {each.id for each in nodes.reports}
     ours = {each.id for each, report in nodes.reports.items() if report["running"]}
     certified = nodes.holders(server.authority)
@@ -164,7 +164,7 @@ def _has_had_device(rollout: Rollout, hosts: Collection[TargetHost]) -> bool:
     """Return whether a device is registered or configured. After an interrupted run, only the backups may mention it."""
     for state in (rollout.states[host] for host in hosts):
         for path, text in (*state.files.items(), *state.previous_files.items()):
-            with suppress(Failed):  # A previous file may be invalid.
+            with suppress(Failed):  # A backup file may be invalid.
                 if editor(path, text).sections(DEVICE):
                     return True
     return any(view.votes and view.votes.device is not None for view in rollout.views.values())

@@ -6,7 +6,8 @@ from corosyncctl.cluster.reload_preview import KEY, Change, DryRun, differences,
 from corosyncd.config.load import load
 from libcfg import Cfg
 
-__all__ = ["KEY", "Change", "DryRun", "differences", "dry_run", "predict"]  # Earlier releases defined all of them here.
+# Earlier releases defined all these names in this module.
+__all__ = ["KEY", "Change", "DryRun", "differences", "dry_run", "predict"]
 
 
 def dry_run(path: str = "") -> DryRun:

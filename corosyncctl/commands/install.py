@@ -119,7 +119,7 @@ def create_accounts(*, openrc: bool) -> None:
     commands = (
         ["systemd-sysusers", "corosyncd.conf"],
         ["groupadd", "--system", "--force", MONITOR_GROUP],
-        ["addgroup", "-S", MONITOR_GROUP],  # BusyBox
+        ["addgroup", "-S", MONITOR_GROUP],  # The BusyBox equivalent.
     )
     if openrc and LocalGroup(MONITOR_GROUP).gid() is not None:
         return
@@ -137,7 +137,7 @@ def _confirmed() -> bool:
     """Ask for confirmation. Raises Failed if standard input is closed or empty."""
     try:
         return input("Continue? [y/N] ").strip().lower() in ("y", "yes")
-    except (EOFError, RuntimeError):  # RuntimeError: standard input is closed.
+    except (EOFError, RuntimeError):  # input() raises RuntimeError if standard input is closed.
         print()
         raise Failed("no confirmation on standard input, so nothing was changed; pass --yes to run without a terminal") from None
 

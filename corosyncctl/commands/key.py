@@ -56,7 +56,7 @@ def _rotate(options: argparse.Namespace) -> int:
     if not options.ssh:
         print(by_hand([printable(host.name) for host in hosts], _rotatable(options.config)[0]))
         return 0
-    from corosyncctl.change.rollout import Rollout  # Loads rich.
+    from corosyncctl.change.rollout import Rollout  # Imported lazily, because it loads rich, which is slow.
     from corosyncctl.commands.key_rotation import rotate
 
     rollout = Rollout(options)

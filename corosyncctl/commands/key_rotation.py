@@ -1,6 +1,7 @@
 """``corosyncctl key rotate --ssh``: a rotation finishes, rolls back, or is repaired by the next run.
 
-Until every node has installed the new key file, a failure or an interrupt rolls back. After that the rotation only moves forward.
+Until every node has installed the new key file, a failure or an interrupt rolls the rotation back. After that point it is never
+rolled back.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ def rotate(rollout: Rollout, hosts: list[TargetHost], path: str, loaded: Outcome
 
 
 def _reload_others(rollout: Rollout, hosts: list[TargetHost]) -> None:
-    """Reload every other partition once: with the old key it could not rejoin."""
+    """Reload each of the other partitions once, because they could not rejoin with the old key."""
     rings = {host: tuple(node.id for node in view.nodes if node.member) for host, view in rollout.views.items() if host in hosts}
     replies = rollout.agents.ask("reload", {host: {} for host in {ring: host for host, ring in rings.items()}.values()})
     reloaded = {node for host, reply in replies.items() if reply.get("failed") == [] for node in rings[host]}
@@ -115,7 +116,7 @@ def _prepare(files: KeyFiles, path: str, loaded: Outcome) -> None:
 
 
 def _distribute(files: KeyFiles, key: bytes) -> None:
-    """Install the key on every node, or on none. Interrupts are ignored from then on."""
+    """Install the key on every node, or on none. Interrupts are ignored once the installation has finished or failed."""
     everywhere = f"{len(files.hosts)} of {len(files.hosts)} nodes"
     try:
         try:

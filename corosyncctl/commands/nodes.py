@@ -122,7 +122,7 @@ def _provide(rollout: Rollout, host: TargetHost, path: str, text: str, options: 
 
 
 def _needing_corosync_conf(rollout: Rollout) -> list[str]:
-    """Return the programs on any node that need corosync.conf. They manage the files of all nodes."""
+    """Return the programs installed on any node that need corosync.conf. Such programs manage the files of all nodes."""
     return [name for state in rollout.states.values() for name in state.needing_corosync_conf]
 
 
@@ -157,7 +157,8 @@ def _add(options: argparse.Namespace) -> int:
         if device := Clients.configured(rollout):
             device.admit(hosts, joiner)
             if _has_joined(local, joiner):
-                device.follow([*hosts, joiner], options.algorithm)  # The only step that an interrupted run can have missed.
+                # The node has already joined, so an interrupted run can have missed only the update of the quorum device.
+                device.follow([*hosts, joiner], options.algorithm)
                 return conclude(options, f"{new.name} is a member, with node id {joiner.id}.")
         rollout.edit(hosts, lambda file: _enter(file, joiner, addresses, options.two_node))
         rollout.inspect([joiner], key_file=local.key_file)
@@ -236,7 +237,7 @@ def _has_joined(local: State, joiner: TargetHost) -> bool:
 
 
 def _provide_users(rollout: Rollout, joiner: TargetHost) -> None:
-    """Plan the copy of uidgid.d. Files that exist only on the joining host are kept."""
+    """Plan copying the files in uidgid.d to the joining host. Files that exist only on that host are kept."""
     present = rollout.states[joiner].users
     users = {name: text for name, text in rollout.local.users.items() if present.get(name) != text}
     if (different := sorted(users.keys() & present.keys())) and not rollout.force:

@@ -21,9 +21,9 @@ ESTIMATES: Final = {
     "last_man_standing": "with last_man_standing the cluster needs fewer votes some time after a loss",
     "allow_downscale": "with allow_downscale the cluster needs fewer votes after a node has left cleanly",
 }
-"""Settings that may keep a cluster quorate although a sudden loss of the same nodes would not."""
+"""The settings that make a prediction only an estimate, because they may preserve quorum if nodes leave gradually."""
 DECISION_SECONDS: Final = 2.0
-"""The longest wait for quorum after the expected votes change. With wait_for_all, it may never come."""
+"""The longest wait for quorum after the expected votes change. With wait_for_all, quorum may never be reached."""
 POLL_SECONDS: Final = 0.05
 
 

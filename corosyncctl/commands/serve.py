@@ -86,7 +86,7 @@ def _serve(options: argparse.Namespace) -> int:
     names = {name.lower() for name in ("localhost", options.listen[0], *options.allow_host)}
     page = server.application([*server.page_routes(sampler), server.metrics_route(sampler)], names)
     listeners = [(_listen(options.listen, "page", "/"), page)]
-    if options.metrics_listen:  # Accept any Host header: Prometheus sends the name of its target.
+    if options.metrics_listen:  # Accept any Host header here, because Prometheus sends the name of its scrape target.
         only_metrics = server.application([server.metrics_route(sampler)], None)
         listeners.append((_listen(options.metrics_listen, "metrics", "/metrics"), only_metrics))
     sampler.start()

@@ -14,7 +14,7 @@ from corosyncd.config import source
 
 
 def sync(options: argparse.Namespace) -> int:
-    """Copy, reload and verify. Raises Failed."""
+    """Copy this node's configuration to all nodes, reload, and verify the result. Raises Failed."""
     with rolling_out(options) as rollout:
         hosts = rollout.begin(check_names=False)
         local = rollout.local
@@ -33,11 +33,12 @@ def sync(options: argparse.Namespace) -> int:
         elif newer:  # An interrupted run has already raised the version.
             version = max(newest.values())
         elif version and version == rollout.running_version and rollout.states[hosts[0]].pending:
-            version += 1  # The file was edited, but its version was not.
+            version += 1  # The file was edited without raising config_version.
         rollout.set_version(version, bool(version))
         if local.key_digest and (odd := [host.name for host in hosts if rollout.states[host].key_digest != local.key_digest]):
             raise Failed(f"the key file on {listed(odd)} is missing or differs from this node's; copy the one in force first")
-        # On a lone survivor, a node that was deleted by hand leaves no trace, so a rerun cannot recognise its name.
+        # If only this node remains, no file still lists a node that was deleted by hand. Accept its name in --assume-down anyway,
+        # so that the command can be rerun.
         is_done = all(rollout.files[host] == state.files and not state.pending for host, state in rollout.states.items())
         rollout.refuse_unknown(but=options.assume_down if is_done and len(hosts) == 1 else ())
         rollout.validate()
@@ -49,7 +50,10 @@ def sync(options: argparse.Namespace) -> int:
 
 
 def _files(host: TargetHost, state: State, path: str, text: str) -> dict[str, str]:
-    """Plan a host's files. One in the other format is replaced only if its settings differ, since conversion drops comments."""
+    """Plan a host's files.
+
+    A file in the other format is replaced only if its settings differ, since conversion drops comments.
+    """
     if host.local:
         return dict(state.files)
     files = {}

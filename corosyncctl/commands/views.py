@@ -1,4 +1,4 @@
-"""``corosyncctl status --ssh`` and ``--watch``: every node's view side by side, and a view that updates."""
+"""``corosyncctl status --ssh``, which shows every node's view side by side, and ``--watch``, which updates continuously."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def _print(screen: Screen, as_json: bool) -> None:
 
 
 def _watch(look: Callable[[], Screen], seconds: float, as_json: bool) -> int:
-    for number in (signal.SIGINT, signal.SIGTERM):  # So that the terminal is restored.
+    for number in (signal.SIGINT, signal.SIGTERM):  # Handle these signals, so that the terminal is restored on exit.
         signal.signal(number, signal.default_int_handler)
     terminal, shown = console(), None
     live = (
@@ -115,7 +115,8 @@ def _lines(found: list[Finding]) -> list[Text]:
 
 
 def _signature(found: list[Finding]) -> list[str]:
-    return [re.sub(r"\bin \d+ s\b|\d\d:\d\d:\d\d", "", each.summary + each.next_step) for each in found]  # Ignores times.
+    # Strip times, so that a change of time alone does not count as a new state.
+    return [re.sub(r"\bin \d+ s\b|\d\d:\d\d:\d\d", "", each.summary + each.next_step) for each in found]
 
 
 def _local(sampler: Sampler) -> Screen:

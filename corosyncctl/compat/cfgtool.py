@@ -67,7 +67,7 @@ def _run(arguments: Sequence[str]) -> int:
         elif option == "--force":
             force = True
         elif option not in ("-i", "-h", "-r"):
-            action = option  # The last action wins.
+            action = option  # If several actions are given, the last one applies.
     match action:
         case "-s" | "-n":
             _show(by_node=action == "-n", brief=brief)

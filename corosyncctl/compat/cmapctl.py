@@ -227,7 +227,7 @@ def _run(arguments: Sequence[str]) -> int:
             if value not in MAPS:
                 raise Failed("invalid map name, must be 'default', 'icmap' or 'stats'")
             chosen = MAPS[value]
-        else:  # The last action wins.
+        else:  # If several actions are given, the last one applies.
             action, argument = option, value
             if option == "-C":
                 if value not in STATISTICS:

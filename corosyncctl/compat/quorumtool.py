@@ -95,7 +95,10 @@ class QuorumTool:
 
     @cached_property
     def _cfg(self) -> Cfg:
-        """The cfg connection, opened on demand: only addresses need it, and it costs a tenth of the run time."""
+        """The cfg connection.
+
+        It is opened on demand, because it is needed only for addresses and takes a tenth of the run time.
+        """
         from libcfg import Cfg
 
         try:
@@ -273,7 +276,7 @@ def _run(arguments: Sequence[str]) -> int:
                     raise Failed("Invalid ordering option. valid orders are a(address), i(node ID) or n(name)")
                 order = value
         if option in ("-s", "-m", "-l", "-f", "-e", "-v"):
-            action = option  # The last action wins.
+            action = option  # If several actions are given, the last one applies.
     given = {option for option, _ in options}
     display = Display("-a" in given, "-i" in given, "-H" in given, "-p" in given, order)
     with ExitStack() as connections:

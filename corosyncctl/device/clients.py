@@ -1,8 +1,8 @@
 """The rollout steps that manage corosync-qdevice on the nodes.
 
-It reads its settings only at startup, and qnetd rejects a node whose algorithm differs from the others'. A device that votes
-while the nodes disagree on its votes could also make two partitions quorate. So every change of its settings stops it on all
-nodes, reloads, and starts it again.
+corosync-qdevice reads its settings only at startup, and qnetd rejects a node whose algorithm differs from the others'. A device
+that votes while the nodes disagree on its votes could also make two partitions quorate. To change its settings, a rollout
+therefore stops it on all nodes, reloads the configuration, and starts it again.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _PREFIX: Final = "quorum.device."
 
 
 class Clients:
-    """The clients of one server. Each method raises Failed."""
+    """The corosync-qdevice services on the nodes, which are clients of one qnetd server. Each method raises Failed."""
 
     def __init__(self, rollout: Rollout, address: str, port: int) -> None:
         """Bind the clients to a ``rollout`` on which ``begin`` has been called."""
@@ -43,7 +43,7 @@ class Clients:
         return cls(rollout, address, settings.port_of(file)) if address and file.get(DEVICE, "model") == "net" else None
 
     def inspect(self, hosts: Iterable[TargetHost]) -> None:
-        """Verify that these hosts have the packages."""
+        """Record the state of corosync-qdevice on these hosts, and verify that it is installed."""
         requests = {host: {"host": self.address, "port": self.port} for host in hosts}
         self.reports |= self._rollout.step(
             "qdevice", "device-inspect", requests, lambda each: "running" if each["running"] else "not running"
@@ -53,7 +53,10 @@ class Clients:
                 raise Failed(f"{host.name} lacks {listed(missing)}; install the package corosync-qdevice there")
 
     def require_name(self) -> None:
-        """Verify that the daemons run with the file's cluster name. qnetd rejects a client whose certificate has another."""
+        """Verify that the daemons use the file's cluster name.
+
+        qnetd rejects a client whose certificate is for a different name.
+        """
         if stale := [host.name for host, state in self._rollout.states.items() if "totem.cluster_name" in state.needs_restart]:
             raise Failed(
                 f"the new totem.cluster_name is not yet in force on {listed(stale)}, and the quorum device knows the cluster by "
@@ -61,7 +64,10 @@ class Clients:
             )
 
     def require_port(self, hosts: Iterable[TargetHost], *, listening: bool = True) -> None:
-        """Verify that these inspected hosts reach the server's port. Unless ``listening``, a refused connection counts."""
+        """Verify that these inspected hosts can reach the server's port.
+
+        If ``listening`` is false, a refused connection is accepted as proof.
+        """
         for host in hosts:
             report = self.reports[host]
             if report["unreachable_because"] and (listening or not report["refused"]):
@@ -74,12 +80,12 @@ class Clients:
         return not any(self.reports[host]["unreachable_because"] for host in hosts)
 
     def holders(self, authority: str | None = None) -> list[TargetHost]:
-        """Return the hosts with a valid certificate for the cluster; with ``authority``, only from that one."""
+        """Return the hosts that have a valid certificate for the cluster, issued by ``authority`` if that is given."""
         certified = {host: each for host, each in self.reports.items() if each["subject"] and each["subject"] == self.cluster}
         return [host for host, each in certified.items() if authority in (None, each["authority"])]
 
     def must_restart(self, authority: str | None = None) -> bool:
-        """Return whether corosync-qdevice must be stopped for the planned files or a certificate from this ``authority``."""
+        """Return whether corosync-qdevice must be stopped to apply the planned files or a certificate from ``authority``."""
         for host, files in self._rollout.files.items():
             state, report = self._rollout.states[host], self.reports[host]
             planned = {key: value.python() for key, value in keys_of(files).items() if key.startswith(_PREFIX)}
@@ -93,7 +99,10 @@ class Clients:
         return False
 
     def certify(self, hosts: Collection[TargetHost], authority: str, server: Server | None = None) -> None:
-        """Give these hosts the cluster's certificate. If none has one from this ``authority``, the ``server`` issues it."""
+        """Install the cluster's certificate on these hosts.
+
+        If no host has a certificate from ``authority``, ``server`` issues one.
+        """
         holders = self.holders(authority)
         if not (lacking := [host for host in hosts if host not in holders]):
             return
@@ -125,7 +134,7 @@ class Clients:
         if outdated and settings.algorithm_of(rollout.local.file()) == "ffsplit":
             print(printable(f"Warning: the quorum device does not vote while {listed(outdated)} runs with the old nodelist."))
             return
-        # The server votes for one partition only.
+        # Wait only on the quorate nodes, because the server votes for a single partition.
         quorate = [host for host in running if rollout.views[host].quorate]
         silent = "the quorum device does not vote; see journalctl -u corosync-qdevice there"
         rollout.wait("vote", quorate, "has the quorum device's vote", lambda state: "" if _has_vote(state) else silent)
@@ -147,10 +156,10 @@ class Clients:
             if wanted != current:
                 print(f"The quorum device would then change from {current} to {wanted}, for {counted(count, 'node')}.")
             return
-        outdated = rollout.unaccounted  # Includes a leaver that was not stopped, which plan_again forgets.
+        outdated = rollout.unaccounted  # Read this before plan_again, which forgets a leaving node that was not stopped.
         rollout.plan_again(hosts)
         self.inspect(hosts)
-        if donor := next(iter(self.holders()), None):  # If no node has a certificate, the cluster does not use them.
+        if donor := next(iter(self.holders()), None):  # If no node has a certificate, the cluster does not use certificates.
             self.certify(hosts, self.reports[donor]["authority"])
         obstacle = "some nodes are left out" if outdated or len(hosts) < count else self._retune(hosts, wanted)
         if obstacle and wanted != current:

@@ -28,19 +28,19 @@ PROGRAMS: Final = (SERVICE, "corosync-qdevice-tool", CERTUTIL, "certutil", "pk12
 DATABASE: Final = Path("/etc/corosync/qdevice/net/nssdb")
 AUTHORITY: Final = "QNet CA"
 CERTIFICATE: Final = "Cluster Cert"
-"""The nicknames that the distribution's tools use."""
+"""The certificate nicknames that the distribution's tools use in the NSS database."""
 CONNECT_SECONDS: Final = 5.0
 PROGRAM_SECONDS: Final = 50.0
 
 
 def pem_body(text: str) -> str:
-    """Return the base64 text of the first certificate, without line breaks; nothing if there is none."""
+    """Return the base64 text of the first certificate, without line breaks. The result is empty if there is no certificate."""
     found = re.search(r"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", text, re.DOTALL)
     return "".join(found[1].split()) if found else ""
 
 
 def _run(*command: str | Path) -> str:
-    """Return the standard output. Raises Failed."""
+    """Run a command and return its standard output. Raises Failed."""
     name = SERVICE if command[0] == "sh" else command[0]
     try:
         done = subprocess.run(
@@ -76,7 +76,7 @@ def _status() -> str:
 
 
 def _inspect(_config: str, request: Json) -> Json:
-    """Report the installation, the certificate and the service, and try the server's ``host`` and ``port``."""
+    """Report the installation, certificate and service state, and test the connection to the server's ``host`` and ``port``."""
     reply: Json = {"missing": [name for name in PROGRAMS if not shutil.which(name)], "unreachable_because": "", "refused": False}
     try:
         socket.create_connection((request["host"], request["port"]), CONNECT_SECONDS).close()
@@ -103,7 +103,7 @@ def _encoded(path: Path) -> str:
 
 
 def _new_database(authority: str) -> None:
-    """Create an NSS database that trusts ``authority``. An existing one with a certificate is kept as nssdb.bak."""
+    """Create an NSS database that trusts ``authority``. An existing database that holds a certificate is kept as nssdb.bak."""
     if _output("certutil", "-L", "-d", DATABASE, "-n", CERTIFICATE):
         shutil.rmtree(DATABASE.with_suffix(".bak"), ignore_errors=True)
         DATABASE.rename(DATABASE.with_suffix(".bak"))
@@ -158,7 +158,7 @@ def _stop(_config: str, request: Json) -> Json:
 
 
 def stop(*, forget: bool) -> None:
-    """Stop and disable the service, and ``forget`` the certificate on request. Raises Failed."""
+    """Stop and disable the service. With ``forget``, also delete the certificate. Raises Failed."""
     if shutil.which(SERVICE):
         _run("sh", "-c", services.stop(SERVICE))
     deadline = time.monotonic() + PROGRAM_SECONDS

@@ -14,7 +14,7 @@ from corosyncctl.tool import Failed
 SERVICE: Final = "corosync-qnetd"
 DATABASE: Final = "/etc/corosync/qnetd/nssdb"
 SECONDS: Final = 120.0
-"""Generating the authority's keys can be slow on a small machine."""
+"""The time limit for a command on the server. Generating the certificate authority's keys can be slow on a small machine."""
 
 _INSPECT: Final = f"""
 for program in corosync-qnetd corosync-qnetd-tool corosync-qnetd-certutil certutil base64; do
@@ -38,7 +38,7 @@ for attempt in 1 2 3 4 5 6 7 8 9 10; do
 done
 echo "corosync-qnetd did not start; see its log" >&2; exit 1
 """
-# The lock keeps two clusters from drawing the same serial number.
+# The lock keeps two clusters from being issued the same serial number.
 _SIGN: Final = """
 exec 9<"$db"
 if command -v flock >/dev/null; then flock 9; fi
@@ -54,17 +54,17 @@ class ServerState(NamedTuple):
     """The state of the corosync-qnetd host."""
 
     authority: str
-    """Its CA certificate in base64; empty if it has none yet."""
+    """The server's CA certificate in base64; empty if it has none yet."""
     port: int | None
     """The listening port; None unless corosync-qnetd is running."""
     clients: frozenset[int]
     """The ids of the nodes that are connected under the cluster's name."""
     signed_before: bool
-    """Whether it has issued a certificate for that name."""
+    """Whether the server has already issued a certificate for the cluster's name."""
 
 
 class Server:
-    """The server of one cluster. Each method raises Failed."""
+    """The corosync-qnetd host of one cluster. Each method raises Failed."""
 
     def __init__(self, ssh: Ssh, host: TargetHost, cluster: str) -> None:
         """Initialise the object without contacting the host."""
@@ -97,7 +97,8 @@ class Server:
         return "".join(self._run(f"request={shlex.quote(request)}{_SIGN}").split())
 
     def _run(self, script: str) -> str:
-        # The shell reads the whole group before it runs, so no command can consume the rest of the script.
+        # The shell reads the whole ``{ }`` group before running it, so no command can consume the rest of the script from
+        # standard input.
         text = f"set -e; db={DATABASE}; cluster={shlex.quote(self._cluster)}\n{{\n{script}\n}} </dev/null\n"
         reply = self._ssh.run({self.host: ["sh", "-s"]}, text.encode(), SECONDS)[self.host]
         if reply.error:

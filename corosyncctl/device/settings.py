@@ -10,7 +10,7 @@ from corosyncctl.change.edits import DEVICE, NET, NODES, QUORUM, is_on, node_vot
 ALGORITHMS: Final = ("ffsplit", "lms")
 DEFAULT_PORT: Final = 5403
 INCOMPATIBLE: Final = ("last_man_standing", "auto_tie_breaker", "allow_downscale")
-"""votequorum disables the device if one of these is on, and reads them only at startup."""
+"""Options that make votequorum disable the quorum device. It reads them only at startup."""
 
 
 def algorithm_for(nodes: int) -> str:
@@ -49,13 +49,13 @@ def add(file: Editor, host: str, port: int, algorithm: str) -> None:
 
 
 def retune(file: Editor, algorithm: str) -> None:
-    """Change the algorithm of the device, and its votes with it."""
+    """Change the device's algorithm, and adjust its votes to match."""
     if algorithm != algorithm_of(file):
         _set_algorithm(file, algorithm, _votes(file))
 
 
 def remove(file: Editor, *, two_node: bool) -> None:
-    """Remove the device. ``two_node`` says whether that setting may take its place."""
+    """Remove the quorum device. ``two_node`` permits turning on quorum.two_node in its place."""
     _expect_more(file, -_votes(file))
     for index in reversed(range(len(file.sections(DEVICE)))):
         file.remove(DEVICE, index)

@@ -34,7 +34,10 @@ LARGEST_MEMBER: Final = 16 << 20
 LARGEST_BUNDLE: Final = 1 << 30
 """The decompressed size limits, in bytes, for one JSON file and for the whole bundle."""
 KEPT_BYTES: Final = 128 << 20
-"""The reader's memory limit for a node's events. It fits 16 MiB of log, since earlier releases included whole logs."""
+"""The memory limit for reading one node's events.
+
+It allows for 16 MiB of log, because bundles from earlier releases contain whole logs.
+"""
 _MAP: Final = ("config.", "logging.", "nodelist.", "quorum.", "resources.", "runtime.", "system.", "totem.", "uidgid.")
 """The prefixes of the daemon's own keys. Application keys are omitted, since they may hold anything."""
 _COMMAND_SECONDS: Final = 10.0
@@ -61,7 +64,7 @@ def write_bundle(path: str, members: dict[str, str]) -> None:
 
 
 def collect(config: str) -> dict[str, str]:
-    """Return this host's files of a bundle, by name. It works while the daemon is down or hung."""
+    """Return this host's files for a bundle, by name. This works even if the daemon is down or hung."""
     case = thoroughly(config)
     found = facts.gather(config, case)
     observed = {
@@ -112,7 +115,7 @@ def _exported(events: list[Event]) -> str:
 
 
 def case_of(files: dict[str, str], events: list[Event] | None = None) -> Case:
-    """Return one node's case from its files. ``events`` stands in for events.jsonl."""
+    """Build the diagnosis input from one node's files in a bundle. ``events`` takes the place of events.jsonl."""
     observed = json.loads(files["observed.json"])
     here, (peers, mtus, duplicates) = int(observed["node"]), observed["network"]
     if events is None:
@@ -143,7 +146,7 @@ def _events_of(file: IO[bytes], name: str) -> list[Event]:
 
 
 def read_bundle(path: str) -> Case:
-    """Return the case that a bundle recorded. Nothing is extracted to disk. Raises Failed, OSError."""
+    """Return the observations that a bundle recorded. Nothing is extracted to disk. Raises Failed, OSError."""
     folders: dict[str, dict[str, str]] = {}
     records: dict[str, list[Event]] = {}
     try:

@@ -1,4 +1,4 @@
-"""Determines why a node is not a member. Current observations take precedence, and the records only show how it left."""
+"""Determines why a node is not a member. Current observations take precedence; the flight records show only how it left."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from corosyncctl.diagnose.observations import Case as Case
 from corosyncctl.tool import listed
 
 BRIEF: Final = timedelta(seconds=10)
-"""A daemon's last error, or its exit because of an old config_version, lies within this time of its departure."""
+"""The longest interval between a node's departure and an event that is taken to explain it, such as its last error."""
 EXITS: Final = (Cause.STOPPED, Cause.KILLED, Cause.ENDED, Cause.DAEMON_FAILED, Cause.START_FAILED, Cause.CONFIG_VERSION)
 _SYMPTOMS: Final = (Cause.SILENCE, Cause.NETWORK, Cause.UNRESPONSIVE, Cause.NOT_JOINING, Cause.ENDED, Cause.UNKNOWN)
 """The causes that a quarantine can be mistaken for, judging by the membership and the links alone."""
@@ -32,7 +32,8 @@ def why(case: Case, node: int) -> Explanation:
     missing = next((each for each in case.snapshot.missing if each.id == node), None) if case.snapshot else None
     if missing is None and case.snapshot is not None:
         return _once_quarantined(case, past)
-    if past.back is not None and node in case.absent:  # That was an earlier absence.
+    # The node rejoined after the recorded departure, so that departure does not explain its current absence.
+    if past.back is not None and node in case.absent:
         past = Explanation(node)
     found = _process(case, node) or _ended(case, node, past)
     if found is None and missing:
@@ -72,7 +73,7 @@ def _found(
     return Explanation(node.id, cause, confidence, culprits=(culprit,) * bool(culprit), detail=detail, evidence=evidence)
 
 
-# Rules for the current state, starting at the local node
+# Rules that examine the current state, starting at the local node
 
 
 def _process(case: Case, node: int) -> Explanation | None:
@@ -82,7 +83,9 @@ def _process(case: Case, node: int) -> Explanation | None:
     waiting = bool(events) and events[-1].name == "start_waiting"
     detail = str(events[-1].fields.get("reason", "a name or an address")) if waiting else ""
     certain = Explanation(node, Cause.HUNG, Confidence.CERTAIN, case.now, detail=detail).citing(*((node, e) for e in events[-1:]))
-    if daemon is Daemon.HUNG:  # Corosync, which logs no boot id, is also silent while a ring fails to form.
+    # Only corosyncd, recognised by its logged boot id, is certainly hung. Corosync also stops replying while a ring fails to
+    # form.
+    if daemon is Daemon.HUNG:
         return certain if events and events[-1].boot else Explanation(node, Cause.HUNG, Confidence.LIKELY, case.now)
     if daemon is not Daemon.RUNNING and waiting and (case.within(events[-1:], REPEATED) if alive is None else alive):
         return replace(certain, cause=Cause.WAITING)
@@ -90,7 +93,7 @@ def _process(case: Case, node: int) -> Explanation | None:
 
 
 def _ended(case: Case, node: int, past: Explanation) -> Explanation | None:
-    """Explain from its own record why a node that was queried has no daemon."""
+    """Use a queried node's own flight record to explain why its daemon is not running."""
     events = case.history.get(node, [])
     if case.daemon(node) is not Daemon.STOPPED:
         return None
@@ -98,7 +101,8 @@ def _ended(case: Case, node: int, past: Explanation) -> Explanation | None:
         return past if past.cause in EXITS else Explanation(node, Cause.ENDED, Confidence.CERTAIN)
     boot_known = node == case.here and bool(events[-1].boot)
     if ended := why_down(events, node, case.boot if boot_known else events[-1].boot, case.now):
-        certain = boot_known or past.cause is Cause.DAEMON_FAILED  # Otherwise the host may have been reset.
+        # Without a boot id or a recorded daemon failure, a host reset cannot be ruled out.
+        certain = boot_known or past.cause is Cause.DAEMON_FAILED
         ended = replace(ended, confidence=Confidence.CERTAIN if certain else Confidence.LIKELY)
     else:
         ended = replace(departure({node: events}, node, node), confidence=Confidence.CERTAIN)
@@ -107,7 +111,10 @@ def _ended(case: Case, node: int, past: Explanation) -> Explanation | None:
 
 
 def _cut_off(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
-    """Detect that one end has no usable interface or address on any link to the other, or cannot resolve its names."""
+    """Detect that this node or the missing one is cut off from the other.
+
+    That is, it has no usable interface or address on any link between them, or cannot resolve the other's names.
+    """
     exited = past.cause in EXITS and past.cause is not Cause.ENDED and node.id not in case.views
     for end, other in ((case.here, node.id), (node.id, case.here)):
         if (seen := case.vantages.get(end)) and not exited:
@@ -120,17 +127,21 @@ def _cut_off(case: Case, node: ObservedNode, past: Explanation) -> Explanation |
 
 
 def _differences(case: Case, node: ObservedNode, *words: str) -> list[str]:
-    """Return the keys containing one of these words whose values differ between a running node's file and this node's."""
+    """Return the keys that contain one of ``words`` and whose values differ between a running node's file and this node's."""
     ours, theirs = (case.files.get(each, Files()) for each in (case.here, node.id))
     if ours.settings is None or theirs.settings is None or node.id not in case.views:
         return []
-    edited = " ".join((*ours.pending, *ours.needs_restart, *theirs.pending, *theirs.needs_restart))  # Not yet in force.
+    # Edited settings are not in force yet, so they cannot be the cause.
+    edited = " ".join((*ours.pending, *ours.needs_restart, *theirs.pending, *theirs.needs_restart))
     keys = sorted({key for key, _ in ours.settings.items() ^ theirs.settings.items()})
     return [key for key in keys if any(word in key and word not in edited for word in words)]
 
 
 def _odd_one(case: Case, node: ObservedNode) -> int:
-    """Return which of this node and a missing one is isolated. If both may be, choose the one that has restarted."""
+    """Return the id of the isolated node: either this node or the missing one.
+
+    If both may be isolated, choose the one that has restarted.
+    """
     alone = {end: len(seen.view.nodes) - len(seen.view.missing) == 1 for end, seen in case.vantages.items()}
     if not alone[case.here] or not alone.get(node.id, True):
         return case.here if alone[case.here] else node.id
@@ -140,7 +151,7 @@ def _odd_one(case: Case, node: ObservedNode) -> int:
 
 
 def _key(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:
-    """Detect that one end cannot decrypt the other's packets, or that their key files differ."""
+    """Detect that this node or the missing one cannot decrypt the other's packets, or that their key files differ."""
     evidence = _warnings(case, node, "crypto_mismatch")
     ends = [case.files.get(each, Files()) for each in (case.here, node.id)]
     comparable = node.id in case.views and all(each.key_in_force is not False for each in ends)
@@ -227,9 +238,10 @@ def _outdated(case: Case, node: ObservedNode, past: Explanation) -> Explanation 
 
 def _silent(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
     """Explain a node that sends nothing and has no recorded exit."""
-    if past.cause in (Cause.KEY, Cause.NODE_LIST):  # A mismatch that persisted would still be logged.
+    if past.cause in (Cause.KEY, Cause.NODE_LIST):  # The recorded mismatch is obsolete, or it would still be being logged.
         past = Explanation(node.id)
-    if past.cause is Cause.ENDED:  # Inferred from the lack of a token timeout, which a second fault can hide.
+    # ENDED is inferred from the lack of a token timeout, which is unreliable: a second fault can hide the timeout.
+    if past.cause is Cause.ENDED:
         past = replace(past, cause=Cause.SILENCE)
     if past.cause in (Cause.SILENCE, Cause.UNKNOWN) and case.network.answers(*node.links):
         return replace(past, cause=Cause.UNRESPONSIVE, confidence=Confidence.LIKELY)
@@ -237,7 +249,7 @@ def _silent(case: Case, node: ObservedNode, past: Explanation) -> Explanation | 
 
 
 def _quarantined(case: Case, found: Explanation) -> Explanation:
-    """Blame a quarantine of the node, or of this one, unless the underlying fault is known, such as a crash or a wrong key."""
+    """Attribute the absence to a quarantine of either node, unless the underlying fault (such as a crash) is known."""
     for held in (node for seen in case.witnesses for node in seen.view.quarantined):
         if held.quarantine and held.id in (found.node, case.here):
             return _blame_quarantine(case, found, held.id, held.quarantine.cause, held.quarantine.peer)
@@ -279,7 +291,7 @@ def _with_last_error(found: Explanation, events: Sequence[Event]) -> Explanation
 
 
 def _once_quarantined(case: Case, found: Explanation) -> Explanation:
-    """Add a quarantine that was recorded during a member's last absence."""
+    """Add to an explanation any quarantine that was recorded during the member's last absence."""
     if found.at is None or found.back is None:
         return found
     during = [each for each in case.history.get(case.here, []) if found.at - BRIEF <= each.time <= found.back + MARGIN]

@@ -1,8 +1,8 @@
 """Derives from flight records why a node left. Nothing here reads a clock or a file, so the simulator can use it.
 
-A departure appears as a separation: a witness forms a ring without the node, and the witness's record shows when the node fell
-silent. The next event in the node's own record gives the cause: a shutdown, a scheduling pause, a restart, or the loss of the
-other nodes. Only the node's own record makes an explanation certain.
+A departure appears as a *separation*: another node, the *witness*, forms a ring without the node, and the witness's record shows
+when the node fell silent. The next event in the node's own record gives the cause: a shutdown, a scheduling pause, a restart, or
+the loss of the other nodes. Only the node's own record makes an explanation certain.
 
 The events are defined in ``corosyncd.log.catalog``. See also docs/howto/troubleshooting.md and docs/reference/failover.md.
 """
@@ -52,7 +52,7 @@ class Cause(Enum):
     REFUSING = "refusing clients"
     FIREWALL = "firewall"
     UNRESPONSIVE = "unresponsive"
-    """Its host answers ping, and nothing is known about its daemon."""
+    """The node's host answers ping, but nothing is known about its daemon."""
     NOT_JOINING = "not joining"
     """The node's links are up, but it does not join the ring."""
     QUARANTINED = "quarantined"
@@ -89,13 +89,13 @@ class Explanation:
     """The supporting events, in chronological order."""
 
     def citing(self, *more: tuple[int, Event]) -> Explanation:
-        """Return the explanation with more evidence."""
+        """Return a copy of the explanation with additional evidence."""
         return replace(self, evidence=tuple(sorted({*self.evidence, *more}, key=lambda line: line[1].time)))
 
 
 @dataclass(frozen=True, slots=True)
 class _Separation:
-    """A ring without the node, as one witness saw it."""
+    """The formation of a ring without the departed node, as recorded by one other node (the witness)."""
 
     witness: int
     ring: Event
@@ -108,11 +108,17 @@ class _Separation:
 MARGIN: Final = timedelta(seconds=1)
 """The tolerance for comparing times between nodes. A token rotation can take this long on an idle ring."""
 ROUNDS: Final = 3
-"""How long the members may take to identify an unreachable pair, as a multiple of the separation's duration."""
+"""How long the members may take to identify two nodes that cannot reach each other.
+
+The unit is the time that they took to form a ring without the departed node.
+"""
 FATAL_RECOVERIES: Final = ("reboot", "shutdown", "watchdog", "quit")
 _LIFECYCLE: Final = ("start", "stop", "killed")
 _WITNESSED: Final = {"kill_requested": Cause.KILLED, "node_shut_down": Cause.STOPPED, "peer_exited": Cause.DAEMON_FAILED}
-"""The witness events that reveal a cause, in order of precedence. The port also closes after a kill or a shutdown."""
+"""The events in another node's record that reveal the cause of a departure, in order of precedence.
+
+``peer_exited`` comes last, because it also follows a kill or a shutdown.
+"""
 
 
 def why_left(records: Records, here: int, node: int) -> Explanation:
@@ -124,7 +130,7 @@ def why_left(records: Records, here: int, node: int) -> Explanation:
 
 
 def departure(records: Records, here: int, node: int) -> Explanation:
-    """Return why ``node`` last left, according to records that are already aligned."""
+    """Return why ``node`` last left, according to records that have already been shifted to a common clock."""
     witnesses = [here, *records] if node != here else [other for other in records if other != here]
     separation = next(filter(None, (_separation(records, witness, node) for witness in witnesses)), None)
     if separation is None:
@@ -140,12 +146,12 @@ def departure(records: Records, here: int, node: int) -> Explanation:
 
 
 def _lacking(records: Records) -> set[int]:
-    """Return the members whose records are missing. They might have recorded a broken pair."""
+    """Return the members whose records are missing. Those records might show two nodes that cannot reach each other."""
     return set[int]().union(*(members_changed(each)[0] for events in records.values() for each in events)) - records.keys()
 
 
 def _of(records: Records, separation: _Separation, node: int) -> Explanation:
-    """Return the cause of a separation, from the strongest available evidence."""
+    """Return why a ring was formed without the node, from the strongest available evidence."""
     found = _pause_of_witness(records, separation, node) or _by_pair(records, separation, node)
     if found is None and node in records:
         together = {each.ring for each in records[separation.witness] if each.ring and each.time < separation.ring.time}
@@ -161,7 +167,7 @@ def _by_key(records: Records, since: datetime, node: int) -> Explanation | None:
     for other, events in records.items():
         members, unreadable = _final_state(events)
         if other == node and not members <= {node}:
-            continue  # The node shares a ring with others, so the mismatch is not its own.
+            continue  # The node shares a ring with others, so its key is not the wrong one.
         for whom, each in unreadable.items():
             if each.time >= since and node in (other, whom):
                 lines[other == node] = (other, each)
@@ -200,7 +206,10 @@ def members_changed(ring: Event) -> tuple[set[int], set[int]]:
 
 
 def _separation(records: Records, witness: int, node: int) -> _Separation | None:
-    """Find the witness's last ring that the node left. Return None if the node rejoined and the witness has restarted since."""
+    """Find the last ring change in which ``witness`` saw ``node`` leave.
+
+    Return None if the node rejoined and the witness has restarted since.
+    """
     events = records.get(witness, [])
     met = started = False
     for place in range(len(events) - 1, -1, -1):
@@ -273,7 +282,7 @@ def _ran(events: Iterable[Event], since: datetime, until: datetime) -> bool:
 
 
 def _by_own_record(events: list[Event], separation: _Separation, node: int, first: int) -> Explanation | None:
-    """Explain a separation by the next relevant event in the node's own record, from the index ``first`` onwards."""
+    """Explain a departure by the next relevant event in the node's own record, from the index ``first`` onwards."""
     for place, each in enumerate(events[first:], first):
         if each.time < separation.since - MARGIN:
             continue
@@ -312,7 +321,7 @@ def _resets_host(each: Event) -> bool:
 
 
 def _by_witnesses(records: Records, separation: _Separation, node: int) -> Explanation:
-    """Explain a separation from the other nodes' records alone."""
+    """Explain a departure from the other nodes' records alone."""
     begun, over = separation.since - MARGIN, separation.ring.time + MARGIN
     during = [(other, each) for other, events in records.items() for each in events if begun <= each.time <= over]
     for name, cause in _WITNESSED.items():
@@ -325,7 +334,7 @@ def _by_witnesses(records: Records, separation: _Separation, node: int) -> Expla
 
 
 def _alone(records: Records, node: int) -> Explanation:
-    """Explain the node's last isolation or downtime from its own record, if no witness recorded a separation."""
+    """Explain the node's last isolation or downtime from its own record, for when no other node recorded its departure."""
     events = records.get(node, [])
     members: set[int] = set()
     absence: tuple[int, set[int]] | None = None

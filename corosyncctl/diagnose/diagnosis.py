@@ -1,7 +1,7 @@
 """The diagnosis behind every view. It turns observations into findings, and does no I/O.
 
-The rules run from the local node outwards: daemon, addresses and carrier, links, peers, membership, votes. What an inner finding
-explains is withheld from the outer rules, so that a node with a fault of its own does not blame the others.
+The rules run from the local node outwards: daemon, addresses and carrier, links, peers, membership, votes. Symptoms that an
+earlier rule explains are hidden from the later rules, so that a node with a fault of its own does not blame the others.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _OF_ONE_END: Final = _ROOT_CAUSES[:2]
 
 
 class Diagnosis(NamedTuple):
-    """The findings, innermost first, and the explanation for each node that is not a member."""
+    """The findings, starting with those closest to the local node, and an explanation for each node that is not a member."""
 
     findings: list[Finding]
     absences: list[Explanation]
@@ -51,20 +51,21 @@ def diagnose(case: Case) -> Diagnosis:
         found += _once_each(each for seen in case.witnesses for each in ring_rule(seen, found))
     if own := case.vantages.get(ring_case.here):
         found += [*ring.second_quorum(ring_case, own, absences), *ring.no_quorum(ring_case, own, found)]
-    if not any(each.id == "daemon-waiting" and case.here in each.nodes for each in found):  # It quotes the file's error.
+    # Skip the file checks if the daemon is waiting to start, because that finding already quotes the file's error.
+    if not any(each.id == "daemon-waiting" and case.here in each.nodes for each in found):
         found += local.files(case)
     # Split brain comes first, because repairing its cause merges two sets of running services.
     return Diagnosis([*ring.split_brain(case), *found, *ring.disagreements(case, found)], absences)
 
 
 def _once_each(findings: Iterable[Finding]) -> list[Finding]:
-    """Drop what an earlier observer has already reported."""
+    """Drop the findings that another node has already reported."""
     first: dict[object, int] = {}
     return [each for each in findings if first.setdefault((each.id, each.nodes), each.observer) == each.observer]
 
 
 def _with_consequence(case: Case, finding: Finding, absences: Sequence[Explanation]) -> Finding:
-    """Name the nodes that are missing because of a fault of one node's interfaces."""
+    """Extend a finding about one node's interfaces with the names of the nodes that are missing as a result."""
     lost = [each.node for each in absences if each.cause is Cause.CUT_OFF and each.culprits == finding.nodes]
     if not lost or finding.id not in _ROOT_CAUSES:
         return finding
@@ -75,7 +76,7 @@ def _with_consequence(case: Case, finding: Finding, absences: Sequence[Explanati
 
 
 def _unexplained(seen: Vantage, found: Sequence[Finding], reported: Sequence[Finding]) -> Links:
-    """Return the links to members that have no root cause and that no other node has ``reported`` under the same rule."""
+    """Return the links to members that no root-cause finding explains, and that no other node has already ``reported``."""
     covered = set()
     for each in [*(each for each in found if each.id in _ROOT_CAUSES), *reported]:
         covered |= {(each.nodes[0] if each.id in _OF_ONE_END else node, link) for node, link in each.links}
@@ -87,7 +88,7 @@ def _unexplained(seen: Vantage, found: Sequence[Finding], reported: Sequence[Fin
 
 
 def _peers(case: Case, absences: Sequence[Explanation], inner: Sequence[Finding]) -> list[Finding]:
-    """Return findings for the missing nodes, except those that an inner finding or a quarantine accounts for."""
+    """Return findings for the missing nodes, except those that an earlier finding or a quarantine explains."""
     cloned = {node for each in inner if each.id == "duplicate-address" for node in each.nodes}
     vague = (Cause.SILENCE, Cause.UNRESPONSIVE, Cause.FIREWALL, Cause.NOT_JOINING, Cause.NETWORK)
     untold = [

@@ -44,7 +44,7 @@ def doctor(options: argparse.Namespace) -> int:
 
 
 def examine(facts: Facts) -> dict[str, Result]:
-    """Return each check's result. Findings of the diagnosis take precedence over running the check."""
+    """Return each check's result. A check is not run if the diagnosis already has a finding for it."""
     return {name: _findings(facts, name) or rule.check(facts) for name, rule in RULES.items()}
 
 

@@ -52,7 +52,7 @@ _IMPLIED: Final = re.compile(
 )
 """Message prefixes that only repeat the kind, and are omitted from the display."""
 _LOG_DELAY: Final = timedelta(seconds=2)
-"""How much later the journal may date an event than the flight record does."""
+"""The longest delay between an event's timestamp in the flight record and its timestamp in the journal."""
 RECENT_BYTES: Final = 128 << 10
 """How much of each flight record file ``recent`` reads: some 400 events."""
 
@@ -103,7 +103,7 @@ def event(
     known = validated(name, fields) if name else None
     if known is None:
         name, known = recognise(text) or ("", {})
-    elif name == "engine_fatal":  # Carries upstream's "Killed by node", whose wording is fixed.
+    elif name == "engine_fatal":  # This event may wrap upstream's fixed "Killed by node" message, so check its text too.
         name, known = recognise(text) or (name, known)
     kind = KINDS.get(name, subsystem.lower())
     detail = _IMPLIED.sub("", text).strip(" :") if name in KINDS else text
@@ -171,7 +171,7 @@ def report_skipped(source: str, log: Log) -> None:
 
 
 def recent(folder: str) -> list[Event]:
-    """Return the end of the flight record, in bounded time; nothing if it cannot be read."""
+    """Return the last events of the flight record, in bounded time. The result is empty if the record cannot be read."""
     found: list[Event] = []
     with suppress(OSError):
         for path in sorted(Path(folder).glob(FILES), key=os.path.getmtime, reverse=True):
@@ -179,7 +179,7 @@ def recent(folder: str) -> list[Event]:
                 skipped = file.seek(max(0, path.stat().st_size - RECENT_BYTES))
                 found[:0] = parse(file.read(RECENT_BYTES).decode(errors="replace").split("\n"))
             if skipped:
-                break  # The older file would leave a gap.
+                break  # Events from the older file would not be contiguous with these.
     return found
 
 
@@ -242,7 +242,7 @@ def events(options: argparse.Namespace) -> int:
         time.sleep(POLL_SECONDS)
         before, sizes = sizes, _sizes(options.files or Path(folder).glob(FILES))
         grown = {path: before.get(path, 0) for path in sizes if sizes[path] != before.get(path)}
-        with suppress(FileNotFoundError):  # It is being rotated.
+        with suppress(FileNotFoundError):  # The file is being rotated.
             logs = [read_file(path, options.host, size if size < sizes[path] else 0) for path, size in grown.items()]
             found = _unseen(events_in(logs, with_hosts=True), newest)
             _print(found, options)
@@ -276,6 +276,9 @@ def _newest(found: list[Event]) -> list[Event]:
 
 
 def _unseen(found: list[Event], newest: list[Event]) -> list[Event]:
-    """Return the events after ``newest``, the last ones seen, with which they may share a timestamp."""
+    """Return the events that have not been seen yet.
+
+    ``newest`` holds the last events seen, whose timestamp new events may share.
+    """
     seen = {(each.time, each.text) for each in newest}
     return [each for each in found if not newest or (each.time >= newest[0].time and (each.time, each.text) not in seen)]

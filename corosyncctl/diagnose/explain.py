@@ -111,7 +111,7 @@ def gather(options: argparse.Namespace) -> Case:
 
         case = read_bundle(options.report)
     elif options.ssh:
-        from corosyncctl.diagnose.remote import everywhere  # Slow to load.
+        from corosyncctl.diagnose.remote import everywhere  # Imported lazily, because it is slow to load.
 
         case = everywhere(options.config)
     else:

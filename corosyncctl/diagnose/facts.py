@@ -52,7 +52,7 @@ class Facts:
     """The input of the checks. The defaults describe a healthy host, so that a test specifies only what is wrong."""
 
     snapshot: Snapshot | None = None
-    """None if no daemon responds, in which case its two maps, ``running`` and ``statistics``, are empty."""
+    """The daemon's snapshot; None if no daemon responds, in which case ``running`` and ``statistics`` are empty."""
     running: Mapping[str, Plain] = field(default_factory=dict)
     statistics: Mapping[str, Plain] = field(default_factory=dict)
     file: str = source.DEFAULT_FILES[0]
@@ -67,7 +67,7 @@ class Facts:
     node_count: int = 3
     token: float = 3.65
     consensus: float = 4.38
-    """The timeouts in seconds: those in force, or without a daemon those of the file."""
+    """The timeouts in seconds, taken from the running daemon or, if there is none, from the file."""
     peers: tuple[Peer, ...] | None = ()
     """The ping results; None if ping is not installed."""
     bonds: tuple[Bond, ...] = ()
@@ -193,7 +193,7 @@ def _real_time(run_dir: Path) -> bool | None:
         return None
 
 
-# The network
+# Network checks
 
 
 def ping(loaded: Outcome) -> tuple[Peer, ...] | None:
@@ -248,6 +248,6 @@ def closed_zone(interfaces: Iterable[str], port: int) -> str:
 
 
 def _firewalld(*words: str) -> str | None:
-    """Return the output of firewall-cmd, or None if it fails or answers a query with no."""
+    """Return the output of firewall-cmd, or None if it fails or the answer to a query is "no"."""
     output = programs.output_of(["firewall-cmd", *words])
     return output and output.strip()

@@ -1,4 +1,4 @@
-"""Rules for the links between members. Each gets the links that no inner finding explains."""
+"""Diagnosis rules for the links between members. Each rule receives only the links that no earlier finding explains."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ def _is_fresh(seen: Vantage, went_down: Event | None) -> bool:
 
 def _symptom(seen: Vantage, node: ObservedNode, link: ObservedLink, went_down: Event | None) -> str:
     if _is_fresh(seen, went_down):
-        return "silent"  # It may only be flapping, so no firewall is blamed yet.
+        return "silent"  # The link may only be flapping, so do not blame a firewall yet.
     if went_down and "port is closed" in went_down.text and node.reachable:
         return "refused"
     if (node.id, link.number) in seen.heard:
@@ -135,7 +135,7 @@ def lossy(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Fin
     where = f"on the path to {listed(signs)}, last logged at {events[-1].time:%H:%M:%S}."
     shrunk = [each for each in seen.last("link_mtu_low") if each.time >= events[0].time - _MTU_AFTERMATH]
     if shrunk or any(each.fields.get("mtu_suspected") for each in events):
-        up = [(node, link) for node, link in links if link.connected]  # It does not explain a link that is down.
+        up = [(node, link) for node, link in links if link.connected]  # A path MTU problem does not explain a link that is down.
         summary = f"Large packets were lost (path MTU) {where}"
         yield seen.finding("path-mtu", Severity.WARN, summary, _MTU_STEP, events + shrunk, links=up)
         return
@@ -150,7 +150,7 @@ def _concerns(signs: Sequence[Event], link: ObservedLink) -> bool:
 
 
 def _signs_of_loss(seen: Vantage, node: int) -> list[Event]:
-    """Return the evidence of packet loss since the node last joined. Its absence explains earlier events."""
+    """Return the evidence of packet loss since the node last joined. Earlier events are explained by the node's absence."""
     events: list[Event] = []
     for each in seen.run:
         if each.kind == "ring":

@@ -30,7 +30,8 @@ def files_of(loaded: Outcome, snapshot: Snapshot | None) -> Files | None:
         return Files()
     plan = predict(loaded, try_ports=False)
     key = all(change.name != KEY for change in plan.at_once) if snapshot.corosyncd and loaded.knet_key else None
-    unread = any("not readable by this user" in str(each) for each in loaded.warnings)  # A file in uidgid.d.
+    # This warning means that a file in uidgid.d is unreadable.
+    unread = any("not readable by this user" in str(each) for each in loaded.warnings)
     pending = [_text(change) for change in plan.at_once if change.name != KEY and not (unread and "uidgid" in change.name)]
     return Files(plan.refused, pending, [_text(change) for change in plan.after_restart], None if plan.refused else key)
 

@@ -25,7 +25,7 @@ CHECKS: Final = {
     "encryption": "key-mismatch key-not-in-force",
 }
 IDS: Final = {name: check for check, names in CHECKS.items() for name in names.split()}
-"""Every id, with the check of ``doctor`` that shows it."""
+"""Every finding id, mapped to the ``doctor`` check that reports it."""
 _FAULT_KINDS: Final = {
     "duplicate-address": "duplicate address",
     "ring-stalled": "stall",
@@ -68,15 +68,15 @@ class Finding(NamedTuple):
     command: str = ""
     """The command that distinguishes between the candidates."""
     observer: int = 0
-    """The node that sees it."""
+    """The id of the node that observes the problem."""
 
     @property
     def doubt(self) -> str:
-        """The candidates and their command as sentences; empty if the finding is certain."""
+        """The candidate causes and the command that distinguishes them, as sentences; empty if the finding is certain."""
         return f"Possible causes: {'; '.join(self.candidates)}. To tell them apart: {self.command}" if self.candidates else ""
 
     def uncertain(self, command: str, *candidates: str) -> Finding:
-        """Return the finding with the causes that remain possible, if any, and the command that separates them."""
+        """Return a copy of the finding with the causes that remain possible, if any, and the command that distinguishes them."""
         return self._replace(candidates=candidates, command=command) if candidates else self
 
     def lines(self) -> list[str]:

@@ -1,4 +1,4 @@
-"""Rules for the innermost layers: a node's own daemon, addresses and files."""
+"""The diagnosis rules that run first: those for a node's own daemon, addresses and files."""
 
 from __future__ import annotations
 

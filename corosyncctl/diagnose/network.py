@@ -51,7 +51,8 @@ def survey(snapshot: Snapshot) -> Network:
         ]
     answers = [each.result() for each in asked]
     found = {address: macs for answer in answers for address, macs in (answer or {}).items()}
-    if len(usable) < len(snapshot.interfaces):  # An interface that is down hides how many share a segment.
+    # With an interface down, it is unknown how many interfaces share a segment, so assume that all of them do.
+    if len(usable) < len(snapshot.interfaces):
         found = {address: macs for address, macs in found.items() if address in own or len(macs) > len(snapshot.interfaces)}
     return Network(pinged.result(), mtus, found if found or (answers and None not in answers) else None)
 
@@ -62,7 +63,10 @@ def _numeric(address: str, ip_version: str) -> str:
 
 
 def ping_all(targets: Sequence[tuple[str, str, int]], ip_version: str = "ipv6-4") -> tuple[Peer, ...] | None:
-    """Ping each (name, address, MTU) with small packets and, unless the MTU is 0, with full-sized ones. None without ping."""
+    """Ping each (name, address, MTU) with small packets and, unless the MTU is 0, with full-sized ones.
+
+    Return None if ping is not installed.
+    """
     program = shutil.which("ping")
     if program is None:
         return None
@@ -91,10 +95,12 @@ def _round_trip(program: str, address: str, options: Sequence[str]) -> float | N
 def duplicates(
     interface: str, addresses: Sequence[str], own: set[str], ip_version: str = "ipv6-4"
 ) -> dict[str, tuple[str, ...]] | None:
-    """Return the MAC addresses of each address that several cards claim, or None without IPv4, Ethernet and CAP_NET_RAW.
+    """Return the MAC addresses that claim each duplicated IP address.
 
-    The probes have the sender address 0.0.0.0, so they change no host's ARP cache. Linux answers for an address on every card, so
-    each node may have as many cards on the segment as this host has.
+    Return None unless IPv4, Ethernet and CAP_NET_RAW are available.
+
+    The probes have the sender address 0.0.0.0, so they change no host's ARP cache. Linux answers ARP for an address on all of its
+    interfaces, so each node is allowed as many MAC addresses as this host has interfaces on the segment.
     """
     claims: dict[str, set[bytes]] = defaultdict(set)
     try:

@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from corosyncd.config.problems import Outcome
 
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
-"""proc(5): changes with every boot."""
+"""The file with the kernel's boot id, which changes with every boot; see proc(5)."""
 RECENT: Final = timedelta(minutes=10)
 """How long recurring trouble is reported after it last occurred."""
 REPEATED: Final = timedelta(seconds=150)
-"""A warning is repeated every minute while its condition lasts, so one older than this is obsolete."""
+"""The age at which a warning is obsolete. The daemon repeats a warning every minute while its condition lasts."""
 Links = Sequence[tuple[ObservedNode, ObservedLink]]
 
 
@@ -87,7 +87,7 @@ class Case:
     """The local daemon's snapshot; None if it does not respond."""
     records: dict[int, list[Event]] = field(default_factory=dict)
     asked: bool = False
-    """Whether the other nodes were asked."""
+    """Whether the other nodes were queried."""
     views: dict[int, Snapshot] = field(default_factory=dict)
     """The snapshots of other nodes."""
     hung: set[int] = field(default_factory=set)
@@ -100,7 +100,7 @@ class Case:
     addresses: Mapping[int, str] = field(default_factory=dict)
     """Each node's first address, for ssh."""
     stopped: Collection[int] = ()
-    """The other nodes that were asked, and have no daemon."""
+    """The other nodes that were queried and have no running daemon."""
     files: Mapping[int, Files] = field(default_factory=dict)
     process: bool | None = None
     """Whether a process holds the pid file's lock. It is checked only if the local daemon does not respond."""
@@ -133,7 +133,10 @@ class Case:
         return list(takewhile(lambda each: abs(self.now - each.time) <= age, reversed(events)))[::-1]
 
     def from_largest_partition(self) -> Case:
-        """Return the case as seen from the largest partition, for use without a local daemon; self if there is none."""
+        """Return the observations as seen from the largest partition, preferring a quorate one.
+
+        This is used when there is no local daemon. If no other daemon responded either, the result is ``self``.
+        """
         if not self.views:
             return self
         node = max(self.views, key=lambda node: (self.views[node].quorate, -len(self.views[node].missing)))
@@ -143,14 +146,17 @@ class Case:
 
     @property
     def absent(self) -> list[int]:
-        """The nodes that are not members; without a local daemon, this node and those that are known to be down too."""
+        """The nodes that are not members.
+
+        Without a local daemon, these are this node and the others known to be stopped or hung.
+        """
         if self.snapshot:
             return [node.id for node in self.snapshot.missing]
         return [self.here, *sorted({*self.stopped, *self.hung} - {self.here, *self.views})]
 
     @property
     def witnesses(self) -> list[Vantage]:
-        """The vantages whose view of the ring is trusted: those in this partition or in any quorate one."""
+        """The observations of the nodes whose view of the ring is trusted: those in this partition or in a quorate one."""
         absent = self.absent
         return [seen for node, seen in self.vantages.items() if node not in absent or seen.view.quorate]
 
@@ -211,7 +217,7 @@ class Vantage(NamedTuple):
         nodes: tuple[int, ...] = (),
         links: Links = (),
     ) -> Finding:
-        """Return a finding that this node sees."""
+        """Create a finding with this node as its observer."""
         evidence = tuple((self.view.node, each) for each in events[-3:])
         summary = summary if self.local or summary.startswith(f"{self.name} ") else f"On {self.name}: {summary}"
         keys = tuple((node.id, link.number) for node, link in links)

@@ -25,7 +25,7 @@ PROBED_NODES: Final = 4
 
 
 def of_snapshot(snapshot: Snapshot, events: list[Event]) -> Case:
-    """Build a case from a snapshot and the node's record, without sending anything."""
+    """Build the diagnosis input from a snapshot and the node's flight record, without sending any packets."""
     names = {node.id: node.name for node in snapshot.nodes}
     addresses = {node.id: node.links[0].address for node in snapshot.nodes if node.links}
     return Case(snapshot.node, names, snapshot, {snapshot.node: events} if events else {}, addresses=addresses, probed=False)
@@ -54,10 +54,10 @@ def thoroughly(config: str = "") -> Case:
     case = _probed(of_snapshot(snapshot, []), snapshot)
     if snapshot.corosyncd:
         events = recorded(state_directory())
-    else:  # Any flight record is left over from an earlier corosyncd.
+    else:  # The daemon is Corosync, so any flight record is left over from an earlier corosyncd.
         with Cmap() as cmap:
             events = _log(partial(setting, cmap))
-    loaded = load(config, hint=str(case.here))  # A running daemon knows which node it is.
+    loaded = load(config, hint=str(case.here))  # Identify the local node by the id that the running daemon reports.
     files = files_of(loaded, snapshot)
     return replace(case, records={case.here: events} if events else {}, files={case.here: files} if files else {}, loaded=loaded)
 
@@ -88,7 +88,10 @@ def _log(value_of: Callable[[str], object]) -> list[Event]:
 
 
 def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -> Case:
-    """Build a case from the configuration and the flight record. The local node's id is 0 if the file does not identify it."""
+    """Build the diagnosis input from the configuration and the flight record.
+
+    The local node's id is 0 if the file does not identify it.
+    """
     from corosyncctl.diagnose.files import files_of
     from corosyncd.config.load import DEFAULT_RUN_DIRECTORY, load
 
@@ -131,6 +134,6 @@ def fail_without_daemon(case: Case) -> NoReturn:
     instance = os.environ.get("COROSYNC_INSTANCE")
     daemon = f"no daemon for instance {instance}" if instance else "no cluster daemon"
     lines = [line for each in diagnose(case).findings for line in each.lines()]
-    # Over ssh, the last line tells a hung daemon from a stopped one.
+    # A caller over ssh uses the last line to distinguish a hung daemon from a stopped one.
     lines = [*lines, NOT_RESPONDED] if case.hung else lines
     raise Failed("\n".join([f"{daemon} is responding on this host", *lines]), UNREACHABLE)

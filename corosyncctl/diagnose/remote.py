@@ -25,11 +25,11 @@ _EVENTS: Final = ("corosyncctl", "events", "--json")
 
 
 def everywhere(config: str) -> Case:
-    """Observe thoroughly, and add every node's daemon, files and record. Raises CorosyncError."""
+    """Collect the full local observations, and add every node's daemon state, files and flight record. Raises CorosyncError."""
     with ThreadPoolExecutor(1) as pool:
         states = pool.submit(survey, config, probe=True)
         case = thoroughly(config)
-    with suppress(Failed):  # The hosts are not known; the local file's finding says why.
+    with suppress(Failed):  # The list of hosts is unavailable; the finding about the local file gives the reason.
         case = with_states(case, states.result())
     return replace(case, asked=True, records=case.records | records_of(case))
 
@@ -40,7 +40,7 @@ def other_hosts(case: Case) -> list[TargetHost]:
 
 
 def records_of(case: Case) -> dict[int, list[Event]]:
-    """Fetch each other node's flight record, or its log if Corosync runs there or has run since."""
+    """Fetch the flight record of every other node, or its log if Corosync has run there more recently than corosyncd."""
     ssh, found = Ssh(), {}
     replies = ssh.run(dict.fromkeys(other_hosts(case), _EVENTS))
     upstream = {node for node, view in case.views.items() if not view.corosyncd}
@@ -73,7 +73,7 @@ def survey(config: str, *, probe: bool = False) -> dict[TargetHost, State | str]
 
 
 def with_states(case: Case, states: Mapping[TargetHost, State | str]) -> Case:
-    """Add the agents' replies to a case. A reply from a different node than the one addressed is ignored."""
+    """Add the agents' replies to the observations. A reply from a node other than the one addressed is ignored."""
     known = {host.id: state for host, state in states.items() if not isinstance(state, str) and state.node in (host.id, None)}
     others = {node: state for node, state in known.items() if node != case.here}
     return replace(

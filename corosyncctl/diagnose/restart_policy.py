@@ -37,7 +37,7 @@ def find(root: Path = Path("/")) -> RestartPolicy | None:
 
 
 def _ask_systemd() -> dict[str, str]:
-    """Return the unit's properties, or nothing if systemd is not running."""
+    """Return the unit's properties. The result is empty if systemd is not running."""
     properties = ",".join([*_DISABLED, "LoadState", "NeedDaemonReload", "FragmentPath", "DropInPaths"])
     output = output_of(["systemctl", "show", f"--property={properties}", UNIT]) or ""
     return {name: value for name, _, value in (line.partition("=") for line in output.splitlines())}

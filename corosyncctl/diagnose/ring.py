@@ -1,4 +1,4 @@
-"""Rules for the outer layers: the membership, then votes and the quorum device. Most get the findings of the inner layers."""
+"""The diagnosis rules that run last: membership, then votes and the quorum device. Most of them receive the earlier findings."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def quarantines(seen: Vantage, inner: Sequence[Finding] = ()) -> Iterator[Findin
 
 
 def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
-    """Report nodes that keep leaving without notice. If all others leave together, blame the observer."""
+    """Report nodes that keep leaving without notice. If all other nodes leave together, blame the observing node."""
     departures: dict[tuple[int, ...], list[Event]] = defaultdict(list)
     expelled: set[int] = set()
     for each in seen.lately:
@@ -112,7 +112,10 @@ def disagreements(case: Case, inner: Sequence[Finding]) -> Iterator[Finding]:
 
 
 def _deviations(table: Mapping[int, Mapping[str, object]], odd: Collection[int]) -> dict[int, list[str]]:
-    """Return the keys in which each node differs from the most common values. Nodes that are already ``odd`` lose a tie."""
+    """Return the keys in which each node differs from the most common set of values.
+
+    In a tie, the values of nodes that are not in ``odd`` are preferred.
+    """
     if not table:
         return {}
     sets = (frozenset(table[node].items()) for node in sorted(table, key=lambda node: node in odd))

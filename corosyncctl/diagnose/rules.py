@@ -32,7 +32,7 @@ LITTLE_DISK, TOO_LITTLE_DISK = 16 << 20, 1 << 20
 PAUSES_SECONDS: Final = 86400.0
 LOST_SHARE: Final = 0.01
 FEW_RETRANSMITS: Final = 10
-"""This many retransmits occur on a healthy network, for example while nodes join."""
+"""The number of retransmits that can occur even on a healthy network, for example while nodes join."""
 _NEW_TIMERS: Final = listed(f"totem.{key}: {value}" for key, value in FAILURE_TIMERS.items())
 _QUICK_TIMERS: Final = (
     f"For 4 s at any cluster size, set {_NEW_TIMERS} on every node, then reload. "

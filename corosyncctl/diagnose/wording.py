@@ -134,7 +134,7 @@ WORDS: Final = {
 _DEPARTURES: Final = (*EXITS, Cause.HOST_FAILED, Cause.NOT_SCHEDULED, Cause.NETWORK, Cause.SILENCE, Cause.BROKEN_PAIR)
 """The causes that are events, as opposed to lasting states."""
 _OWN_SIDE: Final = (Cause.SILENCE, Cause.NETWORK, Cause.FIREWALL, Cause.UNRESPONSIVE, Cause.UNKNOWN)
-"""If all other nodes are missing for one of these, the local node is the likelier culprit."""
+"""The causes that point to a fault of the local node if they apply to all other nodes at the same time."""
 
 
 def moment(time: datetime) -> str:

@@ -30,28 +30,28 @@ class LinkEntry(TypedDict):
     down_count: int | None
     """How often knet has found the link down, including once at the start."""
     packets_received: int | None
-    """Given only while the link is down. If it rises, the link has failed in one direction."""
+    """The number of packets received; given only while the link is down. If it rises, the link has failed in one direction."""
 
 
 class Quarantine(TypedDict):
     """The record of a node that has disrupted the ring. Times are in seconds."""
 
     state: Literal["held", "watched"]
-    """Kept out of the ring, or admitted after a recent fault."""
+    """`held` if the node is kept out of the ring, or `watched` if it is admitted but had a recent fault."""
     cause: str
     """The latest [fault](../internals/quarantine.md#faults), such as `departed`."""
     peer: int
-    """The id of the node that it cannot reach, or 0."""
+    """The id of the peer that the node cannot reach, or 0."""
     faults: int
     """The number of recent faults."""
     hold: int
-    """How long it must pass the health check."""
+    """How long the node must pass the health check before it is readmitted."""
     healthy: int
-    """How long it has been passing the health check."""
+    """How long the node has been passing the health check."""
     left: int
-    """The time until readmission if it keeps passing, or until the next readmission attempt."""
+    """The time until readmission if the node keeps passing the health check, or until the next readmission attempt."""
     passing: bool
-    """Whether it passes the health check now."""
+    """Whether the node currently passes the health check."""
 
 
 class NodeEntry(TypedDict):
@@ -60,19 +60,19 @@ class NodeEntry(TypedDict):
     id: int
     """The node id."""
     name: str
-    """Its name, or else its first address."""
+    """The node's name, or its first address if it has no name."""
     member: bool
-    """Whether it is in this node's ring."""
+    """Whether the node is a member of the queried node's ring."""
     votes: int | None
-    """Its votes; null if votequorum is not in use or has never seen the node."""
+    """The node's votes; null if votequorum is not in use or has never seen the node."""
     links: list[LinkEntry]
-    """The links to it."""
+    """The links to the node."""
     configured_votes: int
-    """Its `quorum_votes` in the nodelist."""
+    """The node's `quorum_votes` in the nodelist."""
     config_version: int | None
-    """The version that it announced when it was last a member; null if it never was."""
+    """The version that the node announced when it was last a member; null if it has never been a member."""
     quarantine: Quarantine | None
-    """Its quarantine record; null if it has had no recent fault."""
+    """The node's quarantine record; null if it has had no recent fault."""
     device: Literal["voting", "not voting", "not registered"] | None
     """The state of the quorum device on a member; null without a device."""
 
@@ -126,7 +126,7 @@ class Snapshot(Versioned):
     node: int
     """The id of the node that was asked."""
     quorate: bool
-    """Whether its partition has quorum."""
+    """Whether the node's partition has quorum."""
     ring: Ring
     """The current ring."""
     votes: Votes | None
@@ -138,13 +138,13 @@ class Snapshot(Versioned):
     frames_sent: int | None
     """Frames that this node has multicast since it started."""
     frames_resent: int | None
-    """Frames that it has retransmitted."""
+    """Frames that this node has retransmitted."""
     disabled_engines: list[str]
     """Engines that were disabled after repeated failures."""
     stalled: bool | None
     """Whether a test message was not delivered in time; null if none was sent."""
     cpg_refused: bool
-    """Whether cpg refused the connection for that message."""
+    """Whether cpg refused the connection for the test message."""
     fixed_mtu: bool
     """Whether `totem.knet_mtu` replaces path MTU discovery."""
     corosyncd: bool
@@ -158,12 +158,12 @@ class Snapshot(Versioned):
 
 
 class QuarantinedNode(Quarantine):
-    """A node and its record."""
+    """A node and its quarantine record."""
 
     id: int
     """The node id."""
     name: str
-    """Its name."""
+    """The node's name."""
 
 
 class Quarantines(Versioned):
@@ -177,20 +177,20 @@ class GroupMember(TypedDict):
     """A process in a group."""
 
     node: str
-    """The name of its node."""
+    """The name of the node that the process runs on."""
     pid: int
-    """Its process id on that node."""
+    """The process id on that node."""
     program: str | None
-    """Its process name; null on other nodes."""
+    """The process name; null for a process on another node."""
 
 
 class Group(TypedDict):
     """A process group."""
 
     name: str
-    """Its name, with unprintable bytes escaped."""
+    """The group's name, with unprintable bytes escaped."""
     members: list[GroupMember]
-    """Its members on all nodes."""
+    """The group's members on all nodes."""
 
 
 class Groups(Versioned):
@@ -208,4 +208,4 @@ class MapChange(TypedDict):
     key: str
     """The key."""
     value: Scalar | None
-    """The new value, or the old one of a deleted key."""
+    """The new value, or the last value if the key was deleted."""

@@ -13,11 +13,11 @@ class ReloadedNode(TypedDict):
     id: int
     """The node id."""
     name: str
-    """Its name."""
+    """The node's name."""
     status: Literal["applied", "refused", "reading", "unknown", "absent"]
-    """`reading` if it has not finished, and `unknown` if it reports no result."""
+    """The result: `reading` if the node has not finished, and `unknown` if it reports no result."""
     detail: str
-    """Why it refused, or another remark."""
+    """Why the node refused its file, or another remark."""
 
 
 class Reload(Versioned):

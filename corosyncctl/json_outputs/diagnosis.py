@@ -37,19 +37,19 @@ class Finding(TypedDict):
     summary: str
     """A human-readable description."""
     next_step: str
-    """What to do about it."""
+    """The recommended action."""
     observer: int
-    """The id of the node that sees it."""
+    """The id of the node that observes the problem."""
     nodes: list[int]
     """The ids of the nodes concerned."""
     links: list[LinkId]
     """The links concerned."""
     evidence: list[Evidence]
-    """The log messages that support it."""
+    """The log messages that support the finding."""
     certain: bool
     """Whether the cause is directly observed."""
     candidates: list[str]
-    """The possible causes; empty if it is certain."""
+    """The possible causes; empty if the cause is certain."""
     command: str
     """The command that tells the candidates apart."""
 
@@ -58,13 +58,13 @@ class Fault(TypedDict):
     """A finding that is not about a missing node, in an older and shorter form."""
 
     node: int
-    """The id of the node that sees it."""
+    """The id of the node that observes the fault."""
     kind: str
-    """Its class, such as `link down` or `path MTU`."""
+    """The class of the fault, such as `link down` or `path MTU`."""
     cause: str
     """The finding's summary."""
     next_step: str
-    """What to do about it."""
+    """The recommended action."""
     links: list[LinkId]
     """The links concerned."""
 
@@ -82,24 +82,24 @@ class View(TypedDict):
     id: int
     """The node id."""
     name: str
-    """Its name."""
+    """The node's name."""
     version: str | None
-    """Its software version; null if it was not reached."""
+    """The node's software version; null if it was not reached."""
     daemon: str | None
-    """The state of its daemon, such as `stopped` or `hung`; null if it was not reached."""
+    """The state of the node's daemon, such as `stopped` or `hung`; null if the node was not reached."""
     snapshot: Snapshot | None
-    """Its view of the cluster; null unless its daemon responded."""
+    """The node's view of the cluster; null unless its daemon responded."""
     configuration: str
-    """How its files compare with the other nodes': `same`, `differs`, `invalid` and so on."""
+    """How the node's files compare with the other nodes': `same`, `differs`, `invalid` and so on."""
     problems: list[str]
-    """Short descriptions of its symptoms."""
+    """Short descriptions of the node's symptoms."""
 
 
 class StatusWithoutDaemon(Diagnosed):
     """The status if the local daemon does not respond."""
 
     faults: list[Fault]
-    """Some of the findings, in an older form."""
+    """A subset of the findings, in an older format that is kept for compatibility."""
     views: NotRequired[list[View]]
     """With `--ssh`: every node's own view."""
     error: NotRequired[str]
@@ -110,7 +110,7 @@ class Status(Snapshot, Diagnosed):
     """The status. With `--watch` there is one line for each change."""
 
     faults: list[Fault]
-    """Some of the findings, in an older form."""
+    """A subset of the findings, in an older format that is kept for compatibility."""
     views: NotRequired[list[View]]
     """With `--ssh`: every node's own view."""
 
@@ -121,7 +121,7 @@ class Check(TypedDict):
     rule: str
     """The name of the check."""
     severity: Literal["skip", "pass", "warn", "fail"]
-    """`skip` if it could not be checked."""
+    """The severity; `skip` if the check could not run."""
     result: Literal["unknown", "pass", "warn", "fail"]
     """The severity as it is displayed."""
     measured: str
@@ -149,7 +149,7 @@ class Event(TypedDict):
     time: str
     """The time of the message, in ISO 8601 format."""
     kind: str
-    """The class under which it is listed, such as `ring` or `link down`, or else its subsystem."""
+    """The class under which the event is listed, such as `ring` or `link down`, or else its subsystem."""
     ring: str | None
     """The ring id, for a new membership."""
     text: str
@@ -172,15 +172,15 @@ class Explanation(TypedDict):
     node: int
     """The node id."""
     name: str
-    """Its name."""
+    """The node's name."""
     cause: str
     """The cause, such as `stopped`, `daemon failed`, `network` or `unknown`."""
     confidence: Literal["certain", "likely", "unknown"]
     """How reliable the cause is."""
     left: str | None
-    """When it left, in ISO 8601 format."""
+    """When the node left, in ISO 8601 format."""
     back: str | None
-    """When it rejoined; null if it has not."""
+    """When the node rejoined; null if it has not."""
     culprits: list[int]
     """The ids of the nodes at fault, if the cause identifies any."""
     detail: str
@@ -201,14 +201,14 @@ class Explain(Diagnosed):
     explanations: list[Explanation]
     """An explanation for each node concerned."""
     faults: list[Fault]
-    """Some of the findings, in an older form."""
+    """A subset of the findings, in an older format that is kept for compatibility."""
 
 
 class Prediction(TypedDict):
-    """The votes without some members."""
+    """The vote count predicted after the loss of some members."""
 
     without: list[str]
-    """The names of those members; empty for the present state."""
+    """The names of the lost members; empty for the present state."""
     votes: int
     """The remaining votes."""
     needed: int
@@ -216,7 +216,7 @@ class Prediction(TypedDict):
     quorate: bool
     """Whether the remaining members have quorum."""
     survives_next_loss: bool
-    """Whether it would keep quorum after losing any one more member."""
+    """Whether the remaining members would keep quorum after losing any one more member."""
 
 
 class Quorum(Diagnosed):

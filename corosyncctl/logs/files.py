@@ -14,9 +14,9 @@ from corosyncctl.logs.skipped import Reason, Skipped
 from corosyncctl.tool import Failed
 
 LONGEST_LINE: Final = 1 << 20
-"""The limit in characters. The longest entry of a flight record is a quarter of this."""
+"""The maximum line length in characters. The longest entry of a flight record is a quarter of this."""
 LARGEST_LOG: Final = 4 << 30
-"""The limit in bytes, after decompression."""
+"""The maximum size of a log in bytes, after decompression."""
 _CHUNK: Final = 1 << 16
 _HEAD: Final = 512
 _LAYERS: Final = 3
@@ -127,7 +127,7 @@ def _joined(lines: Lines, skipped: Skipped) -> Lines:
     """Join the lines of indented JSON objects, as ``journalctl -o json-pretty`` and ``jq`` print them."""
     first, parts, size = 0, list[str](), 0
     for number, line in lines:
-        line = line.lstrip("\ufeff")  # Concatenated files have a byte order mark each.
+        line = line.lstrip("\ufeff")  # Each of several concatenated files may have its own byte order mark.
         if parts and (size > LONGEST_LINE or not line.startswith((" ", "\t", "}"))):
             skipped.add(Reason.MALFORMED, first)
             parts = []

@@ -58,17 +58,17 @@ class Parser:
         self._booted: datetime | None = None
 
     def parse(self, line: str) -> Line | Reason | None:
-        """Return the line's content or why it is skipped; None for a line without content."""
+        """Return the parsed line, or the reason why it is skipped. Return None for a line without content."""
         if "\x1b[0m" in line:
             line = _COLOUR.sub("", line)
-        line = line.strip().removeprefix("data: ")  # The whitespace includes the separator of json-seq.
+        line = line.strip().removeprefix("data: ")  # strip() also removes the record separator of json-seq.
         if line.startswith("{"):
             return _json(line)
         if not line or line.startswith("-- "):
             if boot := _BOOT.match(line):
                 self._enter(_boot_id(boot[1]))
             return None
-        line = line.replace("\xa0", " ")  # Left by copying from a web page or an email.
+        line = line.replace("\xa0", " ")  # Copying from a web page or an email leaves non-breaking spaces.
         found = self._text(line)
         return found if isinstance(found, Line) or _OURS.search(line) else Reason.OTHER_PROGRAM
 
@@ -117,7 +117,8 @@ def _relayed(message: str, moment: datetime | Reason, host: str, level: str, boo
     if isinstance(moment, Reason):
         return moment
     line = _written(rest, moment, boot)
-    if not isinstance(line, Line):  # Printed before the log was set up, like a configuration error.
+    # The daemon printed this before logging was set up, for example to report a configuration error.
+    if not isinstance(line, Line):
         return Line(Entry(moment, "MAIN", "", message, boot), host, channel="stderr")
     if line.entry.level:
         return Line(line.entry, line.host or host, line.ambiguous, "stderr")

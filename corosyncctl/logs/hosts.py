@@ -74,6 +74,6 @@ def _log(reply: Reply) -> Log | str:
         zone = datetime.strptime(offset, "%z").tzinfo
     except ValueError:
         return "its date command does not print the UTC offset"
-    # The local zone has the rules for daylight saving time, which an offset lacks.
+    # Prefer the local time zone if its offset matches, because a bare offset has no rules for daylight saving time.
     same_zone = offset == f"{datetime.now().astimezone():%z}"
     return Reader([name]).read(enumerate(lines, 1), zone=None if same_zone else zone)

@@ -24,7 +24,10 @@ from corosyncctl.logs.texts import is_known
 from corosyncctl.logs.times import NO_YEAR, Years
 
 KEPT_BYTES: Final = 32 << 20
-"""Memory for each of three classes of lines: known events, other problems, and routine. A flood displaces only its own class."""
+"""The memory limit for each of three classes of lines: known events, other problems, and routine messages.
+
+A flood of lines displaces only lines of its own class.
+"""
 MAXIMUM_HOSTS: Final = 1024
 _FUNCTION: Final = re.compile(r"(?:[a-z_][a-z0-9_]{0,63}|<\w{1,16}>) ")
 _OVERLAP: Final = 64 << 10
@@ -39,7 +42,7 @@ class Log(NamedTuple):
 
     lines: list[Line]
     hosts: list[str]
-    """All hosts that have lines in it, including unwanted ones."""
+    """All hosts that have lines in the log, including those that were filtered out."""
     skipped: Skipped
 
 
@@ -49,14 +52,15 @@ class _Kept(NamedTuple):
     year: int
     """The year, relative to that of the first line."""
     named: bool | None
-    """Whether the host logged function names at that point; None if no earlier line shows it."""
+    """Whether the host was logging function names when it wrote this line; None if no earlier line shows that."""
     line: Line
 
 
 def read_file(path: Path, hosts: Collection[str] = (), known: int = 0) -> Log:
     """Read a log file or a pipe. Raises Failed, OSError.
 
-    If ``known`` bytes were read before, reading begins shortly before their end, which may have been in the middle of a line.
+    If the first ``known`` bytes were read earlier, reading starts shortly before that offset, because the offset may be in the
+    middle of a line.
     """
     reader = Reader(hosts)
     with path.open("rb") as file:
@@ -73,7 +77,7 @@ def same_host(one: str, other: str) -> bool:
 
 
 def distinct(hosts: Collection[str]) -> list[str]:
-    """Return the names without those that abbreviate another."""
+    """Return the host names, omitting any that is the short form of another."""
     names = {host.lower() for host in hosts if host}
     return sorted(names - {name.partition(".")[0] for name in names if "." in name})
 
@@ -108,7 +112,7 @@ class Reader:
         hosts = distinct(self._hosts)
         found = list(self._settled(self._years.first(written or datetime.now()), zone, len(hosts) > 1))
         steps = sum((one.entry.time < two.entry.time) - (one.entry.time > two.entry.time) for one, two in pairwise(found))
-        if steps < 0 and all(line.channel for line in found):  # journalctl --reverse
+        if steps < 0 and all(line.channel for line in found):  # The log is in reverse order, as from journalctl --reverse.
             found.reverse()
         return Log(_without_echoes(found), hosts, self.skipped)
 
@@ -177,7 +181,11 @@ def _drained(kept: deque[_Kept]) -> Iterator[_Kept]:
 
 
 def _local(moment: datetime, zone: tzinfo | None, previous: datetime | None) -> datetime:
-    """Convert to local time. A time that occurs twice at the end of DST is the later one if the log has passed the earlier."""
+    """Convert a time to local time.
+
+    A time that occurs twice at the end of daylight saving time is taken as the second occurrence if ``previous`` is already past
+    the first.
+    """
     if moment.tzinfo or zone:
         return moment.replace(tzinfo=moment.tzinfo or zone).astimezone()
     first = moment.astimezone()
@@ -185,7 +193,10 @@ def _local(moment: datetime, zone: tzinfo | None, previous: datetime | None) -> 
 
 
 def _without_echoes(lines: list[Line]) -> list[Line]:
-    """Drop the duplicates that ``to_stderr`` with ``to_syslog`` leaves in the journal, keeping the first and a known level."""
+    """Drop the duplicates that ``to_stderr`` combined with ``to_syslog`` leaves in the journal.
+
+    The first copy is kept, with the log level of the copy from standard error.
+    """
     if len({line.channel for line in lines} - {""}) < 2:
         return lines
     found: list[Line] = []

@@ -79,7 +79,7 @@ def validated(name: str, fields: Fields) -> dict[str, Any] | None:
 
 
 def is_known(text: str) -> bool:
-    """Return whether a text begins like a known one. This is much faster than ``recognise``."""
+    """Return whether a message begins like one of the known messages. This is much faster than ``recognise``."""
     return text.startswith(_VERSION_MISMATCH) or _ANY.match(text) is not None
 
 
@@ -87,7 +87,7 @@ def recognise(text: str) -> tuple[str, dict[str, Any]] | None:
     """Return the event name and the fields of a known text."""
     if not is_known(text):
         return None
-    if text.startswith(_VERSION_MISMATCH):  # Its template is only "{reason}".
+    if text.startswith(_VERSION_MISMATCH):  # This event's template is just "{reason}", so it has no pattern.
         return "config_version_mismatch", {"reason": text}
     for name, pattern in PATTERNS:
         if (match := pattern.match(text)) and (fields := validated(name, match.groupdict())) is not None:

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from corosyncctl.logs.skipped import Reason
 
 NO_YEAR: Final = 4
-"""Stands in for a missing year. It is a leap year, so that February 29 is valid."""
+"""The placeholder for a missing year. It is a leap year, so that February 29 is valid."""
 DISORDER_DAYS: Final = 62
 """A backward jump of more days than this starts a new year. Smaller jumps occur when rotated files are concatenated."""
 
@@ -94,7 +94,7 @@ class Years:
         self._leap: int | None = None
 
     def follow(self, moment: datetime) -> int:
-        """Take the next time without a year, and return its year relative to the first."""
+        """Process the next timestamp, which has no year, and return its year relative to that of the first line."""
         day = moment.toordinal()
         if self._day is not None:
             self._turns -= (day - self._day + DISORDER_DAYS) // 366
@@ -106,7 +106,7 @@ class Years:
         return self._turns
 
     def first(self, written: datetime) -> int:
-        """Return the latest first year for which no line is newer than ``written``, allowing for a time zone difference."""
+        """Return the year of the first line: the latest that makes no line newer than ``written``, allowing for time zones."""
         if self._newest is None:
             return written.year
         limit, (turns, newest) = written + timedelta(days=1), self._newest

@@ -1,4 +1,4 @@
-"""The data of the live views: a reading with its diagnosis, and the history."""
+"""Prepares the data for the live views: the latest reading of the daemon's state, its diagnosis, and the history."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from corosyncctl.tool import counted
 
 
 def case_of(reading: Reading, state_directory: str, files: Files | None) -> Case:
-    """Return the observations of a reading. Nothing is sent over the network."""
+    """Convert a reading into the input of a diagnosis. Nothing is sent over the network."""
     case = of_snapshot(reading.snapshot, recent(state_directory) if state_directory else [])
     return replace(case, files={case.here: files} if files else {})
 
@@ -40,7 +40,7 @@ def outage(sampler: Sampler) -> list[Finding]:
 
 
 def problem(finding: Finding) -> dict[str, Any]:
-    """Return a finding for the page, which names two of its fields differently."""
+    """Return a finding as JSON for the live page, with the additional fields that the page expects."""
     return finding.as_json() | {"cause": finding.summary, "links": finding.links, "doubt": finding.doubt}
 
 

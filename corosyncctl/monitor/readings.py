@@ -1,4 +1,7 @@
-"""Readings for metrics and live views. To limit the daemon's load, they fetch single keys over persistent connections."""
+"""Takes readings of the daemon's state for metrics and live views.
+
+To limit the load on the daemon, each reading fetches single keys over persistent connections.
+"""
 
 from __future__ import annotations
 
@@ -81,7 +84,10 @@ class DaemonMonitor:
         return changed
 
     def probe(self, *, start: bool, timeout: float = 0.0) -> bool | None:
-        """Follow the test message in flight, or ``start`` another. Return whether the ring is stalled; None if unknown."""
+        """Check on the test message in flight, first sending a new one if ``start`` is true and none is in flight.
+
+        Return whether the ring is stalled, or None if that is unknown.
+        """
         if start:
             self._connect()
         try:
@@ -95,7 +101,10 @@ class DaemonMonitor:
         return self._stalled
 
     def _connect(self) -> None:
-        """Test whether cpg accepts a new client. An existing connection survives an exhaustion of descriptors or /dev/shm."""
+        """Test whether cpg accepts a new client.
+
+        An existing connection would keep working when descriptors or /dev/shm run out.
+        """
         try:
             if self._probe is None:
                 self._probe = Probe()

@@ -27,7 +27,10 @@ HUNG_SECONDS: Final = 4.0
 """A daemon that has not replied within this time counts as hung."""
 COMPARE_SECONDS: Final = 300.0
 RECHECK_SECONDS: Final = 20.0
-"""The interval between comparisons while the files are not in force. It is short because a key change sends no event."""
+"""The interval between comparisons of the files with the daemon while they differ.
+
+It is short because a change of the encryption key sends no event.
+"""
 HISTORY_SECONDS: Final = 3600.0
 MEMBERSHIPS_KEPT: Final = 500
 LATENCIES_KEPT: Final = 60
@@ -93,7 +96,7 @@ class Sampler:
         with self._updated:
             before = self._read_at
             if self.request(age):
-                for _ in range(2):  # A hung daemon is detected after the first wait. A slow one gets a second.
+                for _ in range(2):  # Wait twice: a hung daemon is detected after the first wait, but a slow one gets more time.
                     if self._updated.wait_for(lambda: self._read_at > before or self.error not in ("", _STARTING), HUNG_SECONDS):
                         break
             return None if self.error else self.last
@@ -112,7 +115,7 @@ class Sampler:
             except (CorosyncError, OSError) as error:
                 if (
                     isinstance(error, AccessDenied) and self._error != DENIED
-                ):  # In the metrics, this looks like a daemon that is down.
+                ):  # Report this on standard error, because in the metrics it looks as if the daemon were down.
                     print(f"corosyncctl: {DENIED}", file=sys.stderr, flush=True)
                 with self._updated:
                     self._error, self._asked_at = _REASONS.get(type(error)) or printable(str(error)), None

@@ -78,7 +78,10 @@ def metrics_route(sampler: Sampler) -> Route:
 
 
 def page_routes(sampler: Sampler) -> list[Route]:
-    """Return the routes for the page's files and ``/state.json``, which omits a view that the client has already ``seen``."""
+    """Return the routes for the page's files and ``/state.json``.
+
+    The latter omits a view that the client has already ``seen``.
+    """
     views, outages = _Cache(), _Cache()
 
     def state(request: Request) -> Response:
