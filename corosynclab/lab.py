@@ -98,7 +98,7 @@ class Lab:
         """Iterate over the nodes in numerical order."""
         return iter(self.nodes.values())
 
-    # Configuration
+    # Configuration files
 
     def configuration(self, node: Node, **changes: Mapping[str, Any] | list[Any]) -> dict[str, Any]:
         """Return a node's configuration, with ``changes`` merged in one level deep."""
@@ -129,7 +129,7 @@ class Lab:
             node.key_file.chmod(0o600)
             node.key_file.write_bytes(content)
 
-    # The cluster
+    # Cluster operations
 
     def start(self, *numbers: int) -> None:
         """Start the given nodes (default: all stopped ones), and wait until the running nodes form one ring. Raises LabError."""
@@ -188,7 +188,7 @@ class Lab:
                 node.signal(signal.SIGTERM)
             for node in stopping:
                 status = node.wait_end()
-                # SIGTERM kills a daemon that has not installed its handler yet, which is harmless so early.
+                # SIGTERM kills a daemon that has not installed its handler yet. That is harmless so early in startup.
                 if status != 0 and (status != -signal.SIGTERM or node.has_synchronised()):
                     yield f"node {node.number} exited with status {status}\n{node.log()}"
         except LabError as error:

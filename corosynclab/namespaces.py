@@ -171,7 +171,7 @@ class Namespaces:
     def started(self, number: int, process: subprocess.Popen[Any]) -> None:
         """Do nothing, because partitions are applied at the switch."""
 
-    # Faults
+    # Network faults
 
     def partition(self, groups: Sequence[Collection[int]]) -> None:
         """Allow traffic only between nodes of the same group."""

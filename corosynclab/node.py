@@ -189,7 +189,7 @@ class Node:
         """Return the last lines of the daemon's output, for error messages."""
         return "\n".join([f"--- node {self.number} ({self.processes() or 'not running'})", *self.written().splitlines()[-lines:]])
 
-    # Clients
+    # Running clients
 
     def popen(
         self, *command: str | Path, stdout: int | IO[str] = subprocess.PIPE, stderr: int | IO[str] = subprocess.STDOUT
@@ -249,7 +249,7 @@ class Node:
         assert connection is not None
         return connection
 
-    # Events
+    # Waiting for events
 
     def forget_readiness(self) -> None:
         """Discard past readiness notifications, so that ``wait_ready`` waits for a new one."""
@@ -257,7 +257,10 @@ class Node:
             pass
 
     def wait_ready(self) -> None:
-        """Wait for a synchronisation to complete. Only those since ``start``, ``forget_readiness`` or the last call count."""
+        """Wait for a synchronisation to complete.
+
+        Synchronisations before ``start``, ``forget_readiness`` or the last call are ignored.
+        """
         deadline = time.monotonic() + DEADLINE
         end = pidfd_open(self._running().pid)
         try:

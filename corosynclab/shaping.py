@@ -13,7 +13,7 @@ from corosynclab.waiting import LabError, execute
 DELAY_LINE: Final = Path(__file__).with_name("delay_line.c")
 _ETHERNET_HEADER: Final = 14
 _BURST_SECONDS: Final = 0.002
-"""The token bucket holds this much traffic, or two frames if that is more."""
+"""The size of the token bucket, in seconds of traffic. The bucket always holds at least two frames."""
 _TAP_QUEUE: Final = "20000"
 """Queue length in frames. The delay line must not lose a burst while it waits for a CPU."""
 
