@@ -24,7 +24,7 @@ TOTEM = {
     "crypto_cipher": "aes256",
     "crypto_hash": "sha256",
     "token": 1000,  # Shorter than the default of 3000, so that a failed node is detected sooner.
-    "token_coefficient": 0,  # Do not extend the timeout for the third node.
+    "token_coefficient": 0,  # Do not extend the token timeout for the third node.
 }
 VERDICTS = {0: "all checks passed", FAILED: "some checks failed"}
 

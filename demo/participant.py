@@ -18,7 +18,7 @@ class Round:
     """A client's report on one round. Hashes are SHA-256 in hexadecimal."""
 
     count: int
-    """Messages delivered."""
+    """The number of messages delivered."""
     gaps: int
     """Number of discontinuities in the senders' counters."""
     counters: dict[int, int]

@@ -32,7 +32,7 @@ REPORT_EVERY = 100
 _HEADER = struct.Struct("!II?")
 """Message header: the round, the sender's counter (from 1) and a last-message flag. Random bytes follow."""
 _RECORD = struct.Struct("!IIIII")
-"""Hashed before each delivered message: node id, pid, round, counter and message length."""
+"""The record that is hashed ahead of each delivered message: node id, pid, round, counter and message length."""
 
 
 def report(kind: str, **content: Any) -> None:
@@ -48,7 +48,7 @@ class Account:
     sequence: Any = field(default_factory=hashlib.sha256)
     """Hash of all messages and membership changes, in delivery order."""
     streams: dict[int, Any] = field(default_factory=dict)
-    """Hash of each node's messages alone."""
+    """A separate hash of each node's messages, by node id."""
     counters: dict[int, int] = field(default_factory=dict)
     count: int = 0
     gaps: int = 0

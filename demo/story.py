@@ -64,7 +64,7 @@ class Story:
         if not held:
             raise ClaimFailed
 
-    # Chapter 1.
+    # Chapter 1: the ring forms.
 
     async def _ring_forms(self) -> None:
         self._screen.chapter("1  Three daemons form a ring")
@@ -93,7 +93,7 @@ class Story:
         self._screen.note(f"{votes.total_votes} of {votes.expected_votes} votes, {votes.quorum} needed")
         self._timeouts = f"token timeout {token!r} ms, then consensus {consensus!r} ms"
 
-    # Chapter 2.
+    # Chapter 2: messages are delivered in one order.
 
     async def _messages_are_ordered(self) -> None:
         self._screen.chapter("2  Three clients multicast concurrently, and all deliver the same sequence")
@@ -139,7 +139,7 @@ class Story:
         shown = " ".join(sorted({f"{digest[:16]}…" for digest in hashes}))
         await self._claim(f"the same sequence on {who}: SHA-256 {shown}", lambda: len(set(hashes)) == 1, limit=0)
 
-    # Chapter 3.
+    # Chapter 3: a daemon is killed.
 
     async def _node_dies(self) -> None:
         self._screen.chapter("3  A daemon is killed while all three clients multicast")
@@ -208,7 +208,7 @@ class Story:
     def _finished(account: Round, survivors: Sequence[ObservedNode]) -> bool:
         return account.gaps == 0 and all(account.counters.get(node.node_id) == MESSAGES for node in survivors)
 
-    # Chapter 4.
+    # Chapter 4: the node rejoins.
 
     async def _node_returns(self) -> None:
         self._screen.chapter("4  The node rejoins")
@@ -239,7 +239,7 @@ class Story:
         await self._round_of_all(RETURN)
         self._end_chapter()
 
-    # Chapter 5.
+    # Chapter 5: all daemons stop.
 
     async def _all_stop(self) -> None:
         self._screen.chapter("5  Everything stops")
