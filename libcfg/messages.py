@@ -148,7 +148,7 @@ def _pack_reason(reason: str) -> tuple[int, bytes]:
 
 
 Reason = Annotated[str, Field("H256s6x", _pack_reason, lambda length, text: decode_text(text[:length]))]
-"""A string whose length field includes the NUL."""
+"""The reason for a kill: a string whose length field includes the NUL."""
 
 
 @message(REQUEST, Request.KILL_NODE, "corosync_cfg_kill_node")
@@ -168,7 +168,7 @@ class TryShutdownRequest(NamedTuple):
 
 @message(REQUEST, Request.REPLYTO_SHUTDOWN, "corosync_cfg_replyto_shutdown")
 class ReplytoShutdownRequest(NamedTuple):
-    """Answer a ShutdownRequested."""
+    """Reply to a ShutdownRequested event."""
 
     agree: Flag
 
