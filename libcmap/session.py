@@ -39,9 +39,9 @@ class KeyChange(NamedTuple):
     event: Track
     """ADD, MODIFY or DELETE."""
     new: Value | None
-    """None for a deleted key."""
+    """The new value; None for a deleted key."""
     old: Value | None
-    """None for an added key."""
+    """The previous value; None for an added key."""
 
 
 class Session:
@@ -72,7 +72,7 @@ class Session:
         for _ in range(GET_ATTEMPTS):
             try:
                 found = yield from call(messages.GetRequest(key, room), messages.GetResponse)
-            except InvalidParameter:  # For this request, it can only mean that the buffer was too small.
+            except InvalidParameter:  # For this request, the error can only mean that the buffer was too small.
                 room = (yield from call(messages.GetRequest(key, 0), messages.GetResponse)).length
             else:
                 if found.length > len(found.value):
@@ -85,7 +85,7 @@ class Session:
         kind = Track(kind | Track.PREFIX) if prefix else Track(kind)
         self._last_instance += 1
         instance = self._last_instance
-        self._open.add(instance)  # Register it first: an event may arrive before the response.
+        self._open.add(instance)  # Register the tracker first: an event may arrive before the response.
         try:
             answer = yield from call(messages.TrackAddRequest(key, kind, instance), messages.TrackAddResponse)
             return Tracker(instance, key, kind, answer.handle)
