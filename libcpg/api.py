@@ -82,7 +82,8 @@ class Cpg(BlockingLibrary[Event], SessionProperties):
         membership change during such a message raises Interrupted: no member receives it, so resend it.
 
         All messages are delivered in one total order. With ``Guarantee.SAFE``, delivery also waits until every node has the
-        message; see ``Deliver.transitional`` for the exception. On Corosync it issues a SafeDeliveryWarning instead.
+        message; see ``Deliver.transitional`` for the exception. Corosync does not implement this, so the call issues a
+        SafeDeliveryWarning there.
 
         ``timeout``, by default the connection's, is how many seconds to wait for flow control; ``math.inf`` waits indefinitely.
         After TimedOut, an unfragmented message has not been sent.

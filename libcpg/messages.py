@@ -33,7 +33,7 @@ LIST_LIMIT: Final = 128
 ATOMIC_MESSAGE_LIMIT: Final = 1048576 - 1024
 """The maximum size of an unfragmented message, or of one fragment, in bytes."""
 PING_MAGIC: Final = int.from_bytes(b"cpg ping", "little")
-"""Distinguishes a ping from any request to which a future Corosync assigns the same id."""
+"""A magic number that distinguishes a ping from any request to which a future Corosync might assign the same id."""
 
 
 class Request(IntEnum):

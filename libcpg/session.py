@@ -69,7 +69,7 @@ class Session:
         self._join_unanswered = False
         self._warned = False
         self._transitional: TransitionalConfiguration | None = None
-        """The last one reported. The daemon repeats it before each message that it applies to."""
+        """The last transitional configuration reported. The daemon repeats it before each message that it applies to."""
         self._mark_next = False
         # Receivers match fragments by sender only, so a connection can send just one fragmented message at a time.
         self._fragmenting = threading.Lock()
@@ -101,7 +101,7 @@ class Session:
         try:
             response = yield from _retry(request, Busy, BUSY_RETRIES)
         except (TimedOut, GeneratorExit):
-            self._join_unanswered = True  # It may still succeed, which the first ConfigurationChange would show.
+            self._join_unanswered = True  # The join may still succeed, in which case a ConfigurationChange will confirm it.
             raise
         self.safe_delivery = offers_safe_delivery(response)
         self._join_unanswered, self._in_group = False, True

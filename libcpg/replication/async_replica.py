@@ -84,13 +84,13 @@ class AsyncReplica(Generic[M]):
         self._status = Status(State.DISCONNECTED)
         """The status last passed to ``on_change``."""
         self._exclusive: AbstractContextManager[object] = nullcontext()
-        """Held while the state machine may change."""
+        """A context that is entered whenever the state machine may change."""
         self._core: Core | None = None
         self._node = 0
         self._claim: socket.socket | None = None
         self._connection: _CallbackCpg | None = None
         self._task: asyncio.Task[None] | None = None
-        """Replaces or closes a connection."""
+        """The task that is replacing or closing the connection, if any."""
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due = math.inf
         self._turn_due = False
@@ -109,7 +109,7 @@ class AsyncReplica(Generic[M]):
         return os.getpid() != self._pid
 
     async def connect(self) -> None:
-        """Join the group, once. Raises as the constructor of ``Replica`` does."""
+        """Join the group. Call this only once. Raises the same errors as the constructor of ``Replica``."""
         if self._claim is not None:
             raise BadHandle("the replica is already connected or closed")
         self._loop = asyncio.get_running_loop()
@@ -217,7 +217,7 @@ class AsyncReplica(Generic[M]):
         return connection
 
     def _wake(self) -> None:
-        """Run a turn once the tasks that are ready have run, so that their commands share a batch."""
+        """Schedule the protocol to run after the tasks that are already ready, so that their commands share a batch."""
         if not self._turn_due:
             self._turn_due = True
             self._loop.call_soon(self._turn)
@@ -263,7 +263,7 @@ class AsyncReplica(Generic[M]):
 
     def _send(self, data: bytes) -> None:
         assert self._connection is not None  # The core sends only while it is in the group.
-        # A lost connection is readable, so the next turn deals with it.
+        # Ignore a lost connection here: its descriptor becomes readable, so the loss is handled when events are next read.
         with suppress(LibraryError):
             self._connection.send(data)
 
@@ -305,14 +305,15 @@ class AsyncReplica(Generic[M]):
             if connection is not None:
                 await connection.aclose()
         finally:
-            # Save after leaving the group, so that the others need not wait, but before a new process can claim this replica.
+            # Save the state after leaving the group, so that the other replicas need not wait, but before a new process can take
+            # this replica's place.
             with self._claim or nullcontext():
                 if self._core is not None and self._failure is None:
                     self._core.save()
 
 
 class _Confirmation(asyncio.Future[bytes]):
-    """A future whose cancellation reaches its submission without the cost of a callback."""
+    """A future that cancels its submission directly when it is cancelled, which avoids the cost of a callback."""
 
     submission: Submission
 

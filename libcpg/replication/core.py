@@ -37,7 +37,7 @@ class Managed:
     """The base class of the library's own state machines that also submit commands themselves."""
 
     def manage(self, core: Core, now: float) -> None:
-        """Submit any housekeeping commands. Called in every turn, and once more when the replica is closed."""
+        """Submit any housekeeping commands. Called by every ``advance``, and once more when the replica is closed."""
 
 
 class Core:
@@ -83,7 +83,7 @@ class Core:
         self._log = Log(machine)
         self._snapshots = SnapshotSource(self._log, sizes, failure_timeout)
         self._submissions = Submissions()
-        self._history = self._promised = self._leader = self._log_epoch = 0  # Report describes these fields.
+        self._history = self._promised = self._leader = self._log_epoch = 0  # See wire.Report for these fields.
         self._flags = wire.CREATE if create else 0
         self._ballot: Ballot | None = None
         """Set while this replica is a candidate or the leader."""
@@ -97,12 +97,12 @@ class Core:
         self._storage = storage
         self._traits = wire.EXTENDED | (wire.RESTARTED if storage and storage.used else 0)
         if storage is not None:
-            # The leader stays unknown: even with a current snapshot, a new process is admitted by an election.
+            # Do not restore the leader: even with a current snapshot, a new process can be admitted only by an election.
             self._promised, self._history, self._log_epoch = storage.load(self._log)
 
     @property
     def has_state(self) -> bool:
-        """Whether the state machine holds the group's state, however old, rather than its initial one or a stale snapshot."""
+        """Whether the state machine holds the group's state, however old, rather than the initial state or a stale snapshot."""
         return bool(self._log_epoch and self._history)
 
     @property
@@ -207,7 +207,7 @@ class Core:
             self._managed.manage(self, now)
             self._lingering |= self._submissions.has_queue and not self._submissions.batch
 
-    # Messages
+    # Sending and receiving messages
 
     def _report(self) -> Report:
         log = self._log
@@ -219,9 +219,9 @@ class Core:
         self._peers.post(kind, self._announced, *body)
 
     def _flush(self, send: Callable[[bytes], object]) -> None:
-        """Send the outbox, and a report if the state has changed. The commit index is exempt, since peers can derive it."""
+        """Send the queued messages, and a report if anything changed besides the commit index, which peers can derive."""
         if self._cannot_promise and self.status.state is not State.READY:
-            self._peers.clear_outbox()  # The others would otherwise wait for this replica to stand for election.
+            self._peers.clear_outbox()  # Stay silent, or the other replicas would wait for this one to stand for election.
             return
         self._peers.flush(send)
         before, report = self._announced, self._report()
@@ -292,7 +292,7 @@ class Core:
             return
         usable = ballot is not None and (self._leads() or bool(ballot.creates) == nomination.creates)
         can_accept = [ballot is not None and ballot.is_open_to(node, peers[node]) for node in missing]
-        # Wait for promises in flight. They would invalidate the next ballot for their senders, causing a livelock.
+        # Wait for promises in flight: their senders would reject a new ballot based on older reports, causing a livelock.
         is_spent = not all(can_accept) and (not any(can_accept) or self._is_overdue(self._ballot_sent_at, now))
         if ballot is None or not usable or is_spent:
             voters = {node: (report.incarnation, report.promised) for node, report in present.items()}
@@ -329,7 +329,7 @@ class Core:
         self._ballot = ballot if ballot.candidate == self._incarnation else None
         self._flags &= ~wire.READY
         if ballot.creates and not self._log_epoch:
-            self._history = ballot.creates  # No replica can have forgotten anything in a history that begins now.
+            self._history = ballot.creates  # The history is new, so this replica cannot have lost any of it.
         self._peers.clear_outbox()
         self._backlog.clear()
         self._retransmit()
@@ -340,7 +340,7 @@ class Core:
         self._flags &= ~(wire.CREATE | wire.FORCE)
         self._transfer = None
 
-    # The leader
+    # The leader's role
 
     def _append(self, entry: bytes) -> None:
         if not self._log.contains(*ENTRY.unpack_from(entry)):
@@ -354,7 +354,7 @@ class Core:
         elif chunk := self._snapshots.chunk(node, identifier, offset, now):
             self._post(Kind.CHUNK, *chunk)
 
-    # Followers
+    # The follower's role
 
     def _find_leader(self, peers: Reports) -> int | None:
         """Return the node that leads the promised epoch, if it has won and is alive."""
@@ -370,7 +370,7 @@ class Core:
             self._echo.answered(first)
 
     def _extend(self, first: int, entries: list[bytes]) -> None:
-        """Add entries to the transfer or the log, with whatever follows them in the backlog."""
+        """Append entries to the state transfer in progress or to the log, followed by any buffered entries that continue them."""
         transfer = self._transfer if self._transfer is not None and self._transfer.epoch == self._promised else None
         last = transfer.last if transfer else self._log.last if self._log_epoch == self._promised else -1
         if last < 0 or first > last + 1:
@@ -429,7 +429,7 @@ class Core:
             log.append(entry)
         self._enter_epoch(history)
 
-    # Confirmation
+    # Confirming entries
 
     def _commit(self) -> None:
         log, majority = self._log, self._quorums.majority
@@ -475,7 +475,7 @@ class Core:
     def _update_status(self, peers: Reports) -> None:
         leader, epoch = self._find_leader(peers), self._promised
         following = sum((each.leader, each.promised, each.log_epoch) == (self._leader, epoch, epoch) for each in peers.values())
-        # A brief gap does not interrupt a ready replica, but one that was away catches up first.
+        # A ready replica stays ready while it fills a brief gap in its log, but a replica that was absent must catch up first.
         current = self._log_epoch == epoch and (self._transfer is None or self.status.state is State.READY)
         if self._peers.joined and leader is not None and current and following + 1 >= self._quorums.majority:
             self.status = Status(State.READY, leader, leader == self._node, epoch, self._history)

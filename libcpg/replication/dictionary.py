@@ -83,7 +83,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         return self.read(lambda state: state.entry(key), local=local, timeout=timeout)
 
     def set(self, key: str, value: bytes, timeout: float | None = TIMEOUT, *, ephemeral: bool = False) -> None:
-        """Set a key. An ``ephemeral`` one is deleted when this replica is gone, unless somebody has overwritten it."""
+        """Set a key. An ``ephemeral`` key is deleted when this replica exits or fails, unless it has been overwritten by then."""
         self._write(_set_command(key, value), timeout, ephemeral)
 
     def delete(self, key: str, timeout: float | None = TIMEOUT) -> bool:
@@ -93,7 +93,10 @@ class ReplicatedDictionary(Replica[DictionaryState]):
     def compare_and_set(
         self, key: str, expected: bytes | None, value: bytes | None, timeout: float | None = TIMEOUT, *, ephemeral: bool = False
     ) -> bool:
-        """Set a key if it has the expected value, and return whether it had. None stands for an absent key in both values."""
+        """Set a key if it has the expected value, and return whether it was set.
+
+        In both values, None stands for an absent key.
+        """
         return self._write(swap_command(key, expected, value), timeout, ephemeral)
 
     def replace(
@@ -206,7 +209,10 @@ def _checked(revision: int) -> int:
 
 
 def _refusal(error: CommandFailed) -> Exception:
-    """A replica of version 0.6 fails to decode an extended command, and its result may arrive here with a snapshot."""
+    """Return NotSupported if a command failed because the dictionary is not upgraded, and otherwise ``error``.
+
+    A replica of version 0.6 fails to decode an extended command, and that result may reach this replica in a snapshot.
+    """
     return NotSupported(NOT_UPGRADED) if NOT_UPGRADED in str(error) or "UnicodeDecodeError" in str(error) else error
 
 

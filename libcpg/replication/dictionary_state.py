@@ -28,12 +28,15 @@ _ESCAPE: Final = _COMMAND.pack(1, _ANY, _ABSENT) + b"\xff"
 Versions up to 0.6 parse it as a key that is not UTF-8, and fail without changing anything.
 """
 _EXTENDED: Final = struct.Struct("<BIQQQ")
-"""Operation, an owner, a request number, and an epoch or revision. A lock's name or a plain command follows."""
+"""The header of an extended command: the operation, an owner, a request number, and an epoch or revision.
+
+A lock's name or a plain command follows.
+"""
 NOT_UPGRADED: Final = "locks, revisions and ephemeral keys need all replicas to have run this version at the same time"
 
 
 class Operation(IntEnum):
-    """The extended commands."""
+    """The operations of extended commands, which version 0.6 and earlier lack."""
 
     UPGRADE = 0
     WRITE = 1
@@ -50,7 +53,7 @@ class Entry(NamedTuple):
     revision: int
     """The revision of the last write. Keys written before all replicas were upgraded share the revision of the upgrade."""
     owner: int | None
-    """The node of an ephemeral key's replica; None for an ordinary key."""
+    """The node id of the replica that owns an ephemeral key; None for an ordinary key."""
 
 
 class Change(NamedTuple):
@@ -58,9 +61,9 @@ class Change(NamedTuple):
 
     key: str
     value: bytes | None
-    """None if the key was deleted."""
+    """The new value; None if the key was deleted."""
     previous: bytes | None
-    """None if the key is new."""
+    """The previous value; None if the key is new."""
     revision: int
     """Counts the dictionary's changes, and is the same on all replicas."""
 

@@ -1,4 +1,4 @@
-"""Who may lead a new epoch.
+"""The rules for electing the leader of a new epoch.
 
 The rules are those of Viewstamped Replication Revisited (Liskov and Cowling, 2012), with two changes:
 
@@ -59,10 +59,10 @@ class Quorums:
         self.replicas = replicas
         self.majority = replicas // 2 + 1
         self.witnesses = replicas - self.majority + 1
-        """The fewest replicas that overlap every majority: one less than a majority if ``replicas`` is even."""
+        """The smallest number of replicas that intersects every majority: one less than a majority if ``replicas`` is even."""
 
     def nominate(self, present: Reports) -> Nomination | None:
-        """Return the replica that the present replicas may elect, if any."""
+        """Return the candidate that the replicas currently present may elect, if any."""
         if len(present) < self.majority:
             return None
         ranking = sorted(present, key=lambda node: (self.rank(present[node]), -node), reverse=True)
@@ -79,7 +79,7 @@ class Quorums:
         return report.log_epoch, report.last, report.leader == report.incarnation
 
     def count_witnesses(self, present: Reports, history: int) -> int:
-        """Count the replicas that remember everything that they have acknowledged in this history."""
+        """Count the replicas that have not lost anything that they acknowledged in this history."""
         return sum(report.history == history for report in present.values()) if history else 0
 
     def is_lost(self, present: Reports) -> bool:

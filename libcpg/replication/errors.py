@@ -16,7 +16,7 @@ class OutcomeUnknown(TimedOut):
 
 
 class StateLost(FailedOperation):
-    """Too many replicas have restarted to be sure of the state. The command was not applied."""
+    """So many replicas have restarted that the state may have been lost. The command was not applied."""
 
     advice = "call force_recovery() to continue from the newest surviving state, or pass create=True if this is the first start"
 

@@ -44,7 +44,10 @@ class _Lock:
 
     @property
     def held(self) -> bool:
-        """Whether this process still holds the lock, as far as it can know. Once False, it stays so until the next acquire."""
+        """Whether this process still holds the lock, as far as it knows.
+
+        Once False, it stays False until the lock is acquired again.
+        """
         return self.token is not None
 
     def release(self) -> None:
@@ -121,7 +124,7 @@ class Lock(_Lock):
         """
         super().__init__(dictionary._replica, name, grace, on_lost)
         self._dictionary = dictionary
-        self._signals: SimpleQueue[None] = SimpleQueue()  # Unlike an Event, it is safe in a signal handler.
+        self._signals: SimpleQueue[None] = SimpleQueue()  # Unlike an Event, a SimpleQueue is safe in a signal handler.
 
     def acquire(self, timeout: float | None = None) -> int:
         """Wait for the lock, and return its token. Raises NotApplied (timeout), NotSupported, StateLost, QueueFull, BadHandle."""
@@ -134,7 +137,7 @@ class Lock(_Lock):
         return self._acquire(timeout, wait=False)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait until the lock is no longer held. Return False if it still is after ``timeout`` seconds."""
+        """Wait until the lock is no longer held. Return False if it is still held after ``timeout`` seconds."""
         return self._wait(lambda: not self.held, timeout, poll=self._grace / 10)
 
     def __enter__(self) -> int:
@@ -156,7 +159,7 @@ class Lock(_Lock):
         return token
 
     def _wait(self, condition: Callable[[], bool], timeout: float | None, poll: float) -> bool:
-        """Wait for a signal, but also poll: the replica's thread may be stuck, or another waiter may consume the signal."""
+        """Wait for a notification, but also poll: the replica's thread may be stuck, or another waiter may consume it."""
         deadline = deadline_after(timeout)
         while not condition():
             self._dictionary._check_may_wait()

@@ -17,7 +17,7 @@ logger: Final = logging.getLogger("libcpg.replication")
 ENTRY_OVERHEAD: Final = 48
 """The memory overhead of a log entry in bytes."""
 _SNAPSHOT: Final = struct.Struct("<IQ")
-"""Digest, and the size of the session list. That list and the state machine's data follow."""
+"""A snapshot's header: the digest and the size of the session list. That list and the state machine's data follow."""
 
 
 class StateMachine(Protocol):
@@ -26,9 +26,10 @@ class StateMachine(Protocol):
     def apply(self, command: bytes, /) -> bytes:
         """Execute a confirmed command and return its result.
 
-        Both effect and result must depend only on the state and the command: no clocks, random numbers, I/O or set order.
-        An exception becomes the submitter's CommandFailed and undoes nothing, so validate first. MemoryError, RecursionError
-        and OSError need not occur on every replica: one that raised them stops if its results then differ from another's.
+        Both effect and result must depend only on the state and the command: no clocks, random numbers, I/O or set order. An
+        exception becomes the submitter's CommandFailed and undoes nothing, so validate first. MemoryError, RecursionError and
+        OSError need not occur on every replica: a replica that raised one of them stops if its results then differ from another
+        replica's.
         """
 
     def snapshot(self) -> bytes:

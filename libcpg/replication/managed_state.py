@@ -1,7 +1,7 @@
 """A dictionary's state, with the local replica's housekeeping: upgrading the format, acquiring locks and expiring dead owners.
 
-Each turn compares the desired state with the replicated state, and submits the difference. So a command that was lost, failed or
-rolled back by a forced recovery needs no special handling. This module does no I/O.
+Each call of ``manage`` compares the desired state with the replicated state, and submits the difference. So a command that was
+lost, failed or rolled back by a forced recovery needs no special handling. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class ManagedState(DictionaryState, Managed):
         self._in_flight: set[tuple[Operation, Owner, int]] = set()
 
     def request(self, name: str, grace: float, notify: Callable[[Request], object]) -> Request:
-        """Ask for a lock, from any thread. The replica's next turn acts on it. Raises QueueFull."""
+        """Request a lock. Any thread may call this; the replica acts on the request when it next runs. Raises QueueFull."""
         if sum(not each.ended for each in list(self._wanted.values())) >= REQUEST_LIMIT:
             raise QueueFull(f"this replica holds or awaits {REQUEST_LIMIT} locks")
         request = Request(name, next(self._numbers), grace, notify)
@@ -58,9 +58,12 @@ class ManagedState(DictionaryState, Managed):
     def manage(self, core: Core, now: float) -> None:
         status = core.status
         if not self.upgraded and status.state not in (State.LOST, State.CLOSED) and core._peers.all_extended:
-            self._submit(core, Operation.UPGRADE, (0, 0), 0, math.inf)  # It must stay ahead of the first writes.
+            # Submit the upgrade early, so that it precedes the first writes.
+            self._submit(core, Operation.UPGRADE, (0, 0), 0, math.inf)
         if self.upgraded and not core._peers.requires_extended:
-            core._snapshots.release()  # An older replica could restore an earlier one, and would then skip the new commands.
+            # Discard any snapshot from before the upgrade: an older replica could restore it, and would then skip the extended
+            # commands.
+            core._snapshots.release()
         core._peers.requires_extended = self.upgraded
         # Releases go first, so that a new request does not queue behind its predecessor.
         requests = list(self._wanted.values())
@@ -99,7 +102,8 @@ class ManagedState(DictionaryState, Managed):
     def _acquired(self, core: Core, request: Request, history: int, result: bytes) -> None:
         (token,) = NUMBER.unpack(result)
         now = core._now
-        if request.ended or history != core._history:  # The epoch in the command predates a forced recovery.
+        # If the history has changed, the command's epoch predates a forced recovery.
+        if request.ended or history != core._history:
             return
         valid_until = core._peers.majority_heard(now) + request.grace
         if not token:
@@ -133,7 +137,7 @@ class ManagedState(DictionaryState, Managed):
         if key not in self._in_flight:
             self._in_flight.add(key)
             command = extended_command(operation, owner, number, core.status.epoch, name.encode())
-            # The deadline keeps a former leader from expiring an owner long after it has come back.
+            # The deadline keeps a former leader from expiring an owner long after that owner has returned.
             core._submissions.add_internal(Internal(command, done, now + core._peers.failure_timeout))
 
 

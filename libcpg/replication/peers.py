@@ -39,7 +39,7 @@ class Peers:
         self._checksum = crc32(struct.pack(f"<{len(self._replicas)}I", *sorted(self._replicas)))
         self.failure_timeout = failure_timeout
         self.requires_extended = False
-        """Whether to ignore older replicas that have state.
+        """Whether to ignore replicas that have state but are too old to support extended commands.
 
         An older replica without state stops when it receives the snapshot.
         """
@@ -47,9 +47,9 @@ class Peers:
         self._received_at = -math.inf
         self._outbox_bytes = 0
         self._heard: dict[int, tuple[int, float]] = {}
-        """The pid behind each report, and when it arrived."""
+        """For each node, the pid that sent its latest report, and when the report arrived."""
         self._spoke: dict[int, float] = {}
-        """The actual arrival times, which restarting the failure timers does not change."""
+        """When each node's latest report actually arrived. Restarting the failure timers does not change these times."""
         self._members: set[tuple[int, int]] = set()
         self._predecessors: set[tuple[int, int]] = set()
         self._warned: set[tuple[int, int]] = set()
@@ -61,7 +61,7 @@ class Peers:
 
     @property
     def all_extended(self) -> bool:
-        """Whether all other replicas are present, and none lacks the extended commands."""
+        """Whether all other replicas are present and support the extended commands."""
         return sum(bool(report.flags & EXTENDED) for report in self.reports.values()) == len(self._replicas) - 1
 
     @property
@@ -70,7 +70,7 @@ class Peers:
         return len(self.reports) >= len(self._replicas) // 2
 
     def majority_heard(self, now: float) -> float:
-        """Return the latest time at or after which a majority, including this replica, was heard from."""
+        """Return the latest time since which a majority of the replicas, including this one, has been heard from."""
         times = sorted([now, *self._spoke.values()], reverse=True)
         return times[len(self._replicas) // 2] if len(times) > len(self._replicas) // 2 else -math.inf
 

@@ -100,7 +100,7 @@ class Replica(Generic[M]):
         self._loop = asyncio.SelectorEventLoop()
         self._wake_reader, self._wake_writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
         for descriptor in (self._wake_reader, self._wake_writer):
-            # Not in close(): another thread may be about to write.
+            # Close the pipe at garbage collection rather than in close(), when another thread may be about to write to it.
             weakref.finalize(self, os.close, descriptor).atexit = False
         self._loop.add_reader(self._wake_reader, self._drain)
         self._closing = self._loop.create_future()
@@ -176,7 +176,7 @@ class Replica(Generic[M]):
     def close(self) -> None:
         """Leave the group. Pending commands raise NotApplied or OutcomeUnknown. Idempotent, and safe in a signal handler.
 
-        With a ``state_directory``, it waits until the state is saved, and raises what prevented that, such as OSError.
+        With a ``state_directory``, it waits until the state is saved, and raises any error from saving it, such as OSError.
         """
         if os.getpid() != self._pid:
             return
@@ -214,7 +214,7 @@ class Replica(Generic[M]):
             reason = "the state machine, a callback or a query is blocking the replica"
             try:
                 self._inbox.remove(posted)
-            except (ValueError, IndexError):  # The thread has taken it.
+            except (ValueError, IndexError):  # The replica's thread has already taken the command.
                 raise (OutcomeUnknown if command else NotApplied)(reason) from None
             raise NotApplied(reason) from None
         if not isinstance(outcome, bytes):
@@ -246,7 +246,7 @@ class Replica(Generic[M]):
         for _ in range(len(self._inbox)):
             try:
                 command, done, deadline = self._inbox.popleft()
-            except IndexError:  # Its caller has withdrawn it.
+            except IndexError:  # The submitter has withdrawn the command.
                 break
             try:
                 core.submit(command, done, deadline) if command else core.barrier(done, deadline)
@@ -282,7 +282,7 @@ class Replica(Generic[M]):
 
 
 class _Result(Future[bytes]):
-    """A future that refuses to wait where that would be a deadlock."""
+    """A future that refuses to wait if waiting would deadlock."""
 
     def __init__(self, check_may_wait: Callable[[], None]) -> None:
         super().__init__()
@@ -300,7 +300,11 @@ class _Result(Future[bytes]):
 
 
 def _seconds_until(deadline: float) -> float | None:
-    """How long a caller waits. The replica's thread normally reports a timeout first, and knows more about it."""
+    """Return how long a caller should wait.
+
+    This slightly exceeds the deadline, because the replica's thread normally reports the timeout itself, with a more specific
+    error.
+    """
     seconds = max(deadline - time.monotonic(), 0) + _REPORT_SECONDS
     return seconds if seconds < threading.TIMEOUT_MAX else None
 

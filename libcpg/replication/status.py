@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 
 class State(Enum):
-    """Whether a replica can confirm commands, or why not."""
+    """Whether a replica can confirm commands and, if it cannot, the reason."""
 
     READY = "ready"
     DISCONNECTED = "not connected to the group"

@@ -22,13 +22,16 @@ from libcpg.session import Group, group_name
 
 VERSION: Final = 1
 _FRAME: Final = struct.Struct("<4sI32s")
-"""Magic, VERSION, and the SHA-256 of the rest."""
+"""The header of a stored record: the magic number, VERSION, and the SHA-256 of the rest."""
 _LEDGER: Final = struct.Struct("<Q32s")
 """The ledger's contents: the promised epoch and the snapshot's seal."""
 _SLOTS: Final = (0, 4096)
 """The offsets of the ledger's two copies. Overwriting in place works on a full disk, and a power failure tears at most one."""
 _SNAPSHOT: Final = struct.Struct("<5Q")
-"""Promised epoch, history, log epoch, commit index, and the size of the list of uncommitted entries. The state follows that."""
+"""A snapshot's header: the promised epoch, history, log epoch, commit index, and the size of the list of uncommitted entries.
+
+The state follows that list.
+"""
 _NO_SEAL: Final = bytes(32)
 
 
@@ -109,7 +112,7 @@ class StateDirectory:
                 file.flush()
                 os.fsync(file.fileno())
                 temporary.replace(path)
-                os.fsync(file.fileno())  # Renaming sets the change time.
+                os.fsync(file.fileno())  # Sync again, because renaming updates the change time, which the seal covers.
         finally:
             temporary.unlink(missing_ok=True)
         _sync(self._folder)

@@ -122,7 +122,7 @@ class Submissions:
         """Fail the submissions whose deadline has passed, and forget cancelled ones."""
         for submission in self.batch:
             if submission.deadline <= now and submission.done is not None:
-                # The original stays in the batch as a placeholder.
+                # Report the failure through a copy, because the original must stay in the batch as a placeholder.
                 error = OutcomeUnknown if submission.command else NotApplied
                 self.finished.append((Submission(b"", submission.done, now), error(reason)))
                 submission.cancel()

@@ -18,15 +18,15 @@ class Sizes(NamedTuple):
     """Buffer sizes in bytes. They need not be equal on all replicas."""
 
     batch: int = 256 << 10
-    """Commands in one log entry, unless a single command is larger."""
+    """The size of the commands in one log entry, unless a single command is larger."""
     chunk: int = 256 << 10
-    """One part of a snapshot."""
+    """The size of one chunk of a snapshot."""
     catch_up: int = 768 << 10
-    """The entries in one reply to a fetch."""
+    """The size of the entries in one reply to a fetch."""
     window: int = 2 << 20
-    """Snapshot data in flight. Commands queue behind it on the ring."""
+    """The amount of snapshot data in flight. Commands queue behind that data on the ring."""
     log: int = 16 << 20
-    """Applied entries kept for replicas that fall behind."""
+    """The size of the applied entries that are kept for replicas that fall behind."""
     log_during_transfer: int = 256 << 20
     """The log size kept during a snapshot transfer. It also limits the new entries that a receiver buffers meanwhile."""
 
@@ -43,9 +43,12 @@ class SnapshotSource:
         self._expiry = self._failed_until = -math.inf
 
     def chunk(self, recipient: int, identifier: int, offset: int, now: float) -> tuple[bytes, memoryview] | None:
-        """Return a CHUNK's body. If the requested snapshot is gone, that is the start of the current one."""
+        """Return the body of a CHUNK message.
+
+        If the requested snapshot is gone, return the first chunk of the current snapshot.
+        """
         if not identifier and self._log.volume - self._volume > len(self._data):
-            self.release()  # For a new receiver, a fresh snapshot is smaller than the log written since the old one.
+            self.release()  # A new receiver gets a fresh snapshot if the log has grown by more than the old snapshot's size.
         if not self._data and not self._take(now):
             return None
         self._expiry = now + self._lifetime
@@ -100,7 +103,7 @@ class Transfer:
         self.source = leader, history
         self.epoch = 0
         self.target = 0
-        """The transfer is complete at this index, which covers the log that the leader began its epoch with."""
+        """The log index at which the transfer is complete. It covers the log that the leader had when its epoch began."""
         self.last = -1
         """The last index held, or -1 if a snapshot is required."""
         self.entries: list[bytes] = []

@@ -31,7 +31,7 @@ class Subscription:
         self._wake = wake
         self._pid = os.getpid()
         self._changes: deque[Change] = deque()
-        # One counter per side, so that neither needs a lock.
+        # The writer and the reader each have their own counter, so that neither needs a lock.
         self._written = self._read = 0
         self._closed = self._overflowed = False
         state.observers = (*(each for each in state.observers if not (isinstance(each, Subscription) and each._closed)), self)
@@ -62,7 +62,7 @@ class Subscription:
     def _poll(self) -> Change | None:
         if os.getpid() != self._pid:
             raise InheritedConnection(f"process {self._pid} runs this watch")
-        closed = self._closed  # Read first: a change may arrive just before the close.
+        closed = self._closed  # Read the flag before the queue: a change may arrive just before the watch is closed.
         if self._changes:
             change = self._changes.popleft()
             self._read += _size(change)
@@ -78,8 +78,8 @@ class Watch(Subscription):
     """An iterator over changes, for one thread. It ends when the watch or its dictionary is closed."""
 
     def __init__(self, state: DictionaryState, prefix: str) -> None:
-        """Use ``ReplicatedDictionary.watch``."""
-        self._signals: SimpleQueue[None] = SimpleQueue()  # Unlike an Event, it is safe in a signal handler.
+        """Do not construct this directly; use ``ReplicatedDictionary.watch``."""
+        self._signals: SimpleQueue[None] = SimpleQueue()  # Unlike an Event, a SimpleQueue is safe in a signal handler.
         self._check_may_wait: Callable[[], None] = lambda: None
         super().__init__(state, prefix, self._signal)
 
@@ -108,7 +108,7 @@ class AsyncWatch(Subscription):
     """The asyncio variant of ``Watch``, for ``async for``."""
 
     def __init__(self, state: DictionaryState, prefix: str) -> None:
-        """Use ``AsyncReplicatedDictionary.watch``."""
+        """Do not construct this directly; use ``AsyncReplicatedDictionary.watch``."""
         self._signal = asyncio.Event()
         super().__init__(state, prefix, self._signal.set)
 

@@ -23,16 +23,16 @@ RESTARTED: Final = 16
 """Report flag: the sender's state directory shows that the service has run before, so this is not its first start."""
 
 HEADER: Final = struct.Struct("<4sIB7QIB")
-"""MAGIC, checksum of the replica list, Kind, Report."""
+"""A message header: MAGIC, the checksum of the replica list, the Kind and the sender's Report."""
 ENTRY: Final = struct.Struct("<IQQ")
 """Node id, incarnation and batch number of a log entry. A list of commands follows."""
 NUMBER: Final = struct.Struct("<Q")
 VOTER: Final = struct.Struct("<IQQ")
-"""Node id, incarnation, promised epoch."""
+"""A participant in a ballot: its node id, incarnation and promised epoch."""
 FETCH: Final = struct.Struct("<qQQ")
-"""Last index held (-1 without usable state), snapshot id (0 unless a transfer has begun), offset."""
+"""A fetch request: the last index held (-1 without usable state), the snapshot id (0 before a transfer) and the offset."""
 CHUNK: Final = struct.Struct("<IQQQQ")
-"""Recipient's node id, snapshot id, its log index, its size, offset. The data follows."""
+"""A chunk's header: the recipient's node id, the snapshot's id, log index and size, and the offset. The data follows."""
 _COUNT: Final = struct.Struct("<I")
 
 MALFORMED: Final = (ValueError, struct.error)
