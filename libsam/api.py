@@ -218,10 +218,14 @@ class Sam:
             if after is None:
                 raise BadHandle(f"{name}: the program is {before.value}")
             yield
-            if after != before:  # Otherwise keep the state, which a signal handler may have changed meanwhile.
+            # If the call causes no transition, leave the state alone: a signal handler may have changed it meanwhile.
+            if after != before:
                 self._state = after
 
     def _send(self, message: Message) -> None:
-        """Send a message to the supervisor. Before ``register`` there is none, and it later inherits the settings."""
+        """Send a message to the supervisor.
+
+        Before ``register`` this does nothing; the supervisor inherits the settings at the fork.
+        """
         if self._program is not None:
             self._program.tell(message)

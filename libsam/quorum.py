@@ -30,7 +30,7 @@ class QuorumWatch:
         """Connect. Raises LibraryError, TryAgain, AccessDenied."""
         self._connect = connect
         self.connection: Quorum | None = None
-        """None while disconnected."""
+        """The connection to the quorum service; None while disconnected."""
         self.quorate = False
         self.deadline: float | None = None
         """The time of the next reconnection attempt, if one is scheduled."""
@@ -69,7 +69,8 @@ class QuorumWatch:
         try:
             quorum.trackstart(Track.CHANGES)  # Subscribe before querying, so that no change is missed.
             self.quorate = quorum.getquorate()
-            # Queued notifications may predate that reply. Read later, they would look like a loss of quorum.
+            # Queued notifications may predate that reply, so consume them now. If read later, they could look like a loss of
+            # quorum.
             for quorate in _notified(quorum):
                 self.quorate = quorate
         except BaseException:

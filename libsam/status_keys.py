@@ -35,7 +35,7 @@ class StatusKeys:
         self._prefix = f"resources.process.{pid}."
         self._values: dict[str, Plain] = {}
         self.connection: Cmap | None = connect()
-        """None while disconnected."""
+        """The connection to the map; None while disconnected."""
 
     def register(self, settings: Settings) -> None:
         """Write the initial keys before the first instance is forked. Raises the errors of ``Cmap.set``."""

@@ -108,7 +108,10 @@ class Supervisor:
         os._exit(SUPERVISOR_FAILURE)
 
     def _fork(self) -> tuple[ProgramEnd, _Instance | None]:
-        """Fork an instance. Return its end of the pipes, and its handles in the parent or None in the child."""
+        """Fork an instance.
+
+        Return this process's end of the pipes, with the instance's handles in the parent or None in the child.
+        """
         for stream in (sys.stdout, sys.stderr):
             with contextlib.suppress(OSError, ValueError):
                 if stream is not None:
@@ -157,7 +160,7 @@ class Supervisor:
                     self._step(instance, supervision, Input.QUORATE if quorate else Input.NOT_QUORATE)
             self._read_commands(
                 instance, supervision
-            )  # Its final messages, such as STOP, determine whether the exit is a failure.
+            )  # The final messages, such as STOP, determine whether the exit is a failure.
             return supervision.verdict(), _exit_status(instance.pid)
         finally:
             os.close(instance.pidfd)
