@@ -16,11 +16,11 @@ from setuptools.command.build_ext import build_ext
 # since it takes minutes to compile and gains nothing. So is engines/engine.py: plug-in engines subclass Engine, and an
 # interpreted class cannot inherit from a compiled one.
 HOT = {
-    # Token handling, ordering and packing.
+    # Token handling, message ordering and packing.
     "corosyncd": "wire_layout",
     "corosyncd/totem": "assembly config congestion delivery early_gather effects loss mcast operational ordering pacing "
     "packing ring runs sequence stall state statistics timers wire",
-    # Packets, encryption, sockets.
+    # Packet handling, encryption and sockets.
     "corosyncd/knet": "compression crypto defragmenter host keyring knet link monitor packets quality survey",
     "corosyncd/transport": "datagrams knet udp udpu",
     # The executive and the engine links.
@@ -58,12 +58,13 @@ class ParallelBuild(build_ext):
 
 compiles = os.environ.get("COROSYNCD_COMPILE") == "1"
 extensions = []
-if compiles and not {"egg_info", "dist_info"} & set(sys.argv):  # These ask only for requirements and metadata.
+# egg_info and dist_info need only requirements and metadata, so skip compiling for them.
+if compiles and not {"egg_info", "dist_info"} & set(sys.argv):
     from mypyc.build import mypycify
 
     files = [f"{folder}/{name}.py" for folder, names in HOT.items() for name in names.split()]
-    # `make types` does the full type check, with libraries that a build may lack. One C file per module, since compiling a
-    # single file takes gigabytes of memory.
+    # Ignore missing imports, because a build may lack some libraries; `make types` does the full type check. Generate one C file
+    # per module, because compiling a single large file takes gigabytes of memory.
     options = ["--config-file=", "--ignore-missing-imports"]
     extensions = mypycify([*options, *files], opt_level="1", debug_level="0", group_name="corosyncd", multi_file=True)
     for extension in extensions:
