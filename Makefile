@@ -11,9 +11,10 @@ FRESH  ?= --fresh-env
 MINUTES ?=
 BUILD   ?=
 CLUSTER ?= tests/cluster
-NODES   ?= 5
+# OURS and STOCK are the former names of NODES and UPSTREAM.
+NODES   ?= $(or $(OURS),5)
 TRANSPORT ?= knet
-UPSTREAM ?= 0
+UPSTREAM ?= $(or $(STOCK),0)
 INPUTS  ?= 200000
 SEED    ?=
 MODULE  ?=
@@ -30,7 +31,7 @@ unexport PYTHONDONTWRITEBYTECODE
 help:
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 15
 	@printf '\nSpecialised test runs, described in the Makefile:\n'
-	@grep -hE '^[a-z-]+:[^#]*$$' $(MAKEFILE_LIST) | cut -d: -f1 | grep -vx help | xargs | fmt -w 100
+	@grep -hE '^[a-z-]+:[^#]*$$' $(MAKEFILE_LIST) | cut -d: -f1 | grep -vx help | xargs | fmt -w 80
 
 setup: $(STAMP)  ## create .venv with the development dependencies
 
@@ -58,7 +59,7 @@ extensive: $(STAMP)
 pythons: $(STAMP)
 	.ci/pythons $(VENV)
 
-compiled: $(COMPILED)  ## test the compiled build, and compare its simulator traces with the pure build's
+compiled: $(COMPILED)  ## test the compiled build, and compare it with the pure build
 	.ci/compiled $(VENV) $(COMPILED)
 
 # The compiled build is installed outside the virtual environment, so it is used only when a command selects it.
@@ -77,7 +78,7 @@ types: $(STAMP)  ## check types with mypy
 imports: $(STAMP)  ## check the import contracts
 	$(BIN)/lint-imports
 
-docs: $(STAMP)  ## build the manual in build/docs/html; FRESH= rebuilds only changed pages
+docs: $(STAMP)  ## build the manual in build/docs/html (FRESH= for changes only)
 	$(SPHINX) $(FRESH) --builder html docs build/docs/html
 	$(SPHINX) --builder man docs build/docs/man
 	@diff -ruw corosyncctl/data/man build/docs/man || { echo 'The man pages are out of date: run make man.'; exit 1; }
@@ -85,9 +86,9 @@ docs: $(STAMP)  ## build the manual in build/docs/html; FRESH= rebuilds only cha
 man: $(STAMP)  ## regenerate the committed man pages
 	$(SPHINX) $(FRESH) --builder man docs corosyncctl/data/man
 
-check: lint types imports docs test extensive  ## run lint, types, imports, docs, test and extensive (needs groff)
+check: lint types imports docs test extensive  ## lint, types, imports, docs, test and extensive (needs groff)
 
-interop: $(STAMP)  ## test against the distribution's Corosync (needs root; see .ci/run for packages)
+interop: $(STAMP)  ## test against Corosync (needs root and the packages in .ci/run)
 	$(BIN)/python -m pytest -m 'not extensive' --numprocesses 4 --dist loadfile --no-loadscope-reorder tests/interop --ignore tests/interop/test_compare.py  # they mostly wait for timers
 	$(BIN)/python -m pytest tests/interop/test_compare.py  # alone, because it runs nine rings
 
@@ -95,7 +96,7 @@ interop: $(STAMP)  ## test against the distribution's Corosync (needs root; see 
 packages: $(STAMP)
 	$(BIN)/python -m tests.release debian12 debian13
 
-release-check: $(STAMP)  ## run the checks that are too slow for CI (needs root); ONLY="upgrade musl"
+release-check: $(STAMP)  ## run the checks too slow for CI (needs root; ONLY="upgrade musl")
 	$(BIN)/python -m tests.release $(ONLY)
 
 # Staged incidents, diagnosed by status, explain and doctor. Needs the interop setup and iputils-ping.
@@ -151,7 +152,7 @@ fuzz: $(STAMP)
 mutate: $(STAMP)
 	$(BIN)/python -m tests.mutation --module '$(MODULE)' --seconds $(SECONDS) --seed $(or $(SEED),1)
 
-bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root and gcc)
+bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root, gcc)
 	$(BIN)/python -m bench --compiled $(COMPILED) --rings udpu knet encrypted wide
 	$(BIN)/python -m bench --compiled $(COMPILED) --rings encrypted --sched-rr auto
 	$(BIN)/python -m bench --compiled $(COMPILED) --rings encrypted --sched-rr yes
@@ -163,10 +164,10 @@ bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root 
 failover: $(STAMP)  ## compare failover times with Corosync
 	$(BIN)/python -m bench.failover
 
-deb:  ## build the Debian packages in dist/ (needs apt build-dep ./packaging)
+deb:  ## build Debian packages in dist/ (needs apt build-dep ./packaging)
 	packaging/debian/build
 
-wheel: $(STAMP)  ## build a pure wheel, and a compiled one for each installed Python, in dist/
+wheel: $(STAMP)  ## build the pure and compiled wheels in dist/
 	packaging/wheels $(VENV)
 
 format: $(STAMP)  ## fix lint findings and reformat with ruff
