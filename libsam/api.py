@@ -9,9 +9,10 @@ import os
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 
 from coroipc.errors import BadHandle, InheritedConnection, InvalidParameter
-from coroipc.handshake import Options
+from coroipc.handshake import SMALL_MESSAGES, Options
 from libcmap import Cmap
 from libquorum import Quorum
 from libsam.health import HealthCheck, HeartbeatThread
@@ -37,6 +38,7 @@ class Sam:
         instance: str | None = None,
         socket_directory: str | None = None,
         server_user: int | str | None = None,
+        max_message_size: int = SMALL_MESSAGES,
     ) -> None:
         """Call ``initialize`` next. The parameters apply only to the QUORUM and CMAP policies, which use the daemon.
 
@@ -45,7 +47,9 @@ class Sam:
         :param socket_directory: Directory of the daemon's sockets, if they are in the file system. Default:
             ``COROSYNC_SOCKET_DIRECTORY``.
         :param server_user: Name or uid of the daemon's user, if neither root nor the caller. Default: ``COROSYNC_SERVER_USER``.
+        :param max_message_size: Size limit for requests, replies and events, in bytes. Default: 64 KiB.
         """
+        self._max_message_size = max_message_size
         self._options = Options(timeout=timeout, instance=instance, socket_directory=socket_directory, server_user=server_user)
         self._lock = threading.RLock()  # Reentrant, because the handler of the warning signal may make calls too.
         self._state = State.NEW
@@ -74,7 +78,7 @@ class Sam:
         with self._call("sam_initialize"):
             settings = checked_settings(interval_ms, policy)
             if settings.policy & Policy.QUORUM:
-                self._quorum = QuorumWatch(lambda: Quorum(**self._options))
+                self._quorum = QuorumWatch(lambda: Quorum(max_message_size=self._max_message_size, **self._options))
             self._settings = settings
 
     def register(self) -> int:
@@ -87,7 +91,8 @@ class Sam:
         C: sam_register. Raises BadHandle, LibraryError (pipe or fork failed); with CMAP also TryAgain, AccessDenied.
         """
         with self._call("sam_register"):
-            record = StatusKeys(lambda: Cmap(**self._options), os.getpid()) if self._settings.policy & Policy.CMAP else None
+            connect = partial(Cmap, max_message_size=self._max_message_size, **self._options)
+            record = StatusKeys(connect, os.getpid()) if self._settings.policy & Policy.CMAP else None
             self._program = Supervisor(self._settings, self._quorum, record).register()
             self._supervised_pid = os.getpid()
             self._quorum = None

@@ -9,7 +9,7 @@ import functools
 from collections.abc import Callable
 from typing import Concatenate, ParamSpec, TypeVar
 
-from coroipc.handshake import Options
+from coroipc.handshake import SMALL_MESSAGES, Options
 from libsam.api import Sam
 from libsam.health import HealthCheck
 from libsam.states import State
@@ -36,6 +36,7 @@ class supervised:  # noqa: N801  Lower case, like the standard library's context
         instance: str | None = None,
         socket_directory: str | None = None,
         server_user: int | str | None = None,
+        max_message_size: int = SMALL_MESSAGES,
     ) -> None:
         """The parameters from ``timeout`` on are those of :class:`Sam`.
 
@@ -49,7 +50,8 @@ class supervised:  # noqa: N801  Lower case, like the standard library's context
         self._check = check
         self._warn_signal = warn_signal
         self._options = Options(timeout=timeout, instance=instance, socket_directory=socket_directory, server_user=server_user)
-        self._sam = Sam(**self._options)
+        self._max_message_size = max_message_size
+        self._sam = Sam(max_message_size=max_message_size, **self._options)
 
     def __enter__(self) -> Sam:
         """Initialise, register and start. Raises the errors of those calls, and BadHandle if entered twice."""
@@ -73,7 +75,14 @@ class supervised:  # noqa: N801  Lower case, like the standard library's context
 
         @functools.wraps(function)
         def run(*args: P.args, **kwargs: P.kwargs) -> R:
-            block = supervised(self._interval_ms, self._policy, check=self._check, warn_signal=self._warn_signal, **self._options)
+            block = supervised(
+                self._interval_ms,
+                self._policy,
+                check=self._check,
+                warn_signal=self._warn_signal,
+                max_message_size=self._max_message_size,
+                **self._options,
+            )
             with block as sam:
                 return function(sam, *args, **kwargs)
 

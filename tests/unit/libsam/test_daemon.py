@@ -10,7 +10,7 @@ import pytest
 from coroipc.errors import LibraryError, NotExist, TryAgain
 from libcmap import Cmap, Plain, ValueType
 from libquorum import NodeListNotification, Quorum, QuorumNotification
-from libsam import Policy
+from libsam import Policy, Sam, supervised
 from libsam.policy import Settings
 from libsam.quorum import RECONNECT_SECONDS, QuorumWatch
 from libsam.status_keys import FAILED, STATES, StatusKeys
@@ -235,3 +235,18 @@ def test_events_before_the_loss_of_the_daemon_are_taken() -> None:
 def test_every_phase_that_the_map_shows_has_the_word_of_the_man_page() -> None:
 
     assert STATES == {Phase.STOPPED: "stopped", Phase.WAITING: "waiting for quorum", Phase.RUNNING: "running"}
+
+
+def test_the_size_limit_reaches_the_connection_to_the_daemon(monkeypatch):
+    sizes = []
+
+    def refuse(*, max_message_size, **_options):
+        sizes.append(max_message_size)
+        raise LibraryError("away")
+
+    monkeypatch.setattr("libsam.api.Quorum", refuse)
+    with pytest.raises(LibraryError):
+        Sam(max_message_size=1 << 17).initialize(0, Policy.QUIT | Policy.QUORUM)
+    with pytest.raises(LibraryError):
+        supervised(0, Policy.QUIT | Policy.QUORUM, max_message_size=1 << 18)(lambda _sam: None)()
+    assert sizes == [1 << 17, 1 << 18]
