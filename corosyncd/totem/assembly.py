@@ -84,7 +84,7 @@ class Assembly:
                 del records[node]
 
     def interrupt(self) -> None:
-        """Mark all partial messages as spanning a ring change: new members have missed their first fragments."""
+        """Mark all partial messages as spanning a ring change, since new members have missed their first fragments."""
         for records in self._sets:
             for record in records.values():
                 record.interrupted = True
@@ -128,7 +128,7 @@ class Assembly:
             self._deliver(originator, frame, lengths, position)
 
     def _middle(self, originator: int, fragmented: int, continuation: int, frame: bytes) -> bool:
-        """Fast path for a frame that holds only a middle fragment of a large message; return False for any other."""
+        """Accept a frame that holds only a middle fragment of a large message (the fast path); return False for other frames."""
         record = self._records.get(originator)
         size = len(frame) - _FRAGMENT_AT
         if (

@@ -17,7 +17,10 @@ from corosyncd.totem.state import RingState, State
 from corosyncd.totem.wire import CommitToken, Reason
 
 QUARANTINE_COUNT: Final = 1 << 16
-"""Added to the commit token's ``token_seq`` by each member that applies hold-downs. Corosync only increments that field."""
+"""Added to the commit token's ``token_seq`` by each member that has the quarantine enabled.
+
+Corosync only increments that field.
+"""
 
 
 def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
@@ -121,7 +124,7 @@ def install(state: RingState, recovery: Recovery, now: float) -> None:
     """Deliver the rest of the old ring's messages, install the new ring and enter OPERATIONAL (§3.8)."""
     membership, ring = state.membership, state.ring_id
     if ring.sequence > membership.ring_sequence_max:
-        # An implausible ring sequence number is accepted once all members have used it.
+        # Adopt even an implausibly high ring sequence number here, since all members have now used it.
         membership.ring_sequence_max = ring.sequence
         state.effects.store(ring.sequence)
     first, rest = recovery.restore(state.queue)

@@ -15,7 +15,10 @@ MINIMUM_HOLD: Final = 14
 MINIMUM_NETMTU: Final = 256
 MAXIMUM_NETMTU: Final = 65536
 MAXIMUM_WINDOW: Final = 2048
-"""In frames. A sort queue holds 16384, half of them new frames, and a frame stays queued for up to three rotations."""
+"""Upper limit for ``window_size``, in frames.
+
+A sort queue holds 16384 frames, of which half may be new, and a frame stays queued for up to three rotations.
+"""
 MAXIMUM_PAUSE: Final = 10_000
 """Upper limit in milliseconds for the ``hold``, ``token_retransmit`` and ``merge`` timers."""
 MAXIMUM_MISS_COUNT: Final = 1000
@@ -69,7 +72,7 @@ timeouts expire; an exit notice would have the node fenced instead."""
 ZERO_IS_A_VALUE: Final = ("token_warning", "token_coefficient", "quarantine_hold", *EXTENSIONS)
 """Keys for which 0 is taken literally. For all others, 0 selects the default."""
 UNPUBLISHED: Final = ("token_coefficient", "netmtu", "quarantine_hold", *EXTENSIONS)
-"""Corosync has no ``runtime.config.totem`` key for these."""
+"""Settings that are not published, because Corosync has no ``runtime.config.totem`` key for them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +102,7 @@ class TotemConfig:
     pause_grace: bool
     quarantine: bool
     quarantine_hold: float
-    """The longest hold-down; 0 if quarantine is disabled."""
+    """The longest hold-down, the time for which a quarantined node must stay healthy to return; 0 disables the quarantine."""
     stall_recovery: bool
     token_pacing: bool
     net_mtu: int

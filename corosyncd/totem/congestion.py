@@ -23,21 +23,24 @@ HEADROOM_SHARE: Final = 0.125
 LONGEST_BASE: Final = 0.75
 """Upper limit for the unloaded rotation time, as a fraction of the token timeout."""
 GROWTH: Final = 8
-"""The budget grows to at most this multiple of the last burst: a traffic shaper passes a small burst at any speed."""
+"""The budget grows to at most this multiple of the last burst: a traffic shaper does not slow down small bursts."""
 EXACT_FRAMES: Final = 4
-"""A budget for fewer full frames than this is divided evenly."""
+"""If the budget covers fewer full-size frames than this, the frame size is reduced so that it divides the budget evenly."""
 SLOWEST_RATE: Final = 125_000
-"""Bytes per second (1 Mbit/s). A burst larger than upstream's must pass such a link in half the token timeout."""
+"""The slowest link rate assumed, in bytes per second (1 Mbit/s).
+
+A burst that is larger than upstream's must be able to cross such a link in half the token timeout.
+"""
 
 
 class SendBudget:
     """Scales each burst by the ratio of the target rotation time to the rotation time that the previous burst produced.
 
-    It starts at upstream's burst. A slow start would spread a single large message over many rotations: that is slow on a long
-    link, and a node that joins meanwhile misses the message.
+    The budget starts at the size of upstream's burst. A slow start would spread a single large message over many rotations: that
+    is slow on a long link, and a node that joins meanwhile misses the message.
 
-    Bytes per rotation never overestimate the link's rate, whatever else delayed the token. A lost token counts as one very long
-    rotation, so every failed attempt at recovery shrinks the next one's bursts.
+    Dividing the bytes sent by the rotation time never overestimates the link's rate, whatever else delayed the token. A lost
+    token counts as one very long rotation, so every failed attempt at recovery shrinks the bursts of the next attempt.
     """
 
     __slots__ = ("_base", "_budget", "_lost_at", "_measured_at", "_sent", "_sent_at", "_sent_before")
@@ -82,7 +85,8 @@ class SendBudget:
             self._base = min(rotation, LONGEST_BASE * token)
         if not sent:
             return
-        # If the successor is served first, the token overtakes the other peers' copies, which delay the next token instead.
+        # Count only the bytes that were queued ahead of the token. If the successor's copy of the burst is sent first, the token
+        # overtakes the copies for the other peers, and those delay the next token instead.
         ahead = min(sent, (sent + (copies - 1) * before) // copies)
         target = self._base + HEADROOM_SHARE * (token - self._base)
         fitting = sent * GROWTH if rotation * sent * GROWTH <= target * ahead else int(ahead * target / rotation)

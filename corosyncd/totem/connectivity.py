@@ -6,8 +6,8 @@ proposes one without it. If this node received the same first proposal from the 
 the reporter must be at fault. Other suspicions look different: a dead node is not heard at all, a node that leaves an
 operational ring has sent no proposal, and a node that is suspected in retaliation has already changed its proposal.
 
-``BrokenPairs`` chooses the end to quarantine. Totem does not handle non-transitive connectivity (A reaches B and B reaches C,
-but A does not reach C): B merges A and C repeatedly, and each time they fail each other.
+``BrokenPairs`` chooses which *end* (node) of a pair to quarantine. Totem does not handle non-transitive connectivity (A reaches B
+and B reaches C, but A does not reach C): B merges A and C repeatedly, and each time they fail each other.
 
 - Two consecutive suspicions by timeout, while this node heard both nodes, make them a *broken pair*.
 - The *excluded node* is the end that quorum does not need, then the end with more broken pairs, then the one with the higher
@@ -34,7 +34,7 @@ from corosyncd.totem.quarantine import FIRST_HOLD, MEMORY, Quarantine, Record, R
 from corosyncd.totem.wire import MAXIMUM_NODES, MembJoin
 
 FULL_WAIT: Final = 0.9
-"""Fraction of the consensus timeout within which the suspect's joins count. Older ones may belong to an earlier wait."""
+"""Fraction of the consensus timeout for which a suspect's joins count as evidence. Older joins may be from an earlier wait."""
 
 
 @dataclass(slots=True)
@@ -47,7 +47,7 @@ class _Proposal:
     since: float
     """When these sets were first received."""
     waits_since: float
-    """When they were first received with this ring sequence number: a failed attempt to form a ring restarts the wait."""
+    """When the sets were first received with this ring sequence number. A failed attempt to form a ring restarts the wait."""
     last: float
 
     def same(self, other: _Proposal) -> bool:
@@ -139,11 +139,14 @@ class Suspicions:
 
 
 IN_A_ROW: Final = 2
-"""Consecutive suspicions that make a pair broken. One is enough for a pair that was broken before."""
+"""Number of consecutive suspicions after which a pair counts as broken. One is enough for a pair that was broken before."""
 SOON: Final = 0.25
-"""Fraction of the back-off. An excluded node that returns sooner was proposed by another node, not released for a trial."""
+"""Fraction of the back-off within which an excluded node's return counts as early.
+
+An early return means that another node proposed the excluded node before its hold expired.
+"""
 RETURNS: Final = 3
-"""Consecutive early returns after which the other end is excluded instead. A newly started node causes two."""
+"""Number of consecutive early returns after which the other node of the pair is excluded. A node's startup causes two."""
 MAXIMUM_RECORDS: Final = 256
 """Number of pairs remembered; the oldest is dropped first."""
 
@@ -160,7 +163,7 @@ class NodePair(NamedTuple):
         return cls(min(one, other), max(one, other))
 
     def other(self, end: int) -> int:
-        """Return the opposite end of the pair."""
+        """Return the other node of the pair."""
         return self.low if end == self.high else self.high
 
 
@@ -175,19 +178,25 @@ class PairRecord:
     """The gather in which the last suspicion was counted."""
     broken: bool = False
     excluded: int = 0
-    """The quarantined end; 0 if this node is an end of the pair and leaves the decision to others."""
+    """The node of the pair that is quarantined; 0 if this node belongs to the pair and leaves the decision to other nodes."""
     hold: Record | None = None
-    """The last hold for this pair; the quarantine drops it if the node joins a ring without the other end."""
+    """The excluded node's latest quarantine record.
+
+    It is kept here because the quarantine discards it if that node joins a ring without the other node of the pair.
+    """
     soon_until: float = -inf
-    """A release before this time counts as an early return, which means that another node proposed the excluded one."""
+    """If the excluded node is released before this time, another node has proposed it, which counts as an early return."""
     peer_absent_since: float = inf
-    """When the other end was first missing from a configuration."""
+    """When the node that is not excluded was first missing from a configuration; infinite while it is a member."""
     returns: int = 0
     """Number of consecutive early returns of the excluded node."""
     max_returns: int = RETURNS
-    """Returns after which the other end is excluded instead. Doubles with each change, so that the nodes converge."""
+    """Number of early returns after which the other node is excluded instead.
+
+    It doubles with each such change, so that all nodes converge on the same choice.
+    """
     needed: int = 0
-    """The end that kept returning early and must not be excluded again, or 0."""
+    """The node of the pair that kept returning early and must not be excluded again, or 0."""
 
     def see(self, gather: int, window: float, now: float) -> bool:
         """Count a suspicion, at most once per gather; return whether the pair is broken."""
@@ -199,7 +208,7 @@ class PairRecord:
         return self.broken
 
     def returned(self, soon: bool) -> None:
-        """Count a failed return of the excluded node. Repeated early returns shift the exclusion to the other end."""
+        """Record that the pair broke again after a release. After repeated early returns, the other node is excluded instead."""
         self.returns = self.returns + 1 if soon else 0
         if self.returns == self.max_returns:
             self.needed, self.returns, self.max_returns = self.excluded, 0, 2 * self.max_returns
@@ -210,13 +219,13 @@ class PairStatus(NamedTuple):
 
     ends: NodePair
     excluded: int
-    """The node excluded because of this pair; 0 if this node is an end and others decide."""
+    """The node excluded because of this pair; 0 if this node belongs to the pair and leaves the decision to other nodes."""
     silent: bool
     """Whether the only evidence is that the excluded node transmits but does not respond."""
     backoff: int
     """Length of the last back-off in seconds."""
     left: int
-    """Seconds until the hold ends."""
+    """Seconds until the excluded node is released."""
 
 
 class BrokenPairs:
@@ -248,7 +257,10 @@ class BrokenPairs:
         return fresh
 
     def _choose(self, fresh: dict[NodePair, PairRecord], now: float) -> None:
-        """Recompute the excluded nodes. Pairs seen only once also count, since other nodes see them in a different order."""
+        """Choose the node to exclude from each broken pair.
+
+        Pairs that were suspected only once also influence the choice, since other nodes may see the pairs in a different order.
+        """
         quarantine = self._quarantine
         for pair in fresh.values():
             if pair.hold is not None:
@@ -269,11 +281,11 @@ class BrokenPairs:
             pair.soon_until = pair.hold.held_at + SOON * pair.hold.backoff
 
     def release(self, timeout: float, now: float) -> None:
-        """Release the excluded nodes whose other ends have not been in the ring for ``timeout`` seconds."""
+        """Release each excluded node whose unreachable peers have all been absent from the ring for ``timeout`` seconds."""
         self._release({ends for ends, pair in self.pairs.items() if now >= pair.peer_absent_since + timeout}, now)
 
     def release_without(self, gone: Collection[int], now: float) -> list[int]:
-        """Release and return the excluded nodes whose other ends are ``gone``."""
+        """Release each excluded node whose unreachable peers are all in ``gone``; return the released nodes."""
         return self._release({ends for ends, pair in self.pairs.items() if ends.other(pair.excluded) in gone}, now)
 
     def _release(self, obsolete: set[NodePair], now: float) -> list[int]:
@@ -287,7 +299,7 @@ class BrokenPairs:
         return free
 
     def statuses(self, now: float) -> list[PairStatus]:
-        """Return the broken pairs that have not shared a configuration since, and the silent nodes."""
+        """Return the status of each broken pair, and of each node that is excluded because it transmits but never responds."""
         known = [(ends, pair.excluded, False) for ends, pair in self.pairs.items() if pair.broken]
         records = self._quarantine.records
         silent = [node for node, record in records.items() if record.cause is Cause.SILENT and record.backoff]
@@ -299,7 +311,7 @@ class BrokenPairs:
         ]
 
     def installed(self, members: Collection[int], now: float) -> None:
-        """Forget the pairs whose ends are both in the newly installed configuration."""
+        """Forget each pair whose two nodes are both members of the newly installed configuration."""
         self._gather += 1
         for ends in [ends for ends in self.pairs if ends.low in members and ends.high in members]:
             del self.pairs[ends]

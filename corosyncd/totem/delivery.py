@@ -30,7 +30,7 @@ class _Gap:
 
 
 class Delivery:
-    """Feeds the assembly and keeps the packer's queue in step with it."""
+    """Passes ordered frames to the assembly, and switches the packer's send queue whenever the assembly switches sets."""
 
     __slots__ = ("_assembly", "_effects", "_packer", "_pending", "_resumable", "_transitional", "stopped")
 
@@ -39,13 +39,13 @@ class Delivery:
         self._packer = packer
         self._assembly = Assembly(effects, statistics, packer)
         self._pending: deque[bytes | Configuration | _Gap] = deque()
-        """The old ring's last frames and the new configurations, while a barrier delays them."""
+        """The old ring's last frames and the new configurations, queued while delivery is paused at a barrier."""
         self._transitional = False
         self.stopped = False
         self._resumable = False
 
     def deliver_runs(self) -> None:
-        """Enable the delivery of runs; see ``Ring.deliver_runs``."""
+        """Deliver consecutive small messages together from now on; see ``Ring.deliver_runs``."""
         self._assembly.delivers_runs = True
 
     def contiguous(self, queue: SortQueue) -> None:
@@ -80,8 +80,8 @@ class Delivery:
     ) -> None:
         """Deliver a configuration change (§3.8): ``first``, ``transitional``, the frames after the first gap, ``regular``.
 
-        Every member of the old ring had the first ``stable`` frames. A safe frame beyond them starts the transitional
-        configuration early.
+        Every member of the old ring had the first ``stable`` frames. If a later frame of ``first`` requires safe delivery, the
+        transitional configuration is delivered before that frame.
         """
         cut = next((index for index in range(stable, len(first)) if is_safe(first[index])), len(first))
         self._pending += first[:cut]
@@ -131,7 +131,8 @@ class Delivery:
                 self._assembly.barrier_seen = False
             elif item.kind is ConfigurationKind.TRANSITIONAL:
                 self._packer.use(Queue.SYNC)
-                # This cannot wait for the executive: the new ring's first token visit already sends queued frames.
+                # Drop the aborted round's messages without waiting for the executive, or the new ring's first visit would send
+                # them.
                 self._packer.end_round()
                 self._transitional = True
                 self._effects.configuration(item)

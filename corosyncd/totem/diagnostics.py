@@ -17,11 +17,11 @@ from corosyncd.totem.sequence import precedes
 from corosyncd.totem.wire import MAXIMUM_NODES, Reason, originator
 
 PERIOD: Final = 10.0
-"""Seconds within which the following numbers of events, per kind and node, cause a warning."""
+"""Length in seconds of the period over which events are counted, per kind and node, against the thresholds below."""
 LATE_FRAMES: Final = 20
 REPEATED_FRAMES: Final = 1000
 JOINS: Final = 2000
-"""A gathering node sends twenty joins per second, plus one for each change of its sets."""
+"""Warning threshold for joins. A gathering node sends twenty per second, plus one for each change of its sets."""
 UNREADABLE: Final = 10
 TOKEN_LOSSES: Final = 3
 TOKEN_LOSS_PERIOD: Final = 600.0
@@ -59,7 +59,7 @@ class Diagnostics:
     _lost_with: tuple[int, ...] = ()
 
     def _count_event(self, kind: str, node: int, threshold: int, period: float, now: float) -> float | None:
-        """Count an event. On the ``threshold``-th in a period, reset the count and return the seconds since the first."""
+        """Count an event. If the count reaches ``threshold`` within ``period``, reset it and return the elapsed seconds."""
         tally = self._tallies.get((kind, node))
         if tally is None or now - tally[0] > period:
             while len(self._tallies) >= MAXIMUM_TALLIES:
@@ -71,7 +71,7 @@ class Diagnostics:
         del self._tallies[kind, node]
         return now - tally[0]
 
-    # Lost frames
+    # Warnings about lost frames
 
     def lacks(self, seqs: Iterable[int], now: float) -> None:
         """Record that this node has requested retransmits of these frames."""
@@ -154,10 +154,10 @@ class Diagnostics:
                 "datagrams_invalid", datagrams=UNREADABLE, seconds=period, reason=text
             )
 
-    # Implausible sequence numbers
+    # Warnings about implausible sequence numbers
 
     def missing_everywhere(self, first: int, last: int, sender: int, seconds: float, now: float) -> None:
-        """Warn that the ring is re-formed because frames counted by the token reach none of the members that request them."""
+        """Warn that the ring is re-formed because frames ``first`` to ``last`` reach none of the members that request them."""
         self._effects.logger.throttled(now).warning("ring_not_delivering", node=sender, first=first, last=last, seconds=seconds)
 
     def forged(self, frame: bytes, now: float) -> None:
@@ -165,7 +165,10 @@ class Diagnostics:
         self._effects.logger.throttled(now).error("frame_forged", node=originator(frame))
 
     def blocked(self, holder: int, sender: int, seconds: float, now: float) -> None:
-        """Warn that no node may send: ``holder`` lacks frames or, if it is 0, the token's flow control totals are wrong."""
+        """Warn that no node can send.
+
+        The cause is that node ``holder`` lacks frames or, if ``holder`` is 0, that the token's flow control totals are wrong.
+        """
         self._effects.logger.throttled(now).warning(
             "ring_stalled", node=holder or sender, not_receiving=bool(holder), seconds=seconds
         )
@@ -176,10 +179,10 @@ class Diagnostics:
             "ring_sequence_implausible", node=node, sequence=sequence, highest=known
         )
 
-    # Rings that fail to form or are unstable
+    # Warnings about rings that fail to form or are unstable
 
     def no_ring(self, gathers: int, silent: Collection[int], heard: Collection[int], now: float) -> None:
-        """Warn of gathers that repeatedly form no ring: name the nodes that did not agree, and which of them are heard."""
+        """Warn that gathers repeatedly form no ring, naming the nodes that did not agree and which of them can be heard."""
         deaf, mute = sorted(set(silent) & set(heard)), sorted(set(silent) - set(heard))
         self._effects.logger.throttled(now).warning("continuous_gather", attempts=gathers, silent=mute, disagreeing=deaf)
 

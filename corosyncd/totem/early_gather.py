@@ -48,37 +48,38 @@ class EarlyGather:
         self._from_operational = self._in_step = self._corosync_gathers = False
 
     def begin(self, deadline: float, now: float, *, operational: bool) -> None:
-        """Start a gather, from an ``operational`` ring or from one that was being formed."""
+        """Record the start of a gather. ``operational`` is False if it interrupts a ring that was still being formed."""
         # If only corosyncd had reason to start the previous gather, Corosync would still be waiting for its timeouts.
         self._in_step = self._corosync_gathers or now >= self.deadline
         self.deadline, self._from_operational, self._corosync_gathers = deadline, operational, False
 
     def accuse(self, member: int, gives_up_at: float) -> None:
-        """Wait until at least ``gives_up_at`` for an accused member to leave, since ``begin`` sets no deadline after a token
-        loss.
+        """Record that this node has failed ``member``, and delay the next ring until it leaves or ``gives_up_at`` has passed.
+
+        The deadline is extended here because ``begin`` sets none after a token loss.
         """
         self.accused.add(member)
         self.deadline = max(self.deadline, gives_up_at)
 
     def node_joins(self) -> None:
-        """Record a candidate from outside the ring. Corosync ignores one while it forms a ring."""
+        """Record that a node from outside the ring wants to join. Corosync ignores such a node while it is forming a ring."""
         if self._from_operational:
             self._corosync_gathers = True
 
     def join_caused_gather(self, join: MembJoin, members: tuple[int, ...]) -> None:
-        """Record whether the join shows a clean leave or a new candidate."""
+        """Record whether the join that started the gather would also make Corosync gather: a clean leave or a new node."""
         if not join.nodeid and not is_exit_notice(join):
             self._corosync_gathers = True
         elif any(node not in members and node not in join.failed for node in join.proc):
             self.node_joins()
 
     def join_received(self, join: MembJoin, node_id: int) -> None:
-        """Stop waiting for an accused member once it has separated from this node."""
+        """Stop waiting for an accused member once its join lists either this node or itself as failed."""
         if node_id in join.failed or join.system_from in join.failed:
             self.accused.discard(join.system_from)
 
     def delays_commit(self, now: float) -> bool:
-        """Return whether the next ring must wait for an accused member to give up."""
+        """Return whether the next ring must wait until an accused member has given up the old ring."""
         return bool(self.accused) and now < self.deadline
 
     def delays_consensus(self, silent: Iterable[int], members: tuple[int, ...], now: float) -> bool:

@@ -40,7 +40,7 @@ class EffectQueue:
         self.messages: list[tuple[int, Group, bytes]] = []
         """Deliveries of the current configuration, put into ``Deliver`` when the outputs are drained."""
         self.loopback: deque[bytes] = deque()
-        """Frames to this node itself; the core receives them in its next step."""
+        """Frames addressed to this node, which the core receives in its next step."""
         self.logger = make_logger(self._log)
         self.muted = False
         """Whether multicasts are withheld because this node's node list differs from the majority's (see ``node_list``)."""
@@ -59,7 +59,7 @@ class EffectQueue:
             outputs.append(_multicast((frames,)))
 
     def broadcast(self, frame: bytes) -> None:
-        """Send a frame to every other node, even while this one is parked."""
+        """Send a frame to every other node, even while ordinary multicasts are withheld because of the quarantine."""
         self._outputs.append(_multicast(([frame],)))
 
     def multicast_and_loop(self, frame: bytes) -> None:
@@ -101,7 +101,7 @@ class EffectQueue:
             self.messages = []
 
     def drain(self) -> list[Output]:
-        """Return all outputs; only looped frames stay in the queue."""
+        """Remove and return all outputs. Frames in ``loopback`` stay queued."""
         self._close_deliveries()
         outputs, self._outputs = self._outputs, []
         return outputs

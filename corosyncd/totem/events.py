@@ -29,15 +29,16 @@ NO_RING: Final = RingId(0, 0)
 class Group(IntEnum):
     """The totem process groups in use: all service engines, and the sync barrier.
 
-    The others occur only in deliveries, and stand for ENGINES. Two of them mark a safe message that some members may lack.
+    The other values are variants of ENGINES that occur only in deliveries. TRANSITIONAL and INTERRUPTED mark a safe message that
+    some members may lack.
     """
 
     ENGINES = 0
     SYNC = 1
     TRANSITIONAL = 2
-    """Delivered in a transitional configuration."""
+    """A safe message that is delivered in a transitional configuration."""
     INTERRUPTED = 3
-    """Its first fragments were sent on an earlier ring, so nodes that have joined since then do not get it."""
+    """A safe message whose first fragments were sent on an earlier ring, so nodes that have joined since do not receive it."""
     RUN = 4
     """Several messages with the same id, in the format of ``corosyncd.totem.runs``."""
 
@@ -62,7 +63,7 @@ class ConfigurationKind(Enum):
 
 
 class Multicast(NamedTuple):
-    """Send every frame, in order, to every other configured node (never to this node: the core loops its own)."""
+    """Send every frame, in order, to every other configured node (the core loops frames back to this node itself)."""
 
     frames: list[bytes]
 

@@ -1,6 +1,7 @@
 """Applies the quarantine to the membership protocol, and reports the faults that the protocol reveals.
 
-Joins, merge detects and frames of a held node are dropped. If a gather includes the node, it is failed immediately.
+Joins, merge detects and frames from a *held* (quarantined) node are dropped. If a gather includes such a node, it is added to the
+failed set immediately.
 """
 
 from __future__ import annotations
@@ -19,7 +20,10 @@ from corosyncd.totem.wire import MembJoin, Reason
 IDLE_MARGIN: Final = 0.1
 """Margin, as a fraction of the token timeout, between an idle ring's ``hold`` time and the start of a roll call."""
 INVITATION_JOINS: Final = 10
-"""Join periods for which a gather waits for a held node whose vote it needs. Short, since quorum may already be lost."""
+"""Join periods for which a gather waits for a quarantined node whose vote is needed.
+
+The wait is short, since quorum may already be lost.
+"""
 ACCUSATION_JOINS: Final = 4
 """Join periods for which a member delays its reply when another member excludes it."""
 WINDOW_ROUNDS: Final = 2
@@ -55,7 +59,7 @@ def observe(state: RingState, join: MembJoin, now: float) -> bool:
     quarantine, sender, node = state.quarantine, join.system_from, state.node_id
     suspected = state.suspicions.observe(join, state.config, now)
     if suspected:
-        # This node's join repeats the suspicion: nodes that hear both must get the reporter's join first.
+        # Delay this node's join, which repeats the suspicion, so that other nodes receive the original reporter's join first.
         state.no_join_before = now + state.config.join
         _report(state, state.broken_pairs.suspected(sender, suspected, _window(state), now))
     member = sender in state.membership.members
@@ -73,11 +77,11 @@ def observe(state: RingState, join: MembJoin, now: float) -> bool:
         return False
     accused = join.nodeid and member and not late and node in join.failed and state.memb_state is not State.GATHER
     if accused and quarantine.enforcing:
-        # This node's reply lists the accuser as failed, and a member that missed the accusation would adopt that. Delay the reply
-        # until the accusation has been repeated.
+        # This node's reply will list the accuser as failed, and a member that missed the accusation would then fail the accuser
+        # too. Delay the reply until the accuser has repeated its join.
         state.no_join_before = now + ACCUSATION_JOINS * state.config.join
     if join.nodeid and sender in join.failed and not late:
-        blame(state, (sender,), now)  # The sender has failed to receive.
+        blame(state, (sender,), now)  # A node lists itself as failed when it cannot receive frames.
     quarantine.proposed(asked_for - {sender}, sender, now)
     return True
 
@@ -102,7 +106,9 @@ def begin_gather(state: RingState, now: float) -> None:
     """Decide which nodes the next ring excludes, and which held nodes it needs for quorum."""
     quarantine, membership = state.quarantine, state.membership
     running = set(membership.candidates())
-    if state.memb_state is State.OPERATIONAL:  # Another member's join may have failed a node just before this one would.
+    # Count members that are already in the failed set: another member's join may have put them there just before this node would
+    # have.
+    if state.memb_state is State.OPERATIONAL:
         running.update(set(membership.members) - membership.left_on_purpose - membership.exited)
     if state.memb_state is not State.GATHER:
         blame_for_token(state, running, now)
@@ -114,7 +120,8 @@ def begin_gather(state: RingState, now: float) -> None:
         if membership.add(node):
             state.invited[node] = now + INVITATION_JOINS * state.config.join
     for node in quarantine.held().intersection(running, membership.members):
-        if quarantine.records[node].cause is not Cause.UNREACHABLE:  # An unreachable pair has already separated.
+        # A node of a broken pair has already left its peer's ring, so there is no need to wait for it.
+        if quarantine.records[node].cause is not Cause.UNREACHABLE:
             state.early_gather.accuse(node, now + state.config.consensus)
     fail_unreachable(state, now)
 
@@ -130,7 +137,7 @@ def blame_for_token(state: RingState, running: Collection[int], now: float) -> N
 
 
 def verdict(state: RingState, candidates: Collection[int], now: float) -> list[int]:
-    """Return the nodes that the roll call blames, if they can be excluded; only this node if it is among them."""
+    """Return the nodes that the roll call blames, if they can be excluded. If this node is blamed, return it alone."""
     quarantine = state.quarantine
     blamed = state.roll_call.verdict(candidates, now)
     if state.node_id in blamed:
@@ -139,7 +146,7 @@ def verdict(state: RingState, candidates: Collection[int], now: float) -> list[i
 
 
 def blame(state: RingState, nodes: Collection[int], now: float) -> None:
-    """Count a fault for members that stall the ring, and hold those that have done so before."""
+    """Count a fault for members that stall the ring, and quarantine those that have done so before."""
     quarantine, members = state.quarantine, set(state.membership.members)
     culprits = members.intersection(nodes) - {state.node_id}
     if quarantine.can_exclude(culprits.union(state.membership.failed), members):
@@ -173,10 +180,10 @@ def review(state: RingState, now: float) -> None:
 
 
 def fail_unreachable(state: RingState, now: float, join: MembJoin | None = None) -> bool:
-    """Add held and unlisted nodes, and invited ones that stay silent, to the failed set; return whether that changes it.
+    """Add quarantined, unlisted and unresponsive invited nodes to the failed set; return whether the set changed.
 
-    Also add nodes that ``join`` reports as failed and this node has never heard, even if the sender is not a member: this node's
-    own consensus timeout would fail them anyway.
+    Also add nodes that ``join`` reports as failed and that this node has never heard, even if the sender is not a member: this
+    node's own consensus timeout would fail them anyway.
     """
     membership, suspected = state.membership, state.quarantine.held()
     suspected.update(state.node_list.lacks(membership.proc), (node for node, until in state.invited.items() if until <= now))
@@ -192,7 +199,7 @@ def report_silent(state: RingState, silent: Sequence[int], now: float) -> None:
         return
     suspicions = state.suspicions
     outsiders = [node for node in silent if node not in state.membership.members]
-    # This node forms a suspect pair with each node that only others can hear.
+    # Suspect a broken link between this node and each node that only the others can hear.
     _report(state, state.broken_pairs.suspected(state.node_id, suspicions.never_heard(outsiders), _window(state), now))
     for node in suspicions.unanswered(outsiders):
         if (record := state.quarantine.unanswered(node, now)) is not None:

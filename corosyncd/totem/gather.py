@@ -22,11 +22,14 @@ CONTINUOUS_GATHER_LIMIT: Final = 3
 JOIN_SPAN: Final = 0.1
 """Seconds over which each sender's joins are counted."""
 REPEATED_JOINS: Final = 50
-"""Joins per span above which duplicates are dropped. A gathering node sends two, plus one for each change of its sets."""
+"""Joins per ``JOIN_SPAN`` above which duplicates are dropped. A gathering node sends two, plus one per change of its sets."""
 JOINS_AT_MOST: Final = 400
-"""Joins per span above which all are dropped. The limit allows for the largest ring when all its nodes start together."""
+"""Joins per ``JOIN_SPAN`` above which all are dropped. This is enough for the largest ring when all its nodes start together."""
 PARTING_JOINS: Final = 10
-"""Join periods after which a node that fails to receive forms its own ring: the others continue on its first join."""
+"""Join periods after which a node that cannot receive frames forms a ring of its own.
+
+A short wait is enough, because the other members continue without the node as soon as its first join arrives.
+"""
 GOLDEN_RATIO: Final = 0x9E3779B1
 """The golden ratio's fractional part times 2**32. Its multiples are evenly distributed modulo 2**32."""
 
@@ -82,7 +85,8 @@ def send_join(state: RingState) -> None:
     join = wire.memb_join(
         sender=state.node_id, ring_seq=state.ring_id.sequence, proc=tuple(membership.proc), failed=tuple(membership.failed)
     )
-    # The join is also looped back: a lone node reaches consensus on it, after processing any earlier joins from others.
+    # The join is also looped back, so that a lone node reaches consensus when it receives its own join, after any earlier joins
+    # from other nodes.
     state.effects.multicast_and_loop(wire.encode_memb_join(join))
     state.statistics.memb_join_tx += 1
 
@@ -146,7 +150,7 @@ def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin
 
 
 def _accept_exit_notice(state: RingState, notice: MembJoin) -> bool:
-    """Record an exit notice; return whether it is valid for a current member. Unlike a join, it survives a pause."""
+    """Record an exit notice; return whether it is valid for a current member. Unlike joins, it is accepted after a pause."""
     node, membership = notice.system_from, state.membership
     current = node in membership.members and node != state.node_id and notice.ring_seq >= state.queue.ring_id.sequence
     well_formed = not notice.proc and notice.failed == (node,) and state.node_list.source in (0, node)
@@ -167,7 +171,7 @@ def join_operational(state: RingState, frame: bytes, swapped: bool, now: float) 
         return
     membership = state.membership
     known = join.system_from in membership.members
-    # A leave from a non-member changes nothing, and a member's join that predates this ring is stale.
+    # Ignore a leave from a non-member, which changes nothing, and a member's join that predates this ring.
     stale = join.ring_seq < state.ring_id.sequence if known else not join.nodeid
     if state.node_id in join.failed or stale:
         state.statistics.drop(Reason.JOIN_IGNORED)
@@ -202,7 +206,7 @@ def _gather_with(state: RingState, join: MembJoin, reason: GatherReason, now: fl
 
 
 def follow(state: RingState, verdict: Verdict, now: float) -> None:
-    """Create the commit token if the join completed the consensus."""
+    """Create the commit token and enter COMMIT if ``verdict`` calls for a new ring and no accused member delays it."""
     if verdict is Verdict.CREATE_RING and not state.early_gather.delays_commit(now):
         if state.membership.failed_to_receive:
             state.membership.reset_to_self()
@@ -210,7 +214,7 @@ def follow(state: RingState, verdict: Verdict, now: float) -> None:
 
 
 def join_forming(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """Process a join in COMMIT or RECOVERY: return to GATHER if a member of the forming ring has done so."""
+    """Process a join in COMMIT or RECOVERY: return to GATHER if a member of the forming ring is gathering again."""
     join = _join(state, frame, swapped, now)
     if state.memb_state is State.COMMIT and exclusion.fail_unreachable(state, now):
         # The ring that is being formed needs a link that has just been found broken.
@@ -301,7 +305,7 @@ def lose_token(state: RingState, now: float) -> None:
 
 
 def detect_merge(state: RingState) -> None:
-    """At the representative, announce an idle ring with a merge detect. A busy ring is detected by its frames."""
+    """At the representative, announce an idle ring with a merge detect. Other rings notice a busy ring by its multicasts."""
     if state.memb_state is State.OPERATIONAL and state.ring_id[0] == state.node_id:
         merge = wire.MergeDetect(0, state.node_id, 0, state.node_id, *state.ring_id)
         state.effects.multicast_and_loop(wire.encode_merge_detect(merge))

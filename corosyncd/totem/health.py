@@ -19,7 +19,7 @@ from corosyncd.totem.timers import STOPPED
 from corosyncd.totem.wire import Reason
 
 ANNOUNCERS: Final = 2
-"""Number of members, by lowest id, that send the periodic notices. One is too few, as a held node may be unable to hear it."""
+"""Number of members (those with the lowest ids) that send the periodic notices. A quarantined node may not hear a single one."""
 SMALL_PROBE: Final = 32
 
 
@@ -50,7 +50,7 @@ def _receive(state: RingState, content: bytes, now: float) -> None:
         _notice(state, frame, now)
 
 
-# Roll calls
+# Roll calls, which find the node that delays the token
 
 
 def token_overdue(state: RingState, now: float) -> None:
@@ -80,7 +80,7 @@ def _beacon(state: RingState, beacon: Beacon, now: float) -> None:
         send_beacon(state, now)
 
 
-# The members' side
+# Functions that run on the ring's members
 
 
 def tick(state: RingState, now: float) -> None:
@@ -97,7 +97,10 @@ def tick(state: RingState, now: float) -> None:
 
 
 def _evict(state: RingState, now: float) -> None:
-    """Hold members whose repeated fault has not removed them: they are lossy, or restarted before the ring re-formed."""
+    """Quarantine the members that are still in the ring despite a repeated fault, and re-form the ring without them.
+
+    Such members either lose packets or restarted before the ring was re-formed.
+    """
     quarantine, members = state.quarantine, state.membership.members
     due = [node for node, record in quarantine.records.items() if record.evict_at <= now]
     if not due or state.memb_state is not State.OPERATIONAL:
@@ -125,7 +128,7 @@ def _announce(state: RingState) -> None:
 
 
 def _notice(state: RingState, notice: Notice, now: float) -> None:
-    """Follow a member's decision about a third node, unless that node is being considered for the next ring."""
+    """Apply a member's notice that another node is held or released, unless that node is being considered for the next ring."""
     membership, node = state.membership, notice.node
     if notice.sender not in membership.members or notice.sender in membership.failed or state.node_list.lacks((node,)):
         return
@@ -155,7 +158,7 @@ def statuses(state: RingState, now: float) -> list[QuarantineStatus]:
     return found
 
 
-# The quarantined node's side
+# Functions that run on the quarantined node
 
 
 def _own_notice(state: RingState, notice: Notice, now: float) -> None:
@@ -185,8 +188,8 @@ def _own_notice(state: RingState, notice: Notice, now: float) -> None:
         )
     state.health_check.notice, state.noticed_at = notice, now
     if operating and len(members) > 1:
-        # The members wait until this node has left their ring. It also separates from other non-members: once readmitted, it
-        # would propose them, and be excluded again if they are held.
+        # The members wait until this node has left their ring. This node also separates from other non-members. Otherwise it
+        # would propose them after its readmission, and be excluded again if they are quarantined.
         outsiders = sorted(set(members).difference(notice.members, (state.node_id,)))
         for outsider in outsiders:
             state.effects.logger.debug("outsider_excluded", node=outsider)
@@ -198,7 +201,8 @@ def _check_health(state: RingState, now: float) -> None:
     check = state.health_check
     if check is not None and now - state.noticed_at > NOTICE_LIFETIME:
         check = state.health_check = None
-    # While it is alone and silent, a newly started node that is unaware of the hold cannot propose it.
+    # A quarantined node that is alone stops multicasting, so that a newly started node that is unaware of the quarantine cannot
+    # propose it.
     state.effects.parked = check is not None and len(state.membership.proc) == 1
     if check is None or now < check.due:
         return

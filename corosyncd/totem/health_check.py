@@ -1,8 +1,8 @@
 """The health check that a quarantined node runs against the members, outside the ring.
 
-It sends a small and a full-size probe to one member at a time, and moves on when the full-size probe is echoed. Small probes
-detect outages, pauses and heavy loss. Full-size probes need only succeed occasionally, so ordinary loss does not fail the
-check.
+The node sends a small and a full-size probe to one member at a time, and moves to the next member when the full-size probe is
+echoed. Small probes detect outages, pauses and heavy loss. Full-size probes need only succeed occasionally, so ordinary loss does
+not fail the check.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Final
 from corosyncd.totem.health_wire import FAILING, Notice
 
 TICK: Final = 0.25
-"""Seconds between two notices, small probes and reports. Full-size probes are sent on every second tick."""
+"""Seconds between ticks. Notices, small probes and reports are sent on every tick, full-size probes on every second tick."""
 NOTICE_LIFETIME: Final = 3.0
 """Seconds without a notice after which a node no longer considers itself quarantined."""
 SMALL_ECHOES: Final = 3
@@ -79,7 +79,7 @@ class HealthCheck:
             self._passed_at = inf
 
     def echoed(self, node: int, large: bool, now: float) -> bool:
-        """Record an echo; return whether to send the next full-size probe immediately, as in the first round."""
+        """Record an echo; return whether to send the next full-size probe immediately, which is done until the check passes."""
         if not large:
             self._small.append(now)
             return False

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from corosyncd.totem.wire import MAGIC, MAXIMUM_NODES, TOKEN_HOLD_CANCEL, VERSION, FrameType, MalformedFrame, Reason
 
 FAILING: Final = -1.0
-"""The value of ``healthy`` while the health check is failing."""
+"""The value of ``Report.healthy`` while the health check is failing."""
 LONGEST_TIME: Final = 2_000_000.0
 """Upper limit in seconds for transmitted times."""
 
@@ -42,7 +42,9 @@ class Beacon(NamedTuple):
     ready: bool
     """Whether the sender has listened for long enough to fill ``unheard``."""
     token_size: int
-    """The size in bytes of the late token. Beacons are padded to it, so a node that loses such packets fails the roll call too.
+    """The size in bytes of the late token.
+
+    Beacons are padded to this size, so that a node that loses packets of that size fails the roll call too.
     """
     unheard: tuple[int, ...]
 
@@ -85,11 +87,11 @@ _RING_AT: Final[int] = TOKEN_HOLD_CANCEL.offsets["ring_representative"]
 _NO_RING: Final = bytes(_KIND_AT - _RING_AT)
 _BEACON, _NOTICE, _REPORT, _PROBE = 1, 2, 3, 4
 _FIELDS: Final = {_BEACON: Struct("<i?HH"), _NOTICE: Struct("<QI?BIH?iH"), _REPORT: Struct("<ii"), _PROBE: Struct("<?")}
-"""Times are milliseconds. A final ``H`` counts the node ids that follow."""
+"""The layout of each kind of frame. Times are in milliseconds, and a final ``H`` is the number of node ids that follow."""
 
 
 def is_health_frame(frame: bytes) -> bool:
-    """Return whether a token hold cancel is one of these frames."""
+    """Return whether a frame of the token hold cancel type is a health frame."""
     return len(frame) > _KIND_AT and frame[_RING_AT:_KIND_AT] == _NO_RING
 
 

@@ -1,8 +1,8 @@
 """Keeps nodes with different node lists out of each other's rings, using the findings of ``node_list``.
 
 If this node's list is in the minority, the node isolates itself: it notifies the others not to wait for it, forms a singleton
-ring and stops multicasting, so that their ring is not disturbed. It returns when it is no longer outnumbered, when its list
-changes, and for periodic retries. Otherwise, the nodes that differ are simply ignored.
+ring and stops multicasting, so that their ring is not disturbed. It tries to rejoin when it is no longer outnumbered, when its
+list changes, and at intervals. A node whose list is not in the minority simply ignores the nodes that differ.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ def _handle_mismatch(state: RingState, join: MembJoin, lacking: set[int], now: f
     in_minority = nodes.outnumbered(membership.members)
     alone = state.memb_state is State.OPERATIONAL and len(membership.members) <= 1
     if not in_minority or not (alone or state.memb_state is State.GATHER):
-        # Keep a working ring: the lists may be about to change on all nodes.
+        # Schedule a retry but do not break up a working ring: the node list may be about to change on all nodes.
         timers.list_retry = min(timers.list_retry, now + LONGEST_TRIAL)
         if lacking - {join.system_from}:
             state.effects.logger.throttled(now, nodes.source).warning(
@@ -89,7 +89,7 @@ def _handle_mismatch(state: RingState, join: MembJoin, lacking: set[int], now: f
 
 
 def _refuse(state: RingState, sender: int) -> None:
-    """Unicast a join that lists ``sender`` as failed, so that it fails this node in turn instead of waiting for it."""
+    """Unicast a join that lists ``sender`` as failed, so that the sender fails this node in turn instead of waiting for it."""
     me = state.node_id
     refusal = memb_join(sender=me, ring_seq=state.ring_id.sequence, proc=tuple(sorted((me, sender))), failed=(sender,))
     state.effects.unicast(state.node_list.source or sender, encode_memb_join(refusal))
@@ -122,7 +122,8 @@ def report_sender(state: RingState, sender: int, now: float) -> None:
     """Warn of a sender that is unlisted, or listed at a different address."""
     nodes = state.node_list
     log = state.effects.logger.throttled(now, nodes.source)
-    if nodes.source in nodes.addresses:  # The transport learns of a new node before the ring does.
+    # The source may be missing from the ring's node list, since the transport learns of a new node first.
+    if nodes.source in nodes.addresses:
         address = nodes.addresses[nodes.source]
         log.warning("node_id_mismatch", node=nodes.source, address=address, claimed=sender, local_node=state.node_id)
     else:

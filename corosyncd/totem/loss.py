@@ -14,16 +14,19 @@ SMOOTHING: Final = 0.125
 SMALLEST_FRAME: Final = 1300
 """Bytes of payload that fit into one encrypted packet on Ethernet."""
 LARGEST_UNCOPIED: Final = 4 * SMALLEST_FRAME
-"""A frame size with too few fragments for knet to duplicate them, even after some regrowth."""
+"""A frame size with too few fragments for knet to send them twice, even after the size has grown back somewhat."""
 FRAMES_PER_LOSS: Final = 3
 SAMPLE_LOSSES: Final = 32
-"""Averaging window of the loss rate: this many losses, or the volume of traffic in which that many would be tolerated."""
+"""Size of the window over which the loss rate is averaged, in lost frames.
+
+The window is also limited to the volume of traffic in which that many losses would be tolerated.
+"""
 FEWEST_LOSSES: Final = 4
 """Minimum number of losses for estimating a rate."""
 DOUBLING_TIME: Final = 1.0
 """Time in seconds for a reduced frame size to double as it recovers."""
 MOST_DOUBLINGS: Final = 6
-"""Doublings from the smallest frame size to the largest."""
+"""Number of doublings that take the smallest frame size to the largest."""
 PERSISTENT_ATTEMPTS: Final = 3
 """Retransmits of one frame by this node after which the loss counts as persistent."""
 REPORT_INTERVAL: Final = 0.1
@@ -66,9 +69,10 @@ class RotationTimer:
 
 
 class FrameSizer:
-    """Shrinks new frames until at most one in ``FRAMES_PER_LOSS`` is lost: one lost packet costs a frame, which may span 47.
+    """Shrinks new frames until at most one in ``FRAMES_PER_LOSS`` is lost.
 
-    Smaller frames are not free. The window counts frames, so they cut the bytes per rotation, which limits a long link.
+    A frame may span 47 packets, and losing any of them loses the frame. Smaller frames have a cost, however: the window counts
+    frames, so fewer bytes are sent per rotation, which limits throughput on a high-latency link.
     """
 
     __slots__ = ("_largest", "_losses", "_sent", "_shrunk_at", "_shrunk_to")
@@ -98,7 +102,10 @@ class FrameSizer:
             self._shrunk_to, self._shrunk_at = max(fitting, float(SMALLEST_FRAME)), now
 
     def retransmits_lost(self, now: float) -> None:
-        """Finish any frame size reduction immediately, because knet now duplicates large frames, which hides their loss rate."""
+        """Cut an already reduced frame size to ``LARGEST_UNCOPIED``.
+
+        knet now sends the fragments of larger frames twice, which hides their loss rate.
+        """
         if LARGEST_UNCOPIED < self._limit(now) < self._largest:
             self._shrunk_to, self._shrunk_at = float(LARGEST_UNCOPIED), now
 

@@ -33,7 +33,7 @@ _PLACE: Final[tuple[Callable[[bytes], tuple[int, int, int, int, int]], ...]] = t
 
 
 def take_train(state: RingState, train: bytes, segment: int) -> int:
-    """Fast path: queue the leading in-order frames of a train, usually all of them; return the offset of the rest."""
+    """Queue the leading in-order frames of a batch of datagrams, usually all of them; return the offset of the rest."""
     queue = state.queue
     if (
         state.memb_state is not State.OPERATIONAL
@@ -88,7 +88,7 @@ def _drop_originator(state: RingState, node: int, seq: int, frame: bytes, now: f
     state.statistics.drop(Reason.DUPLICATE_OR_OUTSIDE_WINDOW if own else Reason.ORIGINATOR)
     if own and seq in state.queue.frames:
         if state.config.loss_adaptation:
-            state.frame_sizer.lost(len(frame), now)  # A peer served the request before the token arrived here.
+            state.frame_sizer.lost(len(frame), now)  # A peer retransmitted the frame before the request reached this node.
     elif own and precedes(state.queue.released, seq):
         state.diagnostics.forged(frame, now)
 

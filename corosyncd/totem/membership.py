@@ -56,7 +56,7 @@ class Verdict(Enum):
     CHANGED = "changed"
     """This node's sets have grown, so consensus must be reached again."""
     CREATE_RING = "create ring"
-    """Consensus is reached, and this node must create the commit token: it is the representative or has failed to receive."""
+    """Consensus is reached, and this node must create the commit token, as it is the representative or cannot receive frames."""
 
 
 @dataclass(slots=True, eq=False)
@@ -102,9 +102,9 @@ class Membership:
     def observe_ring_seq(self, node: int, ring_sequence: int, timeout: float, now: float) -> bool:
         """Record the ring sequence number of a join, which future rings must exceed; return False if it is implausible.
 
-        An implausible number is accepted once all of the node's joins have carried one for ``timeout`` seconds of a gather:
-        no ring can form below it, and a node that has lost its state directory must learn it. A forged number does not persist
-        that long, because the impersonated node replies to this node's join with its real number.
+        An implausible number is accepted once all of the node's joins have carried one for ``timeout`` seconds of a gather: no
+        ring can form with a lower number, and a node that has lost its state directory must be able to learn the number. A forged
+        number does not persist that long, because the impersonated node replies to this node's join with its real number.
         """
         if not self.is_plausible(ring_sequence) and now - self._implausible_since.setdefault(node, now) < timeout:
             return False
@@ -163,7 +163,7 @@ class Membership:
         if proc >= its_proc and failed >= its_failed:
             return Verdict.NOTHING
         if sender == self.node_id and sender in join.failed:
-            return Verdict.NOTHING  # forged: no node reports itself as failed
+            return Verdict.NOTHING  # Only a forged join carries this node's id as the sender and also lists it as failed.
         # Limit the union of the sets: peers reject longer lists, and the failed set is only cleared by a new ring.
         if sender in self.failed or len((proc | failed | {sender}).union(join.proc, join.failed)) > MAXIMUM_NODES:
             return Verdict.NOTHING
@@ -228,7 +228,8 @@ class Membership:
 def fill_entry(token: CommitToken, mine: CommitEntry) -> CommitToken:
     """Put this node's entry into the commit token (§3.5 step 2).
 
-    Entries of the same old ring whose aru is not the highest lack frames that another node has: their received flag is cleared.
+    Among the entries of the same old ring, those without the highest aru have their received flag cleared, since those nodes lack
+    frames that another node has.
     """
     index = token.memb_index
     entries = [*token.entries[:index], mine]

@@ -17,7 +17,7 @@ from typing import Final
 
 FIRST_TRIAL: Final = 5.0
 LONGEST_TRIAL: Final = 600.0
-"""Bounds, in seconds, of the exponential back-off before nodes with a different list are retried."""
+"""The first and the longest back-off, in seconds, before nodes with a different node list are retried."""
 _UNHEARD: Final = -1
 """Placeholder id for all nodes that others propose but that this node has never heard from."""
 
@@ -98,7 +98,8 @@ class NodeList:
         if self._sharing:
             present = self._confirmed | {self._node_id}
             lacking.update(node for node in wanted & self._sharing.keys() - present if self._sharing[node] & present)
-        # Another host may be using this node's id. Only the peers can tell which is genuine, and they ignore the other.
+        # Never report this node's own id, even if another host is using it. Only the peers can tell which host is genuine, and
+        # they ignore the impostor.
         lacking.discard(self._node_id)
         return lacking
 

@@ -147,7 +147,8 @@ def _end_visit(state: RingState, token: OrfToken, queue: SortQueue, now: float) 
     if recovery is not None:
         token = recovery.visit(token)
     elif ordering.held and not ordering.standstill and state.delivery.awaits_stability(queue):
-        cancel_hold(state)  # The aru is moving again, and a safe message needs another rotation.
+        # The token's aru is advancing again, and a safe message needs another rotation before it can be delivered.
+        cancel_hold(state)
     _pass_on(state, encode_orf_token(token), queue.ring_id[0] == state.node_id and ordering.held, now)
     state.statistics.token_received(ordering.backlog_reported, now)
     if recovery is not None and recovery.complete:
@@ -239,7 +240,7 @@ def token_late(state: RingState, now: float) -> None:
         state.effects.packet_loss(state.frame_loss.persistent)
     state.send_stored_token()
     _expect_token(state, now)
-    # Upstream counts duplicates as idle visits, so an upstream representative may hold the token earlier than expected.
+    # The representative may be holding the token unexpectedly, because upstream counts duplicate tokens as idle visits.
     if state.memb_state is State.OPERATIONAL and (rotation.cancelling or rotation.retries == CANCEL_AT_RETRY):
         cancel_hold(state)
 

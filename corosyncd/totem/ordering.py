@@ -26,9 +26,12 @@ Every frame that a member lacks may be retransmitted in the next recovery, durin
 leaves room for duplicates from several members, without which that recovery could not finish.
 """
 YIELD_VISITS: Final = 8
-"""Retransmits are left to the next node once in this many visits. More often would hide persistent loss from ``FrameLoss``."""
+"""While the predecessor is stuck, one visit in this many leaves the retransmits to the next node.
+
+Doing so more often would hide persistent loss from ``FrameLoss``.
+"""
 QUIET_VISITS: Final = 2
-"""Consecutive visits with an unchanged token seq, beyond which no node has sent anything for a full rotation."""
+"""If the token's seq is unchanged for more than this many consecutive visits, no node has sent anything for a full rotation."""
 
 
 class FrameSource(Protocol):
@@ -104,7 +107,7 @@ class SortQueue:
         self.released = released
 
     def mark_all_delivered(self) -> None:
-        """Count everything so far as delivered and released (recovery frames, once every member has them)."""
+        """Mark all frames received so far as delivered and released. Used for recovery frames once every member has them."""
         self.high_delivered = self.released = self.stable = self.aru = self.high_seq
         self.frames.clear()
 
@@ -146,8 +149,8 @@ class Ordering:
     _misses: dict[int, int] = field(default_factory=dict)
     """Number of visits at which each frame was missing.
 
-    Counts are kept for frames that do not fit in the retransmit list, or a long gap would take five times as many visits. They
-    are dropped when the gap closes or the table grows large.
+    Counts are kept for frames that do not fit in the retransmit list, as a long gap would otherwise take five times as many
+    visits to fill. The counts are dropped when the gap closes or the table grows large.
     """
     _last_aru: int = 0
     _forwarded_aru: int = 0
@@ -234,7 +237,7 @@ class Ordering:
             if release:
                 self._statistics.mcast_tx += len(new)
             frames.extend(new)
-            # Messages submitted just before the hold would begin have not triggered a hold cancel.
+            # Keep the token moving: messages submitted just before the hold was due to begin have not triggered a hold cancel.
             self.held = False
         # E. The totals must change by exactly this node's contribution, or the whole ring starves or floods.
         fcc = (token.fcc + sent - self._sent_last) & MASK
@@ -264,10 +267,10 @@ class Ordering:
         return frames, onward
 
     def _yields_retransmits(self, token: OrfToken, queue: SortQueue) -> bool:
-        """Return whether to leave the retransmits to the next node, as is done periodically while the predecessor is stuck.
+        """Return whether to leave the retransmits to the next node, as is done periodically while the predecessor's aru is stuck.
 
         This node sees the predecessor's requests first. If its retransmits were always lost, the predecessor would be blamed.
-        It never yields for frames that it originated, which no other node may have.
+        This node always retransmits the frames that it originated, since it may have the only copy.
         """
         config = self.config
         stuck = token.aru_addr == token.nodeid and self.aru_count > config.miss_count_const + 2

@@ -14,14 +14,20 @@ PERIOD: Final = 0.0025
 FULL_BATCH: Final = 128 << 10
 """Queued bytes that justify an immediate visit."""
 SAMPLE_VISITS: Final = 32
-"""Unpaced visits over which the baseline rate is measured. A stream has more messages than visits within ``SAMPLE_TIME``."""
+"""Number of unpaced visits over which the baseline message rate is measured.
+
+Traffic counts as a stream if there are more messages than visits within ``SAMPLE_TIME``.
+"""
 SAMPLE_TIME: Final = 0.1
 REVIEW_VISITS: Final = 8
 WORTHWHILE: Final = 16
 """Minimum average number of messages per paced visit for pacing to continue."""
 EARLY_RATIO: Final = 0.8
 GAIN: Final = 1.05
-"""Pacing must reach this multiple of the baseline rate; ``EARLY_RATIO`` during its first ``SAMPLE_TIME``, which is noisy."""
+"""Multiple of the baseline message rate that pacing must achieve to continue.
+
+During the first ``SAMPLE_TIME``, when the measurement is noisy, ``EARLY_RATIO`` applies instead.
+"""
 TERM: Final = 1.0
 """Seconds after which the baseline is measured again."""
 SHORTEST_BACKOFF: Final = 0.1
@@ -29,7 +35,10 @@ LONGEST_BACKOFF: Final = 10.0
 
 
 class Pacing:
-    """Paces only while that raises the node's message rate, so clients that wait for their deliveries are left alone."""
+    """Decides when to delay the token.
+
+    A node paces only while that raises its message rate, so clients that wait for their deliveries are not slowed down.
+    """
 
     __slots__ = ("_backoff", "_baseline", "_began", "_messages", "_retry_at", "_reviewed", "_visits", "submitted", "until")
 

@@ -29,13 +29,13 @@ BYTES_PER_RUN: Final = 256 << 10
 SPLIT_FRACTION: Final = 8
 """A frame with less than 1/8 of its space left is not filled with a fragment, which would cost CPU time at every node.
 
-This applies only if it is as long as the previous frame, since segmentation offload needs frames of equal length.
+This applies only if the frame is as long as the previous frame, since segmentation offload needs frames of equal length.
 """
 KEPT_FROM: Final = 64 << 10
 KEPT_MESSAGES: Final = 8
 """The last few messages of at least ``KEPT_FROM`` bytes are kept until local delivery, which saves reassembling them."""
 UNLIMITED: Final = 1 << 40
-"""A byte budget that no visit reaches."""
+"""A byte budget so large that it never limits a visit."""
 LENGTH_SIZE: Final = 2
 LAST_FRAGMENT_NUMBER: Final = 255
 
@@ -107,7 +107,10 @@ class _SendQueue:
     fragment: int = 0
     """The ``fragmented`` number of the last frame: 1 to 255 while a message is partly sent, else 0."""
     split_by_ring: bool = False
-    """Whether the partly sent message began on an earlier ring. New upstream members discard this node's frames until it ends."""
+    """Whether the partly sent message began on an earlier ring.
+
+    New upstream members discard this node's frames until that message is complete.
+    """
     waiting: dict[int, int] = field(default_factory=dict)
     """Body bytes of the unsent and partly sent messages, by tag."""
 
@@ -254,7 +257,7 @@ class Packer:
         if queued.fragment:
             room = self._finish_partial(queued, room, lengths, parts)
             if queued.split_by_ring:
-                # Add nothing else: upstream nodes that were not on the earlier ring discard this frame.
+                # Add no other message to this frame, because upstream nodes that were not on the earlier ring discard it.
                 queued.split_by_ring = False
                 return lengths, parts, -1
         runs = queued.runs
@@ -320,7 +323,7 @@ class Packer:
 
     @staticmethod
     def _sent(queued: _SendQueue, run: _Run, start: int, end: int) -> None:
-        """Subtract messages ``start`` to ``end`` from ``waiting``."""
+        """Subtract the body bytes of messages ``start`` to ``end``, which have been sent, from the queue's ``waiting`` total."""
         left = queued.waiting.get(run.tag, 0) - run.body_bytes(start, end)
         if left:
             queued.waiting[run.tag] = left

@@ -1,8 +1,9 @@
 """Decides which nodes are kept out of the ring, and for how long. See docs/internals/quarantine.md.
 
-Each disruption is a *fault* of one node, and all kinds are counted in one record. A node is *held* if it repeats a fault soon
-after rejoining, or if no ring can be formed with it. Any member can end a hold for all by proposing the node, so members that
-disagree behave like Corosync.
+Each disruption is a *fault* of one node, and all kinds are counted in one record. A node is *held* (kept out of the ring) if it
+repeats a fault soon after rejoining, or if no ring can be formed with it. It returns once it has passed the health check for the
+*hold-down* time. A node that cannot run the check is readmitted periodically for a *trial*. Any member can end a hold on all
+members by proposing the node, so if the members disagree, the ring behaves as it does in Corosync.
 """
 
 from __future__ import annotations
@@ -20,23 +21,23 @@ from corosyncd.totem.timers import Timers
 from corosyncd.totem.wire import MAXIMUM_NODES
 
 FIRST_HOLD: Final = 30.0
-"""The shortest hold-down in seconds, and the time until the first trial of a node that cannot run the health check."""
+"""The shortest hold-down in seconds; also the delay before a node that cannot run the health check is readmitted on trial."""
 MEMORY: Final = 600.0
-"""Seconds after which an absent node is forgotten, and the longest time between two trials."""
+"""Seconds after which an absent node is forgotten, and the longest time between two trial readmissions."""
 STALL_BUDGET: Final = 10.0
-"""Total seconds for which a node may stall the ring before it is evicted. Eviction is costly, as it gets the node fenced."""
+"""Total seconds for which a node may stall the ring before it is evicted. Eviction is costly: the node is usually fenced."""
 REFUSALS: Final = 2
-"""Failed attempts to join after which a node is held; a single one is an ordinary race between joins."""
+"""Number of failed attempts to join after which a node is quarantined. A single failure is an ordinary race between joins."""
 RELEASE_NOTICE: Final = 1.0
-"""Seconds for which a release is announced, and other members' notices do not renew the hold."""
+"""Seconds for which a release is announced. During this time, other members' notices do not renew the hold."""
 REPORT_DELAY: Final = 1.0
-"""Seconds by which a report may be delayed or reordered."""
+"""Seconds by which a health report may be delayed or reordered."""
 BLOCKING: Final = (Cause.UNREACHABLE, Cause.SILENT)
-"""With these causes the node cannot join a ring anyway, so holding it never costs a vote."""
+"""Causes that prevent a node from joining a ring anyway, so that quarantining it never costs a vote."""
 
 
 class Release(StrEnum):
-    """Why a hold ended."""
+    """The reason why a node was released from quarantine."""
 
     HEALTHY = "it has passed the health check"
     NEEDED = "its vote is needed"
@@ -50,7 +51,7 @@ class Release(StrEnum):
 
 @dataclass(slots=True)
 class Record:
-    """One node's recent faults, and its hold."""
+    """One node's recent faults and its quarantine state."""
 
     cause: Cause
     peer: int = 0
@@ -59,9 +60,9 @@ class Record:
     fault_ring: int = -1
     """The number of rings installed at the last fault, so that an incident detected in several ways counts once."""
     alive_at: float = -inf
-    """When the disrupted ring was installed. A process younger than that was started after the fault."""
+    """When the ring that the node last disrupted was installed. A daemon that started later was restarted after the fault."""
     restarted: bool = False
-    """Whether the node has used up the one restart (as after fencing) that clears its hold-down."""
+    """Whether a restart (as after fencing) has already cleared the node's hold-down. Only the first restart does so."""
     back_since: float = inf
     """When the node was readmitted after its last fault."""
     stalled: float = 0.0
@@ -73,11 +74,11 @@ class Record:
     """The hold-down: seconds for which the node must pass the health check."""
     held: bool = False
     settled: bool = False
-    """Whether a ring was installed without the node. Until then, joins that propose it predate the hold."""
+    """Whether a ring has been installed without the node. Until then, joins that propose it are assumed to predate the hold."""
     held_at: float = -inf
     released_at: float = -inf
     backoff: float = 0.0
-    """Seconds from ``held_at`` to the next trial, if the node cannot run the health check."""
+    """Seconds from ``held_at`` until the node is readmitted on trial, if it cannot run the health check."""
     healthy: float = FAILING
     reported_at: float = -inf
     passed_at: float = -inf
@@ -85,12 +86,12 @@ class Record:
     """
     heard_at: float = -inf
     asking_since: float = inf
-    """When the held node began to propose this one without sending health reports."""
+    """When the held node began to send joins that propose the local node, without also sending health reports."""
     exited: bool = False
     """Whether the node's last fault was a crash with an exit notice, which does not stall the ring."""
     evict_at: float = inf
     announce: bool = False
-    """Whether this member has to send a notice, even if others send the regular ones."""
+    """Whether this member must send a notice about the node, even if other members send the periodic notices."""
 
 
 class QuarantineStatus(NamedTuple):
@@ -137,7 +138,7 @@ class Quarantine:
         self.supported = False
         """Whether every member of the installed ring applies hold-downs."""
         self.testable: set[int] = set()
-        """Nodes that are known to respond to roll calls and notices."""
+        """Nodes that are known to respond to roll calls and quarantine notices."""
         self.enforcing = False
         """Whether hold-downs apply: they are supported, and the ring has a majority without the held nodes."""
         self._timers = timers
@@ -157,7 +158,7 @@ class Quarantine:
         """Return whether hold-downs apply, and the members have a majority without these nodes."""
         return self.enforcing and self.majority.held_by(set(members).difference(nodes))
 
-    # Faults
+    # Recording of faults
 
     def fault(self, node: int, cause: Cause, now: float, *, again: bool = False) -> Record:
         """Count a fault, once per ring unless ``again`` is set. A fault after a readmission lengthens the hold-down."""
@@ -168,7 +169,7 @@ class Quarantine:
                 record.cause = cause
             return record
         if self.enforcing and record.back_since != inf:
-            # Hold it for longer than it stayed healthy, or it would be readmitted in time for the next fault.
+            # Make the hold-down longer than the node's last healthy period, or it would be readmitted in time for its next fault.
             record.hold = min(max(FIRST_HOLD, 2 * record.hold, 2 * (now - record.back_since)), self.longest_hold)
         record.cause, record.peer, record.back_since, record.exited = cause, 0, inf, False
         record.faults += 1
@@ -178,7 +179,8 @@ class Quarantine:
     def lost_token(self, nodes: Iterable[int], began: float, now: float) -> None:
         """Record that these nodes have stalled the ring since ``began``; hold those that have used up their stall budget."""
         for node in nodes:
-            counted = node in self.records and self.records[node].fault_at >= began  # Counted by a roll call in this outage.
+            # A roll call may already have counted a fault for this outage.
+            counted = node in self.records and self.records[node].fault_at >= began
             record = self.fault(node, Cause.UNRESPONSIVE, now, again=not counted)
             record.stall_began, record.back_since = min(record.stall_began, began), inf
             if record.faults > 1 and record.stalled + now - record.stall_began >= STALL_BUDGET:
@@ -194,12 +196,12 @@ class Quarantine:
                 self._wake(now)
 
     def unanswered(self, node: int, now: float) -> Record | None:
-        """Count a consensus timeout on a node that is transmitting; return its record if this puts it on hold."""
+        """Count a consensus timeout against a node that is still transmitting; return its record if it is now quarantined."""
         record = self.fault(node, Cause.SILENT, now)
         return self.confine(node, now) if record.faults > 1 and not record.held else None
 
     def unreachable(self, node: int, peer: int, now: float) -> Record:
-        """Hold a node that cannot be in a ring with ``peer``, which is not to blame."""
+        """Quarantine a node that cannot share a ring with ``peer``, and clear the peer's faults, since it is not to blame."""
         if not self.holds(node):
             self.fault(node, Cause.UNREACHABLE, now).peer = peer
             self.confine(node, now)
@@ -213,7 +215,8 @@ class Quarantine:
         for node in self.testable.intersection(nodes, self.records) if self.enforcing else ():
             record = self.records[node]
             record.refusals += 1
-            if record.refusals > REFUSALS and not record.held:  # One quick pass of the check was not enough.
+            # The node passed the health check but again failed to join, so require it to pass for longer.
+            if record.refusals > REFUSALS and not record.held:
                 record.hold = min(max(2 * record.hold, RELEASE_NOTICE), self.longest_hold)
             if record.refusals >= REFUSALS:
                 self.confine(node, now)
@@ -230,7 +233,8 @@ class Quarantine:
             record = self.fault(node, Cause.DEPARTED, now)
             record.exited = departed[node]
             if record.hold and node in members:
-                record.evict_at = now + RELEASE_NOTICE  # Its report may show a first restart, which is tolerated.
+                # Delay the eviction: the node's health report may show that it has restarted, which is tolerated once.
+                record.evict_at = now + RELEASE_NOTICE
                 self._wake(now)
             elif record.hold:
                 self.confine(node, now)
@@ -246,10 +250,10 @@ class Quarantine:
                 if not self.enforcing:
                     del self.records[node]
 
-    # Holds
+    # Placing and releasing holds
 
     def confine(self, node: int, now: float) -> Record:
-        """Put a node on hold. It must already have a record."""
+        """Quarantine a node. It must already have a record."""
         record = self.records[node]
         if not record.held:
             record.held = record.announce = True
@@ -278,7 +282,10 @@ class Quarantine:
         self._logger.notice("node_readmitted", node=node, reason=reason.value, requested_by=by)
 
     def review(self, nodes: Collection[int], now: float) -> list[int]:
-        """End all hold-downs unless ``nodes`` have a majority without the held ones; return the released nodes still running."""
+        """End all hold-downs unless ``nodes`` have a majority without the held nodes.
+
+        Return the released nodes that are known to be running.
+        """
         supported = self.supported and self.longest_hold > 0
         self.enforcing = supported and self.majority.held_by([node for node in nodes if not self.holds(node)])
         running = []
@@ -293,13 +300,16 @@ class Quarantine:
         return running
 
     def proposed(self, nodes: Collection[int], by: int, now: float) -> None:
-        """Release the held ``nodes`` that node ``by`` proposes. Refusing them would only make the ring oscillate."""
+        """Release the held ``nodes``, which node ``by`` has proposed. Refusing them would only make the membership oscillate."""
         for node, record in self.records.items():
             if record.settled and node in nodes:
                 self.release(node, Release.PROPOSED, now, by)
 
     def answered(self, node: int, timeout: float, now: float) -> None:
-        """Record that a held node proposes this one. If it sends no report in ``timeout`` seconds, assume that it cannot."""
+        """Record that a held node's join proposes the local node.
+
+        If the held node sends no health report within ``timeout`` seconds, assume that it does not support the health check.
+        """
         record = self.records.get(node)
         if record is None or not record.held:
             return
@@ -307,7 +317,7 @@ class Quarantine:
         if record.cause is Cause.SILENT and not record.hold:
             self.release(node, Release.ANSWERED, now)
         elif node in self.testable and now - record.asking_since > timeout + NOTICE_LIFETIME:
-            self.testable.discard(node)  # It has been restarted as Corosync, or with the quarantine off.
+            self.testable.discard(node)  # The node now runs Corosync, or has the quarantine disabled.
             if record.cause not in BLOCKING:
                 self.release(node, Release.UNSUPPORTED, now)
 
@@ -317,10 +327,11 @@ class Quarantine:
         if record is None:
             return
         self.testable.add(node)
-        harmless = record.exited and record.faults == 1  # Pacemaker may still fence it for that crash.
+        # After a single crash, do not count the restart as the one tolerated: Pacemaker may still fence the node for that crash.
+        harmless = record.exited and record.faults == 1
         if not record.restarted and not harmless and now - report.uptime > record.alive_at + REPORT_DELAY:
             record.restarted, record.hold, record.evict_at = True, 0.0, inf
-        if record.healthy >= max(report.healthy, 0.0) + REPORT_DELAY:  # Its health check has restarted.
+        if record.healthy >= max(report.healthy, 0.0) + REPORT_DELAY:  # The node's health check has failed and started again.
             record.hold = min(2 * record.hold, self.longest_hold)
         record.healthy, record.reported_at, record.asking_since = report.healthy, now, inf
         if report.healthy >= 0.0:
@@ -344,14 +355,14 @@ class Quarantine:
             record.settled, record.announce = settled, False
 
     def expire(self, now: float) -> None:
-        """Release the nodes whose trial is due."""
+        """Release the nodes that are due for a trial readmission."""
         for node, record in self.records.items():
             if record.held and now >= self._trial_at(node):
                 self.release(node, Release.TRIAL, now)
         self.released = {node: until for node, until in self.released.items() if until > now}
 
     def limit_holds(self, longest: float) -> None:
-        """Apply a new longest hold-down, also to the current ones."""
+        """Set a new maximum hold-down, and cap the current hold-downs to it."""
         self.longest_hold = longest
         for record in self.records.values():
             record.hold = min(record.hold, longest)
@@ -379,7 +390,7 @@ class Quarantine:
         return self.enforcing and node in self.testable
 
     def _trial_at(self, node: int) -> float:
-        """Return when the node's next trial is due. A trial may stall the ring, so each health report postpones it."""
+        """Return when the node is next readmitted on trial. A trial may stall the ring, so each health report postpones it."""
         record = self.records[node]
         return max(record.held_at, record.reported_at) + MEMORY if self._tests(node) else record.held_at + record.backoff
 

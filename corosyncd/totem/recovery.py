@@ -16,9 +16,10 @@ from corosyncd.totem.wire import ENCAPSULATED, MAGIC, MCAST, SIGNATURES, VERSION
 QUIET_VISITS: Final = 2
 """Visits with the retransmit flag clear, after which the token's seq marks the start of the new ring's own frames."""
 FULL_ROTATIONS: Final = 2
-"""Visits with all frames received by all members, after which the ring is installed.
+"""Number of visits that must show all frames as received by all members before the ring is installed.
 
-That is at least every member's fourth visit. Installing earlier would put new frames into slower upstream nodes' old queues.
+No member therefore installs the ring before its fourth visit. Installing earlier would put new frames into slower upstream nodes'
+old queues.
 """
 
 _PLACE: Final = tuple(MCAST.partial("seq", "ring_representative", "ring_sequence", swapped=order) for order in (False, True))
@@ -42,14 +43,17 @@ class Recovery:
         self.deliver_members: tuple[int, ...] = ()
         """The members whose old messages are delivered even after a gap."""
         delivered = old.high_delivered
-        # Use the reports only if all members implement safe delivery. Upstream delivers safe frames immediately, and the token
-        # does not show which entries are upstream's.
+        # Use the members' ``high_delivered`` values only if all members implement safe delivery. Upstream delivers safe frames
+        # immediately, and the token does not show which entries are upstream's.
         if token.retrans_flg == len(token.addresses):
             for entry in shared.values():
                 if precedes(delivered, entry.high_delivered):
                     delivered = entry.high_delivered
         self.stable_frames = (delivered - old.high_delivered) & MASK
-        """Number of frames that another member has delivered and this node has not. The safe ones among them were stable."""
+        """Number of frames that another member has delivered and this node has not.
+
+        Every member of the old ring has received the safe frames among them.
+        """
         self._old_ring = old.ring_id
         self._waiting: dict[int, bytes] = {}
         """Old frames still to send, by their sequence numbers in the old ring."""
@@ -60,7 +64,8 @@ class Recovery:
             for entry in shared.values():
                 low = lower(low, entry.aru)
             if precedes(low, old.released):
-                low = old.released  # A corrupt entry must not reach below the released frames.
+                # Even if a commit token entry is corrupt, do not start before the frames that are still queued.
+                low = old.released
             self._waiting = {seq: old.frames[seq] for seq in range_after(low, old.high_seq) if seq in old.frames}
         self.started = False
         """Whether the representative has sent the ring's first token."""
@@ -102,7 +107,7 @@ class Recovery:
         return True
 
     def first_token(self, target: int) -> OrfToken:
-        """Return the new ring's first token, which the representative sends without a visit of its own."""
+        """Return the new ring's first token, which the representative sends without first processing it."""
         self.started = True
         self._flag_is_mine = bool(self._waiting)
         node, ring, start = self._node_id, self.queue.ring_id, self._start

@@ -145,7 +145,8 @@ class Ring:
         if state.waiting_token and state.token_held_until <= now:
             self.release_token()
         loopback = state.effects.loopback
-        # Process only the frames queued now, so that the driver polls its sockets before any that they generate.
+        # Process only the frames queued now, so that the driver polls its sockets before the frames that they generate are
+        # processed.
         for _ in range(len(loopback)):
             if loopback:
                 self._frame(loopback.popleft(), now)
@@ -270,7 +271,7 @@ class Ring:
             operational.request_gather(self._state, now)
 
     def blame(self, nodes: Sequence[int], now: float) -> None:
-        """Count a fault of members that hold up a synchronisation; a ``force_gather`` follows."""
+        """Count a fault against members that are stalling a synchronisation. The caller then calls ``force_gather``."""
         if self._state.memb_state is State.OPERATIONAL and not self._silent:
             exclusion.blame(self._state, nodes, now)
 
@@ -289,7 +290,7 @@ class Ring:
 
     def _review(self, now: float) -> None:
         self._now = now
-        if self._state.memb_state is State.OPERATIONAL:  # A gather reviews the holds itself.
+        if self._state.memb_state is State.OPERATIONAL:  # In other states, the gather reviews the quarantined nodes itself.
             exclusion.review(self._state, now)
 
     def set_nodes(self, addresses: Mapping[int, str], now: float) -> None:
@@ -357,7 +358,7 @@ class Ring:
         """A logger whose events appear among the ring's outputs."""
         return self._state.effects.logger
 
-    # Status
+    # Status properties
 
     @property
     def node_id(self) -> int:
@@ -409,16 +410,16 @@ class Ring:
         return self._state.queue.high_delivered
 
     def confirmed(self, place: int, *, everywhere: bool) -> bool:
-        """Return whether the token has covered the frames up to ``place``, which shows that token holders sent them.
+        """Return whether the token's seq has reached ``place``, which proves that members sent the frames up to that number.
 
-        With ``everywhere``, also require that all members have received them.
+        With ``everywhere``, also require that all members have received those frames.
         """
         state = self._state
         if state.recovery is not None or state.delivery.installing:
             return False
         return not precedes(state.queue.released if everywhere else state.ordering.last_seq, place)
 
-    # Step processing
+    # Processing of datagrams and timers
 
     def _begin(self, now: float) -> None:
         self._now = now
@@ -435,7 +436,7 @@ class Ring:
             state.delivery.contiguous(state.queue)
 
     def _datagram(self, frame: bytes, misnamed: bool, now: float) -> None:
-        """Process a datagram. A ``misnamed`` host's ring id may collide with ours, so accept only its membership frames."""
+        """Process a datagram. If its sender is ``misnamed``, accept only membership frames: its ring id may equal this ring's."""
         if not misnamed or frame[TYPE_OFFSET : TYPE_OFFSET + 1] in MEMBERSHIP_TYPES:
             self._frame(frame, now)
         else:

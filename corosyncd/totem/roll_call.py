@@ -21,11 +21,11 @@ from corosyncd.totem.health_wire import Beacon
 START: Final = 0.3
 """Fraction of the token timeout after which a roll call begins."""
 DURATION: Final = 1.15
-"""Length of a roll call in token timeouts. The last window begins after the token would have been lost."""
+"""Length of a roll call, in token timeouts. Its last ``WINDOW`` periods begin after the token would have been declared lost."""
 PERIOD: Final = 1 / 40
 """Fraction of the token timeout between two beacons."""
 WINDOW: Final = 16
-"""Periods over which beacons are counted."""
+"""Number of beacon periods over which beacons are counted."""
 ENOUGH: Final = 10
 """Beacons that a node must have sent in the window before its list of unheard nodes counts."""
 SILENCE: Final = 7
@@ -68,7 +68,7 @@ class RollCall:
         self._arrived(self._node_id, now)
         sent = self._count(self._node_id, now)
         unheard = tuple(node for node in nodes if self._count(node, now) < WELL_HEARD * sent)
-        # Rounded down, so that network delay cannot prolong the roll call as nodes reply to each other.
+        # Understate the remaining time, so that network delay cannot prolong the roll call as nodes reply to each other.
         beacon = Beacon(self._node_id, max(self.until - now - 2 * self._period, 0.0), sent >= ENOUGH, self._token_size, unheard)
         self._enter(beacon)
         return beacon

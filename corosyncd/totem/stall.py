@@ -23,10 +23,11 @@ STANDSTILL_VISITS: Final = 5
 ALONE_FACTOR: Final = 1.25
 """Token timeouts before a node concludes that it alone lacks a frame.
 
-The extra time lets other nodes act first. If a sender's frames reach no node, only its successor sees no requests but its own.
+The extra time lets other nodes act first. If a sender's frames reach no node, its successor sees only its own retransmit requests
+and would wrongly blame itself.
 """
 BLOCKED_FACTOR: Final = 1.5
-"""Token timeouts before a blocked sender re-forms the ring. A node that lacks frames may be the cause, and acts first."""
+"""Token timeouts before a blocked sender re-forms the ring. A node that lacks frames may be the cause, and should act first."""
 
 
 def ends_ring(state: RingState, arrived: OrfToken, leaving: OrfToken, queue: SortQueue, now: float) -> bool:
@@ -69,11 +70,13 @@ def _handle_standstill(state: RingState, token: OrfToken, queue: SortQueue, now:
     if ordering.standstill <= config.miss_count_const + STANDSTILL_VISITS:
         return False
     if lacks and state.recovery is not None and state.tests_packet_size() and state.timers.beacon == STOPPED:
-        # Full-size beacons show whose large packets are lost, even in both directions. The next gather applies the verdict.
+        # Start a roll call with full-size beacons, which shows the node whose large packets are lost, even if they are lost in
+        # both directions. The next gather applies the verdict.
         state.roll_call.begin(inf, config.token, config.full_frame_size, now)
         state.timers.beacon = now
     missing = RetransmitRequest(*queue.ring_id, (queue.aru + 1) & MASK)
-    # On a fast ring, fail_recv_const would expire first and get the sender's healthy successor quarantined.
+    # Act early on a fast ring, where fail_recv_const would otherwise be reached first and the faulty sender's healthy successor
+    # would be quarantined.
     urgent = state.quarantine.enforcing and 2 * ordering.standstill > config.fail_recv_const and missing in token.rtr
     if seconds < timeout and not urgent:
         return False
@@ -87,7 +90,7 @@ def _handle_standstill(state: RingState, token: OrfToken, queue: SortQueue, now:
             return True
         senders = state.recovery.ahead if state.recovery is not None else ()
         if state.quarantine.can_exclude(senders, queue.members):
-            for sender in senders:  # Their frames reached no majority in either ring.
+            for sender in senders:  # These nodes' frames have not reached a majority in either the old or the new ring.
                 _accuse(state, sender, now)
         state.diagnostics.missing_everywhere(missing.seq, token.seq, state.standstill_from, seconds, now)
     else:
@@ -100,9 +103,9 @@ def _handle_standstill(state: RingState, token: OrfToken, queue: SortQueue, now:
 
 
 def _waits_for_laggard(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> bool:
-    """Re-form the ring without a member whose missing frame holds up a safe message or a synchronisation; True if so.
+    """Re-form the ring without a member whose missing frame delays a safe message or a sync round; return whether it did.
 
-    Senders are not blocked then, so new frames keep coming and ``_handle_standstill`` sees progress.
+    Senders are not blocked in this case, so new frames keep coming and ``_handle_standstill`` sees progress.
     """
     visits, config, laggard = state.ordering.aru_count, state.config, token.aru_addr
     if visits == 1:

@@ -72,7 +72,10 @@ class RingState:
     health_check: HealthCheck | None = None
     """Present while this node is quarantined."""
     noticed_at: float = -inf
-    """When this node last received a quarantine notice, unless readmitted since. An outage ends the check, but not the hold."""
+    """When this node last received a notice that it is quarantined; reset when it is readmitted.
+
+    It is kept apart from ``health_check`` because an outage ends the health check, but not the quarantine.
+    """
     started_at: float = 0.0
     diagnostics: Diagnostics = field(init=False)
     early_gather: EarlyGather = field(default_factory=EarlyGather)
@@ -94,7 +97,7 @@ class RingState:
     new_members: tuple[int, ...] = ()
     """The members of the ring being formed."""
     recent_rings: deque[RingId] = field(default_factory=lambda: deque(maxlen=8))
-    """The last rings that this node has committed to, installed or not."""
+    """The latest rings for which this node has entered COMMIT, whether or not they were installed."""
     failed_attempts: int = 0
     """Rings since the last installation that lost their token or stalled while being formed."""
     new_members_wait: bool = False
@@ -115,13 +118,13 @@ class RingState:
     """Set after a pause: waiting joins describe an outdated membership."""
     joins_sent: int = 0
     join_counts: dict[bytes, tuple[int, bytes]] = field(default_factory=dict)
-    """The number of joins in the current span and the last join, by the sender id's raw bytes."""
+    """The number of joins in the current ``JOIN_SPAN`` and the last join, keyed by the raw bytes of the sender's id."""
     joins_counted_until: float = 0.0
     retransmits_listed_at: float = -inf
     standstill_since: float = 0.0
     """When the first of the visits counted by ``Ordering.standstill`` occurred."""
     standstill_from: int = 0
-    """The token's sender at that visit."""
+    """The node that sent the token at the time of ``standstill_since``."""
     blocked_since: float = 0.0
     """When the token's seq last advanced during the stall."""
     blocked_seq: int = 0
@@ -130,7 +133,7 @@ class RingState:
 
     def __post_init__(self, stored_sequence: int) -> None:
         node_id, config = self.node_id, self.config
-        # One more than stored, so that joins since this start supersede those of the previous process.
+        # Exceed the stored sequence number, so that this process's joins supersede those of the previous process.
         self.ring_id = RingId(node_id, stored_sequence + 1)
         self.target = node_id
         self.effects = EffectQueue(node_id)
@@ -148,7 +151,10 @@ class RingState:
         self.queue = SortQueue(self.ring_id, (node_id,), node_id, config.first_sequence)
 
     def tests_packet_size(self) -> bool:
-        """Return whether to pad beacons. That can congest a link, so only every third attempt to form a ring does it."""
+        """Return whether to pad beacons to full size.
+
+        Padding can congest a link, so it is used only in every third attempt to form a ring.
+        """
         return self.quarantine.enforcing and self.failed_attempts % 3 == 1
 
     def send_stored_token(self) -> None:

@@ -117,7 +117,7 @@ MCAST: Final = Layout(
 )
 AGREED: Final = 0
 SAFE: Final = 1
-"""Values of ``guarantee``."""
+"""``AGREED`` and ``SAFE`` are the values of an mcast's ``guarantee`` field."""
 _GUARANTEE_AT: Final[int] = MCAST.offsets["guarantee"]
 PACKED: Final = Layout(("version", "H"), ("type", "H"), ("fragmented", "B"), ("continuation", "B"), ("msg_count", "H"))
 """The head of an ordinary mcast's payload; u16 lengths and the chunks follow."""
@@ -225,7 +225,7 @@ def memb_leave(*, sender: int, ring_seq: int, proc: tuple[int, ...], failed: tup
 
 
 EXIT_MARK: Final = 0x45
-"""In the ``encapsulated`` field of a leave, which upstream ignores: the daemon did not shut down cleanly."""
+"""The value of a leave's ``encapsulated`` field that means the daemon did not shut down cleanly. Upstream ignores it."""
 
 
 def exit_notice(*, sender: int, ring_seq: int) -> MembJoin:
