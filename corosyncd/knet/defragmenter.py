@@ -15,10 +15,15 @@ MOST_FRAGMENTS: Final = 254
 MOST_PARTIAL: Final = 32
 """Maximum number of incomplete messages per peer; the oldest is evicted."""
 PARTIAL_WINDOW: Final = 32
-"""An incomplete message is dropped once the newest is further ahead than this. Sequence numbers have 16 bits and are reused,
-so leftover fragments would otherwise complete a later message."""
+"""An incomplete message is dropped once the newest sequence number is more than this far ahead of its own.
+
+Sequence numbers have 16 bits and are reused, so leftover fragments would otherwise complete a later message.
+"""
 PARTIAL_TICKS: Final = 5
-"""It is also dropped after this many heartbeat ticks without a fragment: a receiver can miss a whole sequence cycle."""
+"""An incomplete message is dropped after this many heartbeat ticks without a fragment.
+
+``PARTIAL_WINDOW`` alone is not enough, because a receiver can miss a whole cycle of sequence numbers.
+"""
 _MASK: Final = 0xFFFF
 
 
@@ -95,12 +100,15 @@ class Defragmenter:
                 del self._partial[sequence]
 
     def ping(self, sequence: int, timed: bool) -> None:
-        """Track the sequence number in a ping. A periodic ping reveals a restart; an extra one advances the window."""
+        """Track the sequence number in a ping.
+
+        A periodic (``timed``) ping can reveal a restart. An extra ping advances the duplicate detection window.
+        """
         if timed:
             if sequence == 0 and self._latest:
                 self.forget()
             return
-        if sequence != self._ping_sequence:  # Every link carries a copy.
+        if sequence != self._ping_sequence:  # The same ping arrives on every link, so handle only the first copy.
             self._ping_sequence = sequence
             if not self._data_since_counter:
                 self.forget()

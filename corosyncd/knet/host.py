@@ -24,11 +24,11 @@ class KnetHost:
         self.by_address = {link.address: link for _number, link in sorted(links.items(), reverse=True)}
 
     def reconnects(self, link: Link, eviction: float, now: float) -> bool:
-        """Whether to ping the link on every tick, and to use it from the first pong on.
+        """Return whether to ping the link on every tick and to use it as soon as one pong arrives.
 
-        The ping interval and the pong count keep a flapping link from displacing a good one. If the host has just lost its last
-        link, they would only use up the time that remains until it is evicted, ``eviction`` seconds after it fell silent.
-        After that they apply again: readmitting a flapping host sooner than Corosync would cost a stall that Corosync avoids.
+        The ping interval and the pong count normally keep a flapping link from displacing a good one. If the host has just lost
+        its last link, they would only use up the time that remains until the ring evicts it, ``eviction`` seconds after it fell
+        silent. After that they apply again: readmitting a flapping host sooner than Corosync does would cause extra stalls.
         """
         return not self.active_links and now - link.lost_at < eviction + link.config.ping_interval
 

@@ -68,7 +68,7 @@ class Keyring:
                 self._early.append((now, address, datagram))
 
     def take_early(self, since: float) -> list[tuple[float, str, bytes]]:
-        """Empty the store; return (time, address, packet) for each datagram since ``since`` that the newest key opens."""
+        """Remove all kept datagrams; return (time, address, packet) for those since ``since`` that the newest key decrypts."""
         recent = [each for each in self._early if each[0] >= since]
         self._early.clear()
         crypto = self._keys[max(self._keys)]

@@ -41,7 +41,10 @@ NOTICE_COPIES: Final = 3
 COPY_TICKS: Final = 2
 """Ticks after persistent loss during which the fragments of large messages are sent twice."""
 COPIED_FROM: Final = 8
-"""Fragments from which a message is sent twice. At 5 % loss, that raises the odds for 47 fragments from 9 % to 89 %."""
+"""Minimum number of fragments for a message to be sent twice.
+
+At 5 % packet loss, sending twice raises the chance that a message of 47 fragments arrives from 9 % to 89 %.
+"""
 TARGET: Final = 9
 """Offset of the four-byte target node id in a Totem frame; 0 addresses all nodes."""
 _TO_ALL: Final = bytes(4)
@@ -85,7 +88,7 @@ class Knet(LinkMonitor):
         self._compression = Compression(config.compression, config.compression_threshold, config.compression_level)
         super().configure(config, now)
 
-    # Keys
+    # Key management
 
     def add_key(self, crypto: Crypto | None) -> int:
         """Accept an additional key (None for no encryption) and return its number.
@@ -95,7 +98,7 @@ class Knet(LinkMonitor):
         return self._keyring.add(crypto)
 
     def catch_up(self, now: float) -> None:
-        """After ``add_key``: handle the recent heartbeats that were sealed with that key before it was loaded.
+        """Handle the recent heartbeats that were encrypted with a new key before it was loaded. Call this after ``add_key``.
 
         Upstream nodes switch keys without waiting, and take a link down after as little as one unanswered ping.
         """
@@ -137,7 +140,7 @@ class Knet(LinkMonitor):
         for link in self._links:
             link.clear()
 
-    # Data path
+    # Sending and receiving data
 
     def send(self, frames: list[bytes], target: int = 0, token: bytes | None = None) -> None:
         """Send ``frames`` to every reachable peer, then ``token`` to ``target``."""
@@ -154,8 +157,9 @@ class Knet(LinkMonitor):
         messages = self._seal(messages)
         if self._copy_ticks:
             messages = [packets * 2 if len(packets) >= COPIED_FROM else packets for packets in messages]
-            # Rotate the peer order: an overflowing queue drops the last peers' copies, also of every retransmit. The start is
-            # hashed, since a fixed step can fall in with the pattern of lost tokens and starve one peer indefinitely.
+            # Vary the order of the peers, because an overflowing queue always drops the last peers' copies, including
+            # retransmits. The starting peer comes from a hash: a fixed step can synchronise with the pattern of lost tokens and
+            # starve one peer indefinitely.
             first = crc32(str(self._sequence).encode()) % len(reachable)
             reachable = reachable[first:] + reachable[:first]
         if self._round_robin:
@@ -171,9 +175,9 @@ class Knet(LinkMonitor):
                     self._put(link, "tx_data", packets)
 
     def exit_packets(self, frame: bytes, link: int) -> list[bytes]:
-        """Sealed packets that deliver a short frame at any later time, whatever the sequence number is by then.
+        """Return sealed packets that can deliver a short frame at any later time, whatever the sequence number is by then.
 
-        A counter ping first moves the receiver's duplicate filter half a cycle away from EXIT_SEQUENCE.
+        The first is a ping whose sequence number moves the receiver's duplicate filter half a cycle away from EXIT_SEQUENCE.
         """
         node_id = self.config.node_id
         ping = PING.pack(VERSION, PacketType.PING, node_id, link, bytes(TIME.size), EXIT_SEQUENCE ^ 0x8000, False)
@@ -261,8 +265,8 @@ class Knet(LinkMonitor):
         if not exiting:
             link.refused_at = inf  # The peer's port is evidently open.
         if not host.active_links and not exiting:
-            # Only for an unreachable peer: otherwise a lossy link would come back up with the next message and take the
-            # traffic from a good link.
+            # Bring the link up early only if the peer is unreachable. Otherwise a lossy link would come back up with the next
+            # message and take the traffic from a good link.
             if not link.fast_up():
                 return None
             self._up(host, link, now)

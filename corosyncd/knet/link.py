@@ -15,7 +15,7 @@ from corosyncd.knet.quality import LinkQuality
 TOLERANCE: Final = 10
 """Initial multiplier of a new link's ping timeout (libknet's pong timeout backoff). It decreases by 1 per second."""
 REFUSED: Final = 0.5
-"""Seconds after an ICMP error in which an answered ping keeps the link up: a firewall may reject briefly while it reloads."""
+"""Seconds for which a link stays up after an ICMP error, waiting for a pong. A firewall may reject packets while it reloads."""
 NO_LATENCY: Final = 0xFFFFFFFF
 
 KINDS: Final = ("data", "ping", "pong", "pmtu")
@@ -63,7 +63,7 @@ class Link:
         self.clear()
 
     def configure(self, config: LinkConfig, now: float) -> None:
-        """Apply new settings. Silence that the old ping interval explains does not count against a shorter timeout."""
+        """Apply new settings. If the timeout shrinks, one old ping interval of silence is not counted against it."""
         if config.ping_timeout < self.config.ping_timeout:
             self.seen_at = min(now, self.seen_at + self.config.ping_interval)
         if config != self.config:
@@ -88,7 +88,10 @@ class Link:
 
     @property
     def in_doubt(self) -> bool:
-        """Whether to ping on every tick. At the default interval, a single lost ping would take the link down."""
+        """Whether a ping is unanswered or an ICMP error has arrived, so that the link should be pinged on every tick.
+
+        At the default interval, a single lost ping would otherwise take the link down.
+        """
         return self.connected and (self.refused_at < inf or self.seen_at < self.pinged_at)
 
     def pong(self, sent_at: float, now: float) -> bool:
@@ -106,7 +109,7 @@ class Link:
         return not self.connected and self.pongs > self.config.pong_count and self._up()
 
     def fast_up(self) -> bool:
-        """Bring the link up on one answered ping, as libknet 1.27 does when a message arrives. Returns whether it did."""
+        """Bring the link up after a single pong, as libknet 1.27 does when data arrives; return whether the link came up."""
         return not self.connected and self.pongs > 0 and self._up()
 
     def silent(self, now: float) -> bool:

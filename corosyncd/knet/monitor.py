@@ -57,7 +57,7 @@ class LinkMonitor:
         self.notices: list[LogEvent] = []
         self._logger = make_logger(self._log)
         self.refused_hosts: list[int] = []
-        """Hosts whose port is closed on every link, once for each refusal."""
+        """Hosts whose port is closed on every link, listed once for each ICMP error."""
         self.hosts: dict[int, KnetHost] = {}
         self.next_timer = now
         """When ``handle_timer`` is next due."""
@@ -129,7 +129,7 @@ class LinkMonitor:
                 self._log_mtu(link)
             host.select_active_links(self.config.mode)
             self._update_limits()
-        else:  # Without a key, an authenticated but unencrypted heartbeat merely looks too long.
+        else:  # Keep it for a later key: without its key, an authenticated but unencrypted heartbeat looks too long.
             self._keyring.keep([packet], address, now)
 
     def _reconnects(self, host: KnetHost, link: Link, now: float) -> bool:
@@ -166,7 +166,8 @@ class LinkMonitor:
             self._compare_links(now)
         for host in self.hosts.values():
             for link in host.links.values():
-                if late > TICK and not link.in_doubt:  # This process was paused and sent no pings.
+                # This process was paused and sent no pings, so do not count the pause as silence.
+                if late > TICK and not link.in_doubt:
                     link.seen_at = min(now, link.seen_at + late)
                 if link.silent(now):
                     self._down(host, link, now)
@@ -220,8 +221,8 @@ class LinkMonitor:
     def port_refused(self, number: int, address: str, now: float, *, by_host: bool = True) -> None:
         """Handle an ICMP error for an address: its link goes down unless a pong arrives soon.
 
-        ``by_host`` means that the peer's host itself reported a closed port. That is counted, but proves nothing about its
-        daemon.
+        ``by_host`` means that the peer's host itself reported a closed port. Such a report is counted, but does not prove that
+        the peer's daemon has exited.
         """
         for host in self.hosts.values():
             link = host.links.get(number)
@@ -266,7 +267,7 @@ class LinkMonitor:
         self._payload = min([path.payload for path in paths], default=self._overhead.largest_payload(SMALLEST_PATH))
         self.next_timer = min([self._tick_at, *(path.due for path in paths)])
 
-    # Logging
+    # Logging of link events
 
     def _log(self, event: LogEvent) -> None:
         self.notices.append(event)
@@ -275,7 +276,8 @@ class LinkMonitor:
         return self.config.names.get(link.host, "")
 
     def _log_mtu(self, link: Link) -> None:
-        narrow = link.path.mtu < ETHERNET_MTU - 2 * PRECISE  # The search and the cipher's blocks round down.
+        # Allow a margin, since both the MTU search and the cipher's block size round the result down.
+        narrow = link.path.mtu < ETHERNET_MTU - 2 * PRECISE
         name, mtu = self._name(link), link.path.mtu
         if narrow:
             self._logger.notice("link_mtu_low", node=link.host, name=name, link=link.number, address=link.address, mtu=mtu)
@@ -285,7 +287,8 @@ class LinkMonitor:
     def _unreadable(self, packet: bytes | None, address: str, now: float) -> None:
         link = next((link for link in self._links if link.address == address), None)
         if link is None or link.connected:
-            return  # The transport counts unknown sources, and on a connected link a key change is in progress.
+            # Do not warn: the transport counts unknown sources, and on a connected link the cause is a key change in progress.
+            return
         self._logger.throttled(now, address).warning(
             "crypto_mismatch",
             node=link.host,

@@ -55,9 +55,9 @@ _NUMBERED: Final = [bytes((number, 0)) for number in range(256)]
 """The rest of a fragment's header: its number, and channel 0."""
 PING: Final = Layout(*CONTROL_LAYOUT.fields, ("time", "16s"), ("sequence", "H"), ("timed", "B")).big
 PMTUD: Final = Layout(*CONTROL_LAYOUT.fields, ("size", "2s")).big
-"""``size`` is that of the IP packet, in the prober's byte order."""
+"""A path MTU probe or its reply. ``size`` is the size of the IP packet, in the byte order of the node that probes."""
 TIME: Final = Struct("=qq")
-"""Seconds and nanoseconds; only the pinging node reads them."""
+"""A ping's timestamp in seconds and nanoseconds. Only the node that sent the ping interprets it."""
 
 
 class PacketType(IntEnum):
@@ -92,7 +92,7 @@ class Overhead(NamedTuple):
         return plain + self.salt + self.digest
 
 
-# These read single bytes, which a compiled build does without allocating objects.
+# ``read_common`` and ``read_data`` index single bytes, which a compiled build does without allocating objects.
 def read_common(packet: bytes) -> tuple[int, int]:
     """Return a packet's type and source node id."""
     return packet[_TYPE_AT], packet[_HOST_AT] << 8 | packet[_HOST_AT + 1]

@@ -47,7 +47,7 @@ class PathMtu:
         self._overhead = overhead
         self._verify_timeout = 0.0
         self.usable = True
-        """False while even probes of about the smallest MTU are lost."""
+        """Whether the path carries packets at all. False while even probes close to the smallest MTU are lost."""
         self.mtu = self._arrived = SMALLEST_PATH + self._headers
         """The effective MTU, and the largest confirmed size."""
         self._lost = LARGEST_PACKET + 1
@@ -76,7 +76,8 @@ class PathMtu:
         The probe counts as lost after ``timeout`` seconds or PROBE_TIMEOUT, whichever is longer.
         """
         if self._tries == TRIES:
-            if self._verify_timeout:  # Possibly just loss or a slow peer, so do not rule out this size.
+            # The cause may be ordinary loss or a slow peer, so restart the search instead of ruling out this size.
+            if self._verify_timeout:
                 self.restart(self._overhead, now)
                 return self.probe(now, timeout)
             self.usable = self._size > SMALLEST_PATH + self._headers + PRECISE or self.mtu > self._size

@@ -1,4 +1,4 @@
-"""Finds a link that loses packets while another link to the same host does not, by bursts of ordinary pings."""
+"""Detects a link that loses packets while another link to the same host does not, using bursts of ordinary pings."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ BURST: Final = 8
 LOSSY_BURSTS: Final = 3
 """Consecutive bursts in which a link must lose pings while another loses none."""
 CLEAN_BURSTS: Final = 5
-"""Consecutive bursts without loss after which it is used again."""
+"""Number of consecutive bursts without loss after which a lossy link is used again."""
 HOLD_DOWN: Final = 30.0
 """Seconds after its last loss before a lossy link is tested again."""
 
