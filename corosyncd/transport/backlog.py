@@ -14,10 +14,10 @@ STALL_TIMEOUT: Final = 0.1
 A veth peer or a shaper reports an oversized datagram as a full queue. Dropping it unblocks the tokens and pings after it.
 """
 BACKLOG_LIMIT: Final = 4096
-"""Datagrams per destination."""
+"""Maximum number of queued datagrams per destination."""
 
 Destination = tuple[int, str]
-"""Link number and address."""
+"""A link number and the peer's address on that link."""
 
 
 class SendBacklog:
@@ -47,7 +47,8 @@ class SendBacklog:
             if send(destination, queue[0]):
                 queue.popleft()
                 self._progress_at[destination] = now
-                self.queues[destination] = self.queues.pop(destination)  # Last in line for the next retry.
+                # Move this destination to the end, so that the next retry serves it last.
+                self.queues[destination] = self.queues.pop(destination)
                 if queue:
                     turns.append(destination)
             elif now - self._progress_at[destination] >= STALL_TIMEOUT:

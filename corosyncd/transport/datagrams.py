@@ -38,7 +38,7 @@ TRAIN_SEGMENTS: Final = 60
 RECEIVE_BATCH: Final = 64
 """Maximum number of reads, each of one datagram or one UDP_GRO batch, before the ring processes the frames."""
 ERROR_BATCH: Final = 64
-"""Entries of one socket's error queue read at a time."""
+"""Maximum number of entries read from a socket's error queue at a time."""
 
 TOKEN_TYPE: Final[int] = FrameType.ORF_TOKEN.value
 TYPE_OFFSET: Final[int] = HEADER.offsets["type"]
@@ -142,7 +142,10 @@ def trains(frames: list[bytes], largest_segment: int) -> list[tuple[int, list[by
 
 
 def ends_with_token(train: bytes, segment: int) -> bool:
-    """Return whether a train ends with a token. Reading can stop there: more data is rare, and wakes the event loop."""
+    """Return whether a train ends with a token.
+
+    The caller can then stop reading: more data rarely follows, and it would wake the event loop again.
+    """
     last = (len(train) - 1) // segment * segment if segment else 0
     return last + TYPE_OFFSET < len(train) and train[last + TYPE_OFFSET] == TOKEN_TYPE
 
@@ -227,6 +230,6 @@ def set_traffic_class(sock: socket.socket, traffic_class: int) -> None:
     if sock.family == socket.AF_INET6:
         sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_TCLASS, traffic_class)
         return
-    priority = sock.getsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY)  # IP_TOS overwrites it.
+    priority = sock.getsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY)  # Setting IP_TOS overwrites the priority, so save it first.
     sock.setsockopt(socket.IPPROTO_IP, socket.IP_TOS, traffic_class)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, priority)

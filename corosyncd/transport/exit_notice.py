@@ -21,7 +21,7 @@ from corosyncd.transport.datagrams import bind, socket_address
 SUFFIX: Final = ".exit"
 """Appended to the name of the pid file."""
 LARGEST_FILE: Final = 1 << 20
-"""Bytes; 384 nodes on eight IPv6 links need less than a fifth of this."""
+"""Maximum file size in bytes. The notice for 384 nodes on eight IPv6 links needs less than a fifth of this."""
 
 
 class Route(NamedTuple):
@@ -34,7 +34,7 @@ class Route(NamedTuple):
 
 
 class ExitNotice:
-    """The locked file. Create it before forking any other process of the daemon."""
+    """The locked file that holds the exit notice. Create it before forking any other process of the daemon."""
 
     def __init__(self, path: str) -> None:
         """Replace the file of an earlier run; the caller holds the pid lock. Raises OSError."""
@@ -91,19 +91,19 @@ def _send(descriptor: int) -> None:
     for route in routes:
         family = socket.AF_INET6 if ":" in route.source else socket.AF_INET
         with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as sock:
-            bind(sock, route.source, 0)  # Not the ring's port, which a restarted daemon needs.
+            bind(sock, route.source, 0)  # Use an ephemeral port, because a restarted daemon needs the ring's port.
             for packet in route.packets:
                 for peer in route.peers:
                     with suppress(OSError):
                         sock.sendto(packet, socket_address(peer, route.port))
-    # Only once: upstream re-forms the ring for every leave, even that of a former member.
+    # Empty the file so that the notice is sent only once: upstream re-forms the ring for every leave, even a former member's.
     os.ftruncate(descriptor, 0)
 
 
 def _read(descriptor: int) -> list[Route]:
-    unpacker = Unpacker()  # The tail of a longer, older notice may follow.
+    unpacker = Unpacker()  # Unpack only the first object, since the tail of a longer, older notice may follow it.
     unpacker.feed(os.pread(descriptor, LARGEST_FILE, 0))
     try:
         return [Route(*fields) for fields in next(unpacker)]
     except (StopIteration, TypeError, ValueError):
-        return []  # Empty, or the executive was killed while writing.
+        return []  # The file is empty, or the executive was killed while writing it.

@@ -56,7 +56,7 @@ UNREACHABLE: Final = frozenset({errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EHO
 """ICMP errors that take a link down, besides a closed port (§7.3)."""
 SENT: Final = 0
 FULL: Final = 1
-"""The socket's buffer or the interface's queue has no room."""
+"""The result of a send for which the socket's buffer or the interface's queue has no room."""
 FAILED: Final = 2
 
 
@@ -169,7 +169,7 @@ class KnetTransport:
             set_traffic_class(sock, dscp << 2 or (LOW_DELAY if sock.family == socket.AF_INET else 0))
 
     def set_members(self, members: Mapping[int, str]) -> None:
-        """Keep links only to those ``members`` whose addresses are known from a configuration."""
+        """Keep links only to ``members``, skipping any whose addresses have not appeared in a configuration."""
         self._held.clear()
         self._use(self.knet.config, members)
 
@@ -354,7 +354,7 @@ class KnetTransport:
                 self._largest_segment = min(self._largest_segment, segment - 1)
 
     def _retry(self, destination: Destination, packet: bytes) -> bool:
-        """Retry a datagram of the backlog; False if it must stay there."""
+        """Retry sending a datagram from the backlog; return False if it must stay queued."""
         link, address = destination
         if link not in self._sockets:
             return True

@@ -134,7 +134,7 @@ class UdpTransport(UdpuTransport):
         try:
             fresh = self._open_group()
         except BindError:
-            self._interface = 0  # The address has gone again; retry at the next check.
+            self._interface = 0  # The address has disappeared again; retry at the next check.
             return
         self._close_group()
         self._group = fresh

@@ -270,7 +270,8 @@ class UdpuTransport:
                     sock.send(frame)
                 except OSError as second:
                     if self._should_retry(second) and second.errno not in _REFUSED:
-                        # A missing route, interface or local address, or a firewall. The ring's timeouts handle it.
+                        # The cause is a firewall, or a missing route, interface or local address. The ring's timeouts handle the
+                        # loss.
                         self.counters.send_unreachable += 1
                         self.counters.unreachable_reason = str(second.strerror)
 
