@@ -31,7 +31,7 @@ class ConfigMapOwner:
         self._engines = engines
         self._changed = changed
         self._pending: dict[int, tuple[EngineState, KeysResult, set[str]]] = {}
-        """By confirmation number: the requester, its reply, and the engines that have yet to confirm."""
+        """The pending requests by confirmation number: the requesting engine, its reply, and the engines yet to confirm."""
         self._next_confirm = 1
 
     def publish(self, pairs: Iterable[tuple[str, Value]]) -> None:

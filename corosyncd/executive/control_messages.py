@@ -3,8 +3,8 @@
 On an unencrypted ring, any host on the network can forge a member's frame. A token that counts the frame proves that a member
 sent it (docs/protocol/totem.md §3.7). That takes one more rotation, which does not delay other messages.
 
-A control message that is still unconfirmed when the ring changes is dropped. Its sender withholds its own copy until all members
-have the message, by which time all have seen the proof. If the ring changes first, it resends the message.
+A control message that is still unconfirmed when the ring changes is dropped. The sender withholds its own copy until all members
+have the message, by which time they have all seen that token. If the ring changes first, the sender resends the message.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class ControlMessages:
         self._state = state
         self._in_sync = in_sync
         self.waiting: deque[tuple[int, EngineState, RingMessage]] = deque()
-        """Each entry starts with a sequence number at or after the one at which the message was delivered."""
+        """The withheld messages. Each entry starts with a ring sequence number no lower than that of the message's frame."""
 
     def withhold(self, engine: EngineState, batch: list[RingMessage]) -> list[RingMessage]:
         """Withhold a batch's control messages and return the rest. Sync data is exempt: a failed round is repeated anyway."""
@@ -53,7 +53,11 @@ class ControlMessages:
             engine.deliver([message], state.now)
 
     def ring_changed(self, left: Collection[int]) -> None:
-        """Resend this node's unconfirmed messages, deliver the last ones from or to departed nodes, and drop the rest."""
+        """Handle the messages that are still unconfirmed when the ring changes, according to their ``Unconfirmed`` kind.
+
+        This node's own repeatable messages are resent, final messages from or to departed nodes are delivered, and the rest are
+        dropped.
+        """
         state, dropped_from = self._state, set()
         waiting, self.waiting = self.waiting, deque()
         for _place, engine, message in waiting:

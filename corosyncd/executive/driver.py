@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 DRAIN_READ_LIMIT: Final = 64
 """Maximum number of reads before an expired timer is handled even though datagrams keep arriving."""
 FEW_FRAMES: Final = 2
-"""A token visit with at most this many frames is delivered locally before it is sent."""
+"""If a token visit produces at most this many frames, their messages are delivered locally before the frames are sent."""
 
 
 class Driver:
@@ -61,7 +61,7 @@ class Driver:
         if self._drain_ring(now) or polled or self._user.watches_ring:
             self._run_user(now)
         else:
-            self._arm(now)  # Only a token was forwarded.
+            self._arm(now)  # The ring only forwarded a token, so there is nothing to dispatch.
 
     def ring_ready(self, now: float) -> None:
         """Continue with work that the ring had deferred."""
@@ -74,13 +74,14 @@ class Driver:
         self._drain_sockets(now)
         due = self._ring.next_timer()
         if due is not None and due <= now:
-            self._io.poll_engines(now)  # A paced token waits for their messages.
+            self._io.poll_engines(now)  # Pacing has delayed the token so that it can carry the engines' messages.
             self._ring.handle_timer(now)
         if self._user.next_timer() <= now:
             self._user.handle_timer(now)
         if self.started and self._io.transport_timer() <= now:
             self._io.handle_transport_timer(now)
-            if self._key_change is not None:  # knet's heartbeat timer is frequent enough to drive it.
+            # The key change needs no timer of its own, since knet's heartbeat timer fires often enough.
+            if self._key_change is not None:
                 self._key_change.handle_timer(now)
         self.step(now)
 
@@ -133,7 +134,8 @@ class Driver:
         self._observe(data)
         self._observe(token)
         if len(data.frames) <= FEW_FRAMES and not self._user.synchronising:
-            # Sending wakes the next node's process, which on a shared host takes the CPU while a local client waits.
+            # Deliver locally before sending. A send wakes the next node's process, which on a shared host would take the CPU
+            # while a local client waits.
             self._carry_out(self._ring.deliveries(), now)
             self._io.run_actions(now)
         self._io.send(data.frames, token.node_id, token.frame)

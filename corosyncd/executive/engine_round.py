@@ -32,8 +32,8 @@ class EngineRound:
     def abandon(self, transitional: tuple[int, ...]) -> None:
         """Abort the current round on a transitional configuration, and drop its unsent messages.
 
-        The ring dropped those that were queued when it installed the configuration, but the last deliveries may have produced
-        more.
+        The ring dropped the messages that were queued when it installed the configuration, but the last deliveries may have
+        produced more.
         """
         self._state.ring.withdraw(BARRIER_TAG)
         for service in self._router.services:

@@ -14,7 +14,10 @@ from corosyncd.totem.events import NO_RING, RingId
 from corosyncd.totem.packing import ROUND_TAG
 
 DEATH_LIMIT: Final = 3
-"""The number of deaths within ``DEATH_WINDOW`` that disables an engine or stops the node. Banned clients' crashes are exempt."""
+"""Number of deaths within ``DEATH_WINDOW`` after which an engine is disabled or the node stops.
+
+Crashes caused by a client that is then banned do not count.
+"""
 SYNC_TAG: Final = ROUND_TAG
 """Tag base for sync messages, to which the service id is added. Ordinary messages are tagged with the service id alone."""
 BARRIER_TAG: Final = SYNC_TAG + 64

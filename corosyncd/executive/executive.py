@@ -46,7 +46,7 @@ def refusal_text(load_name: str, reason: str) -> str:
 
 
 class Executive:
-    """One node's executive. ``throttle_delay`` is the longest delay of a token in seconds (a quarter of token_retransmit)."""
+    """One node's executive. ``throttle_delay`` is the maximum token delay in seconds (a quarter of token_retransmit)."""
 
     def __init__(
         self,
@@ -82,7 +82,7 @@ class Executive:
         self._settings_changed = False
         self._ring_started = False
         self._unannounced: tuple[int, ...] = ()
-        """Members of the last transitional configuration. The engines are sent them only if a safe message requires it."""
+        """Members of the last transitional configuration, which are sent to the engines only if a safe message requires it."""
 
     @property
     def ring_id(self) -> RingId:
@@ -200,7 +200,8 @@ class Executive:
         """Apply all keys of a configuration file that was reloaded successfully."""
         self.state.now = now
         self.reloads.apply(keys)
-        self._settings_changed = True  # Even if no key changed: the node count matters too.
+        # Apply the settings even if no key has changed, because they also depend on the number of nodes.
+        self._settings_changed = True
 
     def set_token_timeout(self, seconds: float) -> None:
         """Update the deadlines that derive from the token timeout."""
@@ -220,7 +221,7 @@ class Executive:
         actions, state.actions = state.actions, []
         return actions
 
-    # Engines.
+    # Events and messages from the engines.
 
     def engine_died(self, name: str, reason: str, now: float, by_client: bool = False) -> None:
         """Handle the death of an engine's process or engine link. For ``by_client``, see ``Supervision.died``."""
@@ -243,7 +244,8 @@ class Executive:
         match message:
             case messages.Consumed(size):
                 engine.consumed(size, state.now)
-                if state.ring.token_delay:  # Progress can only end a delay, never start one.
+                # An engine's progress can end a token delay but never start one, so check only while the token is delayed.
+                if state.ring.token_delay:
                     self.flow_control.throttle()
             case messages.KeysConfirmed(confirm):
                 self.keys.confirmed(engine, confirm)
@@ -275,7 +277,8 @@ class Executive:
             case messages.SaveState(saved):
                 engine.saved_state = saved
             case messages.ConnectionChanged(added, values):
-                self._snapshots.forget()  # A client must see its own connection, and no closed ones.
+                # A client that reads the statistics must see its own connection, and no closed connections.
+                self._snapshots.forget()
                 self._connections.changed(engine, added, values)
             case messages.RequestStatistics(token):
                 self._snapshots.request(engine, token, state.now)

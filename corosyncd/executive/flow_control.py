@@ -15,7 +15,7 @@ from corosyncd.link.messages import Credit
 CREDIT_LIMIT: Final = 2 * 1024 * 1024 + 256 * 1024
 """Maximum bytes of NORMAL messages that one engine may have queued: two of the largest messages, plus room for small ones."""
 CREDIT_QUANTUM: Final = 128 * 1024
-"""The smallest credit grant in bytes. It avoids one engine link message per client message."""
+"""The smallest credit grant in bytes, so that the executive need not send a grant for every client message."""
 OUTSTANDING_HIGH_MARK: Final = 8 * 1024 * 1024
 """Bytes of unprocessed deliveries per engine above which the token is delayed."""
 

@@ -32,7 +32,7 @@ from corosyncd.totem.ring import Ring
 LONGEST_WAIT: Final = 0.5
 """The longest time that the token is held for the key to load, as a fraction of the token timeout."""
 USE, FORGET = 1, 2
-"""Announced phases. USE: the sender can decrypt with the new key. FORGET: the sender no longer needs the old key."""
+"""The phases that a node announces. USE: it can decrypt with the new key. FORGET: it no longer needs the old key."""
 
 
 class CryptoKeyChange:
@@ -73,7 +73,7 @@ class CryptoKeyChange:
         """Whether the key in the file is the only one used for encryption and decryption."""
         return self._announced is None
 
-    # The key file.
+    # Reading the key file.
 
     def reading_begins(self) -> None:
         """Record that a read of the file is starting, which covers all reloads delivered so far."""
@@ -136,7 +136,7 @@ class CryptoKeyChange:
     def _members_without(self, mark: bytes) -> list[int]:
         """Return the members that may be unable to decrypt packets encrypted with this key.
 
-        An upstream node does not announce its key. knet infers it from the node's packets.
+        An upstream node does not announce its key, so knet infers the key from the node's packets.
         """
         present = CryptoPhase(FORGET, self._marks[self._knet.key])
         marks = {member: self._announcements.get(member, present).mark for member in self._ring.members}

@@ -74,7 +74,10 @@ class Reloads:
         self._keys.publish([("config.reload_status", int32(1)), *runtime_keys.reload_progress(False, False)])
 
     def refuse(self, problems: Sequence[str]) -> None:
-        """Publish why the file was rejected. From 3.1.9 on, ``corosync-cfgtool -R`` takes its exit status from that key."""
+        """Publish why the file was rejected.
+
+        From 3.1.9 on, ``corosync-cfgtool -R`` reports a failure only if ``config.reload_error_message`` is set.
+        """
         more = f" (and {len(problems) - 1} more in the log)" if len(problems) > 1 else ""
         message = text(problems[0][:MAXIMUM_ERROR_LENGTH].replace("\0", "?") + more)
         self._keys.publish([(runtime_keys.RELOAD_ERROR, message), ("config.reload_status", int32(Status.INVALID_PARAM))])

@@ -29,7 +29,7 @@ _RESOURCE_DEFAULTS: Final = {
     "resources.system.memory_used.poll_period": uint64(PERIOD_MS),
     "resources.system.load_15min.poll_period": uint64(PERIOD_MS),
 }
-"""The engines would keep the last value of a deleted key, so removing one of these from the file resets it."""
+"""Values to which a reload resets these keys if the file omits them, since the engines keep a deleted key's last value."""
 _ADDRESS: Final = re.compile(r"nodelist\.node\.\d+\.ring(\d)_addr")
 _PORT: Final = re.compile(r"totem\.interface\.(\d)\.mcastport")
 

@@ -43,7 +43,7 @@ class Router:
         """By engine name: a callback that sees each message (source, function, body) on delivery, before the engine does."""
 
     def add(self, source: int, body: bytes, mark: int = 0) -> None:
-        """Add a delivered message to its engine's batch. For ``mark``, see ``link.messages.TRANSITIONAL``."""
+        """Add a delivered message to its engine's batch. For the flags in ``mark``, see ``link.messages.TRANSITIONAL``."""
         if len(body) < MINIMUM_MESSAGE:
             self.dropped["short"] += 1
             return
@@ -61,7 +61,7 @@ class Router:
         self._append(engine, source, function, body)
 
     def add_run(self, source: int, run: bytes) -> None:
-        """Add a run to its engine's batch, unsplit unless the executive itself must see the messages."""
+        """Add a run of messages to its engine's batch. The run is split only if the executive must inspect its messages."""
         service, function = _service_and_function(runs.first_header(run))
         engine = self.services.get(service)
         if engine is None or function >= engine.functions or function in engine.control_messages or engine.name in self.watchers:

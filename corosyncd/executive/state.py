@@ -21,7 +21,10 @@ class RingPort(Protocol):
         """The sequence number up to which messages have been delivered."""
 
     def confirmed(self, place: int, *, everywhere: bool) -> bool:
-        """Return whether all messages up to ``place`` provably came from members or, with ``everywhere``, reached them all."""
+        """Return whether the frames up to sequence number ``place`` are proven to come from members.
+
+        With ``everywhere``, also require that all members have received them.
+        """
 
     def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0) -> None:
         """Queue messages for the ring."""
@@ -72,7 +75,7 @@ class ExecutiveState:
         return [engine for engine in self.engines.values() if engine.listening]
 
     def has_absent_engine(self) -> bool:
-        """Return whether a synchronised engine is down, in which case this node sends no barrier."""
+        """Return whether an engine that takes part in synchronisation is down, in which case this node sends no barrier."""
         return any(engine.synchronised and not engine.running for engine in self.engines.values())
 
     def act(self, action: Action) -> None:

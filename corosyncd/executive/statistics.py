@@ -16,10 +16,10 @@ from corosyncd.link.messages import ConnectionChanged, RequestStatistics, Statis
 SNAPSHOT_AGE = 0.1
 """Seconds for which a snapshot is reused."""
 WAITING_LIMIT = 256
-"""Maximum number of requests that wait for a snapshot. Further requests get the previous one."""
+"""Maximum number of requests that wait for a snapshot. Further requests get the previous snapshot."""
 
 CONNECTIONS_LIMIT = 65_536
-"""Maximum connections per engine, which has no more file descriptors than this."""
+"""Maximum number of connections per engine. An engine cannot open more file descriptors than this."""
 _U64 = (1 << 64) - 1
 
 Values = dict[str, Value]

@@ -22,13 +22,13 @@ from corosyncd.totem.events import NO_RING
 PROGRESS_MARGIN: Final = 1.0
 """Seconds that an engine may stall beyond the token and consensus timeouts."""
 READY_LIMIT: Final = 5.0
-"""Seconds that a restarted engine may take to be ready, or the progress limit if that is longer."""
+"""Seconds that a restarted engine may take to become ready. ``progress_limit`` applies instead if it is longer."""
 DEATH_WINDOW: Final = 60.0
 """Seconds within which deaths are counted. The window is extended if DEATH_LIMIT consecutive hangs would not fit."""
 START_LIMIT: Final = 60.0
 """Seconds allowed for the engines' first start, possibly from a slow disk. Time spent waiting for a CPU does not count."""
 STOP_LIMIT: Final = 20.0
-"""Seconds that an engine may take to stop, or the progress limit if that is shorter. The systemd unit allows 30 s in total."""
+"""Seconds that an engine may take to stop, capped by ``progress_limit``. The systemd unit allows 30 s in total."""
 DRAIN_LIMIT: Final = 1.0
 """Seconds that a stopping node waits for the ring to accept any final message, or the token timeout if that is shorter.
 
@@ -37,7 +37,7 @@ This node may itself be stalling the ring, in which case the others cannot conti
 CHECK_PERIOD: Final = 0.25
 """Seconds between checks of the engines. A check that is a whole period late shows that this process was not scheduled."""
 PING_PERIOD: Final = 2.0
-"""Seconds between pings of an idle essential engine: the executive cannot see that clients are waiting for it."""
+"""Seconds between pings of an idle essential engine. Without pings, the executive would not notice that it has hung."""
 EXIT_FATAL: Final = 15
 ESSENTIAL_ENGINES: Final = ("cmap", "cfg", "cpg", "quorum", "votequorum")
 WATCHDOG_ENGINE: Final = "wd"
@@ -80,7 +80,7 @@ class Supervision:
         """The last result of ``_final_messages``."""
         self._exit = Exit(0, "")
 
-    # Startup.
+    # Starting the engines.
 
     def spawn(self, engine: EngineState) -> None:
         """Request a process for an engine, passing it the state that its predecessor saved."""
@@ -90,7 +90,7 @@ class Supervision:
         self._state.act(SpawnEngine(engine.name, engine.saved_state, self._round.has_served))
 
     def ready(self, engine: EngineState) -> None:
-        """Mark an engine as ready. After a restart, redeliver its backlog and, if it is synchronised, re-form the ring."""
+        """Mark an engine as ready. After a restart, redeliver its backlog and, if it has a sync step, re-form the ring."""
         state = self._state
         engine.ready_by = None
         engine.ping_due = state.now + PING_PERIOD
@@ -102,7 +102,8 @@ class Supervision:
             engine.waiting_since = state.now
         state.logger.notice("engine_restarted", engine=engine.name, restarts=engine.deaths_in_all)
         if engine.synchronised:
-            # After the next round its former clients belong to no group, so every node would drop their messages.
+            # Drop the old process's queued messages: after the next round its clients belong to no group, so every node would
+            # discard them.
             state.ring.withdraw(engine.service_id)
             state.ring.force_gather(state.now)
         elif self._round.sync.ring_id != NO_RING:
@@ -176,7 +177,7 @@ class Supervision:
         state.logger.crit("engine_disabled", engine=engine.name, reason=reason)
         self._keys.publish([(f"runtime.engines.{engine.name}.disabled", text(reason))])
         state.act(DisableEngine(engine.name))
-        # An open round may be waiting for the engine, and its peers must resynchronise without it.
+        # A round in progress may be waiting for the engine, and the other nodes must resynchronise without it.
         if engine.synchronised or self._round.sync.in_process:
             engine.synchronised = False
             state.ring.withdraw(engine.service_id)
@@ -193,7 +194,7 @@ class Supervision:
         consensus = integer_of(config_map.get("runtime.config.totem.consensus"), token * 6 // 5)
         return (token + consensus) / 1000 + PROGRESS_MARGIN
 
-    # Timers.
+    # Periodic checks of the engines.
 
     def start(self, now: float) -> None:
         """Start the periodic checks and spawn every engine."""
@@ -251,7 +252,8 @@ class Supervision:
                 reason = f"engine {engine.name} was not ready in time"
                 self._state.act(KillEngine(engine.name, reason))
                 if self._is_optional(engine):
-                    engine.ready_by = now + READY_LIMIT  # Its death is handled like any other.
+                    # Allow time for the process to exit; its death is then handled like any other.
+                    engine.ready_by = now + READY_LIMIT
                 else:
                     self.shutdown(reason, EXIT_FATAL)
         elif not engine.running:
@@ -285,7 +287,7 @@ class Supervision:
         state = self._state
         state.logger.log("notice" if status == 0 else "error", "engines_unloading", status=status, reason=reason)
         self._exit = Exit(status, reason)
-        # Stopping wd disarms the watchdog. After a failure it exits with the executive instead, and the host is reset.
+        # Stopping wd disarms the watchdog. After a failure, let wd exit with the executive instead, so that the host is reset.
         engines = [engine for engine in state.running() if status == 0 or engine.name != WATCHDOG_ENGINE]
         self._stopping = sorted(engines, key=lambda engine: (-engine.priority, engine.service_id))
         self._stop_next()
@@ -327,7 +329,7 @@ class Supervision:
     def _final_messages(self) -> int:
         """Return the number of unsent bytes, plus one if any control message is unconfirmed.
 
-        Such a message may be this node's own, and the other members may not have seen its proof yet.
+        Such a message may be this node's own, and the other members may not yet have seen the token that confirms it.
         """
         engines = self._state.engines.values() if self._is_enabled("system.drain_on_stop") else ()
         return sum(self._state.ring.queued_bytes(engine.service_id) for engine in engines) + bool(self._control_messages.waiting)

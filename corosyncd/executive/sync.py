@@ -10,8 +10,8 @@ A round at one node::
         step (the engine hands over its data) -> BARRIER from all -> activate
     -> complete
 
-Messages count when they are delivered, not when the local engines have caught up. The last barrier therefore switches the ring's
-queues at the same position in the total order on every node.
+Sync messages take effect when they are delivered, not when the local engines have caught up. The last barrier therefore switches
+the ring's queues at the same position in the total order on every node.
 """
 
 from __future__ import annotations
@@ -214,7 +214,7 @@ class Sync:
 
 
 class OverdueRound:
-    """Detects a round that is stalled by silent members, because a forged frame displaced a message or a remote engine hangs."""
+    """Detects a round that stalls on a silent member, as when a remote engine hangs or a forged frame displaced a message."""
 
     def __init__(self, sync: Sync, token_timeout: float, log: Logger) -> None:
         self._log = log
@@ -235,7 +235,7 @@ class OverdueRound:
         self._token_timeout = seconds
 
     def extend(self, seconds: float) -> None:
-        """Extend the deadline by a pause of this process."""
+        """Extend the deadline by the length of a pause of this process."""
         self._since += seconds
 
     def check(self, now: float, may_reform: bool = True) -> bool:
