@@ -64,7 +64,10 @@ def _value(kind: Any, data: Any) -> Value:
 
 
 def _rows(values: dict[str, Value]) -> list[tuple[str, int, bytes]]:
-    """Encode as rows, not as a map: msgpack interns map keys, Python 3.12 never frees them, and each connection adds new ones."""
+    """Encode a mapping as a list of rows rather than as a msgpack map.
+
+    msgpack interns map keys, Python 3.12 never frees interned strings, and each connection adds new keys.
+    """
     return [(name, value.type, value.data) for name, value in values.items()]
 
 
@@ -119,7 +122,7 @@ class Codec:
         }
 
     def encode(self, message: Any) -> bytes:
-        """Encode any message other than the carrier as msgpack."""
+        """Encode a message as msgpack. Ring messages are not encoded this way."""
         kind = type(message)
         writer = _WRITERS.get(kind)
         return pack([self._numbers[kind], *(message if writer is None else writer(message))])

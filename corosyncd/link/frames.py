@@ -5,7 +5,8 @@
 
 An entry of kind CODED contains a message encoded by ``codec``. Any other entry contains a raw ring message. Towards an engine,
 the kind is the message's function and the source is its sender; towards the executive, the kind is its MulticastClass.
-Consecutive ring messages are decoded as one ``Deliver`` or ``Multicast``. If the kind has the RUN bit, the entry holds several.
+Consecutive ring messages are decoded as one ``Deliver`` or ``Multicast``. If the kind has the RUN bit, the entry holds several
+messages.
 
 A frame that is too large for the ring buffer is sent as consecutive parts:
 

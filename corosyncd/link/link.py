@@ -32,7 +32,7 @@ RECEIVE_BYTES: Final = 2 * LARGEST_FRAME
 _PAGE: Final = 4096
 _HEADER_BYTES: Final = -(-HEADER_SIZE // _PAGE) * _PAGE
 _NOTE_OFFSET: Final = 8
-"""Offset of the memory note in the segment's first page. The preceding bytes belong to ``segments``."""
+"""Offset of the ``MemoryNote`` in the segment's first page. The preceding bytes belong to the ``segments`` module."""
 
 
 class LinkBroken(Exception):
@@ -129,7 +129,7 @@ class LinkEnd:
         if WEAKLY_ORDERED and written:
             fence()
         if written and outgoing.user_word:
-            # Clear the flag so that further frames do not ring again while the reader is waking up.
+            # Clear the flag so that further frames do not ring the doorbell again while the reader is waking up.
             outgoing.user_word = 0
             self._ring_doorbell()
         return writer.head() is None
@@ -156,10 +156,7 @@ class LinkEnd:
         return self._incoming.has_news()
 
     def sleep_prepare(self) -> bool:
-        """Request a doorbell for the next frame. Return False instead if a frame is already waiting.
-
-        Raises LinkBroken.
-        """
+        """Ask the peer to ring the doorbell for its next frame; return False instead if a frame is waiting. Raises LinkBroken."""
         incoming = self._incoming
         incoming.user_word = 1
         # The locked instruction keeps the load below from being reordered before the store above.

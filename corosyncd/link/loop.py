@@ -58,7 +58,7 @@ class LinkLoop:
             self._loop.call_soon(self._end, str(error))
 
     def set_polled(self, polled: bool) -> None:
-        """Switch polling on or off. While it is on, the owner calls ``poll`` regularly and the peer skips the doorbell."""
+        """Switch polling on or off. While it is on, the owner calls ``poll`` regularly and the peer rings no doorbell."""
         self._polled = polled
         if not polled and self._descriptor >= 0:
             self._schedule()
@@ -103,7 +103,7 @@ class LinkLoop:
     def _work(self) -> None:
         self._scheduled = None
         end = self.end
-        gone = end.peer_gone  # Sampled first, so that the peer's last frames are read.
+        gone = end.peer_gone  # Read the flag before the frames, so that the peer's last frames are not missed.
         try:
             drained = self._read()
             if self._descriptor < 0:

@@ -19,9 +19,12 @@ RingMessage = tuple[int, int, bytes]
 FUNCTION_MASK: Final = 0xFF
 TRANSITIONAL: Final = 0x100
 INTERRUPTED: Final = 0x200
-"""Flags in the function of a safe message that some members may lack; see ``corosyncd.totem.events.Group``."""
+"""TRANSITIONAL and INTERRUPTED are flags in a ring message's function that mark a safe message that some members may lack.
+
+See ``corosyncd.totem.events.Group``.
+"""
 RUN: Final = 0x400
-"""Marks a function or a MulticastClass whose message is a run of several (``corosyncd.totem.runs``)."""
+"""Flag in a function or MulticastClass: the message is a run of several messages (see ``corosyncd.totem.runs``)."""
 Size = Annotated[int, "bytes, not negative"]
 SNAPSHOT_CONTINUES = -1
 """The value of ``KeysChanged.confirm`` in every part of a snapshot except the last."""
@@ -49,7 +52,10 @@ class Unconfirmed(IntEnum):
     REPEATED = 1
     """The sender resends it."""
     REPEATED_TO_MEMBER = 2
-    """Like REPEATED, unless the node named in the first field has left: that node has complied and may already have rejoined."""
+    """Like REPEATED, unless the node named in the message's first field has left.
+
+    That node has then obeyed the message, and may already have rejoined.
+    """
 
 
 class _Bare:
@@ -70,7 +76,7 @@ class _Bare:
         return f"{type(self).__name__}()"
 
 
-# Both directions.
+# Messages in both directions.
 
 
 class Alive(_Bare):
@@ -103,7 +109,7 @@ class ConnectionChanged(NamedTuple):
     values: dict[str, Value]
 
 
-# To an engine.
+# Messages from the executive to an engine.
 
 
 class Deliver(NamedTuple):
@@ -208,7 +214,7 @@ class Stop(_Bare):
     """
 
 
-# To the executive.
+# Messages from an engine to the executive.
 
 
 class Hello(NamedTuple):
@@ -223,7 +229,10 @@ class Hello(NamedTuple):
     priority: int
     tracked: tuple[str, ...]
     orders: tuple[tuple[int, int], ...]
-    """``Description.control_messages``. The name is sent on the engine link, and an older running executive requires it."""
+    """The engine's ``Description.control_messages``.
+
+    The field keeps its old name because names are sent on the engine link, and an older executive may still be running.
+    """
 
 
 class Ready(_Bare):

@@ -39,7 +39,7 @@ Characters = ctypes.Array[ctypes.c_char]
 
 
 class Segment(Protocol):
-    """The memory of one engine link. ``semaphores`` has the one for the engine's incoming ring first, then the executive's."""
+    """The shared memory of one engine link. ``semaphores`` holds the engine's receive semaphore, then the executive's."""
 
     characters: Characters
     semaphores: tuple[Semaphore, Semaphore]
@@ -114,7 +114,7 @@ class PosixSegment:
 
 
 class SystemVSegment:
-    """A segment based on ``shmget`` and ``semget``. Its key is kept until ``unlink``, since removal breaks semaphores in use."""
+    """A segment based on ``shmget`` and ``semget``. It is not removed until ``unlink``, since removal breaks its semaphores."""
 
     def __init__(self, memory: Any, semaphores: tuple[SystemVSemaphore, SystemVSemaphore]) -> None:
         """Use ``create`` or ``attach``."""
@@ -190,7 +190,8 @@ def sweep(directory: Path = _POSIX_DIRECTORY, seconds: float = math.inf) -> None
     for line in _SYSTEM_V_TABLE.read_text().splitlines()[1:]:
         fields = line.split()
         key, creator = int(fields[0]), int(fields[4])
-        # Engines that are still exiting may have it mapped. A creator in another pid namespace shows as 0.
+        # Check whether the creator is dead, since engines that are still exiting may have the segment mapped. A creator in
+        # another pid namespace shows as 0.
         if key & ~_KEY_MASK == KEY_PREFIX and creator and is_dead(creator):
             with suppress(OSError, sysv_ipc.Error):
                 _remove_system_v(key)
@@ -206,7 +207,7 @@ def _remove_system_v(key: int) -> None:
     memory.detach()
     if memory.cuid != os.geteuid() or not words:
         return
-    for word in filter(None, words):  # Zero if the owner died before creating them.
+    for word in filter(None, words):  # A key is zero if the owner died before creating that semaphore.
         with suppress(FileNotFoundError, sysv_ipc.ExistentialError):
             SystemVSemaphore(_signed(word)).unlink()
     memory.remove()
