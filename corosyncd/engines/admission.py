@@ -35,12 +35,12 @@ class RequestAdmission:
     """Decides whether to admit requests, from the available credit and the synchronisation state.
 
     ``flow`` is the connections' flow-control value: 2 (no multicasts, nothing is read) during synchronisation or while credit is
-    low, otherwise 0. Credit is low from when it falls below a quarter of its peak until it is back at half (upstream: a queue
-    that is 75 % full).
+    low, otherwise 0. Credit counts as low once it falls below a quarter of its peak, until it is back at half. Upstream's
+    equivalent is a queue that is 75 % full.
     """
 
     def __init__(self, description: Description) -> None:
-        """Nothing is admitted, and there is no credit, until the executive grants both."""
+        """Start with admission closed and no credit; the executive changes both later."""
         self._description = description
         self._in_sync = True
         """Whether a synchronisation is in progress, or none has completed yet."""

@@ -62,7 +62,7 @@ class Calls:
         self._tokens: dict[int, Hashable] = {}
         self._next_token = 1
         self._notify = clients.notify
-        # These calls are delegated directly.
+        # These methods are bound directly to those of ``clients``.
         self.respond = clients.respond
         self.notify_in_place = clients.notify_in_place
         self.disconnect = clients.disconnect
@@ -118,7 +118,7 @@ class Calls:
         self.send(messages.Reload(self._expect(token)))
 
     def _expect(self, token: Hashable) -> int:
-        """Return a number that represents the engine's token on the engine link, since a token can be any hashable."""
+        """Register a request's ``token`` and return a number to send in its place, since a token can be any hashable object."""
         number = self._next_token
         self._next_token += 1
         self._tokens[number] = token

@@ -122,7 +122,7 @@ class Client:
         self.uid = uid
         self.gid = gid
         self.orphaned = False
-        """Set before ``client_gone`` if the daemon has disconnected it because another engine died."""
+        """Whether the daemon disconnected the client because another engine died. Set before ``client_gone`` is called."""
         self.state: Any = None
 
 
@@ -159,11 +159,11 @@ class Host(Protocol):
     def multicast(self, function: int, pieces: Sequence[Buffer], kind: MulticastClass = MulticastClass.NORMAL) -> None:
         """Send a ring message: ``pieces`` follow the 16-byte header (id, size) that the host writes.
 
-        Never refused: the host admits requests only while there is credit; see ``credit``.
+        The message is never refused, because the host admits requests only while there is credit; see ``credit``.
         """
 
     def multicast_raw(self, message: bytes, kind: MulticastClass = MulticastClass.NORMAL) -> None:
-        """Send a complete ring message, header included (CPG JOINLIST has a 24-byte one)."""
+        """Send a ring message that already has its header, such as CPG JOINLIST with its nonstandard 24-byte header."""
 
     def credit(self) -> int:
         """Return how many more bytes of NORMAL messages this engine may queue."""
@@ -172,7 +172,7 @@ class Host(Protocol):
         """Reply to the client's pending request, exactly once. Ignored if the client has disconnected."""
 
     def notify(self, client: Client, event: bytes) -> None:
-        """Queue one event for the client, in order. A client past its limit is disconnected and named in the log."""
+        """Queue one event for the client, in order. A client that exceeds its queue limit is disconnected, which is logged."""
 
     def notify_in_place(self, client: Client, pieces: Sequence[Buffer]) -> None:
         """Like ``notify``, but assemble a large event directly in the client's buffer if it fits."""
@@ -294,7 +294,7 @@ class Engine:
         """Handle a ring message, including its header. Called in total order."""
 
     def deliver_transitional(self, source: int, function: int, message: bytes, nodes: tuple[int, ...]) -> None:
-        """Handle a SAFE message that, because the ring has changed, only ``nodes`` are known to have. Calls ``deliver``."""
+        """Handle a SAFE message that, after a ring change, only ``nodes`` are known to have. The default calls ``deliver``."""
         self.deliver(source, function, message)
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
@@ -304,7 +304,7 @@ class Engine:
         """
 
     def reports_quorum(self, request_id: int) -> bool:
-        """Deprecated and never called: every reply waits while the executive is unresponsive."""
+        """Deprecated and never called, because all replies are now delayed while the executive is unresponsive."""
         return False
 
     def client_connected(self, client: Client) -> None:

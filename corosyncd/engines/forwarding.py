@@ -14,7 +14,7 @@ class ForwardingEngine(Engine):
     """An engine that can translate many messages in one call.
 
     Both methods are shortcuts without side effects: the host sends what they return. They stop at the first message that needs
-    anything else, and the host passes that one to ``request`` or ``deliver``.
+    more than a translation, and the host passes that message to ``request`` or ``deliver``.
     """
 
     def to_ring(self, client: Client, requests: list[bytes]) -> tuple[list[bytes], MulticastClass]:

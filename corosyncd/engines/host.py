@@ -61,7 +61,7 @@ class EngineHost:
         """``log`` receives the engine's log events. Without a ``machine``, all operations on ``host.machine`` fail."""
         self.description = engine.description
         self.write: Callable[[], None] = lambda: None
-        """Writes events and frames before the turn ends; the driver sets it."""
+        """Callback, set by the driver, that writes the pending events and frames without waiting for the end of the turn."""
         self.calls = Calls(self.description, node_id, machine or Machine(), writer, clients, log)
         self.logger = self.calls.logger
         self.decode_errors = DecodeErrors(engine.description.name, self.logger)
@@ -116,7 +116,7 @@ class EngineHost:
             self._engine.timer(token)
         self._apply_flow()
 
-    # Clients.
+    # Client connections and requests.
 
     def allowed(self, uid: int, gid: int | None) -> bool:
         """Return whether the map authorises this user or group. If ``gid`` is None, only the user is checked."""
@@ -375,5 +375,5 @@ class EngineHost:
 
 
 def _is_done(step: Callable[[], object]) -> bool:
-    """Run a sync step and coerce its result. Compiled code would reject a loadable engine's result unless it is a bool."""
+    """Run a sync step and convert its result to bool, since compiled code would reject any other type from a loadable engine."""
     return bool(step())

@@ -18,7 +18,7 @@ VALIDITY: Final = 0.25
 
 
 class ExecutiveLiveness:
-    """Pings the executive only on demand, so an idle engine never wakes up for it and a busy one never needs to."""
+    """Pings the executive only on demand, so that an idle engine never wakes up to ping and a busy engine never needs to."""
 
     def __init__(self, send: Callable[[Ping], None], resume: Callable[[], None]) -> None:
         """``resume`` is called when clients that had to wait can be served."""

@@ -1,4 +1,4 @@
-"""The host as a loadable engine sees it.
+"""A wrapper around the host that converts a loadable engine's arguments to their declared types.
 
 Compiled code enforces type annotations at run time and pure Python does not, so an engine that passes a ``bytearray`` for
 ``bytes`` would work in one build only. This module is never compiled, and converts the arguments first. Built-in engines are
@@ -20,7 +20,8 @@ RENAMED: Final = {"keep": "save_state", "room": "credit", "sync_step_done": "syn
 
 
 def _bytes(data: Buffer) -> bytes:
-    return data if type(data) is bytes else memoryview(data).tobytes()  # bytes(5) would accept a number
+    # Use memoryview to reject an integer, which bytes() would accept as a length.
+    return data if type(data) is bytes else memoryview(data).tobytes()
 
 
 def _unchanged(value: object) -> object:

@@ -39,7 +39,7 @@ def publish(host: Host, *pairs: tuple[str, Value]) -> None:
 
 
 def poll_period(host: Host, prefix: str, default: int) -> int:
-    """Return a resource's poll period in milliseconds, or ``default`` if it is unset or invalid. An invalid one is logged.
+    """Return a resource's poll period in milliseconds, or ``default`` if it is unset or invalid. Invalid values are logged.
 
     Upstream accepts only strings for some resources and only u64 for others; here any numeric value is accepted.
     """

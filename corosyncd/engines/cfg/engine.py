@@ -56,7 +56,7 @@ class CfgEngine(Engine):
         title="corosync configuration service",
         functions=len(Function),
         requests=len(Request),
-        # Not TRACKSTART: a tracker can veto a shutdown, and counts as a cluster manager.
+        # TRACKSTART is not open to read-only clients: a tracker can veto a shutdown, and counts as a cluster manager.
         reading=frozenset({Request.RING_STATUS_GET, Request.GET_NODE_ADDRS, Request.LOCAL_GET, Request.NODE_STATUS_GET}),
         flow_controlled=frozenset(
             set(Request) - {Request.GET_NODE_ADDRS, Request.LOCAL_GET, Request.REOPEN_LOG_FILES, Request.NODE_STATUS_GET}
@@ -66,7 +66,7 @@ class CfgEngine(Engine):
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
-        """There is no state to restore: a restart disconnects all clients, which cancels any shutdown vote."""
+        """Start with empty state. A restart disconnects all clients, which cancels any shutdown vote."""
         super().__init__(host, saved_state)
         self._connections: dict[Client, CfgConnection] = {}
         self._vote: Vote | None = None
@@ -88,7 +88,7 @@ class CfgEngine(Engine):
             Request.TRACKSTOP: (messages.TrackstopRequest, self._trackstop),
         }
 
-    # Clients.
+    # Client connections and requests.
 
     def client_connected(self, client: Client) -> None:
         client.state = self._connections[client] = CfgConnection(client)
@@ -109,7 +109,7 @@ class CfgEngine(Engine):
         if any(change.name == CPG_DEATHS for change in changes):
             for connection in list(self._connections.values()):
                 if connection.tracks:
-                    connection.tracks = False  # The client is expected back, so CLUSTER_MANAGER stays set.
+                    connection.tracks = False  # The client is expected to reconnect, so CLUSTER_MANAGER stays set.
                     self.host.disconnect(connection.client, "the cpg engine has died")
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
@@ -130,7 +130,7 @@ class CfgEngine(Engine):
         connection.open_requests -= 1
         self.host.respond(connection.client, response)
 
-    # Nodes and links.
+    # Requests for node and link status.
 
     def _with_link_states(self, connection: CfgConnection, answer: Callable[[Mapping[str, Value]], bytes]) -> bytes | None:
         """Build a reply with ``answer``. With knet, defer it until the statistics that hold the link states arrive."""
@@ -189,7 +189,7 @@ class CfgEngine(Engine):
         self.host.multicast_raw(encode(KillNode(request.nodeid, request.reason)))
         return status_response(Response.KILL_NODE)
 
-    # Reload and logs.
+    # Requests to reload the configuration and reopen the logs.
 
     def _reload_config(self, connection: CfgConnection, request: messages.ReloadConfigRequest) -> None:
         """Request a reload on all nodes. The client's reply is the local node's result."""
@@ -224,7 +224,7 @@ class CfgEngine(Engine):
         self.host.reopen_logs()
         return status_response(Response.REOPEN_LOG_FILES)
 
-    # Shutdown.
+    # Shutdown requests and the shutdown vote.
 
     def _try_shutdown(self, connection: CfgConnection, request: messages.TryShutdownRequest) -> bytes | None:
         if request.flags not in set(ShutdownFlag):
@@ -284,7 +284,7 @@ class CfgEngine(Engine):
     def timer(self, token: Hashable) -> None:
         """End the shutdown vote, counting missing replies as vetoes.
 
-        Late voters are not notified. Corosync tries to, but its event never reaches them, so clients cannot depend on it.
+        Late voters are not notified. Corosync tries to notify them, but its event never arrives, so clients cannot depend on it.
         """
         if self._vote is not None:
             self._vote.expire()
@@ -328,7 +328,8 @@ class CfgEngine(Engine):
             # Nodes act only on their own phase messages, and this engine sends none. Just validate it.
             wire.decode(CryptoPhase, message)
         elif function == Function.RING_REENABLE:
-            if len(message) >= layout(ReloadReport).size:  # The obsolete message is shorter.
+            # Ignore the obsolete message with the same function number, which is shorter.
+            if len(message) >= layout(ReloadReport).size:
                 self._reports.delivered(source, wire.decode(ReloadReport, message))
         else:
             raise ValueError(f"unknown cfg function {function}")

@@ -24,7 +24,7 @@ class ReloadReports:
     """Sends this node's reports and publishes those of all nodes."""
 
     def __init__(self, host: Host) -> None:
-        """A restarted engine ignores the reports of a reload that began before it."""
+        """Start with no reload in progress, so that a restarted engine ignores the reports of an earlier reload."""
         self._host = host
         self._latest: Reload | None = None
         self._reporters: set[int] = set()
@@ -38,7 +38,7 @@ class ReloadReports:
         self._send(reload, ReloadState.READING, "")
 
     def finish(self, reload: Reload, status: int) -> None:
-        """Report this node's result. The executive has published the details before it replied."""
+        """Report this node's result, with the details that the executive has already published in the map."""
         state, key = (ReloadState.APPLIED, RELOAD_SUMMARY) if status == Status.OK else (ReloadState.REFUSED, RELOAD_ERROR)
         self._send(reload, state, text_of(self._host.key(key)))
 

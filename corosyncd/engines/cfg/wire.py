@@ -17,7 +17,7 @@ class Function(IntEnum):
     """Ring message functions of the service."""
 
     RING_REENABLE = 0
-    """Obsolete. Corosync 3 ignores it silently, so it can carry a ``ReloadReport`` through a mixed ring."""
+    """An obsolete function. Corosync 3 silently ignores it, so corosyncd uses it to send a ``ReloadReport`` on a mixed ring."""
     KILL_NODE = 1
     SHUTDOWN = 2
     RELOAD_CONFIG = 3

@@ -40,9 +40,12 @@ REQUESTS_WAITING = 32
 REFRESH_SECONDS = 1.5
 """The interval at which tracked statistics are checked for changes."""
 LISTED_SECONDS = 1.0
-"""How long a get may use the cached statistic that an iteration has just returned."""
+"""Seconds for which a get request may use the cached statistic that an iteration has just returned."""
 REUSE_SECONDS_PER_KEY = 50e-6
-"""A snapshot serves reads for a time proportional to its cost, so reading every key takes a constant number of snapshots."""
+"""Seconds per key for which a statistics snapshot is reused.
+
+The time grows with the snapshot's cost, so that reading every key takes a constant number of snapshots.
+"""
 GET_BUFFER_MAX = 1048576 - 40
 """The largest get buffer for which the padded reply still fits a client's ring buffer."""
 
@@ -116,7 +119,7 @@ class CmapEngine(Engine):
         """Index the keys of the map replica."""
         self._names = [name for name, _ in self.host.keys("")]
 
-    # Clients.
+    # Client connections and requests.
 
     def client_connected(self, client: Client) -> None:
         client.state = CmapConnection(client)
@@ -176,10 +179,7 @@ class CmapEngine(Engine):
         self._notifier.afterwards(connection.client.account, lambda: self._answer(connection, response))
 
     def _ask_statistics(self, connection: CmapConnection, answer: WithStatistics) -> None:
-        """Queue a request for the next snapshot.
-
-        One that is already in progress could predate the client's reset of a counter.
-        """
+        """Queue a request for the next snapshot, since a snapshot in progress could predate the client's reset of a counter."""
         self._asking.append((connection, answer))
         self._request_statistics()
 
@@ -192,7 +192,7 @@ class CmapEngine(Engine):
             self._outdated_since_asked = False
             self.host.request_statistics(_ASK)
 
-    # Keys.
+    # Requests that read and change keys.
 
     def _set(self, connection: CmapConnection, request: messages.SetRequest) -> bytes | None:
         if connection.map is Map.STATS:
@@ -225,7 +225,7 @@ class CmapEngine(Engine):
             return None
         return _get_response(self.host.key(request.key), request.room)
 
-    # Iterations.
+    # Requests that iterate over keys.
 
     def _iteration_initialize(self, connection: CmapConnection, request: messages.IterationRequest) -> bytes | None:
         if len(connection.iterations) >= ITERATIONS_OF_ONE_CLIENT:
@@ -261,7 +261,7 @@ class CmapEngine(Engine):
             self._iterations[connection.map].give_back(connection.client.account)
         return status_response(Response.ITERATION_FINALIZE, Status.OK if known else Status.BAD_HANDLE)
 
-    # Trackers.
+    # Tracking of key changes.
 
     def _track_add(self, connection: CmapConnection, request: messages.TrackAddRequest) -> bytes:
         flags = request.kind
@@ -305,7 +305,7 @@ class CmapEngine(Engine):
             if change.name == CONFIG_VERSION:
                 self._send_version(MulticastReason.NEW_CONFIG_VERSION, MulticastClass.NORMAL)
 
-    # Statistics.
+    # Access to the statistics map.
 
     def statistics(self, token: Hashable, values: Mapping[str, Value]) -> None:
         """Handle a statistics snapshot that was requested for clients or for trackers."""
@@ -322,7 +322,7 @@ class CmapEngine(Engine):
         self._request_statistics()
 
     def connection_changed(self, added: bool, values: Mapping[str, Value]) -> None:
-        """Report a connection's statistics keys immediately, since a short-lived client could fall between refreshes."""
+        """Report a connection's statistics keys immediately, since a short-lived client could come and go between refreshes."""
         if self._tracking[Map.STATS]:
             for name, value in values.items():
                 sides = (value, NO_VALUE) if added else (NO_VALUE, value)

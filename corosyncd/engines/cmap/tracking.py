@@ -23,7 +23,7 @@ NOTIFICATIONS_OF_ONE_USER = 1 << 20
 """The limit on a user's notification backlog. Beyond it, that user's tracking clients are disconnected."""
 _NOT_COMPARED = ("stats.ipcs.service", "stats.schedmiss.")
 _SEARCH_BYTES = 1024
-"""The cost of finding a change's trackers, charged to the notifier's byte budget."""
+"""The cost of finding a change's trackers, expressed in bytes so that it can be charged to the notifier's budget."""
 
 
 class Tracking:
@@ -84,9 +84,7 @@ class Tracking:
             self._notifier.send()
 
     def _notify(self, trackers: Trackers, change: tuple[int, str, Value, Value], last: int) -> Iterator[int]:
-        """Notify the remaining trackers that existed when the change happened (handles up to ``last``), yielding each step's
-        cost.
-        """
+        """Notify the trackers that existed at the time of the change (handles up to ``last``), yielding the cost of each step."""
         event, name, new, old = change
         yield _SEARCH_BYTES
         notification = b""

@@ -36,7 +36,7 @@ _OK: Final = int(Status.OK)
 
 
 def to_ring(connection: CpgConnection, node_id: int, requests: list[bytes]) -> tuple[list[bytes], MulticastClass]:
-    """Return the ring messages for the leading MCAST requests that have the same guarantee, and their class."""
+    """Translate the leading MCAST requests that share a guarantee; return the ring messages and their ``MulticastClass``."""
     bodies: list[bytes] = []
     if not connection.sends:
         return bodies, MulticastClass.NORMAL

@@ -47,7 +47,10 @@ _FRAGMENTS: Final = frozenset(Fragment)
 _COPIED_ONCE: Final = 4096
 """The size from which a memoryview is cheaper than copying a slice."""
 _IN_PLACE: Final = 64 * 1024
-"""The size from which a separate wake-up is cheaper than a copy. With several receivers, one shared copy is queued instead."""
+"""The size from which a message is written directly into the client's buffer, as an extra wake-up is cheaper than a copy.
+
+With several receivers, one shared copy is queued instead.
+"""
 
 # Error responses are complete structures, because the C libraries read the other fields before checking the status.
 _REFUSED_NAME: Final[dict[int, bytes]] = {
@@ -89,7 +92,8 @@ class CpgEngine(ForwardingEngine):
         one_way=frozenset({Request.MCAST}),
         synchronised=True,
         tracked=(*rejoin.TRACKED, *tracing.TRACKED),
-        confirms_lazily=True,  # After a restart it ignores all messages until its first synchronisation.
+        # Lazy confirmation is safe: a restarted cpg engine ignores all messages until its first synchronisation.
+        confirms_lazily=True,
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
@@ -125,7 +129,7 @@ class CpgEngine(ForwardingEngine):
         if any(change.name.startswith(tracing.TRACKED) for change in changes):
             self._tracer.configure()
 
-    # Clients.
+    # Client connections and requests.
 
     def client_connected(self, client: Client) -> None:
         """Create the state of a new client, which belongs to no group yet."""
@@ -154,7 +158,7 @@ class CpgEngine(ForwardingEngine):
         self.host.respond(client, response)
 
     def to_ring(self, client: Client, requests: list[bytes]) -> tuple[list[bytes], MulticastClass]:
-        """Translate the leading MCAST requests, unless each must be logged."""
+        """Translate the leading MCAST requests in one batch, unless tracing requires each request to be logged."""
         if self._tracer.trace:
             return [], _NORMAL_CLASS
         return batches.to_ring(client.state, self.host.node_id, requests)
@@ -198,7 +202,10 @@ class CpgEngine(ForwardingEngine):
         return status_response(Response.PARTIAL_MCAST, status)
 
     def _send_fragment(self, connection: CpgConnection, request: messages.PartialMcastRequest) -> int:
-        """Multicast a fragment. A membership change since the first fragment aborts the message, as receivers would disagree."""
+        """Multicast a fragment of a large message.
+
+        The message is aborted if the membership has changed since its first fragment, as receivers would otherwise disagree.
+        """
         if not connection.sends:
             return Status.NOT_EXIST
         if request.fragment not in _FRAGMENTS or len(request.data) > min(request.total, ATOMIC_MESSAGE_LIMIT):
@@ -388,7 +395,7 @@ class CpgEngine(ForwardingEngine):
         for client in group.receivers:
             self.host.notify(client, event)
 
-    # Synchronisation.
+    # Synchronisation after a configuration change.
 
     def configuration_changed(self, transitional: tuple[int, ...], members: tuple[int, ...], ring_id: RingId) -> None:
         """Start a round. Ring messages are processed from the first round onwards."""

@@ -65,7 +65,7 @@ class Round:
         return sorted(by_group.items())
 
     def zombies(self, known: ProcessList, own_node: int) -> list[tuple[int, int, bytes]]:
-        """Return the remote processes that no join list mentions. They exited while this node was out of contact."""
+        """Return the remote processes that no join list mentions, which exited while this node was out of contact."""
         alive = {(source, pid, name) for source, entries in self._join_lists.items() for pid, name in entries}
         return [process for process in known if process[0] != own_node and process not in alive]
 
@@ -80,11 +80,12 @@ class Membership:
         self.processes = ProcessList()
         # Connections that get events, in order of arrival.
         self._connections: dict[int, CpgConnection] = {}
-        # Local processes, from the accepted join until the leave is delivered. The client may have disconnected by then.
+        # The connection of each local process, from when its join is accepted until its leave is delivered. The client may have
+        # disconnected by then.
         self._claims: dict[tuple[int, bytes], CpgConnection] = {}
         self._round: Round | None = None
         self._members: tuple[int, ...] = ()
-        # The subset of ``_members`` present in every transitional configuration since, including those of aborted rounds.
+        # The nodes of ``_members`` that have been in every later transitional configuration, including those of aborted rounds.
         self._transitional: frozenset[int] = frozenset()
         self._ring_id: RingId = NO_RING
 
@@ -104,7 +105,7 @@ class Membership:
         """Multicast a join and return the status for the client. The join takes effect on delivery."""
         claim = self._claims.get((request.pid, request.group))
         if claim is not None and claim is not connection:
-            # If the claiming connection is no longer listening, its leave is pending.
+            # If the connection that holds this pid and group is no longer listening, its leave is pending.
             return Status.EXIST if claim.listening else Status.TRY_AGAIN
         replaces_itself = request.pid in self.drop_former(request.group)
         if claim is None and not replaces_itself and (self._host.node_id, request.pid, request.group) in self.processes:
@@ -153,14 +154,17 @@ class Membership:
             connection.enter(State.LEAVE_STARTED)
 
     def drop_former(self, group: bytes | None = None) -> list[int]:
-        """Multicast leaves for the members that ``Rejoin`` holds in one group, or in all, and return their process ids."""
+        """Multicast leaves for the former members that ``Rejoin`` retains in one group, or in all groups; return their pids."""
         former = self._rejoin.release(group)
         for pid, name in former:
             self._send_leave(name, pid, Reason.PROCESS_DOWN)
         return [pid for pid, _ in former]
 
     def _send_leave(self, name: bytes, pid: int, reason: int) -> None:
-        """Multicast a leave, always as NORMAL: if it overtook the round, the join list just sent would still name the process."""
+        """Multicast a leave.
+
+        It is always sent as NORMAL: if it overtook the current round, the join list just sent would still name the process.
+        """
         self._rejoin.leaving((pid, name))
         self._host.multicast(Function.PROCESS_LEAVE, (wire.encode_process(name, pid, reason),), MulticastClass.NORMAL)
 
@@ -199,7 +203,8 @@ class Membership:
         connection = self._claims.get((pid, name))
         if connection is None:
             return
-        if connection.state is State.JOIN_STARTED:  # Otherwise the client has since left, and its leave will follow.
+        # In any other state, the client has since asked to leave, and that leave will be delivered next.
+        if connection.state is State.JOIN_STARTED:
             connection.enter(State.JOINED)
             self._rejoin.joined((pid, name))
         receivers = self.processes.groups[name].receivers
@@ -264,7 +269,7 @@ class Membership:
     def _totem_event(self) -> bytes:
         return encode(TotemConfiguration(self._ring_id.representative, self._ring_id.sequence, self._members))
 
-    # Synchronisation.
+    # Synchronisation after a configuration change.
 
     def begin_round(self, transitional: tuple[int, ...], members: tuple[int, ...], ring_id: RingId) -> None:
         """Start a round. A member of the last activated ring counts as departed if any configuration since has lacked it.

@@ -25,7 +25,7 @@ TRACKED: Final = (CLUSTER_MANAGER, *_TIMEOUTS)
 
 
 class Rejoin:
-    """Holds the former members, and saves the current ones for this engine's successor."""
+    """Keeps former members in their groups, and saves the current members for the engine's next process."""
 
     def __init__(self, host: Host, saved_state: bytes | None) -> None:
         self._host = host
@@ -45,21 +45,21 @@ class Rejoin:
         self._save()
 
     def keeps(self, member: Member) -> bool:
-        """Hold a member that was disconnected by another engine's death, and return whether it is held."""
+        """Keep a member in its group after another engine's death has disconnected it; return whether it is kept."""
         if not self._hold([member]):
             return False
         self.leaving(member)
         return True
 
     def restore(self) -> list[Member]:
-        """Hold and return the members from before this engine's own death. Only the first call returns any."""
+        """Keep the members from before this engine's own death in their groups, and return them. Later calls return nothing."""
         former = [] if self._restored else self._saved
         self._restored = True
         self._save()
         return former if former and self._hold(former) else []
 
     def release(self, group: bytes | None = None) -> list[Member]:
-        """Stop holding the members of one group, or of all groups, and return them."""
+        """Stop keeping the former members of one group, or of all groups, and return them."""
         released = [member for member in self._held if group in (None, member[1])]
         self._held = [member for member in self._held if group not in (None, member[1])]
         return released

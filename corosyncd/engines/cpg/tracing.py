@@ -18,7 +18,10 @@ from corosyncd.log import settings
 from corosyncd.log.levels import Priority
 
 TRACKED: Final = (settings.PREFIX, "nodelist.", RESOLVED)
-"""``runtime.members.`` also has the addresses, but tracking it would cost messages at every membership change."""
+"""The key prefixes that the tracer needs.
+
+``runtime.members.`` also has the node addresses, but tracking it would cost messages at every membership change.
+"""
 _ESCAPES: Final = {code: f"\\x{code:02X}" for code in range(256) if not 0x20 <= code < 0x7F} | {ord("\\"): "\\\\"}
 
 

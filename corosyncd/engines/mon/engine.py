@@ -49,7 +49,7 @@ class MonEngine(Engine):
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
-        """There is no saved state: a restarted engine starts from scratch."""
+        """Create the engine. It saves no state, so a restarted engine starts from scratch."""
         super().__init__(host, saved_state)
         self._resources = [
             Resource("memory_used", host.machine.memory_used, ValueType.INT32, ValueType.UINT32),

@@ -43,7 +43,7 @@ class PloadEngine(Engine):
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
-        """A restarted engine does not resume a test that was in progress."""
+        """Create an idle engine. A restarted engine does not resume a test that was in progress."""
         super().__init__(host, saved_state)
         self._test: Start | None = None
         self._message = b""

@@ -29,5 +29,5 @@ class Start(NamedTuple):
 
 
 def load_message(size: int) -> bytes:
-    """Build a test message of ``size`` bytes, or just a header. As in Corosync, its size field is too large by one header."""
+    """Build a test message of ``size`` bytes (at least a header). As in Corosync, its size field is one header too large."""
     return header(SERVICE_ID, Function.MCAST, HEADER_SIZE + size) + bytes(max(0, size - HEADER_SIZE))

@@ -51,8 +51,8 @@ class QuorumEngine(Engine):
         """``saved_state`` has the last decision, so that a restarted engine does not announce the quorum as new."""
         super().__init__(host, saved_state)
         self._decision, self._last_synced = decision.decode(saved_state) if saved_state is not None else (Decision(), ())
+        # The last synchronised members that have stayed through every ring change since, including those of aborted rounds.
         self._transitional = frozenset(self._last_synced)
-        # _transitional holds the synchronised members that have stayed through every ring change since, even aborted rounds.
         self._has_provider = False
         self._change = MembershipChange(self._last_synced, (), ())
         self._ring_id = self._decision.ring_id

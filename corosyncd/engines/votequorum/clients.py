@@ -143,7 +143,7 @@ class Device:
         return None if name == self.name else Status.INVALID_PARAM
 
     def client_gone(self, client: Client) -> None:
-        """Cancel the client's pending registration. A completed one outlives its client.
+        """Cancel the client's pending registration. A completed registration outlives its client.
 
         If an engine's death disconnected the polling client, its vote lapses immediately.
         """

@@ -62,7 +62,7 @@ class Settings:
     initial_tie_breaker: TieBreaker
     """The tie breaker as configured at startup.
 
-    Each reload starts from it, since an odd vote total disables it only temporarily.
+    Each reload starts from this value, since an odd vote total disables the tie breaker only temporarily.
     """
     waiting_follows_two_node: bool
     """Whether wait_for_all is unset, and therefore follows two_node."""
@@ -144,7 +144,7 @@ class _Reader:
         self._check_sums(settings, nodelist)
         return settings
 
-    # Reading ----------------------------------------------------------------------------------------------------------------
+    # Reading the settings ---------------------------------------------------------------------------------------------------
 
     def _number(self, name: str, default: int) -> int:
         number = integer_of(self._keys.key(name), default)
@@ -213,7 +213,7 @@ class _Reader:
             return TieBreaker.NONE, ()
         return TieBreaker.LIST, nodes
 
-    # Checks -----------------------------------------------------------------------------------------------------------------
+    # Consistency checks -----------------------------------------------------------------------------------------------------
 
     def _two_node(self, device_configured: bool) -> bool:
         two_node = self._flag("quorum.two_node")
@@ -293,7 +293,7 @@ class _Reader:
 
 
 def too_many_votes() -> str:
-    """Return the reason for rejecting a vote total that Corosync would accept but overflow on."""
+    """Return the error message for a vote total whose quorum overflows in Corosync, which accepts it nonetheless."""
     return f"more than {LARGEST_VOTE_SUM} votes need a quorum that does not fit the 8 bits in which upstream nodes store it"
 
 

@@ -48,7 +48,7 @@ class SavedState:
 
     def encode(self) -> bytes:
         """Serialise the state as JSON."""
-        # Not asdict: its deep copy of every node, after every node's message, would dominate a synchronisation.
+        # Avoid dataclasses.asdict: its deep copy of every node, after every node's message, would dominate a synchronisation.
         return json.dumps(self, default=lambda item: {name: getattr(item, name) for name in item.__dataclass_fields__}).encode()
 
     @classmethod
@@ -103,7 +103,7 @@ class VoteQuorumEngine(Engine):
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
-        """The components are created in ``start``, once the configuration is available."""
+        """Create the engine. Its components are created in ``start``, once the configuration is available."""
         super().__init__(host, saved_state)
         self._saved = saved_state
         self._last_saved: SavedState | None = None
@@ -172,7 +172,10 @@ class VoteQuorumEngine(Engine):
         self._publish_and_save()
 
     def sync_process(self) -> bool:
-        """Multicast our votes, then our device's, since peers must know a node first. A live device delays the barrier."""
+        """Multicast this node's votes and then its device's, since peers must know a node before they accept its device.
+
+        If the device is alive, the step completes only once it has polled or timed out.
+        """
         self._vote_count.send_own_info(MulticastClass.SYNC)
         self._extra_info.synchronise()
         self._vote_count.send_device_info(MulticastClass.SYNC)
@@ -217,7 +220,7 @@ class VoteQuorumEngine(Engine):
             self._device.timed_out()
         self._publish_and_save()
 
-    # Clients ----------------------------------------------------------------------------------------------------------------
+    # Client connections and requests ----------------------------------------------------------------------------------------
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
         self._library.answer(client, request_id, body)
@@ -229,10 +232,10 @@ class VoteQuorumEngine(Engine):
         self._device.client_gone(client)
         self._extra_info.client_gone(client)
 
-    # Configuration ----------------------------------------------------------------------------------------------------------
+    # Changes to the settings ------------------------------------------------------------------------------------------------
 
     def keys_changed(self, changes: list[KeyChange]) -> None:
-        """Handle cancel_wait_for_all and changed settings. During a reload the keys are inconsistent, so wait for its end."""
+        """Handle cancel_wait_for_all and changed settings. During a reload the keys are inconsistent, so wait until it ends."""
         names = {change.name for change in changes}
         if CANCEL_WAITING_KEY in names and integer_of(self.host.key(CANCEL_WAITING_KEY), 0):
             self.host.change_keys([KeyOperation("set", CANCEL_WAITING_KEY, uint8(0), permission=False)])
@@ -245,7 +248,8 @@ class VoteQuorumEngine(Engine):
 
     def _reload_settings(self) -> None:
         vote_count = self._vote_count
-        # Use the live values: last_man_standing may have been disabled permanently, and the ring sets the device's votes.
+        # Compare against the values in force: last_man_standing may have been disabled permanently, and ring messages can change
+        # the device's votes.
         rules = replace(vote_count.settings.rules, last_man_standing=vote_count.votes.rules.last_man_standing)
         in_force = replace(vote_count.settings, rules=rules, device_votes=vote_count.votes.device_votes)
         try:

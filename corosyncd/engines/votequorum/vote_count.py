@@ -28,8 +28,8 @@ WINDOW_TIMER: Final = "last_man_standing"
 class QuorumNotifier:
     """Publishes quorum decisions, and sends votequorum's events to its tracking clients.
 
-    Publication is asynchronous, and at most one decision is in flight. A later one is published when that is confirmed. Nothing
-    is published between a configuration change and the activation of its synchronisation round.
+    Publication is asynchronous, and at most one decision is in flight. A later decision is published once the earlier one is
+    confirmed. Nothing is published between a configuration change and the activation of its synchronisation round.
     """
 
     def __init__(self, host: Host) -> None:
@@ -135,10 +135,10 @@ class VoteCount:
         self._logged_waiting: tuple[int, int] | None = None
         self._majority: tuple[dict[int, int], int] | None = None
 
-    # Sending ----------------------------------------------------------------------------------------------------------------
+    # Sending ring messages --------------------------------------------------------------------------------------------------
 
     def send(self, message: wire.Message, kind: MulticastClass = MulticastClass.CURRENT) -> None:
-        """Multicast a message. The default class lets a device's poll count in a synchronisation that is in progress."""
+        """Multicast a message, by default on the active queue so that a device's poll counts in the current synchronisation."""
         self._host.multicast_raw(encode(message), kind)
 
     def send_own_info(self, kind: MulticastClass = MulticastClass.CURRENT) -> None:
@@ -151,7 +151,7 @@ class VoteCount:
         self.send(wire.NodeInfo(DEVICE_NODE_ID, self.votes.device_votes, 0, 0), kind)
 
     def set_own_flags(self, raised: int, cleared: int = 0) -> bool:
-        """Set and clear local flags, and return whether they changed. Peers learn of it from the next NODEINFO."""
+        """Set and clear local flags, and return whether they changed. Peers learn of the change from the next NODEINFO."""
         us = self.votes.us
         flags = us.flags & ~cleared | raised
         self.votes = self.votes.with_nodes(replace(us, flags=flags))
@@ -177,7 +177,8 @@ class VoteCount:
         self._check_last_man_standing(node)
         if known != node or source == self.votes.own_id or node.has(NodeFlag.FIRST):
             self.recalculate(allow_decrease=leaving or quorate_peer, by_nodes=leaving)
-        # Use the flags from before the recalculation, even our own: mid-round, quorum can lapse until all votes are in.
+        # Use the node's flags from before the recalculation, even for the local node: during a round, quorum can be lost
+        # temporarily until all votes have arrived.
         if self.votes.rules.wait_for_all and node.has(NodeFlag.QUORATE) and not node.has(NodeFlag.WAITING):
             self.votes = self.votes.with_flag(NodeFlag.WAITING, False)
 
@@ -237,7 +238,7 @@ class VoteCount:
             self.votes = self.votes.with_nodes(replace(us, expected_votes=expected))
         self.recalculate(allow_decrease=True)
 
-    # Configurations ---------------------------------------------------------------------------------------------------------
+    # Membership and settings changes ----------------------------------------------------------------------------------------
 
     def ring_changed(self, members: tuple[int, ...], ring_id: RingId) -> None:
         """Record a new ring, and suspend publication until its round is activated."""
@@ -245,7 +246,7 @@ class VoteCount:
         if len(members) > 1:
             self.set_own_flags(0, NodeFlag.FIRST)
         if self.votes.rules.wait_for_all and not self.votes.quorate:
-            # The previous round may have been aborted before its activation could set the flag.
+            # Set WAITING here, because the previous round may have been aborted before its activation could set it.
             self.votes = self.votes.with_flag(NodeFlag.WAITING, True)
         self.votes, somebody_left = arithmetic.members_changed(self.votes, members, ring_id)
         if self._window_wanted(somebody_left):
@@ -298,13 +299,15 @@ class VoteCount:
         votes = replace(self.votes.with_nodes(us), rules=rules, expected_barrier=settings.expected_votes)
         if settings.device_configured or old.device_configured:
             votes = replace(votes, device_votes=settings.device_votes)
-        # Clear WAITING if wait_for_all went off with two_node. It would otherwise be multicast, and apply again with two_node.
+        # Clear WAITING if wait_for_all is off, as after two_node is removed. The flag would otherwise still be multicast, and
+        # take effect again if two_node were restored.
         self.votes = votes if rules.wait_for_all else votes.with_flag(NodeFlag.WAITING, False)
         self.send_own_info()
         self.send_device_info()
         if us.votes != before.votes:
             self.send(wire.Reconfigure(us.node_id, us.votes, wire.Parameter.NODE_VOTES))
-        # If votes move to a node that reloads earlier, the sum is briefly too high and raises expected votes everywhere.
+        # Also send the expected votes if this node's votes have dropped. If the votes moved to a node that reloaded earlier, the
+        # total was briefly too high, which raised the expected votes on all nodes.
         if us.expected_votes != before.expected_votes or us.votes < before.votes:
             self.send(wire.Reconfigure(us.node_id, us.expected_votes, wire.Parameter.EXPECTED_VOTES))
 
@@ -318,7 +321,8 @@ class VoteCount:
         if outcome.raised_to:
             self._notifier.expected_votes_changed(outcome.raised_to)
         self._log_waiting(outcome.total)
-        if not self._notifier.held:  # Mid-round, quorum can lapse until all votes are in.
+        # Do not report the majority during a round, when quorum can be lost temporarily until all votes have arrived.
+        if not self._notifier.held:
             self._publish_majority()
         if self.votes.quorate != was_quorate:
             self._notifier.changed(self.votes)
@@ -327,8 +331,8 @@ class VoteCount:
         """Report each node's votes and the size of a strict majority to the executive, for its quarantine decisions.
 
         two_node, the tie breaker and the device do not count, since another partition might claim them too. The size is reported
-        as 0 if expected votes can shrink automatically, because they would drop a quarantined node's votes and allow it a second
-        quorum.
+        as 0 if expected votes can shrink automatically, because they would then stop including a quarantined node's votes, which
+        could allow a second quorate partition.
         """
         votes = self.votes
         shrinks = votes.rules.last_man_standing or votes.rules.allow_downscale

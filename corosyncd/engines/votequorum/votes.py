@@ -13,7 +13,7 @@ from typing import NamedTuple
 from corosyncd.totem.events import NO_RING, RingId
 
 LARGEST_QUORUM = 255
-"""Corosync stores the quorum in eight bits. A larger value wraps there, which makes small minorities quorate."""
+"""The largest usable quorum. Corosync stores it in eight bits, so a larger value wraps and makes small minorities quorate."""
 LARGEST_VOTE_SUM = 2 * LARGEST_QUORUM - 1
 """The largest vote total whose majority does not exceed LARGEST_QUORUM."""
 LARGEST_NUMBER = 0xFFFFFFFF
@@ -270,7 +270,7 @@ def _device_wins(votes: Votes) -> bool:
 
 
 def members_changed(votes: Votes, new: tuple[int, ...], ring_id: RingId) -> tuple[Votes, bool]:
-    """Record a new ring and mark the departed members as dead. Also return whether there were any."""
+    """Record a new ring and mark the departed members as dead. Return the new votes and whether any member has departed."""
     gone = [node_id for node_id in votes.members if node_id not in new]
     known = [votes.nodes[node_id] for node_id in gone if node_id in votes.nodes]
     votes = votes.with_nodes(*(replace(node, state=NodeState.DEAD) for node in known))

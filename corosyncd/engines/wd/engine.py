@@ -92,7 +92,7 @@ class WdEngine(Engine):
                 self._add(match[1], match[2])
 
     def configuration_changed(self, transitional: tuple[int, ...], members: tuple[int, ...], ring_id: RingId) -> None:
-        """Arm the watchdog with the first ring. Any earlier, a configuration that fails at startup would cause a reboot loop."""
+        """Arm the watchdog once the first ring forms. Arming it earlier would turn a startup failure into a reboot loop."""
         if self._may_arm:
             self._may_arm = False
             self.host.save_state(_ARMED)
@@ -134,7 +134,7 @@ class WdEngine(Engine):
         else:
             self._fail(resource)
 
-    # The watchdog timeout.
+    # Configuration of the watchdog timeout.
 
     def _read_timeout(self) -> None:
         value = self.host.key(TIMEOUT_KEY)
@@ -154,7 +154,7 @@ class WdEngine(Engine):
             )
         publish(self.host, (TIMEOUT_KEY, uint32(self._watchdog.timeout)))
 
-    # Resources.
+    # Monitoring of resources.
 
     def _add(self, kind: str, name: str) -> None:
         resource = Resource(_prefix(kind, name), name)

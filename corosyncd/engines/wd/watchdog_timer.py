@@ -1,7 +1,7 @@
 """The watchdog device, which is fed only while the executive is responsive.
 
-This process being alive says nothing about the node, so each keepalive follows a round trip to the executive. A reply that takes
-longer than half the timeout is ignored.
+A running wd process does not prove that the node is healthy, so each keepalive follows a round trip to the executive. A reply
+that takes longer than half the timeout is ignored.
 
 Source: docs/protocol/services.md §6.7.
 """
