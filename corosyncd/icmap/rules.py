@@ -86,7 +86,7 @@ _SETTINGS = (
 _PROGRAM_RESOURCES = "resources.process."
 """The status keys of libsam, which supervised processes of any user must be able to write."""
 _RECOVERIES_OF_PROGRAMS = (b"restart\0", b"quit\0")
-"""The recovery actions that affect only the process. The others immediately reset or power off the machine."""
+"""The recovery actions that affect only the supervised process. All others immediately reset or power off the machine."""
 
 
 def is_setting(name: str, value: bytes = b"") -> bool:
@@ -101,7 +101,7 @@ def writable_by_clients(name: str, service_keys: Container[str] = VOTEQUORUM_REA
     return not (name.startswith(READ_ONLY_PREFIXES) or name in READ_ONLY_KEYS or name in service_keys)
 
 
-# The statistics map.
+# Access rules for the statistics map.
 
 CLEAR_PREFIX = "stats.clear."
 CLEARABLE = frozenset({"knet", "ipc", "totem", "schedmiss", "all"})
