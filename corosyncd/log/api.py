@@ -71,7 +71,7 @@ class Logger(BoundLoggerBase):
         self._log("debug", event, fields)
 
     def _log(self, level: str, event: str, fields: dict[str, object]) -> None:
-        """Unlike ``_proxy_to_logger``, this passes the fields as a dict, so that none can collide with a parameter."""
+        """Process and emit an event. Unlike ``_proxy_to_logger``, take the fields as a dict so none collides with a parameter."""
         if "event" in fields or "event" in self._context:
             fields["event_"] = fields.pop("event", self._context.get("event"))
         try:

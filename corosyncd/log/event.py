@@ -14,8 +14,8 @@ MAXIMUM_FIELD_LENGTH: Final = 512
 MAXIMUM_NAME_LENGTH: Final = 64
 RESERVED: Final = frozenset(
     {"event", "time", "subsystem", "dropped"}
-    | {"host", "pid", "priority", "message", "file", "function", "line"}  # the JSON log
-    | {"up", "boot", "level", "text", "kind"}  # the flight record and ``corosyncctl events --json``
+    | {"host", "pid", "priority", "message", "file", "function", "line"}  # Keys of the JSON log.
+    | {"up", "boot", "level", "text", "kind"}  # Keys of the flight record and of ``corosyncctl events --json``.
 )
 """Keys that the JSON formats define themselves. A field with such a name gets a trailing underscore."""
 
@@ -58,7 +58,7 @@ def _value(value: object) -> object:
         return value
     if isinstance(value, float) and isfinite(value):
         return round(value, 6)
-    # Named tuples, such as a ring id, are logged as they print.
+    # Named tuples, such as a ring id, are excluded here and logged as their string form.
     if isinstance(value, list | tuple) and not hasattr(value, "_fields") and all(map(_is_integer, value)):
         return list(value[:MAXIMUM_FIELD_LENGTH])
     return _string(value)

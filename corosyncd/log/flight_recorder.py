@@ -22,7 +22,7 @@ FILES: Final = ("fdata-events-0.jsonl", "fdata-events-1.jsonl")
 FILE_LIMIT: Final = 512 * 1024
 """The file size in bytes beyond which recording switches to the other file, truncating it."""
 QUEUE_LIMIT: Final = 1000
-"""Records that may wait for the disk; more are dropped and counted."""
+"""Maximum number of records waiting to be written. Further records are dropped and counted."""
 CLOSE_SECONDS: Final = 1.0
 """Seconds that the log process waits for the disk when it exits."""
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")

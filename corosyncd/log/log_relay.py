@@ -1,4 +1,4 @@
-"""Carries log events from an engine process to the executive, which alone talks to the log process: one datagram per event."""
+"""Carries log events, one per datagram, from an engine process to the executive, which passes them to the log process."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def log_channel() -> tuple[socket.socket, socket.socket]:
 
 
 class LogWriter:
-    """The engine's end. An event that does not fit into the socket is dropped, and the next one reports the loss."""
+    """The engine's end of the relay. An event that does not fit in the socket is dropped, and the next event reports the loss."""
 
     def __init__(self, sock: socket.socket) -> None:
         self._socket = sock

@@ -39,7 +39,10 @@ def caller(event: str) -> Where | None:
 
 @cache
 def compiled_call_sites(package: Path = Path(__file__).parents[1]) -> dict[str, Where]:
-    """Return where compiled modules log each event, from the sources installed with them. Slow: for the log process only."""
+    """Return the locations at which compiled modules log each event, by parsing the sources installed with them.
+
+    This is slow, so call it only in the log process.
+    """
     sites = {}
     for extension in sorted(package.rglob("*.so")):
         source = extension.with_name(f"{extension.name.partition('.')[0]}.py")

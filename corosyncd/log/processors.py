@@ -1,4 +1,4 @@
-"""The structlog processors that turn a logging call into a ``LogEvent``. None reads a clock or does I/O."""
+"""The structlog processors that turn a logging call into a ``LogEvent``. They read no clock and do no I/O."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class LevelFilter:
 
 @dataclass(frozen=True, slots=True)
 class Throttle:
-    """Drops throttled events that exceed the limit. The next one to pass has their number in ``suppressed``."""
+    """Drops throttled events that exceed the limit. The next event that passes reports the number dropped in ``suppressed``."""
 
     limit: RateLimit
 

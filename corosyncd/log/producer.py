@@ -65,7 +65,7 @@ class Channel:
 
     def _emit(self, event: LogEvent) -> None:
         if not self.enabled(event.subsystem, event.level):
-            return  # Forwarded from the ring or an engine, which do not know the settings.
+            return  # Events forwarded from the ring or an engine are still unfiltered, as neither knows the log settings.
         where = event.where if self._where_wanted else None
         record = Record(
             self._pid, self._clock(), event.subsystem, BY_WORD[event.level], event.text, where, 0, event.name, event.fields

@@ -12,7 +12,7 @@ class RateLimit:
     """Allows ``burst`` lines per subject in each ``interval`` of seconds. The caller supplies the time."""
 
     def __init__(self, burst: int = 5, interval: float = 10.0) -> None:
-        """The interval of a subject begins with its first line."""
+        """Create the limiter. Each subject's interval begins with its first line."""
         self._burst = burst
         self._interval = interval
         # subject -> [start of the interval, lines logged, lines suppressed]

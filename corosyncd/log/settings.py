@@ -19,7 +19,7 @@ SUBSYSTEM_PREFIX = "logger_subsys."
 MAXIMUM_SUBSYSTEMS = 32
 """Maximum number of subsystems with their own settings, the same as upstream."""
 ALWAYS_RECORDED = {"link_up": "KNET"}
-"""Events at level info, with their subsystems, that the flight recorder keeps because they end a recorded fault."""
+"""The info-level events that the flight recorder keeps because they mark the end of a fault, mapped to their subsystems."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +97,7 @@ _ON_OFF = {"on": True, "off": False}.__getitem__
 _PRIORITY: Callable[[str], Any] = lambda word: BY_WORD[word.lower()]  # noqa: E731 - one of a row of parsers
 _DEBUG = {"off": 0, "on": int(Priority.DEBUG), "trace": int(Priority.TRACE)}.__getitem__
 
-# Key -> (field, parser).
+# Maps each key to its settings field and its parser.
 _COMMON: dict[str, tuple[str, Callable[[str], Any]]] = {
     "to_file": ("to_logfile", _SWITCH),
     "to_logfile": ("to_logfile", _SWITCH),

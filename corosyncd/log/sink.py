@@ -75,7 +75,8 @@ class Sink:
             self._recorder.take(record)
         to_stderr = settings.to_stderr and record.priority <= own.file_threshold()
         if self._journal:
-            # No line appears twice, and 'systemctl status' shows errors even if the log goes only to a file.
+            # Both stderr and syslog reach the journal, so use only one of them. Without syslog, always send errors to stderr, so
+            # that 'systemctl status' shows them even if the log goes only to a file.
             to_stderr = not settings.to_syslog and (to_stderr or record.priority <= Priority.ERROR)
         if to_stderr:
             self._write_stderr(self._render(record, Target.STDERR))
@@ -127,4 +128,4 @@ def main(descriptor: int) -> None:
             if not datagram:
                 break
             sink.take(datagram)
-        sink.close()  # First, because closing the socket starts the next log process.
+        sink.close()  # Close the targets before the socket, because closing the socket starts the next log process.

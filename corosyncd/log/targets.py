@@ -21,7 +21,7 @@ class LogFile:
     """An append-only log file that can be reopened after rotation. Only its owner may write it, whatever the umask."""
 
     def __init__(self, path: str) -> None:
-        """The file is opened on the first write, or by ``reopen``."""
+        """Create the target. The file is opened on the first write, or by ``reopen``."""
         self.path = path
         self._lost = 0
         self._descriptor = -1

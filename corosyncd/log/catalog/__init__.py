@@ -13,7 +13,7 @@ from corosyncd.log.template import Template
 
 
 class Entry(NamedTuple):
-    """``subsystem`` is empty for the events of engines: each engine logs under its own."""
+    """An event's subsystem and template. ``subsystem`` is empty for engine events, since each engine logs under its own."""
 
     subsystem: str
     template: Template

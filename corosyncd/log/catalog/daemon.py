@@ -5,12 +5,12 @@ from typing import Final
 from corosyncd.log.template import If, Templates
 
 MAIN: Final[Templates] = {
-    # Upstream's texts, some followed by a reason.
+    # Messages with upstream's text, in some cases followed by a reason.
     "daemon_starting": "Corosync Cluster Engine {version} starting up",
     "daemon_exiting": ("Corosync Cluster Engine exiting ", If("status", "with status {status}: {reason}", "normally")),
     "shutdown_signal": "Node was shut down by a signal",
     "sync_completed": "Completed service synchronization, ready to provide service.",
-    # corosyncd's own.
+    # Messages that only corosyncd logs.
     "daemon_crashed": "Corosync Cluster Engine has failed and exits with status {status}",
     "event_loop_error": "{reason}",
     "build": ("corosyncd runs ", If("compiled", "compiled", "as pure Python")),
@@ -36,11 +36,11 @@ MAIN: Final[Templates] = {
 }
 
 SERV: Final[Templates] = {
-    # Upstream's texts, some followed by a reason.
+    # Messages with upstream's text, in some cases followed by a reason.
     "engine_loaded": "Service engine loaded: {title} [{service}]",
     "engine_unloaded": "Service engine unloaded: {title}",
     "engines_unloading": "Unloading all Corosync service engines: {reason}",
-    # corosyncd's own.
+    # Messages that only corosyncd logs.
     "engine_load_failed": "{reason}",
     "engine_fatal": "{reason}",
     "engine_died": "Engine {engine} has died: {reason}",

@@ -5,7 +5,7 @@ from typing import Final
 from corosyncd.log.template import If, Templates
 
 ENGINES: Final[Templates] = {
-    # Upstream's texts.
+    # Messages with upstream's text.
     "client_denied": "Denied connection attempt from {uid}:{gid}",
     "reload_requested": "Config reload requested by node {node}",
     "node_shut_down": "Node {node} was shut down by sysadmin",
@@ -16,7 +16,7 @@ ENGINES: Final[Templates] = {
     "quorum_members": "{row}",
     "quorum_waiting_for_all": "Waiting for all cluster members. Current votes: {votes} expected_votes: {expected_votes}",
     "quorum_device_lost": "Lost contact with quorum device {device}",
-    # Upstream's texts, followed by what they omit.
+    # Messages with upstream's text, followed by details that upstream omits.
     "cpg_joined": "got procjoin message from cluster node {node} ({address}) for pid {client_pid}, group:{group}",
     "cpg_left": "got procleave message from cluster node {node} ({address}) for pid {client_pid}, group:{group}",
     "cpg_joined_with_node": "joinlist_messages[{index}] group:{group}, ip:{address}, pid:{client_pid}, node:{node}",
@@ -27,7 +27,7 @@ ENGINES: Final[Templates] = {
         If("zero_copy", "ZC "),
         "mcast request on {connection:#x}, pid:{client_pid}, group:{group}",
     ),
-    # Any engine.
+    # Events that any engine can log.
     "engine_crashed": "the engine has failed and is exiting",
     "engine_not_found": "{reason}",
     "engine_start_failed": "the engine {engine} cannot start",
@@ -44,7 +44,7 @@ ENGINES: Final[Templates] = {
     "client_disconnected": "process {client_pid} ({command}) of user {uid} disconnected: {reason}",
     "client_not_tracked": "A client's connections may not end together if an engine dies: {reason}",
     "client_dropped": "the connection of process {client_pid} ({command}) of user {uid} was closed: {reason}",
-    # cfg, cpg and votequorum.
+    # Events of the cfg, cpg and votequorum engines.
     "kill_requested": "Node {by} is killing the daemon of node {node}: {reason}",
     "cpg_members_kept": "Disconnected clients stay in their groups for up to {seconds:.1f} s, so that they can rejoin",
     "cpg_message_dropped": "cpg message of client {client_pid} dropped: {reason}",
@@ -53,14 +53,14 @@ ENGINES: Final[Templates] = {
     "quorum_config_rejected": "{reason} The current settings remain in effect",
     "quorum_config_notice": "{reason}",
     "last_man_standing_disabled": "last_man_standing needs one vote on every node: it is disabled",
-    # pload.
+    # Events of the pload engine.
     "load_test_size_limited": "pload.size is limited to {size}",
     "load_test_starting": "Starting the load test: it terminates every daemon in the cluster",
     "load_test_ignored": "node {node} requested a load test of {messages} messages of {size} bytes: ignored",
     "load_test_finished": (
         "{messages} messages of {size} bytes in {seconds:.3f} s: {rate:.3f} messages/s, {mib_per_second:.3f} MiB/s"
     ),
-    # mon and wd.
+    # Events of the mon and wd engines.
     "resource_unreadable": "resource {resource} cannot be read: {reason}",
     "resource_state_changed": "resource {resource} changed from {previous} to {state}",
     "resource_period_invalid": (

@@ -15,7 +15,7 @@ _MTU_ADVICE: Final = (
 _LARGEST: Final = "The largest frame received without a retransmit was {largest_received} bytes. "
 
 TOTEM: Final[Templates] = {
-    # Upstream's texts.
+    # Messages with upstream's text.
     "transport_initializing": "Initializing transport ({transport}).",
     "interface_up": "The network interface [{address}] is now up.",
     "member_added": ("adding new ", If("udpu", "UDPU "), "member {{{address}}}"),
@@ -31,7 +31,7 @@ TOTEM: Final[Templates] = {
         "A processor failed, forming new configuration: token timed out ({token_ms}ms), waiting {consensus_ms}ms for consensus."
     ),
     "retransmit_list": "Retransmit List: {frames}",
-    # These start with upstream's text.
+    # Messages that start with upstream's text.
     "gather_entered": "entering GATHER state from {code} ({reason})",
     "peer_exited": "A processor failed, forming new configuration: node {node} reports that its daemon has exited.",
     "process_paused": (
@@ -55,7 +55,7 @@ TOTEM: Final[Templates] = {
             " No consensus with {disagreeing:nodes}: check that datagrams from this node arrive there, and the log there.",
         ),
     ),
-    # Packet loss and floods.
+    # Events about packet loss and floods.
     "frames_missing": (
         "Node {node} (this node) has requested {frames} frames for {seconds:.1f} s without success, although the token arrives. ",
         If("largest_received", _LARGEST),
@@ -99,7 +99,7 @@ TOTEM: Final[Templates] = {
         "Datagrams could not be sent: {reason}. Check this host's addresses, routes (ip address, ip route get <node>) and "
         "firewall."
     ),
-    # Invalid or forged traffic.
+    # Events about invalid or forged traffic.
     "datagrams_invalid": (
         "{datagrams} datagrams in {seconds:.1f} s were {reason}: find the sender with: tcpdump -n udp port <mcastport>."
     ),
@@ -130,7 +130,7 @@ TOTEM: Final[Templates] = {
         "unless node {node} keeps sending it. The join ",
         _FORGED,
     ),
-    # Partial connectivity.
+    # Events about partial connectivity.
     "pair_unreachable": (
         "Nodes {node} and {peer} cannot reach each other, although ",
         If(
@@ -150,7 +150,7 @@ TOTEM: Final[Templates] = {
         "Node {node} is no longer quarantined: ",
         If("requested_by", "node {requested_by} has admitted it.", "{reason}."),
     ),
-    # Quarantine.
+    # Events about the quarantine.
     "outsider_excluded": "This node is quarantined, and leaves its ring with node {node}.",
     "member_accused": "Node {node} stalls the ring, and is left out of the next one.",
     "node_quarantined": (
@@ -181,7 +181,7 @@ TOTEM: Final[Templates] = {
             "multicast (IGMP snooping needs a querier).",
         ),
     ),
-    # Node lists that differ.
+    # Events about node lists that differ.
     "node_id_mismatch": (
         "The host at {address} identifies as node {claimed}, but in the node list of this node ({local_node}) it is node "
         "{node}. No ring is formed with it. Compare the nodeid in the configuration files of both hosts, then correct the "
