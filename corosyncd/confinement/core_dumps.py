@@ -12,7 +12,7 @@ def forbid() -> None:
 
     PR_SET_DUMPABLE would not survive exec, and would hide the process's /proc entries from an unprivileged owner.
     """
-    # A limit of 1 is the only one honoured for dumps piped to a crash handler, and is too small for any core file.
+    # Use 1, not 0: it is the only limit honoured for dumps piped to a crash handler, and is too small for any core file.
     with suppress(OSError, ValueError):
         resource.setrlimit(resource.RLIMIT_CORE, (1, resource.getrlimit(resource.RLIMIT_CORE)[1]))
     # If a dump is written anyway, it contains no memory.

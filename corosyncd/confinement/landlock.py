@@ -1,6 +1,6 @@
 """Restricts file access to listed paths. Source: landlock(7).
 
-A restricted process also cannot trace any other, or open another's memory or descriptors in /proc.
+A restricted process also cannot trace any other process, or open its memory or descriptors in /proc.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ MANAGE: Final = READ | WRITE | _MAKE_DIR | _MAKE_REG | _REMOVE_DIR | _REMOVE_FIL
 def restrict(rules: Iterable[tuple[str, int]]) -> None:
     """Deny everything except these rights on and beneath these paths. Needs no_new_privs. Raises OSError.
 
-    A rule applies to the file that its path names now; one for a missing path is skipped.
+    A rule applies to the file that its path names at the time of the call. Rules for missing paths are skipped.
     """
     version = call("syscall", _CREATE_RULESET, None, 0, _QUERY_VERSION)
     handled = (1 << _RIGHTS_BY_VERSION[min(version, max(_RIGHTS_BY_VERSION))]) - 1
@@ -59,10 +59,10 @@ def _allow(ruleset: int, path: str, rights: int) -> None:
         if not stat.S_ISDIR(os.fstat(descriptor).st_mode):
             rights &= _OF_FILES
         elif not rights & _READ_DIR:
-            return  # The rule is for a file, and must not grant write access to a whole tree.
+            return  # The rule was meant for a file but the path is a directory. Do not grant write access to the whole tree.
         call("syscall", _ADD_RULE, ruleset, _PATH_BENEATH, struct.pack("=Qi", rights, descriptor), 0)
     except OSError as error:
-        if error.errno != errno.EBADFD:  # A pipe, such as /dev/stdout: it needs no rule.
+        if error.errno != errno.EBADFD:  # EBADFD means that the path is a pipe, such as /dev/stdout, which needs no rule.
             raise
     finally:
         os.close(descriptor)

@@ -25,9 +25,12 @@ class Policy(NamedTuple):
     sandbox: bool = True
     """Whether file access and system calls are also restricted, according to the remaining fields."""
     calls: Sequence[str] = ()
-    """Groups of ``syscalls.GROUPS``."""
+    """The groups of system calls that the process may make, as keys of ``syscalls.GROUPS``."""
     modules: Sequence[str] = ()
-    """Loaded modules whose packages stay importable, along with the search path. If empty, no code can be read."""
+    """Loaded modules whose packages stay importable, along with the module search path.
+
+    If this is empty, the process cannot read any code.
+    """
     secrets: Sequence[str] = ()
     """Files that must stay unreadable although the process may read code."""
     readable: Sequence[str] = ()
@@ -49,7 +52,7 @@ class Result(NamedTuple):
 def _code_paths(secrets: Sequence[str], modules: Sequence[str]) -> list[str]:
     """Return the paths that later imports may read: libraries, the module search path, and these modules' packages.
 
-    Directories that contain a secret are omitted. The working directory of ``python -m`` may be one.
+    Directories that contain a secret are omitted. The working directory of ``python -m``, for example, may contain one.
     """
     packages = [sys.modules.get(module.partition(".")[0]) for module in modules]
     paths = [*_LIBRARIES, f"{sys.base_prefix}/lib", *sys.path]
@@ -90,7 +93,10 @@ _OF_A_SANDBOX: Final = ("landlock", "seccomp")
 
 @cache
 def fatal_mechanisms() -> frozenset[str]:
-    """Return the mechanisms that an inherited seccomp filter makes fatal. The first call forks, so it must precede threads."""
+    """Return the mechanisms that an inherited seccomp filter would kill the process for using.
+
+    The first call forks, so it must be made before any thread is started.
+    """
     with suppress(OSError):
         if call("prctl", _PR_GET_SECCOMP, 0, 0, 0, 0) and _is_fatal(list(_MECHANISMS)):
             return frozenset(name for name in _MECHANISMS if _is_fatal([name]))

@@ -21,7 +21,7 @@ _FIRST_RECENT_CALL: Final = 424
 """Denied calls from this number up fail with ENOSYS, so that libraries fall back to older ones (clone3 to clone)."""
 _SET_MODE_FILTER: Final = 1
 _FLAG_SPEC_ALLOW: Final = 4
-"""Otherwise kernels before 5.16 would disable speculative store bypass, which slows the process down."""
+"""Keeps speculative store bypass enabled. Kernels before 5.16 would otherwise disable it, which slows the process down."""
 _INSTRUCTION: Final = struct.Struct("=HBBI")
 
 
@@ -57,7 +57,7 @@ def install(rules: Iterable[Rule]) -> None:
 
 
 def _block(conditions: tuple[Condition, ...]) -> list[bytes]:
-    """Allow the call if the conditions hold; otherwise load its number again, for the next rule."""
+    """Return BPF code that allows the call if the conditions hold, and otherwise reloads the call number for the next rule."""
     rest = [_statement(_RETURN, _ALLOW)]
     for argument, values, mask in reversed(conditions):
         tests = [

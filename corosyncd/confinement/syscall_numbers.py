@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 ARCHITECTURES: Final = {"x86_64": (0, 0xC000003E), "aarch64": (1, 0xC00000B7)}
-"""The column in ``NUMBERS``, and the AUDIT_ARCH constant."""
+"""For each supported machine type, its column in ``NUMBERS`` and its AUDIT_ARCH constant."""
 
 NUMBERS: Final[dict[str, tuple[int, int | None]]] = {
     "accept": (43, 202),

@@ -26,13 +26,16 @@ _FIONREAD, _FIONBIO, _FIONCLEX, _FIOCLEX = 0x541B, 0x5421, 0x5450, 0x5451
 _WDIOC_SETTIMEOUT, _WDIOC_GETTIMEOUT = 0xC0045706, 0x80045707
 _PR_SET_NAME, _PR_GET_NAME = 15, 16
 _OPEN_MODES: Final = (os.O_RDONLY, os.O_WRONLY, os.O_RDWR, os.O_WRONLY | os.O_TRUNC, os.O_RDWR | os.O_TRUNC)
-"""Landlock does not check access mode 3, nor O_TRUNC before Linux 6.2."""
+"""The permitted open modes. Access mode 3 and a read-only O_TRUNC are excluded.
+
+Landlock does not check access mode 3, and checks O_TRUNC only from Linux 6.2 on.
+"""
 _OPEN_MASK: Final = 3 | os.O_TRUNC
 _FCNTL: Final = (fcntl.F_DUPFD, fcntl.F_DUPFD_CLOEXEC, fcntl.F_GETFD, fcntl.F_SETFD, fcntl.F_GETFL, fcntl.F_SETFL)
-"""Excludes F_SETOWN, which can be used to send signals."""
+"""The permitted fcntl commands. F_SETOWN is excluded because it can be used to send signals."""
 
 _BASE: Final = [
-    # The most frequent first: before Linux 5.11 every call runs through the filter.
+    # List the most frequent calls first, because before Linux 5.11 every call runs through the filter.
     *_any("futex epoll_pwait epoll_wait read write recvfrom sendto recvmsg sendmsg sched_yield poll ppoll epoll_ctl"),
     *_any("epoll_create1 epoll_pwait2 select pselect6 eventfd2 pipe pipe2 getsockopt setsockopt getsockname getpeername"),
     *_any("shutdown close dup dup2 dup3 readv writev pread64 pwrite64 lseek fsync fdatasync ftruncate fallocate"),
@@ -48,14 +51,16 @@ _BASE: Final = [
     _only("ioctl", Condition(1, (_FIONREAD, _FIONBIO, _FIONCLEX, _FIOCLEX))),
     _only("prctl", Condition(0, (_PR_SET_NAME, _PR_GET_NAME))),
     _only("clone", Condition(0, (_CLONE_THREAD,), _CLONE_THREAD)),
-    _only("socketpair", _UNIX, Condition(1, (socket.SOCK_STREAM,), _SOCKET_TYPE)),  # A datagram socket could send anywhere.
+    # Only stream sockets are allowed, since a datagram socket could send to any address.
+    _only("socketpair", _UNIX, Condition(1, (socket.SOCK_STREAM,), _SOCKET_TYPE)),
     _only("prlimit64", Condition(0, (0,))),
     _only("setpriority", Condition(0, (os.PRIO_PROCESS,)), Condition(1, (0,))),
-    _only("kill", Condition(1, (0,))),  # Only tests whether a process exists.
+    _only("kill", Condition(1, (0,))),  # Only signal 0, which tests whether a process exists.
 ]
 
 GROUPS: Final[dict[str, list[Rule]]] = {
-    "clients": _any("accept accept4 fchmod fchown"),  # No chmod or chown by path, which Landlock does not restrict.
+    # chmod and chown by path are not allowed, because Landlock does not restrict them.
+    "clients": _any("accept accept4 fchmod fchown"),
     "syslog": [_only("socket", _UNIX, Condition(1, (socket.SOCK_DGRAM,), _SOCKET_TYPE)), *_any("connect")],
     "sysv": _any("shmget shmat shmdt shmctl semget semop semtimedop semctl"),
     "watchdog": [_only("ioctl", Condition(1, (_WDIOC_SETTIMEOUT, _WDIOC_GETTIMEOUT))), *_any("reboot")],
