@@ -16,7 +16,7 @@ from corosyncd.config.problems import Place, Problems
 from corosyncd.config.tree import MAXIMUM_ENTRIES, NOWHERE, TOO_MANY_ENTRIES, Mapping, Node, Scalar, Sequence, Span
 
 LONGEST_LINE = 510
-"""In bytes, excluding the newline."""
+"""The maximum length of a line in bytes, excluding the newline."""
 PATH_LIMIT = 255
 """The limit on the length of a key's full dotted path. It also bounds the nesting depth."""
 _BLANKS = " \t"

@@ -20,7 +20,7 @@ from corosyncd.icmap.values import text, uint8
 MAXIMUM_LINKS = 8
 MAXIMUM_NODES = 384
 MAXIMUM_ENGINES = 56
-"""Loadable engines use the service ids 8 to 63."""
+"""The maximum number of loadable engines, which use the service ids 8 to 63."""
 
 _RING_ADDRESS = re.compile(r"ring([0-9]{1,3})_addr", re.ASCII)
 
@@ -53,7 +53,7 @@ class Document(Reader):
     """The position of each link's ``totem.interface`` section, if it sets any keys."""
     engines: list[EngineSettings] = field(default_factory=list)
     users: list[tuple[str, Scalar]] = field(default_factory=list)
-    """("uid" or "gid", name or number) in file order."""
+    """The users and groups that may connect, in file order, as ("uid" or "gid", name or number)."""
 
     @property
     def is_corosync_conf(self) -> bool:

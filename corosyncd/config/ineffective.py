@@ -69,7 +69,7 @@ def _overridden(document: Document, settings: DaemonSettings) -> Iterator[tuple[
 
 def _effective_numbers(settings: DaemonSettings) -> dict[str, int]:
     published = derive(settings["totem"], settings["node_count"]).published
-    # The token timeout grows with the nodelist by design.
+    # Omit the token timeout, which differs from the configured value by design: it grows with the nodelist.
     numbers = {f"totem.{name}": value for name, value in published.items() if name != "token"}
     if settings["knet"] is not None:
         numbers |= {f"totem.knet_{name}": settings["knet"][name] for name in ("mtu", "compression_level")}

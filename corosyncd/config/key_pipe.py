@@ -20,7 +20,7 @@ class KeyPipe:
 
     @contextmanager
     def writer(self) -> Iterator[int]:
-        """Discard an earlier key unread, and yield the descriptor for a new helper. Raises OSError."""
+        """Discard any earlier key without reading it, and yield the write descriptor for a new helper. Raises OSError."""
         self.close()
         self.reader, writer = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         try:

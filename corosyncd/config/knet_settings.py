@@ -16,13 +16,13 @@ DEFAULT_PONG_COUNT: Final = 2
 DEFAULT_PRECISION: Final = 2048
 DEFAULT_PMTUD_INTERVAL: Final = 30
 MINIMUM_MTU: Final = 448
-"""In bytes. A 64 KiB frame must fit into 255 fragments, even with IPv6 and the longest hash."""
+"""The smallest usable MTU in bytes. A 64 KiB frame must fit into 255 fragments, even with IPv6 and the longest hash."""
 MAXIMUM_MTU: Final = 65535
 MAXIMUM_PONG_COUNT: Final = 20
 MAXIMUM_LINK_UP_MS: Final = 20_000
 """The longest time that a link may take to come up, which is ``knet_pong_count`` ping intervals."""
 PING_TICK_MS: Final = 200
-"""Pings are sent no more often than this, so a link with a shorter timeout would flap."""
+"""The shortest interval between pings in milliseconds. A link with a shorter timeout would flap."""
 COMPRESSION_LEVELS: Final = {
     "zlib": range(-1, 10),
     "lz4": range(65538),
@@ -31,7 +31,7 @@ COMPRESSION_LEVELS: Final = {
     "bzip2": range(10),
     "zstd": range(-131072, 23),
 }
-"""Level 0 selects the model's default."""
+"""The valid compression levels of each model. Level 0 selects the model's default."""
 _INT32: Final = range(-(1 << 31), 1 << 31)
 _LARGEST: Final = 0xFFFFFFFF
 
@@ -61,7 +61,7 @@ def _link(keys: Mapping[str, Value], link: int, token_ms: int) -> dict[str, int]
     interval = _number(keys, prefix + "ping_interval", token_ms // (pongs * 2), MAXIMUM_LINK_UP_MS // pongs)
     return {
         "knet_link_priority": _number(keys, prefix + "link_priority", 1),
-        # Otherwise a healthy link would time out between two pings.
+        # Keep the interval below the timeout, or a healthy link would time out between two pings.
         "knet_ping_interval": interval if interval < timeout else timeout // 2,
         "knet_ping_timeout": timeout,
         "knet_ping_precision": _number(keys, prefix + "ping_precision", DEFAULT_PRECISION),

@@ -82,7 +82,7 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
     settings = _settings(document, state_directory, nodes, port, multicast)
     if not problems.errors:
         ineffective.check(document, settings)
-    document.values.pop("totem.key", None)  # Clients can read the map.
+    document.values.pop("totem.key", None)  # Keep the key out of the map, which clients can read.
     errors, warnings = problems.finished()
     return Outcome(
         keys=list(document.values.items()),

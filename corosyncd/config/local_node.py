@@ -28,22 +28,22 @@ def find(entries: Sequence[tuple[str, str]], host_name: str, local_addresses: It
 
 def _tests(host_name: str, addresses: list[str], resolver: Resolver, names_exist: bool) -> Iterator[Callable[[str], bool]]:
     """Yield predicates that match a nodelist name or address against this host, in order of precedence."""
-    # The host name, with its domain components removed one at a time.
+    # Try the host name, removing its domain components one at a time.
     name = host_name
     while name:
         yield name.__eq__
         name = name.rpartition(".")[0]
-    # The short host name, compared with each name's first component.
+    # Compare the short host name with the first component of each name.
     short = host_name.partition(".")[0]
     yield lambda text: short != "" and text.partition(".")[0] == short
-    # For each local address: its reverse name, that name's short form, then the address itself.
+    # For each local address, try its reverse name, that name's short form, and then the address itself.
     for address in addresses:
         reverse = resolver.reverse(address) if names_exist else None
         if reverse:
             yield reverse.__eq__
             yield reverse.partition(".")[0].__eq__
         yield address.__eq__
-    # The local addresses, compared with the addresses that each name resolves to.
+    # Compare the local addresses with the addresses that each name resolves to.
     known = {_canonical(address) for address in addresses}
     yield lambda text: not known.isdisjoint(map(_canonical, resolver.addresses(text)))
 

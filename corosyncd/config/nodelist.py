@@ -143,7 +143,7 @@ def _resolve(document: Document, entry: NodeEntry, link: int, lookup: Lookup) ->
     if objection := unusable(resolved):
         document.error(key, *objection)
         return None
-    if fault:  # Only a warning, because Corosync accepts it.
+    if fault:  # The address looks malformed but resolves, so only warn: Corosync accepts it.
         document.warning(key, fault, found=written.text)
     return resolved
 

@@ -94,7 +94,7 @@ class Outcome:
     nodes: list[RingNode] = field(default_factory=list)
     """All nodes, in nodelist order."""
     settings: DaemonSettings = field(default_factory=lambda: cast(DaemonSettings, {}))
-    """Empty if the file could not be parsed."""
+    """The daemon's settings; empty if the file could not be parsed."""
     knet_key: bytes | bytearray = field(default=b"", repr=False)
     """The encryption key. It is kept out of ``settings``, which engines receive, and the daemon erases it after loading it."""
     awaited: list[Problem] = field(default_factory=list)

@@ -221,7 +221,7 @@ class Reader:
     def _nearest(self, key: Scalar, path: str, known: Iterable[str]) -> tuple[str, str]:
         """Return the key's full path and the closest known name, which is "" if none is similar."""
         if self.problems.overflowing:
-            # Fuzzy matching is slow, so look only for the misspellings that would be errors.
+            # There are already too many problems and fuzzy matching is slow, so look only for misspellings that would be errors.
             known = known if path.startswith("quorum") else [name for name in known if name in _QUORUM_SECTIONS]
         near = difflib.get_close_matches(key.text[:MAXIMUM_NAME_LENGTH], list(known), n=1)
         return f"{path}.{key.text}" if path else key.text, near[0] if near else ""

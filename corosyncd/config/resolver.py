@@ -26,7 +26,7 @@ Three dead name servers take 10 s each, after which /etc/hosts may still have th
 SEARCH_TIMEOUT_SECONDS: Final = 10.0
 """The time limit for queries that only help to identify the local node."""
 REDUCED_TIMEOUT_SECONDS: Final = 1.0
-"""The time limit once any query has timed out. It suffices for local files such as /etc/hosts."""
+"""The time limit for further queries once any query has timed out. It is enough for local files such as /etc/hosts."""
 MAXIMUM_THREADS: Final = 32
 RETRY_SECONDS: Final = 2.0
 """The interval between the daemon's attempts to resolve outstanding names."""
@@ -132,7 +132,7 @@ class SystemResolver:
 def _query(name: str, family: socket.AddressFamily) -> list[str]:
     """Return a name's numeric addresses. Raises TimeoutError if the C library gives up on the name servers."""
     try:
-        host = name if name.isascii() else os.fsencode(name)  # Bytes avoid Python's IDNA encoding, which Corosync lacks.
+        host = name if name.isascii() else os.fsencode(name)  # Pass bytes to bypass Python's IDNA encoding, which Corosync lacks.
         return [_numeric(*answer[4]) for answer in socket.getaddrinfo(host, None, family=family, type=socket.SOCK_DGRAM)]
     except (OSError, UnicodeError) as error:
         if isinstance(error, socket.gaierror) and error.errno == socket.EAI_AGAIN:

@@ -118,7 +118,7 @@ def _check_quorum(document: Document) -> None:
             f"two_node is for clusters of two nodes, and this one has {nodes}: each partition would continue alone; remove "
             "two_node"
         )
-        tie_breaker = document.number("quorum.auto_tie_breaker") > 0  # It overrides two_node.
+        tie_breaker = document.number("quorum.auto_tie_breaker") > 0  # auto_tie_breaker overrides two_node.
         document.error("quorum.two_node", message, "0", upstream_accepts=tie_breaker)
     if "quorum.provider" not in document.values and nodes > 1 and not document.problems.errors:
         message = "every partition of a split cluster has quorum; add 'provider: corosync_votequorum' to the quorum section"

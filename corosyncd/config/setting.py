@@ -27,9 +27,9 @@ class Setting(NamedTuple):
     kind: Kind
     on_reload: OnReload
     transports: tuple[str, ...] = TRANSPORTS
-    """Using the setting with any other transport produces a warning."""
+    """The transports to which the setting applies. Using it with any other transport produces a warning."""
     note: str = ""
-    """A qualification for the manual; for an ignored setting, the reason."""
+    """A remark shown in the manual. For an ignored setting, the reason why it is ignored."""
 
 
 def live(kind: Kind, *transports: str) -> Setting:

@@ -56,7 +56,7 @@ class DaemonSettings(EngineProcessSettings):
     log_dir: str
     socket_dir: str
     priority: str | None
-    """None leaves the nice value unchanged."""
+    """The configured nice value, or None to leave the process's nice value unchanged."""
     move_to_root_cgroup: str
     confinement: bool
     quorum_provider: str
@@ -69,7 +69,7 @@ class DaemonSettings(EngineProcessSettings):
     """The numeric ``totem`` settings, by key."""
     node_count: int
     knet: KnetSettings | None
-    """None with another transport, or if the configuration has errors."""
+    """The knet settings; None with another transport, or if the configuration has errors."""
     udp: MulticastSettings | None
     engines: list[EngineSettings]
 

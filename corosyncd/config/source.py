@@ -13,9 +13,9 @@ from corosyncd.config.tree import Mapping
 DEFAULT_FILES: Final = ("/etc/corosync/corosync.yaml", "/etc/corosync/corosync.conf")
 """The default files, in order of preference."""
 FILE_VARIABLE: Final = "COROSYNC_MAIN_CONFIG_FILE"
-"""crmsh uses the same variable."""
+"""The environment variable that selects the configuration file. crmsh uses the same variable."""
 MAXIMUM_FILE_SIZE = 4 << 20
-"""In bytes. A file with 384 nodes and every key is under 200 KiB."""
+"""The maximum file size in bytes. A file with 384 nodes and every key is under 200 KiB."""
 
 _SECTION = re.compile(rb"^[ \t]*[A-Za-z0-9._/-]+[ \t]*\{[ \t\r]*$", re.MULTILINE)
 """Matches a line that opens a corosync.conf section, which does not occur in YAML."""

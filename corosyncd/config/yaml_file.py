@@ -17,7 +17,7 @@ from corosyncd.config.tree import MAXIMUM_ENTRIES, TOO_MANY_ENTRIES, Mapping, No
 
 MAXIMUM_DEPTH = 16
 LARGE_FILE = 128 << 10
-"""In characters. Larger files are parsed by libyaml, which is much faster but has less helpful error messages."""
+"""The size in characters above which a file is parsed by libyaml, which is much faster but has less helpful error messages."""
 _BLANKS = re.compile(r"[ \t]*")
 
 # The opening and closing lines of a corosync.conf section. A file that is invalid YAML and has both is probably a corosync.conf.
@@ -106,15 +106,16 @@ class _Builder:
         loader = yaml.CBaseLoader if len(text) > LARGE_FILE and yaml.__with_libyaml__ else _Loader
         self._events: Iterator[Any] = yaml.parse(text, Loader=loader)
         self._text = text
-        self._uncounted = int(loader is not _Loader and text.startswith("\ufeff"))  # libyaml skips a byte order mark.
+        # libyaml does not count a byte order mark in its character offsets.
+        self._uncounted = int(loader is not _Loader and text.startswith("\ufeff"))
 
     def document(self) -> Node:
         """Return the root of the stream's only document. An empty stream gives an empty scalar."""
-        next(self._events)  # stream start
+        next(self._events)  # Skip the stream start event.
         if isinstance(next(self._events), yaml.StreamEndEvent):
             return Scalar("", Place(self._path, 1, 1))
         root = self._node(next(self._events), 0)
-        next(self._events)  # document end
+        next(self._events)  # Skip the document end event.
         event = next(self._events)
         if not isinstance(event, yaml.StreamEndEvent):
             raise _Refused(self._place(event), "a second YAML document begins here; keep everything in one, without '---'")
