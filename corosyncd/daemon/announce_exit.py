@@ -14,7 +14,8 @@ DEFAULT_PID_FILE: Final = "/var/run/corosync.pid"
 def configured_pid_file(config_file: str) -> str:
     """Return the path of the pid file that a configuration selects.
 
-    Nothing else is checked or resolved: the other nodes are waiting, and the file may have become invalid since the start.
+    Nothing else in the file is validated or resolved: the other nodes are waiting, and the file may have become invalid since the
+    start.
     """
     from corosyncd.config import source
     from corosyncd.config.problems import Problems

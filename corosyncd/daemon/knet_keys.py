@@ -1,7 +1,7 @@
 """``stats.knet.*`` for an early 0.1.0 daemon that is still running after its files were upgraded.
 
-That daemon imports this file when its statistics are first read, and exits if it cannot. So this must remain a real file that
-uses only names of that build. The current daemon uses ``corosyncd.daemon.runtime.knet_keys``.
+That daemon imports this file when its statistics are first read, and exits if it cannot. This module must therefore remain a real
+file, and may use only names that exist in that build. The current daemon uses ``corosyncd.daemon.runtime.knet_keys``.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _HANDLE: Final = (
     "tx_crypt_byte_overhead",
 )
 _TIMED: Final = ("tx_compress", "rx_compress", "tx_crypt", "rx_crypt")
-"""Timings that upstream measures. Here they keep their initial values."""
+"""Timing counters that upstream measures. corosyncd does not, so they keep their initial values."""
 _NEVER: Final = (1 << 64) - 1
 
 

@@ -28,7 +28,7 @@ def main(arguments: list[str] | None = None) -> int:
 
     signal.pthread_sigmask(signal.SIG_BLOCK, set(process.SIGNALS) - set(process.STOP_SIGNALS))
     signal.signal(signal.SIGINT, signal.SIG_DFL)
-    # Imports create little garbage, and collection would take a tenth of the startup time. Each process resumes it later.
+    # Imports create little garbage, and collection would take a tenth of the startup time. Each process re-enables it.
     gc.disable()
     with needs("daemon"):
         preload_structlog()

@@ -21,7 +21,7 @@ from coroipc.server.connection import orphan
 from corosyncd.log.api import Logger
 
 RESERVED_DESCRIPTORS: Final = 1024
-"""Copies are moved to descriptors from this number up, so that clients cannot exhaust the executive's own."""
+"""Copies are moved to descriptors from this number up, so that clients cannot use up those that the executive needs itself."""
 _PIDS_LOGGED: Final = 20
 _NAME_LIMIT: Final = 256
 _CREDENTIALS: Final = struct.Struct("=iII")
@@ -40,7 +40,7 @@ def register(channel: socket.socket, engine: str, client: socket.socket) -> None
 
 
 class ClientSockets:
-    """Holds each copy until either side shuts the connection down. Engines get ``channel``, for ``register``."""
+    """Holds a copy of each client socket until either side shuts it down. Engines pass ``channel`` to ``register``."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, log: Logger) -> None:
         """Raise this process's soft descriptor limit to the hard limit. The fork server and its children keep theirs."""
@@ -58,10 +58,10 @@ class ClientSockets:
         loop.add_reader(self._poll.fileno(), self._update)
 
     def engine_died(self, engine: str) -> None:
-        """Shut down the dead engine's connections, and all other connections of the processes that had one."""
+        """Shut down the dead engine's connections, and all other connections of the same client processes."""
         while self._update():
             pass
-        # Every process outside the daemon's pid namespace has id 0.
+        # Skip pid 0, which stands for every process outside the daemon's pid namespace.
         pids = {copy.pid for copy in self._copies.values() if copy.engine == engine and copy.pid}
         ending = [copy for copy in self._copies.values() if copy.engine == engine or copy.pid in pids]
         # A woken client may preempt this loop, so first close the connection that it is most likely to react to.
@@ -86,7 +86,7 @@ class ClientSockets:
         self.channel.close()
 
     def _update(self) -> bool:
-        """Take one new copy and release those whose connections have ended; returns whether there was anything to do."""
+        """Accept one new socket copy and release those whose connections have ended; return whether there was anything to do."""
         events = self._poll.poll(0)
         for descriptor, _ in events:
             if descriptor == self._inbox.fileno():

@@ -210,7 +210,7 @@ class EngineLinks:
             self._touched.clear()
 
     def set_polled(self, polled: bool) -> None:
-        """Switch polling on or off. While it is on, high-traffic engines skip the doorbell and rely on calls of ``poll``."""
+        """Switch polling on or off. While it is on, high-traffic engines do not wake the executive, which must call ``poll``."""
         loops = self._polled
         if polled:
             children = self._children.items()

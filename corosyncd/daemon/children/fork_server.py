@@ -84,7 +84,7 @@ class PriorityRefused(NamedTuple):
 
 
 class _Confined(NamedTuple):
-    """The confinement in effect in a process, which sends this report itself before reading any input."""
+    """A process's report of the confinement in effect. The process sends it itself, before reading any input."""
 
     names: list[str]
     active: list[str]
@@ -107,7 +107,7 @@ class ForkServer:
         self.pid = pid
         self.closed = False
         self.on_confined: Callable[[Sequence[str], Result], None] = lambda _names, _result: None
-        """Called by ``read_reports`` with the names of a confined process."""
+        """Callback that ``read_reports`` calls with a confined process's names and the result of confining it."""
         self._control = control
         self._status: int | None = None
 
@@ -121,8 +121,8 @@ class ForkServer:
     ) -> ForkServer:
         """Fork the server. The caller must still be single-threaded and have no event loop.
 
-        The server calls ``engines_gone`` once the executive has closed it or died, and no engine is left.
-        Its children close the ``private`` descriptors. Here and below, a policy of None leaves a process unconfined.
+        The server calls ``engines_gone`` once the executive has closed it or died, and no engine is left. Its children close the
+        ``private`` descriptors. In all methods of this class, a policy of None leaves a process unconfined.
         """
         own, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         sys.stdout.flush()
@@ -303,7 +303,8 @@ class _Server:
             self._children[descriptor] = (kind, names, pid)
             self._poll.register(descriptor, select.POLLIN)
             if kind == _ENGINE:
-                outlive_parent()  # Not earlier, because importing a loadable engine may hang.
+                # Until now the server had to die with the executive, because importing a loadable engine may hang.
+                outlive_parent()
                 if detail and self._realtime_permitted:
                     self._raise_priority(pid)
                 for name in names:
@@ -355,7 +356,7 @@ class _Server:
         self._poll.unregister(descriptor)
         os.close(descriptor)
         status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-        if kind == _ENGINE:  # A helper's exit is detected through its socket.
+        if kind == _ENGINE:  # A helper's exit needs no report, since the executive detects it through the helper's socket.
             if status:
                 self._fork(_SWEEP, ["sweeper"], f"{__name__}:sweep_connections", [], self._sweeper_policy)
             for name in names:

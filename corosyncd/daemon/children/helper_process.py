@@ -83,7 +83,7 @@ class HelperProcess:
                 self._renew()
                 self._start()
             except ServerGone:
-                return  # The node is shutting down, and logs the reason.
+                return  # The node is shutting down because the fork server has died, and logs that itself.
             except OSError:  # Temporarily out of descriptors or memory.
                 loop.call_later(RESTART_PAUSE, start_again, was_killed)
                 return

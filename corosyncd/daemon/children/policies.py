@@ -18,9 +18,9 @@ from corosyncd.knet.key import KEY_FILE
 from corosyncd.log.settings import Settings
 
 _FOR_CLIENTS: Final = Capability.CHOWN | Capability.DAC_OVERRIDE | Capability.FOWNER
-"""Needed to give a connection's files to the client's user, and to remove them later."""
+"""Capabilities needed to give a connection's files to the client's user, and to remove them later."""
 _FOR_THE_RING: Final = Capability.NET_ADMIN | Capability.NET_BIND_SERVICE | Capability.IPC_LOCK
-"""Needed for large socket buffers, ports below 1024, and locked memory."""
+"""Capabilities needed for large socket buffers, ports below 1024, and locked memory."""
 _FOR_CHILDREN: Final = Capability.SYS_NICE | Capability.KILL
 _TIME_ZONES: Final = ("/etc/localtime", "/usr/share/zoneinfo")
 
@@ -40,10 +40,10 @@ class Policies:
             fatal_mechanisms()  # Children inherit the cached result.
 
     def executive(self) -> Policy | None:
-        """Return the executive's policy. It and the programs that it runs need the network and the configuration."""
+        """Return the executive's policy. The executive and the programs that it runs need the network and the configuration."""
         kept = _FOR_THE_RING | _FOR_CHILDREN | Capability.DAC_OVERRIDE
         with suppress(OSError):
-            # Without SYS_NICE, it can reschedule only engines whose capabilities are a subset of its own..
+            # Without CAP_SYS_NICE, the executive can change an engine's priority only if it has all the engine's capabilities.
             if not is_held(Capability.SYS_NICE):
                 kept |= _FOR_CLIENTS
         return self._if_enabled(Policy(kept, sandbox=False))

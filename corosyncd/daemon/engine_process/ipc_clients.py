@@ -29,7 +29,7 @@ from corosyncd.icmap.values import Value, counter32, int32, text, uint64
 from corosyncd.log.api import Logger
 
 _STATISTIC_TYPES: Final = {"queueing": int32, "queued": counter32, "sent": counter32, "flow_control": counter32}
-"""Types of the counters in the stats map (docs/protocol/services.md §6.3); all others are u64."""
+"""Types of the counters in the stats map (docs/protocol/services.md §6.3). Counters not listed here are u64."""
 
 
 _ORDERLY_ENDS: Final = frozenset({"the client has gone", "it has disconnected", "the service is shutting down"})
@@ -142,7 +142,10 @@ class IpcClients(Clients):
         return self._may_monitor(client.uid) and self._monitors.includes(client.gid, connection)
 
     def _may_monitor(self, uid: int) -> bool:
-        """Return whether read-only access is allowed. One person may have many uids (subuid(5)), so two bans end it for all."""
+        """Return whether a user may have read-only access.
+
+        One person may control many uids (subuid(5)), so once two users are banned, nobody gets read-only access.
+        """
         return uid not in self._refused_users and len(self._refused_users) < 2
 
     def _register(self, client: socket.socket) -> None:

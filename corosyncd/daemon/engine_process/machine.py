@@ -21,7 +21,11 @@ _WDIOC_SETTIMEOUT: Final = 0xC0045706
 _WDIOC_GETTIMEOUT: Final = 0x80045707
 _SECONDS: Final = struct.Struct("=i")
 _KEEP_ALIVE: Final = b"\0"
-"""Any byte but the magic one feeds the watchdog, as the ioctl does; a write also works on a stand-in file."""
+"""The byte written as a keepalive.
+
+Any byte but the magic close character feeds the watchdog, as the ioctl does. Unlike the ioctl, a write also works on a regular
+file that stands in for the device.
+"""
 _MAGIC_CLOSE: Final = b"V"
 _RB_AUTOBOOT: Final = 0x01234567
 _RB_POWER_OFF: Final = 0x4321FEDC

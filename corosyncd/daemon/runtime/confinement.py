@@ -1,4 +1,4 @@
-"""Confines the executive, and records what is in force in each process: in the statistics map, and once in the log."""
+"""Confines the executive, and reports each process's confinement in the statistics map and, once, in the log."""
 
 from __future__ import annotations
 

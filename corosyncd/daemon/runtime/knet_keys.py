@@ -15,7 +15,7 @@ from corosyncd.knet.packets import LARGEST_PACKET, Overhead
 from corosyncd.knet.path_mtu import PathMtu
 
 _TIMED: Final = ("tx_compress", "rx_compress", "tx_crypt", "rx_crypt")
-"""Timings that upstream measures. Here they keep their initial values."""
+"""Timing counters that upstream measures. corosyncd does not, so they keep their initial values."""
 _NEVER: Final = (1 << 64) - 1
 
 

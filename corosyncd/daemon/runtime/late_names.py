@@ -25,7 +25,7 @@ NAMES_LISTED: Final = 5
 
 
 def with_address(outcome: Outcome, late: UnresolvedLink, address: str) -> Outcome:
-    """Return the configuration with one more link resolved. Raises ValueError for an address that a start would reject."""
+    """Return the configuration with one more link resolved. Raises ValueError if startup would reject the address."""
     assert outcome.local is not None
     if objection := unusable(address):
         raise ValueError(objection[0])
@@ -37,7 +37,7 @@ def with_address(outcome: Outcome, late: UnresolvedLink, address: str) -> Outcom
             raise ValueError(f"{address} and {other} are of different address families")
     nodes = {node.position: node for node in outcome.nodes}
     links = {**(nodes[late.position].links if late.position in nodes else {}), late.link: address}
-    if not links.keys() & outcome.local.links.keys():  # The ring could not include both that node and this one.
+    if not links.keys() & outcome.local.links.keys():  # The two nodes share no link, so no ring could include both.
         raise ValueError(f"node {late.node_id} and this node have no resolved link in common yet")
     nodes[late.position] = RingNode(late.position, late.node_id, late.name, dict(sorted(links.items())))
     return replace(

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 EXIT_FAILED: Final = 15
 """The exit status after an internal error in the executive."""
 FULL_COLLECTION: Final = 200
-"""Checks between full garbage collections. The other checks collect only the young generations."""
+"""Number of periodic checks between full garbage collections. The other checks collect only the young generations."""
 TIMER_ROUNDING: Final = 0.0006
 """Seconds added to deadlines. uvloop rounds to milliseconds, and a timer rounded down would fire early repeatedly."""
 WATCH_PERIODS: Final = 2
@@ -56,7 +56,7 @@ class Parts:
     transport: Transport
     ring_store: PersistentCounter
     votes_store: PersistentCounter | None
-    """None unless expected_votes_tracking is enabled."""
+    """The stored highest expected votes; None unless expected_votes_tracking is enabled."""
     links: EngineLinks
     priority: Priority
     log: Logger
@@ -72,7 +72,7 @@ class NodeRuntime:
     """Runs one node on an event loop, providing the driver's I/O."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, parts: Parts) -> None:
-        """Nothing is started until ``run`` is called."""
+        """Create the runtime. Nothing is started until ``run`` is called."""
         self._loop = loop
         self._parts = parts
         self._ring = parts.ring
@@ -319,10 +319,10 @@ class NodeRuntime:
         self._loop.call_soon(self._finish)
 
     def _failed(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """An internal error interrupted a step, so this node's state may differ from the others'. Stop immediately."""
+        """Stop immediately if an internal error has interrupted a step, as this node's state may now differ from its peers'."""
         error = context.get("exception")
         if error is None:
-            # A loop warning; no step was interrupted..
+            # This is only a warning from the event loop; no step was interrupted.
             self._parts.log.error("event_loop_error", reason=str(context.get("message")))
             return
         self._parts.log.crit("daemon_crashed", status=EXIT_FAILED, exc_info=error)
@@ -344,7 +344,7 @@ class NodeRuntime:
             self._loop.call_soon(self._on_soon)
         if self._timer is not None:
             if due >= self._timer_at:
-                return  # The earlier timer re-arms itself when it fires.
+                return  # The armed timer is due no later, and is re-armed when it fires.
             self._timer.cancel()
         self._timer_at = due
         self._timer = self._loop.call_at(due + TIMER_ROUNDING if due > now else due, self._on_timer)

@@ -77,7 +77,7 @@ class Reload:
     control: TransportControl
     executive: Executive
     key_change: CryptoKeyChange | None
-    """None unless the transport is knet."""
+    """This node's state in a key rotation; None unless the transport is knet."""
     log: Channel
     _reading: asyncio.Lock = field(default_factory=asyncio.Lock)
     _removal: asyncio.Task[None] | None = None
@@ -137,7 +137,7 @@ class Reload:
             task.result()
 
     async def _reload(self, answer: Callable[[int], None]) -> None:
-        async with self._reading:  # Serialised, or an older file could be applied last.
+        async with self._reading:  # Serialise the reads, or an older version of the file could be applied last.
             if self.key_change is not None:
                 self.key_change.reading_begins()
             outcome = await self.read()
@@ -162,7 +162,8 @@ class Reload:
             return [str(error)]
         for warning in outcome.warnings:
             self.log.logger.warning("config_warning", subsystem="CFG", reason=str(warning))
-        new, settings = outcome.settings, self.outcome.settings.copy()  # The other settings need a restart.
+        # Take only the settings below from the new file. The others need a restart.
+        new, settings = outcome.settings, self.outcome.settings.copy()
         settings.update({"totem": new["totem"], "knet": new["knet"], "node_count": new["node_count"], "ip_dscp": new["ip_dscp"]})
         self.outcome = replace(outcome, settings=settings)
         self.executive.apply_configuration(outcome.keys, asyncio.get_running_loop().time())

@@ -68,7 +68,8 @@ class Boot:
     ) -> None:
         """``outcome`` must have no errors. An empty ``config_file`` selects the default, which each reload looks up again.
 
-        ``key_pipe`` holds the outcome's key. If the daemon has ``waited`` for its configuration, its start is already logged.
+        ``key_pipe`` holds the outcome's key. ``waited`` means that the daemon had to wait for its configuration, and has
+        therefore already logged its start.
         """
         assert outcome.local is not None
         self._outcome = outcome
@@ -91,7 +92,8 @@ class Boot:
 
         Success is reported to a waiting ``caller`` once this process has completed every startup step that can fail.
         """
-        signal.pthread_sigmask(signal.SIG_BLOCK, process.SIGNALS)  # Until the event loop runs. Children inherit the mask.
+        # Block signals until the event loop runs. Children inherit the mask.
+        signal.pthread_sigmask(signal.SIG_BLOCK, process.SIGNALS)
         os.umask(os.umask(0o077) | 0o022)  # Never grant write access to the group or others.
         with self._stack:
             try:
@@ -127,7 +129,8 @@ class Boot:
         private = (lock.fileno(), exit_notice.fileno(), self._key_pipe.reader)
         fork_server = ForkServer.start(exit_notice.send, private, policies.fork_server(), policies.sweeper())
         self._stack.callback(fork_server.close)
-        # Preload before the first fork, so that children share the modules. Loadable engines may fail, so they wait for the log.
+        # Preload before the first fork, so that children share the modules. Loadable engines are imported later, once their
+        # errors can be logged.
         fork_server.load(["corosyncd.log.sink", *[spec.module for spec in UPSTREAM_ENGINES]])
         log = self._log = self._open_log(fork_server, policies)
         logger = log.logger
@@ -137,7 +140,8 @@ class Boot:
         logger.info("config_loaded", path=settings["file"])
         for warning in self._outcome.warnings:
             logger.warning("config_warning", reason=str(warning))
-        if "INVOCATION_ID" in os.environ and (reason := outdated_unit.warning()):  # Set by systemd.
+        # systemd sets INVOCATION_ID for the services that it starts.
+        if "INVOCATION_ID" in os.environ and (reason := outdated_unit.warning()):
             logger.warning("config_warning", reason=reason)
         marker.wait_for_reset(logger)
         confinement = Confinement(logger)

@@ -24,7 +24,7 @@ def run(arguments: list[str]) -> int:
     if options.version:
         sys.stdout.write(version_text())
         return 0
-    if options.announce_exit:  # Abbreviated; ``main`` handles the full spelling.
+    if options.announce_exit:  # Reached only if the option was abbreviated; ``main`` handles the full spelling.
         return announce_exit(str(options.lock_file or configured_pid_file(options.file)))
     if options.test:
         return _test(helper.run(options.file, options.strict), options.lock_file)
@@ -35,7 +35,8 @@ def _test(outcome: Outcome, lock_file: Path | None) -> int:
     _print_problems(outcome)
     if outcome.errors:
         return outcome.exit_status
-    from corosyncd.daemon.startup.preflight import Preflight  # Imports engines, which the executive must not.
+    # Import late, because preflight loads engine code, which the executive must not.
+    from corosyncd.daemon.startup.preflight import Preflight
 
     refusals = Preflight(outcome, lock_file).refusals()
     for message, _status in refusals:

@@ -66,7 +66,10 @@ class EarlyLog:
         self._write()
 
     def refused(self, reasons: Sequence[str], status: int) -> None:
-        """Log a refused start, unless another daemon is running, whose log would then seem to show that it had exited."""
+        """Log that startup was refused.
+
+        Nothing is logged if another daemon is running, because its log would then appear to show that it had exited.
+        """
         notify(f"STATUS={one_line(reasons[0])}")
         if is_held(self.pid_file):
             return
@@ -85,7 +88,7 @@ class EarlyLog:
         """Open the targets and close them again, so that no thread or descriptor is left when the daemon forks."""
         if not self._events:
             return False
-        from corosyncd.log.sink import Sink  # A successful start never needs these.
+        from corosyncd.log.sink import Sink  # Import late, because a successful start never needs these modules.
         from corosyncd.log.targets import Syslog
 
         with closing(Sink(self._settings, lambda _lines: None, Syslog())) as sink:

@@ -63,7 +63,7 @@ class Preflight:
     def _check_folders(self) -> None:
         start_steps.prepare_folders(self._settings, _could_make)
         try:
-            if self._pid_file.parent.exists():  # Otherwise startup creates it.
+            if self._pid_file.parent.exists():  # A missing directory is not an error, since startup creates it.
                 _could_write(self._pid_file)
         except OSError as error:
             raise cannot_create(self._pid_file, error) from error

@@ -70,7 +70,7 @@ def prepare_folders(settings: DaemonSettings, make: Callable[[Path], None] = _ma
             make(folder)
         except OSError as error:
             if name == "log_dir":
-                continue  # Only log files need it, and they report their own errors.
+                continue  # Only log files need this directory, and they report their own errors.
             raise StartError(f"cannot create system.{name} {folder}: {error.strerror}", EXIT_STATE_DIRECTORY) from error
     try:
         os.chdir(settings["state_dir"])

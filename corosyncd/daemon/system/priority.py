@@ -6,8 +6,8 @@ uses normal priority until a scheduling delay occurs, and real-time priority for
 seconds. Hosts are busiest at boot, so the executive also starts at real-time priority and keeps it for a while after the node is
 ready.
 
-When a member leaves, the engines get real-time priority too. Pacemaker sleeps twice for a second before it decides to fence,
-unless its updates are delivered faster than a normal process can be scheduled.
+When a member leaves, the engines get real-time priority too. Pacemaker sleeps twice, for a second each time, before it decides to
+fence, unless its updates are delivered promptly, which normal priority cannot ensure.
 
 Real-time engines run one level below the executive, except during a synchronisation. The whole ring then waits for them, so they
 inherit the executive's priority; otherwise tasks at that priority could starve them while the node remains a member.
@@ -63,7 +63,8 @@ class Priority:
             except OSError as error:
                 self._log.warning("cgroup_move_failed", reason=error.strerror)
         if mode == "auto":
-            with contextlib.suppress(OSError):  # Warn only when the priority is really needed.
+            # Ignore a refusal here. A warning is logged later, if the priority is really needed.
+            with contextlib.suppress(OSError):
                 self._set_realtime()
                 self._starting = True
         if mode == "yes":
@@ -144,7 +145,8 @@ class Priority:
 
 
 def _set_ordinary(pid: int) -> None:
-    with contextlib.suppress(OSError):  # Clearing the flag that set_realtime has set would need CAP_SYS_NICE.
+    # Keep SCHED_RESET_ON_FORK, which set_realtime has set, because clearing it would need CAP_SYS_NICE.
+    with contextlib.suppress(OSError):
         os.sched_setscheduler(pid, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK, os.sched_param(0))
 
 

@@ -106,7 +106,7 @@ def keep_heap() -> None:
 
     By default it returns every block of 128 KiB or more to the kernel, and the next one incurs a page fault per 4 KiB.
     """
-    if not hasattr(_libc, "mallopt"):  # musl
+    if not hasattr(_libc, "mallopt"):  # musl has no mallopt.
         return
     for option, size in ((_M_MMAP_THRESHOLD, _HEAP_KEPT), (_M_TRIM_THRESHOLD, _HEAP_KEPT), (_M_TOP_PAD, _HEAP_STEP)):
         _libc.mallopt(option, size)

@@ -17,19 +17,20 @@ from corosyncd.daemon.system.start_error import StartError
 from corosyncd.log.api import Logger
 
 TIMEOUTS_TO_WAIT: Final = 2.5
-"""Two-stage devices reset the host only when the timeout has expired twice."""
+"""Number of watchdog timeouts to wait for a reset. Two-stage devices reset the host only after the timeout has expired twice."""
 _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
 class WatchdogMarker:
-    """The file holds the timeout and the boot id, because ``system.run_dir`` may survive a reboot."""
+    """The marker file. It holds the timeout and also the boot id, because ``system.run_dir`` may survive a reboot."""
 
     def __init__(self, run_dir: str) -> None:
         self.path = Path(run_dir, "corosync.watchdog")
 
     def write(self, timeout_seconds: int) -> None:
         """Record that the watchdog is armed. Raises OSError."""
-        content = f"{timeout_seconds:10} {_BOOT_ID.read_text()}"  # Fixed length, so that one write replaces it.
+        # The content has a fixed length, so that one write replaces all of it.
+        content = f"{timeout_seconds:10} {_BOOT_ID.read_text()}"
         with open(os.open(self.path, os.O_WRONLY | os.O_CREAT, 0o644), "w") as file:
             file.write(content)
 
@@ -39,7 +40,7 @@ class WatchdogMarker:
             os.close(os.open(self.path, os.O_WRONLY | os.O_TRUNC))
 
     def remove_if_clear(self) -> None:
-        """Leave no file behind unless a reset is pending."""
+        """Remove the file unless a reset is pending."""
         with suppress(OSError):
             if not self.path.stat().st_size:
                 self.path.unlink()
