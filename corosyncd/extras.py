@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 
 def how_to_install(extra: str) -> str:
-    """Return the instructions for installing an extra. They name the source tree, because corosyncd is on no package index."""
+    """Return the instructions for installing an extra. They name the source tree, as corosyncd is not on a package index."""
     return f"run pip install '.[{extra}]' in corosyncd's source directory"
 
 

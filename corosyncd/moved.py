@@ -12,7 +12,7 @@ from importlib.machinery import ModuleSpec
 from types import CodeType, ModuleType
 
 _MOVES = (
-    # Former package, current package, modules.
+    # Each entry is the former package, the current package and the names of the moved modules.
     ("corosyncctl", "corosyncctl.cluster", "flight_record in_force node_list snapshot"),
     (
         "corosyncctl",
@@ -72,7 +72,7 @@ _REMOVED_PACKAGES = ("corosyncd.keyspace", "corosyncsim.device")
 
 
 class MovedModules:
-    """Finder and loader. It does not derive from ``importlib.abc``, which is slow to import."""
+    """Import finder and loader for the former paths. It does not derive from ``importlib.abc``, which is slow to import."""
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         if name in _REMOVED_PACKAGES:
@@ -80,7 +80,7 @@ class MovedModules:
         return ModuleSpec(name, self, origin=name) if name in MOVED else None  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> None:
-        """Use the default, which ``exec_module`` replaces."""
+        """Let Python create a default module object, which ``exec_module`` then replaces."""
 
     def exec_module(self, module: ModuleType) -> None:
         """Make both paths refer to one module object, so that classes are identical and patches apply to both."""
