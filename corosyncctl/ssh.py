@@ -101,7 +101,7 @@ class Session:
         )
 
     def send(self, data: bytes) -> None:
-        """Write to the open input, without blocking."""
+        """Write to the command's standard input, without blocking."""
         assert self._feed is not None
         self._feed.write(data)
 
@@ -117,7 +117,7 @@ class Session:
         return bool(data)
 
     def end_input(self) -> None:
-        """Close the open input."""
+        """Close the pipe to the command's standard input, if there is one."""
         if self._feed:
             self._feed.close()
 

@@ -24,7 +24,10 @@ USER_OVERFLOW_LIMIT = 2 * OVERFLOW_LIMIT
 
 SHORTEST_RETRY = 0.0005
 LONGEST_RETRY = 0.05
-"""Bounds, in seconds, of the retry interval for full rings. The timer covers clients that read wake-up bytes before events."""
+"""Bounds, in seconds, of the interval between attempts to refill a full ring.
+
+A client may read a wake-up byte before it removes the event, so the ring can still be full when the socket becomes writable.
+"""
 
 TRIM_BYTES = 32 << 20
 """Once a backlog of this size has mostly drained, its memory is returned to the operating system."""

@@ -54,7 +54,7 @@ class LocalGroup:
 def peer_groups(connection: socket.socket) -> list[int]:
     """Return the supplementary groups that the peer had when it connected, or an empty list if they are unavailable.
 
-    ``socket.getsockopt`` has room for only 256 groups.
+    Calls the C library directly, because ``socket.getsockopt`` can return at most 256 groups.
     """
     size = ctypes.c_uint32(0)
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 REFERENCE_SIZE: Final = 8
-"""Bytes of a queue's reference to an event."""
+"""The size, in bytes, of a queue's reference to an event."""
 
 
 class QueuedEvents:

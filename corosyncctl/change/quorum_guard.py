@@ -230,7 +230,7 @@ class _Guard:
         raise LosesQuorum(f"the cluster would lose quorum{when}: {numbers}{advice}")
 
     def prevent_split(self) -> None:
-        """Refuse the change if a new configuration and any that may coexist with it could make two partitions quorate."""
+        """Refuse the change if two partitions could both be quorate while the old and new configurations coexist."""
         nodes = self._nodes.values()
         if all(node.in_force == node.reloaded and node.file == node.new_file for node in nodes):
             return

@@ -42,7 +42,7 @@ class ObservedLink(NamedTuple):
     latency_seconds: float | None = None
     """knet's running average; None while the link is down."""
     mtu: int | None = None
-    """Bytes of payload in a packet, as knet has discovered it."""
+    """The maximum payload per packet, in bytes, according to knet's path MTU discovery."""
     down_count: int | None = None
     packets_received: int | None = None
     """The packet count, read only while the link is down. If it still rises, the link has failed in one direction only."""

@@ -174,7 +174,7 @@ def _certainty(case: Case, finding: Finding) -> str:
 
 
 def links_down(case: Case) -> Iterator[str]:
-    """Yield a sentence for each direction of a link between members that is down."""
+    """Yield a sentence for each link that is down between two members, one per direction."""
     yield from (each.summary for each in down_by_record(case))
     for seen in case.vantages.values():
         outages = seen.outages()

@@ -1,6 +1,7 @@
 """The checks of ``corosyncctl doctor``. Each docstring is the reasoning that ``doctor RULE`` prints.
 
-A check runs only if the diagnosis has no finding for it. It reports its measurement, and what may cause trouble later.
+If the diagnosis has already found a problem that a check covers, the finding is reported and the check is skipped. Otherwise the
+check reports what it measured and warns of potential problems.
 """
 
 from __future__ import annotations

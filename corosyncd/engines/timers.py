@@ -7,7 +7,7 @@ from operator import itemgetter
 
 
 class Timers:
-    """At most one timer per token, expiring by deadline and then in the order armed. Designed for a small number."""
+    """A small set of timers, at most one per token. Timers with equal deadlines expire in the order they were armed."""
 
     def __init__(self) -> None:
         self._deadlines: dict[Hashable, float] = {}

@@ -108,7 +108,7 @@ CLEARABLE = frozenset({"knet", "ipc", "totem", "schedmiss", "all"})
 
 
 def cleared_by_set(name: str) -> tuple[int, str]:
-    """Return the status of setting a statistics key, and the CLEARABLE counters that it resets ("" on failure)."""
+    """Return the status code for a write to a statistics key, and the CLEARABLE group that it resets ("" on failure)."""
     if not name.startswith(CLEAR_PREFIX):
         return Status.ACCESS, ""
     what = name[len(CLEAR_PREFIX) :]

@@ -72,7 +72,7 @@ class Assembly:
         """Whether a sync group message, possibly the final barrier, was delivered while ``SYNC_SET`` was in use."""
 
     def use(self, which: int) -> None:
-        """Select the record set for subsequent frames."""
+        """Select the reassembly records (NORMAL_SET or SYNC_SET) to use for subsequent frames."""
         self.in_use = which
         self._records = self._sets[which]
         self.barrier_seen = False

@@ -111,9 +111,9 @@ class Ring:
         gather.enter_gather(self._state, GatherReason.INTERFACE_CHANGE, now)
 
     def receive(self, buffer: bytes | memoryview, segment_size: int, now: float, source: int = 0) -> None:
-        """Process a train of datagrams of ``segment_size`` bytes (the last may be shorter), or one datagram if that is 0.
+        """Process consecutive datagrams of ``segment_size`` bytes each (the last may be shorter); 0 means a single datagram.
 
-        ``source`` is the listed node at the source address, or 0 if unknown.
+        ``source`` is the id that the node list gives for the source address, or 0 if unknown.
         """
         self._begin(now)
         nodes = self._state.node_list

@@ -122,7 +122,7 @@ class RingState:
     joins_counted_until: float = 0.0
     retransmits_listed_at: float = -inf
     standstill_since: float = 0.0
-    """When the first of the visits counted by ``Ordering.standstill`` occurred."""
+    """The time of the first token visit counted in ``Ordering.standstill``."""
     standstill_from: int = 0
     """The node that sent the token at the time of ``standstill_since``."""
     blocked_since: float = 0.0

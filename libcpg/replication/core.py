@@ -429,7 +429,7 @@ class Core:
             log.append(entry)
         self._enter_epoch(history)
 
-    # Confirming entries
+    # Committing entries
 
     def _commit(self) -> None:
         log, majority = self._log, self._quorums.majority

@@ -80,7 +80,7 @@ def pack_list(items: Sequence[bytes]) -> bytes:
 
 
 def list_bounds(data: bytes, offset: int) -> list[int]:
-    """Return the offsets between the items of the list that fills ``data`` from ``offset`` on. Raises MALFORMED."""
+    """Return the item boundaries of the list encoded in ``data[offset:]``, including both ends. Raises MALFORMED."""
     (count,) = _COUNT.unpack_from(data, offset)
     lengths = struct.unpack_from(f"<{count}I", data, offset + 4)
     bounds = list(accumulate(lengths, initial=offset + 4 + 4 * count))

@@ -86,7 +86,7 @@ class ClientSockets:
         self.channel.close()
 
     def _update(self) -> bool:
-        """Accept one new socket copy and release those whose connections have ended; return whether there was anything to do."""
+        """Receive at most one client socket, and release the sockets of closed connections. Return whether any work was done."""
         events = self._poll.poll(0)
         for descriptor, _ in events:
             if descriptor == self._inbox.fileno():

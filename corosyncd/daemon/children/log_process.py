@@ -25,7 +25,7 @@ class LogProcess(Channel):
         super().__init__(self._process.socket, settings)
 
     def watch(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Start supervising the log process, so that it can be replaced, and is restarted if killed."""
+        """Start supervising the log process: restart it if it is killed, and allow ``reopen`` to replace it."""
         self._process.watch(loop, self.logger, lambda: self.reconnect(self._process.socket), lambda _reason: None)
 
     def apply(self, settings: Settings) -> None:

@@ -78,7 +78,7 @@ class Membership:
         self._tracer = tracer
         self._rejoin = Rejoin(host, saved_state)
         self.processes = ProcessList()
-        # Connections that get events, in order of arrival.
+        # Connections that receive events, in the order they registered.
         self._connections: dict[int, CpgConnection] = {}
         # The connection of each local process, from when its join is accepted until its leave is delivered. The client may have
         # disconnected by then.
