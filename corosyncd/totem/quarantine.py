@@ -331,7 +331,7 @@ class Quarantine:
         harmless = record.exited and record.faults == 1
         if not record.restarted and not harmless and now - report.uptime > record.alive_at + REPORT_DELAY:
             record.restarted, record.hold, record.evict_at = True, 0.0, inf
-        if record.healthy >= max(report.healthy, 0.0) + REPORT_DELAY:  # The node's health check has failed and started again.
+        if record.healthy >= max(report.healthy, 0.0) + REPORT_DELAY:  # The node's health check has failed and restarted.
             record.hold = min(2 * record.hold, self.longest_hold)
         record.healthy, record.reported_at, record.asking_since = report.healthy, now, inf
         if report.healthy >= 0.0:
