@@ -81,8 +81,6 @@ class Sync:
     def __init__(self, port: Port) -> None:
         """Start with ``in_process`` set, so that no client is served before the first round completes."""
         self._port = port
-        self.queue_open = True
-        """Whether the ring sends from the SYNC queue. This ends at the last barrier, even if engines have yet to activate."""
         self.phase = Phase.WAITING
         self.ring_id: RingId = NO_RING
         self.members: tuple[int, ...] = ()
@@ -97,6 +95,19 @@ class Sync:
     def in_process(self) -> bool:
         """Whether a round is in progress or still has to start."""
         return self.phase is not Phase.COMPLETE
+
+    @property
+    def queue_open(self) -> bool:
+        """Whether a message added to the SYNC queue now will precede this node's last message of the round.
+
+        The round can end right after that one. A later message would then stay queued until the next ring, or be sent after the
+        receivers have switched assembly sets, where it would break a partly sent NORMAL message.
+        """
+        if self.phase is Phase.BUILDING:
+            return bool(self._services)
+        if self.phase is Phase.BARRIER:
+            return self._index + 1 < len(self._services)
+        return self.phase in (Phase.WAITING, Phase.CLOSING_ADMISSION, Phase.STEPPING)
 
     @property
     def service(self) -> int | None:
@@ -115,7 +126,6 @@ class Sync:
 
     def start(self, members: tuple[int, ...], ring_id: RingId, local: Iterable[int]) -> None:
         """Start a round for a regular configuration. ``local`` lists this node's synchronised services."""
-        self.queue_open = True
         self.ring_id = ring_id
         self.members = members
         self._services = self._local = sorted(local)
@@ -194,7 +204,6 @@ class Sync:
 
     def _end_round(self) -> None:
         self.phase = Phase.ACTIVATING
-        self.queue_open = False
         self._port.round_ended()
         self._complete_when_activated()
 

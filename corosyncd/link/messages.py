@@ -34,8 +34,9 @@ class MulticastClass(IntEnum):
     """Determines when a ring message may be sent.
 
     NORMAL waits until the synchronisation round is complete. SYNC is accepted only between this engine's ``sync_process`` and its
-    barrier, with the round's ring id, and is dropped otherwise. CURRENT takes whichever queue is in use now. SAFE is like
-    NORMAL, and delivered only once every node has it; see ``Engine.deliver_transitional``.
+    barrier, with the round's ring id, and is dropped otherwise. CURRENT is sent during a round, unless this node has already
+    queued its last barrier; otherwise it is like NORMAL. SAFE is like NORMAL, and delivered only once every node has it; see
+    ``Engine.deliver_transitional``.
     """
 
     NORMAL = 0

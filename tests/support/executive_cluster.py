@@ -55,6 +55,8 @@ class ScriptedRing:
         self.order = order
         self.token_delay = 0.0
         self.waiting: list[tuple[int, Group, bytes]] = []
+        self.used_queue = {}
+        """The queue to which each message was submitted."""
         self.in_sync = True
         self.gathers = 0
         self.left = False
@@ -67,6 +69,7 @@ class ScriptedRing:
 
     def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0) -> None:
         for message in messages:
+            self.used_queue[message] = queue
             if (queue is Queue.SYNC and not self.hold_sync) or not (self.in_sync or self.hold_normal):
                 self.order.append((self.node_id, group, message))
             else:
