@@ -43,13 +43,13 @@ PACKAGES = {
 }
 """The packages to mutate, and their unit tests."""
 DIFFERENCES: dict[str, tuple[str, ...]] = {
-    **{f"corosyncd/totem/{name}.py": () for name in ("congestion", "early_gather", "loss", "pacing")},
+    **{f"corosyncd/totem/{name}.py": () for name in ("congestion", "early_gather", "loss", "pacing", "pause")},
     **{f"corosyncd/totem/{name}.py": () for name in ("connectivity", "exclusion", "node_list", "list_mismatch")},
     **{f"corosyncd/totem/{name}.py": () for name in ("quarantine", "roll_call", "health", "health_check", "health_wire")},
     "corosyncd/totem/gather.py": ("_accept_exit_notice",),
     "corosyncd/totem/operational.py": ("request_gather", "_can_wait", "_adapt_to_loss", "_expect_token", "token_late"),
     "corosyncd/totem/stall.py": (),
-    "corosyncd/totem/ring.py": ("Ring.exit_notice", "Ring.resume_after_pause"),
+    "corosyncd/totem/ring.py": ("Ring.exit_notice",),
     "corosyncd/knet/host.py": ("KnetHost.reconnects", "KnetHost.select_active_links"),
     "corosyncd/knet/knet.py": ("Knet.packet_loss", "Knet.exit_packets"),
     "corosyncd/knet/monitor.py": ("LinkMonitor.packet_loss", "LinkMonitor._compare_links"),

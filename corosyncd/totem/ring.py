@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from corosyncd.log.api import Logger
-from corosyncd.totem import commit, exclusion, gather, health, list_mismatch, mcast, operational
+from corosyncd.totem import commit, exclusion, gather, health, list_mismatch, mcast, operational, pause
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.connectivity import BrokenPairs, PairStatus
 from corosyncd.totem.events import Group, Output, Queue, RingId
@@ -191,26 +191,9 @@ class Ring:
         return self._state.effects.drain()
 
     def resume_after_pause(self, gap: float, now: float, drain: Callable[[], None]) -> None:
-        """Resume after the driver was paused for ``gap`` seconds. ``drain`` must receive and handle the queued datagrams.
-
-        The token and consensus deadlines are extended by one retransmit interval, so that peers are not failed immediately.
-        Queued joins describe an outdated membership and are dropped (§3.4).
-        """
+        """Resume after the driver was paused for ``gap`` seconds. ``drain`` must receive and handle the queued datagrams."""
         self._now = now
-        state = self._state
-        timers = state.timers
-        grace = now + state.config.token_retransmit if state.config.pause_grace else 0.0
-        # Stopped timers stay stopped, since STOPPED is infinite.
-        timers.token = max(timers.token, grace)
-        timers.heartbeat = max(timers.heartbeat, grace)
-        timers.consensus = max(timers.consensus, grace)
-        timers.overdue = max(timers.overdue, grace)
-        state.standstill_since = state.blocked_since = state.lagging_since = now
-        state.drop_joins = True
-        state.statistics.pauses += 1
-        # Always log a pause that exceeds the token timeout: it is the only evidence that the network was not at fault.
-        logger = state.effects.logger if gap > state.config.token else state.effects.logger.throttled(now)
-        logger.warning("process_paused", pause_ms=int(gap * 1000), token_ms=int(state.config.token * 1000))
+        pause.resume(self._state, gap, now)
         drain()
         self.handle_timer(now)
 

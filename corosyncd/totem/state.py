@@ -116,6 +116,8 @@ class RingState:
     """The token that waits for ``timers.pace``."""
     drop_joins: bool = False
     """Set after a pause: waiting joins describe an outdated membership."""
+    next_timeout_limit: float = inf
+    """Shortens the token timeout when it is next restarted. Set after a pause in which the timeout expired."""
     joins_sent: int = 0
     join_counts: dict[bytes, tuple[int, bytes]] = field(default_factory=dict)
     """The number of joins in the current ``JOIN_SPAN`` and the last join, keyed by the raw bytes of the sender's id."""
@@ -165,7 +167,8 @@ class RingState:
     def start_token_timers(self, now: float) -> None:
         """Restart the token timeout and the related timers."""
         timers, config = self.timers, self.config
-        timers.token = now + config.token
+        timers.token = now + min(config.token, self.next_timeout_limit)
+        self.next_timeout_limit = inf
         timers.overdue = now + config.token * self.roll_call_after
         timers.late = STOPPED
         timers.retransmit = now + config.token_retransmit

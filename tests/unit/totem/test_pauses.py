@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from corosyncd.totem.ring import State
-from corosyncd.totem.wire import Reason, encode_memb_join, memb_join
+from corosyncd.totem.wire import OrfToken, Reason, encode_memb_join, memb_join
 from tests.support.totem_cluster import formed
 from tests.unit.totem.scripted_ring import Member
 
@@ -99,3 +99,58 @@ def test_a_pause_does_not_shorten_the_token_timeout() -> None:
     member.ring.resume_after_pause(0.3, member.now, nothing_waits)
     member.wait(0.699)
     assert member.ring.state is State.OPERATIONAL
+
+
+def resume_with_a_queued_token(member, pause):
+    member.now += pause
+    member.ring.resume_after_pause(pause, member.now, lambda: member.visit(after=0))
+
+
+@pytest.mark.parametrize(("pause", "settings"), [(5.0, {}), (1.0, {}), (0.6, {"heartbeat_failures_allowed": 2})])
+def test_a_token_queued_during_a_pause_does_not_renew_an_expired_timeout(pause, settings):
+    member = Member(**settings)
+    resume_with_a_queued_token(member, pause)
+    assert member.sent(OrfToken)
+    member.wait(0.237)
+    assert member.ring.statistics.operational_token_lost == 0
+    member.wait(0.002)
+    assert member.ring.statistics.operational_token_lost == 1
+
+
+def test_without_pause_grace_a_queued_token_does_not_save_the_ring():
+    member = Member(pause_grace=0)
+    resume_with_a_queued_token(member, 5.0)
+    assert member.ring.statistics.operational_token_lost == 1
+
+
+def test_a_token_queued_during_a_shorter_pause_restarts_the_whole_timeout():
+    member = Member()
+    resume_with_a_queued_token(member, 0.9)
+    member.wait(0.999)
+    assert member.ring.state is State.OPERATIONAL
+
+
+def test_after_an_expired_timeout_only_a_full_rotation_restarts_the_whole_timeout():
+    for visits, timeout in ((1, 0.238), (2, 1.0)):
+        member = Member()
+        member.now += 5.0
+        member.ring.resume_after_pause(5.0, member.now, nothing_waits)
+        for _ in range(visits):
+            member.wait(0.2)
+            assert member.visit()
+        member.wait(timeout - 0.001)
+        assert member.ring.state is State.OPERATIONAL
+        member.wait(0.002)
+        assert member.ring.state is State.GATHER
+
+
+def test_the_next_ring_after_a_pause_starts_with_the_whole_timeout():
+    cluster = formed(3)
+    ring = cluster[2].ring
+    cluster.now += 5.0
+    ring.resume_after_pause(5.0, cluster.now, nothing_waits)
+    ring.force_gather(cluster.now)
+    cluster[2].act()
+    cluster.run_until(lambda: ring.state is State.COMMIT, 1.0)
+    ring.handle_timer(cluster.now + cluster.parameters.token * 0.9)
+    assert ring.state is State.COMMIT
