@@ -13,6 +13,8 @@ from tests.compare.scenario import INTERRUPTS, Ring, Scenario, separates
 
 PROBE_SIZE: Final = 16
 """As in observer.c."""
+BURST_SECONDS: Final = 0.1
+"""Events this close together count as simultaneous."""
 START_SECONDS: Final = 25.0
 """Startup time is excluded up to this limit, because it is CPU-bound and reflects the host's load."""
 
@@ -77,7 +79,7 @@ def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
         Metric.UNDUE_OVERLAP: undue,
         Metric.OLD_QUORUM: old,
         Metric.NO_QUORUM: none,
-        Metric.STALL: max(_longest(node, _stalls(number, node.traffic, record.end)) for number, node in record.nodes.items()),
+        Metric.STALL: max(_longest(record.nodes[number], _stalls(scenario, record, number)) for number in record.nodes),
         Metric.BLOCKED_CALL: max(_longest(node, _calls(node.poll, record.end)) for node in nodes),
         Metric.RECOVERY: max(0.0, record.end - max([scenario.faults_end, *(ends for _begins, ends in starts)])),
         Metric.EVICTIONS: len({node for node, _view in evictions}),
@@ -134,7 +136,7 @@ def _is_outdated(view: View, scenario: Scenario, now: float) -> bool:
 
 def _evictions(scenario: Scenario, views: Sequence[View]) -> set[tuple[int, View]]:
     """The nodes that a quorate node has dropped, and would fence, although no fault kept the two apart."""
-    reasons = [fault for fault in scenario.faults if scenario.keeps_away(fault)]
+    reasons = [fault for fault in scenario.faults if scenario.justifies_eviction(fault)]
     return {
         (node, view)
         for view in views
@@ -148,7 +150,23 @@ def _may_quarantine(scenario: Scenario, view: View, node: int) -> bool:
     return node in scenario.sick_nodes(view.begins) and scenario.cluster.has_majority(view.members)
 
 
-def _stalls(number: int, traffic: Sequence[Event], end: float) -> Iterator[tuple[float, float]]:
+def _stalls(scenario: Scenario, record: Record, number: int) -> Iterator[tuple[float, float]]:
+    """Yield a node's silences, and join those that only the old ring's last messages separate.
+
+    After a token loss, messages that happened to be in flight are delivered as the new ring forms. Synchronisation can then take
+    seconds more, for example while it waits for a quorum device.
+    """
+    node = record.nodes[number]
+    silences = list(_silences(number, node.traffic, record.end))
+    yield from silences
+    changes = [event.at for event in node.quorum if event.name == "view"]
+    for (lost, formed), (begins, ends) in pairwise(each for each in silences if each[1] - each[0] > BURST_SECONDS):
+        follows_token_loss = formed - lost >= scenario.cluster.token_seconds and begins - formed <= BURST_SECONDS
+        if follows_token_loss and any(abs(at - ends) <= BURST_SECONDS for at in changes):
+            yield lost, ends
+
+
+def _silences(number: int, traffic: Sequence[Event], end: float) -> Iterator[tuple[float, float]]:
     """The periods in which the node's probe was outstanding and nothing was delivered."""
     since = None
     for event in [*traffic, Event(end, "lost")]:

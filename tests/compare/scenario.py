@@ -178,8 +178,17 @@ class Scenario:
         ]
 
     def keeps_away(self, fault: Fault) -> bool:
-        """Whether the fault justifies an eviction."""
+        """Whether the fault justifies an eviction by itself."""
         return fault.kind in ENDS_DAEMON or (fault.kind in INTERRUPTS and fault.seconds >= self.cluster.eviction_seconds)
+
+    def justifies_eviction(self, fault: Fault) -> bool:
+        """Whether the fault justifies an eviction, by itself or because it spans the consensus timeout that follows a crash."""
+        token, eviction = self.cluster.token_seconds, self.cluster.eviction_seconds
+        return self.keeps_away(fault) or any(
+            fault.kind in INTERRUPTS and fault.at <= crash.at + token and fault.at + fault.seconds >= crash.at + eviction
+            for crash in self.faults
+            if crash.kind is Kind.KILL_NODE
+        )
 
     def sick_nodes(self, at: float = math.inf) -> set[int]:
         """The nodes that corosyncd may quarantine by that time: those that were struck twice, or are degraded."""

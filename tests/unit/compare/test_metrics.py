@@ -116,6 +116,16 @@ def test_an_eviction_counts_unless_a_fault_kept_that_node_away(fault, evictions)
     assert figure(Metric.EVICTIONS, fault, *majority(5), node("5 view 0 3")) == evictions
 
 
+@pytest.mark.parametrize(
+    ("kind", "at", "seconds", "evictions"),
+    [(Kind.KILL_NODE, 2, 7.1, 0), (Kind.KILL_NODE, 2, 7, 1), (Kind.KILL_NODE, 4.7, 7, 1), (Kind.KILL_ENGINE, 2, 7.1, 1)],
+)
+def test_a_pause_that_spans_the_consensus_timeout_after_a_crash_justifies_an_eviction(kind, at, seconds, evictions):
+    faults = Fault(1, kind, (2,), 1), Fault(at, Kind.PAUSE_NODE, (3,), seconds)
+    scenario = Scenario(1, Cluster((1, 1, 1), (1,)), Network(), Load(), faults)
+    assert measure(scenario, Ring.COROSYNCD, record(*majority(9), node("9 view 0 3")))[Metric.EVICTIONS] == evictions
+
+
 def blips(*moments, kind=Kind.UNPLUG):
     return tuple(Fault(at, kind, (3,), 0.5) for at in moments)
 
@@ -166,6 +176,19 @@ def test_a_node_is_not_sick_before_its_second_outage(faults):
 )
 def test_a_stall_is_a_time_without_deliveries_while_a_probe_is_outstanding(traffic, seconds):
     assert figure(Metric.STALL, RELOAD, node(traffic=traffic)) == seconds
+
+
+@pytest.mark.parametrize(
+    ("traffic", "quorum", "seconds"),
+    [
+        ("1 waiting; 5 got 2 1 0 16; 5.01 got 3 1 0 16; 8 got 1 1 0 16", "7.99 view 1 1 2 3", 7),
+        ("1 waiting; 5 got 2 1 0 16; 8 got 1 1 0 16", "5 view 1 1 2 3", 4),
+        ("2 waiting; 5 got 2 1 0 16; 8 got 1 1 0 16", "7.99 view 1 1 2 3", 3),
+        ("1 waiting; 5 got 1 1 0 16; 6 waiting; 8 got 1 1 1 16", "7.99 view 1 1 2 3", 4),
+    ],
+)
+def test_the_last_messages_of_a_lost_ring_do_not_end_a_stall(traffic, quorum, seconds):
+    assert figure(Metric.STALL, RELOAD, node(quorum, traffic=traffic)) == seconds
 
 
 @pytest.mark.parametrize(
