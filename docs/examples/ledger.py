@@ -9,12 +9,16 @@ from libcpg import Event
 from libcpg.replication import Core, State
 
 GROUP = "ledger"
+Place = tuple[int, int]
+"""A replica's node id and pid."""
+Entry = tuple[str, int]
+"""A name and an amount."""
 
 
 class Member(Protocol):
     """The part of the simulator's client that a replica uses."""
 
-    place: tuple[int, int]
+    place: Place
 
     def join(self, group: str) -> None: ...
     def mcast(self, data: bytes) -> None: ...
@@ -24,14 +28,14 @@ class Ledger:
     """One replica, in a cluster whose node ids are 1 to ``replicas``."""
 
     def __init__(self, replicas: int) -> None:
-        self.entries: list[tuple[str, int]] = []
+        self.entries: list[Entry] = []
         self.acknowledged: list[str] = []
         """This replica's entries that a majority has confirmed."""
         self._replicas = range(1, replicas + 1)
 
     @property
     def active(self) -> bool:
-        return self._core.status.state is State.READY
+        return hasattr(self, "_core") and self._core.status.state is State.READY
 
     def start(self, member: Member) -> None:
         """Join the group. Pass each of its events to ``told``."""

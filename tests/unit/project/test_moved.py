@@ -3,10 +3,13 @@
 import subprocess
 import sys
 from importlib import import_module
+from pathlib import Path
 
 import pytest
 
 from corosyncd.moved import MOVED
+
+ROOT = Path(__file__).parents[3]
 
 
 def test_former_path_warns_at_the_import(monkeypatch):
@@ -36,6 +39,18 @@ def test_former_command_gets_its_arguments_and_sets_its_exit_code(command):
     done = subprocess.run([sys.executable, *command, "-Z"], capture_output=True, text=True, check=False)
     assert done.returncode == 1
     assert done.stderr.endswith("invalid option -- 'Z'\n")
+
+
+@pytest.mark.parametrize(
+    "program",
+    [
+        "from docs.example_engine import Example",
+        "from docs.example_replica import Entry, Ledger, Place; assert Ledger(3).active is False",
+    ],
+)
+def test_former_example_needs_no_other_import(program):
+    done = subprocess.run([sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
 
 
 def test_unknown_module_is_still_not_found():
