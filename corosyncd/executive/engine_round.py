@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from corosyncd.executive.actions import Ready
 from corosyncd.executive.engine_state import BARRIER_TAG, SYNC_TAG, EngineState
+from corosyncd.executive.late_messages import LateMessages
 from corosyncd.executive.router import Router
 from corosyncd.executive.state import ExecutiveState
 from corosyncd.executive.sync import OverdueRound, Phase, Sync
@@ -19,6 +20,7 @@ class EngineRound:
         self._state = state
         self._router = router
         self.sync = Sync(self)
+        self.late = LateMessages(state.ring)
         self.overdue = OverdueRound(self.sync, token_timeout, state.logger)
         self.has_served = False
         """Whether any round has completed, and clients can therefore connect."""
@@ -38,6 +40,7 @@ class EngineRound:
         self._state.ring.withdraw(BARRIER_TAG)
         for service in self._router.services:
             self._state.ring.withdraw(SYNC_TAG + service)
+        self.late.submit(Queue.SYNC)
         self.sync.abandon()
         self._transitional = transitional
 
@@ -117,6 +120,7 @@ class EngineRound:
         Otherwise one engine could deliver a message from the new ring while another still reports the old membership.
         """
         self._router.hold()
+        self.late.submit(Queue.NORMAL)
         self._state.ring.synchronization_complete()
 
     def complete(self) -> None:

@@ -335,7 +335,10 @@ class Executive:
                 return
             engine.sync_data_sent = True
             queue, tag = Queue.SYNC, SYNC_TAG + engine.service_id
-        elif kind == MulticastClass.CURRENT and self.sync.queue_open:
+        elif kind == MulticastClass.CURRENT and self.sync.queue_in_use:
+            if self.sync.queue_closed:
+                self.round.late.add(tag, self.router.outgoing(engine, bodies))
+                return
             queue = Queue.SYNC
         elif kind == MulticastClass.SAFE:
             queue = Queue.SAFE

@@ -104,8 +104,7 @@ class Supervision:
         if engine.synchronised:
             # Drop the old process's queued messages: after the next round its clients belong to no group, so every node would
             # discard them.
-            state.ring.withdraw(engine.service_id)
-            state.ring.force_gather(state.now)
+            self._resynchronise_without_messages_of(engine)
         elif self._round.sync.ring_id != NO_RING:
             # The previous process may have died before sending AdmissionClosed, which the current round still awaits.
             self._round.send_configuration(engine)
@@ -180,8 +179,12 @@ class Supervision:
         # A round in progress may be waiting for the engine, and the other nodes must resynchronise without it.
         if engine.synchronised or self._round.sync.in_process:
             engine.synchronised = False
-            state.ring.withdraw(engine.service_id)
-            state.ring.force_gather(state.now)
+            self._resynchronise_without_messages_of(engine)
+
+    def _resynchronise_without_messages_of(self, engine: EngineState) -> None:
+        self._round.late.withdraw(engine.service_id)
+        self._state.ring.withdraw(engine.service_id)
+        self._state.ring.force_gather(self._state.now)
 
     def progress_limit(self) -> float:
         """Seconds that an engine may stall while work waits for it.
@@ -331,8 +334,11 @@ class Supervision:
 
         Such a message may be this node's own, and the other members may not yet have seen the token that confirms it.
         """
-        engines = self._state.engines.values() if self._is_enabled("system.drain_on_stop") else ()
-        return sum(self._state.ring.queued_bytes(engine.service_id) for engine in engines) + bool(self._control_messages.waiting)
+        unsent = 0
+        if self._is_enabled("system.drain_on_stop"):
+            engines = self._state.engines.values()
+            unsent = self._round.late.size + sum(self._state.ring.queued_bytes(engine.service_id) for engine in engines)
+        return unsent + bool(self._control_messages.waiting)
 
     def _leave(self) -> None:
         state = self._state

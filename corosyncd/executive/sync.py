@@ -97,17 +97,20 @@ class Sync:
         return self.phase is not Phase.COMPLETE
 
     @property
-    def queue_open(self) -> bool:
-        """Whether a message added to the SYNC queue now will precede this node's last message of the round.
+    def queue_in_use(self) -> bool:
+        """Whether the ring sends from the SYNC queue. This ends at the last barrier, even if engines have yet to activate."""
+        return self.phase not in (Phase.ACTIVATING, Phase.COMPLETE)
 
-        The round can end right after that one. A later message would then stay queued until the next ring, or be sent after the
-        receivers have switched assembly sets, where it would break a partly sent NORMAL message.
+    @property
+    def queue_closed(self) -> bool:
+        """Whether this node has queued its last message of the round, and waits for those of the other members.
+
+        Nothing may follow that message. It would stay queued until the next ring, or be sent after the receivers have switched
+        assembly sets, where it would break a partly sent NORMAL message.
         """
         if self.phase is Phase.BUILDING:
-            return bool(self._services)
-        if self.phase is Phase.BARRIER:
-            return self._index + 1 < len(self._services)
-        return self.phase in (Phase.WAITING, Phase.CLOSING_ADMISSION, Phase.STEPPING)
+            return not self._services
+        return self.phase is Phase.BARRIER and self._index + 1 == len(self._services)
 
     @property
     def service(self) -> int | None:

@@ -34,8 +34,8 @@ class MulticastClass(IntEnum):
     """Determines when a ring message may be sent.
 
     NORMAL waits until the synchronisation round is complete. SYNC is accepted only between this engine's ``sync_process`` and its
-    barrier, with the round's ring id, and is dropped otherwise. CURRENT is sent during a round, unless this node has already
-    queued its last barrier; otherwise it is like NORMAL. SAFE is like NORMAL, and delivered only once every node has it; see
+    barrier, with the round's ring id, and is dropped otherwise. CURRENT is sent during a round too, but not between this node's
+    last barrier and the round's end. SAFE is like NORMAL, and delivered only once every node has it; see
     ``Engine.deliver_transitional``.
     """
 

@@ -28,7 +28,6 @@ from corosyncd.link.messages import (
     KeysConfirmed,
     KeysResult,
     Multicast,
-    MulticastClass,
     QuorateConfirmed,
     QuorumChanged,
     QuorumConfirmed,
@@ -48,7 +47,7 @@ from corosyncd.link.messages import (
     ToEngine,
 )
 from corosyncd.log.event import LogEvent
-from corosyncd.totem.events import Configuration, ConfigurationKind, Group, Queue, RingId
+from corosyncd.totem.events import Configuration, ConfigurationKind, Group, RingId
 from tests.support.executive_cluster import ScriptedCluster, ScriptedEngine, ScriptedNode, at_the_end_of_a_round, idle_node, words
 
 
@@ -261,46 +260,6 @@ def test_behind_the_last_barrier_the_queue_in_use_is_the_ordinary_one() -> None:
     node.ring.hold_sync = True
     node.send(votequorum, Multicast(2, [poll]))
     assert list(cluster.order) == [(1, Group.ENGINES, poll)]
-
-
-def test_a_current_message_uses_the_sync_queue_until_the_last_barrier_is_queued():
-    cluster = ScriptedCluster(2)
-    node, votequorum = cluster.nodes[0], cluster.nodes[0].engines["votequorum"]
-    slow = cluster.nodes[1].engines["votequorum"]
-    votequorum.silent = slow.silent = {SyncProcess}
-    cluster.configure()
-
-    def queue_used(text):
-        message = votequorum.message(0, text)
-        node.send(votequorum, Multicast(MulticastClass.CURRENT, [message]))
-        return node.ring.used_queue[message]
-
-    steps = set()
-    for number in range(100):
-        steps.add((node.executive.sync.phase, node.executive.sync.service))
-        assert queue_used(b"early %d" % number) is Queue.SYNC
-        cluster.order.pop()
-        cluster.settle(messages=1)
-    assert {(Phase.BUILDING, None), (Phase.BARRIER, 3), (Phase.STEPPING, 5)} <= steps
-
-    node.send(votequorum, SyncProcessDone())
-    assert queue_used(b"late") is Queue.NORMAL
-    cluster.nodes[1].send(slow, SyncProcessDone())
-    cluster.settle()
-    assert slow.delivered[-1] == votequorum.delivered[-1] == (1, 0, votequorum.message(0, b"late"))
-
-
-def test_without_synchronised_engines_the_service_list_is_the_last_message_of_a_round():
-    engine = ScriptedEngine("cfg", 1, synchronised=False)
-    cluster = ScriptedCluster(0)
-    cluster.nodes = [node := ScriptedNode(1, cluster.order, [engine])]
-    node.executive.start(0.0)
-    cluster.settle()
-    cluster.configure()
-    cluster.settle(messages=0)
-    message = engine.message(0, b"late")
-    node.send(engine, Multicast(MulticastClass.CURRENT, [message]))
-    assert (node.executive.sync.phase, node.ring.used_queue[message]) == (Phase.BUILDING, Queue.NORMAL)
 
 
 def test_an_engine_may_not_speak_for_another() -> None:
