@@ -15,7 +15,7 @@ def resume(state: RingState, gap: float, now: float) -> None:
     grace = now + config.token_retransmit if config.pause_grace else 0.0
     if min(timers.token, timers.heartbeat) <= now:
         # The next token may predate the pause, so only the one after it proves that the ring is intact.
-        state.next_timeout_limit = config.token_retransmit if config.pause_grace else 0.0
+        state.token_may_be_stale = True
     # Stopped timers stay stopped, since STOPPED is infinite.
     timers.token = max(timers.token, grace)
     timers.heartbeat = max(timers.heartbeat, grace)

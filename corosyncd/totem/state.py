@@ -116,8 +116,8 @@ class RingState:
     """The token that waits for ``timers.pace``."""
     drop_joins: bool = False
     """Set after a pause: waiting joins describe an outdated membership."""
-    next_timeout_limit: float = inf
-    """Shortens the token timeout when it is next restarted. Set after a pause in which the timeout expired."""
+    token_may_be_stale: bool = False
+    """Set after a pause in which the token timeout expired, until the timeout is next restarted."""
     joins_sent: int = 0
     join_counts: dict[bytes, tuple[int, bytes]] = field(default_factory=dict)
     """The number of joins in the current ``JOIN_SPAN`` and the last join, keyed by the raw bytes of the sender's id."""
@@ -167,8 +167,12 @@ class RingState:
     def start_token_timers(self, now: float) -> None:
         """Restart the token timeout and the related timers."""
         timers, config = self.timers, self.config
-        timers.token = now + min(config.token, self.next_timeout_limit)
-        self.next_timeout_limit = inf
+        timers.token = now + config.token
+        if self.token_may_be_stale:
+            # Allow for one rotation, which includes the representative's hold on an idle ring.
+            self.token_may_be_stale = False
+            rotation = config.token_retransmit + (config.hold if self.ordering.held else 0.0)
+            timers.token = min(timers.token, now + rotation) if config.pause_grace else now
         timers.overdue = now + config.token * self.roll_call_after
         timers.late = STOPPED
         timers.retransmit = now + config.token_retransmit

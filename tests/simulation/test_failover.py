@@ -7,6 +7,7 @@ import pytest
 from corosyncd.totem.ring import Ring
 from corosyncsim.checkers.overlap import quorum_overlap
 from corosyncsim.cluster import Cluster
+from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Fault, Load
 from corosyncsim.run import execute
@@ -157,6 +158,42 @@ def test_who_was_away_for_longer_than_the_token_timeout_suspects_nobody_and_come
     assert core(cluster, node_id).statistics.consensus_timeouts == lost
     assert configurations(cluster, node_id)[-1] == NODES
     assert cluster.recorder.suspicions.suspicions == []
+
+
+@pytest.mark.parametrize(
+    ("nodes", "delay", "settings"),
+    [
+        ((1, 2, 3), 0.04, {"token": 1800, "token_coefficient": 0}),
+        ((1, 2, 3), 0.001, {"hold": 1000}),
+        ((1,), 0.001, {"hold": 1000}),
+    ],
+    ids=["long link", "long hold", "single node"],
+)
+def test_an_idle_ring_survives_a_shared_pause(nodes, delay, settings):
+    cluster = formed(plan(nodes=nodes, load=IDLE, conditions=Conditions(delay=delay), **settings))
+    token = core(cluster, 1).config.token
+    cluster.run(6.0)
+    before = configurations(cluster, 1)
+    for node in cluster.nodes.values():
+        node.pause()
+    cluster.run(2 * token)
+    for node in cluster.nodes.values():
+        node.resume()
+    cluster.run(2 * token)
+    assert configurations(cluster, 1) == before
+
+
+def test_a_crash_does_not_hasten_the_eviction_of_a_paused_node():
+    """The comparison with Corosync does not count an eviction here, because Corosync makes it."""
+    cluster = formed(plan(nodes=(1, 2, 3, 4, 5), load=BUSY))
+    config = core(cluster, 1).config
+    cluster.nodes[4].pause()
+    cluster.nodes[2].crash()
+    cluster.run(0.95 * (config.token + config.consensus))
+    assert configurations(cluster, 1)[-1] == (1, 2, 3, 4, 5)
+    cluster.nodes[4].resume()
+    assert cluster.run_until(lambda: configurations(cluster, 1)[-1] != (1, 2, 3, 4, 5), 1.0)
+    assert configurations(cluster, 1)[-1] == (1, 3, 4, 5)
 
 
 def test_a_node_that_is_away_while_another_dies_agrees_as_soon_as_it_is_back() -> None:
