@@ -42,6 +42,8 @@ def test_compiled_wheel_from_the_sdist_installs_without_a_compiler(dist, tmp_pat
     build = 'COROSYNCD_COMPILE=1 "$PYTHON" -m pip wheel --quiet --no-cache-dir --no-deps "$DIST"/*.tar.gz'
     shell(build, cwd=tmp_path, PYTHON=python, DIST=dist)
     (wheel,) = tmp_path.glob("*.whl")
+    # posix_ipc publishes no wheel for this Python, so the manual says to build one.
+    shell('"$PYTHON" -m pip wheel --quiet posix_ipc && "$PYTHON" -m pip install --quiet posix_ipc-*', cwd=tmp_path, PYTHON=python)
     install(python, wheel.as_uri(), CC="false")
     assert encrypted_ring(python) == "compiled"
 
