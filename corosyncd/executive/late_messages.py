@@ -12,6 +12,7 @@ from typing import Final
 
 from corosyncd.executive.state import RingPort
 from corosyncd.totem.events import Group, Queue
+from corosyncd.totem.packing import GROUP_HEADERS, check_sizes
 
 LATE_LIMIT: Final = 16 << 20
 """Maximum bytes that may wait for the end of a round."""
@@ -26,7 +27,8 @@ class LateMessages:
         self._batches: list[tuple[int, Sequence[bytes]]] = []
 
     def add(self, service: int, bodies: Sequence[bytes]) -> None:
-        """Keep an engine's messages. Raises ValueError at ``LATE_LIMIT``."""
+        """Keep an engine's messages. Raises ValueError at ``LATE_LIMIT``, or if the ring would reject one later."""
+        check_sizes(GROUP_HEADERS[Group.ENGINES], bodies)
         size = self.size + sum(map(len, bodies))
         if size > LATE_LIMIT:
             raise ValueError(f"more than {LATE_LIMIT} bytes wait for the end of synchronisation")

@@ -52,6 +52,12 @@ def lengths_layout(count: int, swapped: bool = False) -> Struct:
     return Struct(f"{'>' if swapped else '<'}{count}H")
 
 
+def check_sizes(header: bytes, messages: Sequence[bytes]) -> None:
+    """Raise ValueError if a message is too large to send with this group header."""
+    if any(len(header) + len(message) > MAXIMUM_MESSAGE for message in messages):
+        raise ValueError(f"a message may have {MAXIMUM_MESSAGE - len(header)} bytes at most")
+
+
 class QueueFull(ValueError):
     """The send queue has reached ``QUEUE_LIMIT`` bytes."""
 
@@ -146,8 +152,7 @@ class Packer:
         header = GROUP_HEADERS[group]
         if not messages:
             return
-        if any(len(header) + len(message) > MAXIMUM_MESSAGE for message in messages):
-            raise ValueError(f"a message may have {MAXIMUM_MESSAGE - len(header)} bytes at most")
+        check_sizes(header, messages)
         guarantee = SAFE if queue is Queue.SAFE else AGREED
         queued = self._queues[Queue.NORMAL if guarantee else queue]
         if queued.cost > QUEUE_LIMIT:

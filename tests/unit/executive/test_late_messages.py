@@ -95,6 +95,12 @@ def test_waiting_messages_are_limited(cluster):
     assert finish_round(cluster) == messages
 
 
+def test_an_oversized_message_is_rejected_while_its_engine_can_still_be_blamed(cluster):
+    with pytest.raises(ValueError, match="bytes at most"):
+        send(cluster.nodes[0], bytes(1 << 20))
+    assert finish_round(cluster) == []
+
+
 def test_without_synchronised_engines_the_service_list_is_the_last_message():
     cluster = ScriptedCluster(0)
     cluster.nodes = [node := ScriptedNode(1, cluster.order, [ScriptedEngine("cfg", 1, synchronised=False)])]
