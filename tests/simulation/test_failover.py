@@ -183,6 +183,23 @@ def test_an_idle_ring_survives_a_shared_pause(nodes, delay, settings):
     assert configurations(cluster, 1) == before
 
 
+@pytest.mark.parametrize("node_id", NODES)
+def test_a_split_during_a_shared_pause_leaves_no_second_quorum(node_id):
+    """One node resumes with a queued token, which must not keep it quorate for longer than the others."""
+    cluster = formed(plan(load=BUSY, conditions=Conditions(delay=0.005)))
+    cluster.run(0.5)
+    for node in cluster.nodes.values():
+        node.pause()
+    cluster.run(TOKEN)
+    cluster.partition([node_id], [other for other in NODES if other != node_id])
+    cluster.run(TOKEN)
+    for node in cluster.nodes.values():
+        node.resume()
+    cluster.run(3 * TOKEN)
+    assert configurations(cluster, node_id)[-1] == (node_id,)
+    assert overlap(cluster) < 1.0
+
+
 def test_a_crash_does_not_hasten_the_eviction_of_a_paused_node():
     """The comparison with Corosync does not count an eviction here, because Corosync makes it."""
     cluster = formed(plan(nodes=(1, 2, 3, 4, 5), load=BUSY))
