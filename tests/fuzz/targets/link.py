@@ -8,9 +8,10 @@ from corosyncd.icmap.changes import KeyChange, Track
 from corosyncd.icmap.values import NO_VALUE, uint32, uint64
 from corosyncd.link import messages
 from corosyncd.link.codec import TO_ENGINE, TO_EXECUTIVE
-from corosyncd.link.frames import decode
+from corosyncd.link.frames import Frame, decode
+from corosyncd.totem import runs
 from corosyncd.totem.events import RingId
-from tests.fuzz.link_frames import entries_of, frame_of
+from tests.fuzz.link_frames import entries_of, entry, frame_of
 from tests.fuzz.target import claim
 from tests.fuzz.targets.engine_messages import SAID
 
@@ -26,6 +27,17 @@ TOLD = (
 )
 
 
+def unbatched(frame: Frame) -> Frame:
+    """Put each multicast in a batch of its own, because a run's boundaries carry no meaning and are not re-encoded."""
+    singles = []
+    for message in frame.messages:
+        if type(message) is messages.Multicast:
+            singles += [messages.Multicast(message.kind, [body]) for body in message.bodies]
+        else:
+            singles.append(message)
+    return frame._replace(messages=singles)
+
+
 class LinkTarget:
     """Input: the direction, then the chunk."""
 
@@ -34,9 +46,11 @@ class LinkTarget:
         self.seeds = []
         for direction, told in enumerate((TOLD, SAID)):
             entries = [entries_of(CODECS[direction], message) for message in told]
-            alone = [frame_of(RingId(1, 4), [entry]) for entry in entries]
+            alone = [frame_of(RingId(1, 4), [each]) for each in entries]
             together = frame_of(RingId(1, 4), entries)
             self.seeds += [bytes((direction,)) + chunk for chunk in (*alone, together)]
+        run = runs.join([bytes(16), bytes(17)])
+        self.seeds.append(b"\1" + frame_of(RingId(1, 4), 2 * [entry(run, messages.RUN)]))
 
     def run(self, data: bytes) -> None:
         """Decode and re-encode one chunk."""
@@ -49,4 +63,4 @@ class LinkTarget:
             self.dropped[type(error).__name__] += 1
             return
         chunk = frame_of(frame.ring_id, [entries_of(codec, message) for message in frame.messages])
-        claim(decode(chunk, codec) == frame, "a frame is read as it was written")
+        claim(unbatched(decode(chunk, codec)) == unbatched(frame), "a frame is read as it was written")
