@@ -35,15 +35,21 @@ class Replica:
         run = f"import asyncio, sys; sys.path.insert(0, {str(examples)!r}); from docs.tutorial import service; {start}"
         self.program = node.popen(*PYTHON, "-c", run)
         self._lines = queue.SimpleQueue()
-        threading.Thread(target=self._read, daemon=True).start()  # A replica whose output is not read stalls the others.
+        self._reader = threading.Thread(target=self._read, daemon=True)  # A replica whose output is not read stalls the others.
+        self._reader.start()
 
     def _read(self):
         for line in self.program.stdout:
             self._lines.put(line)
 
+    def _remaining_output(self):
+        """Return the rest of a failing replica's output, such as its traceback."""
+        self._reader.join(DEADLINE)
+        return "".join(self._lines.get() for _ in range(self._lines.qsize()))
+
     def expect(self, prefix):
         while not (line := self._lines.get(timeout=DEADLINE)).startswith(prefix):
-            assert line.startswith(("writable", "read-only")), line
+            assert line.startswith(("writable", "read-only")), line + self._remaining_output()
         return line.removeprefix(prefix).strip()
 
     def wait_writable(self):
@@ -67,7 +73,7 @@ class LibraryReplica(Replica):
 
     def expect(self, prefix):
         while not (line := self._lines.get(timeout=DEADLINE)).startswith(prefix):
-            assert " is now " in line, line
+            assert " is now " in line, line + self._remaining_output()
         return line.removeprefix(prefix).strip()
 
     def wait_writable(self):
