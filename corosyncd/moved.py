@@ -63,9 +63,6 @@ _RENAMES = {
     "corosyncd.knet.assembly": "corosyncd.knet.defragmenter",
     "corosyncsim.services.defects": "corosyncsim.injection.service_defects",
     "corosyncsim.spread": "corosyncsim.parallel",
-    # The examples, which configuration files may name in ``engines``. They exist only in a checkout.
-    "docs.example_engine": "docs.examples.engine",
-    "docs.example_replica": "docs.examples.ledger",
 }
 MOVED = {f"{old}.{name}": f"{new}.{name}" for old, new, names in _MOVES for name in names.split()} | _RENAMES
 _REMOVED_PACKAGES = ("corosyncd.keyspace", "corosyncsim.device")
