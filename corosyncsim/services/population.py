@@ -238,9 +238,10 @@ class Population:
         probes = [Member(self.services, node_id) for node_id in self._cluster.nodes for _ in groups]
         for probe, group in zip(probes, groups * len(self._cluster.nodes), strict=True):
             probe.join(group)
-        agreed_at = wait(lambda: not self._disagreements())
+        # A poll is answered before its vote is delivered. Sending the final messages afterwards puts them behind the vote.
+        agreed_at = wait(lambda: not self._disagreements() and not self._without_vote())
         if agreed_at is None:
-            journal.unsettled = self._disagreements()
+            journal.unsettled = self._disagreements() + self._without_vote()
             return None, []
         for number, probe in enumerate(probes):
             probe.mcast(b"last word of %d" % number)

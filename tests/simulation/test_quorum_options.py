@@ -59,6 +59,13 @@ def test_the_device_leaves_a_hung_node_only_because_its_polls_block(device):
     assert 2 not in quorate_nodes(history)
 
 
+@pytest.mark.extensive
+def test_the_final_queries_wait_for_a_late_device_vote():
+    """In this seed, the device's last vote arrives after the groups have settled."""
+    report, _ = execute(_plan(_parser().parse_args(["run", *CAMPAIGN]), 232))
+    assert report.violations == ()
+
+
 def test_seeds_draw_every_option_and_a_scenario_can_state_them():
     options = _parser().parse_args(["run", *CAMPAIGN])
     plans = [_plan(options, seed) for seed in range(1, 61)]
