@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from corosyncd.totem import stall
+from corosyncd.totem import pause, stall
 from corosyncd.totem.commit import install
 from corosyncd.totem.congestion import even_frame_size
 from corosyncd.totem.early_gather import PROVING_VISITS
@@ -217,7 +217,7 @@ def _pass_on(state: RingState, frame: bytes, keep: bool, now: float) -> None:
     else:
         state.effects.unicast(state.target, frame)
         state.statistics.orf_token_tx += 1
-    state.start_token_timers(now)
+    pause.token_forwarded(state, now)
     if not state.ordering.held and not state.token_delay:
         state.rotation.sent(now)
         _expect_token(state, now)

@@ -27,3 +27,13 @@ def resume(state: RingState, gap: float, now: float) -> None:
     # Always log a pause that exceeds the token timeout: it is the only evidence that the network was not at fault.
     logger = state.effects.logger if gap > config.token else state.effects.logger.throttled(now)
     logger.warning("process_paused", pause_ms=int(gap * 1000), token_ms=int(config.token * 1000))
+
+
+def token_forwarded(state: RingState, now: float) -> None:
+    """Restart the token timers as a rotation begins. A token that may predate a pause earns only that one rotation."""
+    state.start_token_timers(now)
+    if state.token_may_be_stale:
+        state.token_may_be_stale = False
+        timers, config = state.timers, state.config
+        rotation = config.token_retransmit + (config.hold if state.ordering.held else 0.0)
+        timers.token = min(timers.token, now + rotation) if config.pause_grace else now

@@ -168,11 +168,6 @@ class RingState:
         """Restart the token timeout and the related timers."""
         timers, config = self.timers, self.config
         timers.token = now + config.token
-        if self.token_may_be_stale:
-            # Allow for one rotation, which includes the representative's hold on an idle ring.
-            self.token_may_be_stale = False
-            rotation = config.token_retransmit + (config.hold if self.ordering.held else 0.0)
-            timers.token = min(timers.token, now + rotation) if config.pause_grace else now
         timers.overdue = now + config.token * self.roll_call_after
         timers.late = STOPPED
         timers.retransmit = now + config.token_retransmit

@@ -154,3 +154,17 @@ def test_the_next_ring_after_a_pause_starts_with_the_whole_timeout():
     cluster.run_until(lambda: ring.state is State.COMMIT, 1.0)
     ring.handle_timer(cluster.now + cluster.parameters.token * 0.9)
     assert ring.state is State.COMMIT
+
+
+def test_a_stale_token_that_waits_for_a_key_change_earns_one_rotation_from_its_release():
+    member = Member()
+    member.ring.hold_token(member.now + 5.5)
+    resume_with_a_queued_token(member, 5.0)
+    member.wait(0.4)
+    assert member.ring.state is State.OPERATIONAL
+    member.wait(0.1)
+    assert member.sent(OrfToken)
+    member.wait(0.237)
+    assert member.ring.statistics.operational_token_lost == 0
+    member.wait(0.002)
+    assert member.ring.statistics.operational_token_lost == 1
