@@ -32,8 +32,8 @@ class RingPort(Protocol):
     def withdraw(self, tag: int) -> int:
         """Drop the queued messages that have this tag."""
 
-    def queued_bytes(self, tag: int) -> int:
-        """Return the number of bytes with this tag in the NORMAL queue."""
+    def queued_bytes(self, tag: int, queue: Queue = Queue.NORMAL) -> int:
+        """Return the number of bytes with this tag in the NORMAL or SYNC queue."""
 
     def synchronization_complete(self) -> None:
         """Switch back to the NORMAL queue."""

@@ -17,7 +17,7 @@ from corosyncd.executive.state import ExecutiveState
 from corosyncd.icmap.runtime_keys import engine_deaths
 from corosyncd.icmap.values import counter32, integer_of, text, text_of
 from corosyncd.link.messages import Alive, Deliver, Stop, SyncComplete
-from corosyncd.totem.events import NO_RING
+from corosyncd.totem.events import NO_RING, Queue
 
 PROGRESS_MARGIN: Final = 1.0
 """Seconds that an engine may stall beyond the token and consensus timeouts."""
@@ -336,8 +336,9 @@ class Supervision:
         """
         unsent = 0
         if self._is_enabled("system.drain_on_stop"):
-            engines = self._state.engines.values()
-            unsent = self._round.late.size + sum(self._state.ring.queued_bytes(engine.service_id) for engine in engines)
+            ring, unsent = self._state.ring, self._round.late.size
+            for engine in self._state.engines.values():  # Sync data has a tag of its own, and is not awaited.
+                unsent += ring.queued_bytes(engine.service_id) + ring.queued_bytes(engine.service_id, Queue.SYNC)
         return unsent + bool(self._control_messages.waiting)
 
     def _leave(self) -> None:

@@ -129,8 +129,8 @@ class Mutated:
     def withdraw(self, tag: int) -> int:
         return self.core.withdraw(tag)
 
-    def queued_bytes(self, tag: int) -> int:
-        return self.core.queued_bytes(tag)
+    def queued_bytes(self, tag: int, queue: Queue = Queue.NORMAL) -> int:
+        return self.core.queued_bytes(tag, queue)
 
     def synchronization_complete(self) -> None:
         self.core.synchronization_complete()

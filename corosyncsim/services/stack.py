@@ -125,8 +125,8 @@ class Port:
     def withdraw(self, tag: int) -> int:
         return self._core.withdraw(tag)
 
-    def queued_bytes(self, tag: int) -> int:
-        return self._core.queued_bytes(tag)
+    def queued_bytes(self, tag: int, queue: Queue = Queue.NORMAL) -> int:
+        return self._core.queued_bytes(tag, queue)
 
     def synchronization_complete(self) -> None:
         self._core.synchronization_complete()

@@ -80,8 +80,9 @@ class ScriptedRing:
         self.waiting = [entry for entry in self.waiting if entry[0] != tag]
         return before - len(self.waiting)
 
-    def queued_bytes(self, tag: int) -> int:
-        return sum(len(message) for other, _group, message in self.waiting if other == tag)
+    def queued_bytes(self, tag: int, queue: Queue = Queue.NORMAL) -> int:
+        bodies = [message for other, _group, message in self.waiting if other == tag]
+        return sum(len(body) for body in bodies if (self.used_queue[body] is Queue.SYNC) == (queue is Queue.SYNC))
 
     def confirmed(self, place: int, *, everywhere: bool) -> bool:
         return self.proved and (self.received_everywhere or not everywhere)

@@ -88,6 +88,22 @@ def test_a_stopping_node_waits_for_its_last_message(cluster):
     assert node.ring.left
 
 
+def test_a_stopping_node_still_waits_when_the_round_is_aborted(cluster):
+    node = cluster.nodes[0]
+    send(node, b"leaving")
+    node.executive.shutdown("test", node.now)
+    cluster.settle()
+    node.ring.hold_sync = True
+    cluster.configure([1, 2])
+    node.executive.ring_advanced(node.now)
+    let_time_pass(node, 0.5)
+    assert not node.ring.left
+    node.ring.synchronization_complete()
+    node.executive.ring_advanced(node.now)
+    let_time_pass(node, 0.0)
+    assert node.ring.left
+
+
 def test_waiting_messages_are_limited(cluster):
     messages = [send(cluster.nodes[0], bytes(LATE_LIMIT // 32 - 16)) for _ in range(32)]
     with pytest.raises(ValueError, match="wait for the end of synchronisation"):
