@@ -125,15 +125,16 @@ def in_child(work: Callable[[], bytes]) -> tuple[bytes, int]:
 
     Raises OSError.
     """
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, ())
     reader, writer = os.pipe()
-    # Python discards an exception that a signal handler raises inside an at-fork hook, so defer signals until after the hooks.
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     try:
+        # Python discards an exception that a signal handler raises in an at-fork hook, so defer signals until after the hooks.
+        signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # Runs pending handlers, which may raise.
         pid = os.fork()
-    except OSError:
-        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+    except BaseException:
         os.close(reader)
         os.close(writer)
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         raise
     if pid == 0:
         try:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import signal
 import subprocess
 import sys
@@ -11,6 +12,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from corosyncd.config.helper import in_child
 from corosyncd.daemon.runtime import late_names
 from corosyncd.daemon.runtime.knet_control import _config
 from corosyncd.daemon.runtime.late_names import LateNames, with_address
@@ -160,6 +162,32 @@ in_child(lambda: b"")
 def test_a_stop_signal_that_arrives_while_the_configuration_helper_is_forked_is_not_lost():
     done = subprocess.run([sys.executable, "-c", SIGNAL_DURING_FORK], capture_output=True, timeout=DEADLINE, check=False)
     assert (done.returncode, done.stderr) == (7, b"")
+
+
+@pytest.mark.parametrize("step", ["block", "fork", "unblock"])
+def test_an_interrupted_helper_start_restores_the_signal_mask_and_closes_its_pipe(step, monkeypatch):
+    set_mask = signal.pthread_sigmask
+
+    def interrupted_mask(how, signals):
+        # Pending handlers run after the mask has changed.
+        previous = set_mask(how, signals)
+        if (step == "block" and how == signal.SIG_BLOCK and signals) or (step == "unblock" and how == signal.SIG_SETMASK):
+            raise SystemExit
+        return previous
+
+    def interrupted_fork():
+        raise SystemExit
+
+    before = set_mask(signal.SIG_BLOCK, ()), os.listdir("/proc/self/fd")
+    monkeypatch.setattr(signal, "pthread_sigmask", interrupted_mask)
+    if step == "fork":
+        monkeypatch.setattr(os, "fork", interrupted_fork)
+    try:
+        with pytest.raises(SystemExit):
+            in_child(lambda: b"")
+    finally:
+        mask = set_mask(signal.SIG_SETMASK, before[0])
+    assert (mask, os.listdir("/proc/self/fd")) == before
 
 
 def test_a_lookup_that_never_returns_ends_the_process_so_that_it_is_replaced():
