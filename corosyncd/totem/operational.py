@@ -65,7 +65,7 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     """Process a token visit (§3.7). This is the daemon's hottest path."""
     if state.token_held_until > now:
         state.waiting_token = frame
-        state.start_token_timers(now)
+        pause.token_deferred(state, now)
         return
     if frame is not state.paced_token:
         state.statistics.orf_token_rx += 1
@@ -75,7 +75,7 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
         return
     if now < state.pacing.until and state.recovery is None and _can_wait(state, arrived, frame):
         state.paced_token = frame
-        state.start_token_timers(now)
+        pause.token_deferred(state, now)
         state.timers.pace = state.pacing.until
         return
     _begin_visit(state, arrived, queue, now)

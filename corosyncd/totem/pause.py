@@ -1,4 +1,7 @@
-"""Adjusts the ring's deadlines after this process was not scheduled. See docs/reference/failover.md "Scheduling pauses"."""
+"""The effect of a scheduling pause on the ring's deadlines, when it ends and at the next token.
+
+See docs/reference/failover.md "Scheduling pauses".
+"""
 
 from __future__ import annotations
 
@@ -27,6 +30,14 @@ def resume(state: RingState, gap: float, now: float) -> None:
     # Always log a pause that exceeds the token timeout: it is the only evidence that the network was not at fault.
     logger = state.effects.logger if gap > config.token else state.effects.logger.throttled(now)
     logger.warning("process_paused", pause_ms=int(gap * 1000), token_ms=int(config.token * 1000))
+
+
+def token_deferred(state: RingState, now: float) -> None:
+    """Restart the token timers while a token waits here. One that may predate a pause does not extend the timeout."""
+    deadline = state.timers.token
+    state.start_token_timers(now)
+    if state.token_may_be_stale:
+        state.timers.token = deadline
 
 
 def token_forwarded(state: RingState, now: float) -> None:

@@ -156,15 +156,21 @@ def test_the_next_ring_after_a_pause_starts_with_the_whole_timeout():
     assert ring.state is State.COMMIT
 
 
-def test_a_stale_token_that_waits_for_a_key_change_earns_one_rotation_from_its_release():
+def test_a_stale_token_that_waits_for_a_reload_earns_one_rotation_from_its_release():
     member = Member()
-    member.ring.hold_token(member.now + 5.5)
+    member.ring.hold_token(member.now + 5.1)
     resume_with_a_queued_token(member, 5.0)
-    member.wait(0.4)
-    assert member.ring.state is State.OPERATIONAL
-    member.wait(0.1)
-    assert member.sent(OrfToken)
-    member.wait(0.237)
+    assert member.wait(0.337)[0] == pytest.approx(0.1)
     assert member.ring.statistics.operational_token_lost == 0
     member.wait(0.002)
+    assert member.ring.statistics.operational_token_lost == 1
+
+
+@pytest.mark.parametrize(("settings", "timeout"), [({}, 0.239), ({"pause_grace": 0}, 0.0)])
+def test_a_stale_token_earns_nothing_while_it_waits(settings, timeout):
+    """It has not been validated yet, and may be a duplicate."""
+    member = Member(**settings)
+    member.ring.hold_token(member.now + 5.5)
+    resume_with_a_queued_token(member, 5.0)
+    member.wait(timeout)
     assert member.ring.statistics.operational_token_lost == 1
