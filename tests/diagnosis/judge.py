@@ -201,10 +201,12 @@ class Judge:
             return f"its daemon has the members {state.members}"
         for cause in self._causes:
             own = view.node in cause.nodes
+            # Corosync does not report its key, so there is nothing on the node to compare the file with.
+            opaque = cause.kind is Mistake.KEY_REPLACED and view.node in self._incident.cluster.upstream
             visible = {
                 Trace.MEMBERSHIP: True,
                 Trace.LINKS: own or (cause.kind is Kind.CUT_LINK),
-                Trace.FILES: own and view.name in READS_FILES,
+                Trace.FILES: own and view.name in READS_FILES and not opaque,
                 Trace.PROBES: own and view.name == "doctor",
             }
             if visible.get(cause.trace) or (view.name == EXPLAIN and not cause.healed and cause in self.nameable()):

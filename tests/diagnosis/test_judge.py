@@ -5,7 +5,7 @@ import pytest
 from tests.chaos.plan import Fault, Kind
 from tests.compare.scenario import Cluster, Network
 from tests.diagnosis import incidents
-from tests.diagnosis.causes import Mistake
+from tests.diagnosis.causes import Cause, Mistake
 from tests.diagnosis.judge import Judge, Verdict
 from tests.diagnosis.stage import Observed, State
 from tests.diagnosis.views import EXPLAIN, View
@@ -50,6 +50,17 @@ VAGUE = finding("node-unresponsive", 3, "the daemon is down", "a firewall")
 )
 def test_views_of_a_killed_node(views, expected):
     assert verdicts(*views) == expected
+
+
+@pytest.mark.parametrize(
+    ("upstream", "name", "called_healthy"), [((), "doctor", True), ((1,), "doctor", False), ((1,), EXPLAIN, True)]
+)
+def test_a_key_replaced_under_corosync_is_visible_only_by_comparison(upstream, name, called_healthy):
+    replaced = Cause(Mistake.KEY_REPLACED, (1,))
+    incident = incidents.Incident("test", Cluster((1, 1, 1), upstream), Network(), incidents.Layout(), mistakes=(replaced,))
+    members = (1, 2, 3)
+    observed = Observed([view(name=name)], dict.fromkeys(members, State(8, members, True, False)), True, set(), set(), 0.0)
+    assert any(each.verdict is Verdict.CALLED_HEALTHY for each in Judge(incident, observed).shortcomings()) == called_healthy
 
 
 def test_any_finding_in_a_healthy_cluster_is_a_false_alarm():
