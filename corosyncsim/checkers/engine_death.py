@@ -1,7 +1,7 @@
 """Property 21, engine death: the death of an engine disconnects its own clients and affects nothing else.
 
 An executive times out an engine only for silence during which the executive itself was running. A restarted engine recovers the
-cluster's agreed state, so all nodes give the same replies to the final queries. Source: docs/internals/architecture.md "Failure
+cluster's agreed state, so the nodes' replies to the final queries converge. Source: docs/internals/architecture.md "Failure
 recovery".
 """
 
@@ -46,10 +46,9 @@ def check(history: History) -> Iterator[Violation]:
     yield from _premature_timeouts(history, journal)
     yield from _missing_rings(history, journal)
     at = history.quiet.drained_at if history.quiet and history.quiet.drained_at is not None else 0.0
-    for question, answers in journal.examined.items():
-        if len(set(map(str, answers.values()))) > 1:
-            replies = "; ".join(f"node {node_id}: {answer}" for node_id, answer in sorted(answers.items()))
-            yield PROPERTY.broken(0, at, f"all nodes should give the same reply to {question}: {replies}")
+    for question, answers in journal.differing_replies().items():
+        replies = "; ".join(f"node {node_id}: {answer}" for node_id, answer in sorted(answers.items()))
+        yield PROPERTY.broken(0, at, f"all nodes should give the same reply to {question}: {replies}")
 
 
 def _premature_timeouts(history: History, journal: Journal) -> Iterator[Violation]:

@@ -359,3 +359,7 @@ class Journal:
     """Each node's reply to each of the queries made after the run converged."""
     leftover: list[tuple[int, str]] = field(default_factory=list)
     """The (node, description) of each connection that an engine still held after its client had exited."""
+
+    def differing_replies(self) -> dict[str, dict[int, object]]:
+        """Return the final queries to which the nodes gave different replies."""
+        return {question: answers for question, answers in self.examined.items() if len(set(map(str, answers.values()))) > 1}

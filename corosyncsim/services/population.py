@@ -46,6 +46,10 @@ _PATTERN: Final = Random(0).randbytes(2 << 20)
 REPLENISH_PERIOD: Final = 0.3
 """Mean seconds between checks that replace a node's exited clients."""
 POLL_PERIOD: Final = 1.0
+QUERY_PERIOD: Final = 0.25
+CONVERGENCE_BOUND: Final = 3.0
+"""Seconds for which the nodes' replies to the final queries may differ."""
+Wait = Callable[[Callable[[], bool]], float | None]
 
 
 class Population:
@@ -228,7 +232,7 @@ class Population:
         """The number of deliveries to all group members."""
         return sum(isinstance(entry, MessageReceived) for journal in self.services.journal.clients for entry in journal.entries)
 
-    def drain(self, wait: Callable[[Callable[[], bool]], float | None]) -> tuple[float | None, list[tuple[Process, Message]]]:
+    def drain(self, wait: Wait) -> tuple[float | None, list[tuple[Process, Message]]]:
         """Wait until every group agrees on its membership and has received a final message from every node.
 
         Return the completion time, or None on timeout. Anything still outstanding is recorded in the journal.
@@ -238,24 +242,16 @@ class Population:
         probes = [Member(self.services, node_id) for node_id in self._cluster.nodes for _ in groups]
         for probe, group in zip(probes, groups * len(self._cluster.nodes), strict=True):
             probe.join(group)
-        # A poll is answered before its vote is delivered. Sending the final messages afterwards puts them behind the vote.
-        agreed_at = wait(lambda: not self._disagreements() and not self._without_vote())
+        agreed_at = wait(lambda: not self._disagreements())
         if agreed_at is None:
-            journal.unsettled = self._disagreements() + self._without_vote()
+            journal.unsettled = self._disagreements()
             return None, []
         for number, probe in enumerate(probes):
             probe.mcast(b"last word of %d" % number)
         checksums = {group: {probe.last_word for probe in probes if probe.group == group} for group in groups}
         wait(lambda: not self._missing_final_messages(checksums) and not self._without_vote())
         journal.unsettled = self._missing_final_messages(checksums) + self._without_vote()
-        journal.examined.clear()
-        for node_id in self._cluster.nodes:
-            self._examine(node_id, groups)
-        questions = len(groups) + len(QUESTIONS)
-        answers = questions * len(self._cluster.nodes)
-        drained_at = wait(lambda: sum(map(len, journal.examined.values())) == answers and not self.services.asking())
-        if drained_at is None:
-            journal.unsettled.append(f"{sum(map(len, journal.examined.values()))} of {answers} final queries were answered")
+        drained_at = self._await_equal_replies(wait, groups)
         journal.leftover = [
             (node_id, f"pid {connection.client.pid} to {name}")
             for node_id, stack in self.services.stacks.items()
@@ -264,6 +260,27 @@ class Population:
             if isinstance(connection.peer, Program) and connection.peer.over
         ]
         return drained_at, []
+
+    def _await_equal_replies(self, wait: Wait, groups: tuple[bytes, ...]) -> float | None:
+        """Query every node until the replies match or ``CONVERGENCE_BOUND`` expires. Return the time, or None without replies.
+
+        Replies differ while a vote is in flight, and a reload or the quorum device may send one well after the last fault.
+        """
+        journal, kernel = self.services.journal, self._kernel
+        expected = (len(groups) + len(QUESTIONS)) * len(self._cluster.nodes)
+        deadline = kernel.now + CONVERGENCE_BOUND
+        while True:
+            journal.examined.clear()
+            for node_id in self._cluster.nodes:
+                self._examine(node_id, groups)
+            answered_at = wait(lambda: sum(map(len, journal.examined.values())) == expected and not self.services.asking())
+            answered = sum(map(len, journal.examined.values()))
+            if answered_at is None:
+                journal.unsettled.append(f"{answered} of {expected} final queries were answered")
+                return None
+            if answered < expected or not journal.differing_replies() or answered_at >= deadline:
+                return answered_at
+            kernel.run_until(kernel.now + QUERY_PERIOD)
 
     def _without_vote(self) -> list[str]:
         return self._device.without_vote() if self._device else []

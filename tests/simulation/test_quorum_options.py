@@ -60,9 +60,9 @@ def test_the_device_leaves_a_hung_node_only_because_its_polls_block(device):
 
 
 @pytest.mark.extensive
-def test_the_final_queries_wait_for_a_late_device_vote():
-    """In this seed, the device's last vote arrives after the groups have settled."""
-    report, _ = execute(_plan(_parser().parse_args(["run", *CAMPAIGN]), 232))
+@pytest.mark.parametrize("seed", [pytest.param(232, id="device vote"), pytest.param(602, id="reload")])
+def test_the_final_queries_wait_for_votes_in_flight(seed):
+    report, _ = execute(_plan(_parser().parse_args(["run", *CAMPAIGN]), seed))
     assert report.violations == ()
 
 

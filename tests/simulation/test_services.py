@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from itertools import count
 
 import pytest
 
@@ -15,6 +16,7 @@ from corosyncsim.plan.options import Options
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import execute
 from corosyncsim.scenarios.scenario_runner import perform
+from corosyncsim.services import population
 from corosyncsim.services.member import Member
 from corosyncsim.services.population import Population
 from corosyncsim.services.service_faults import with_services
@@ -134,6 +136,14 @@ def test_a_bare_ring_serves_no_programs() -> None:
     cluster = Cluster(draw(1, NODES, 1.0))
     with pytest.raises(ValueError, match="use a plan with services"):
         cluster.program(next(iter(cluster.nodes)))
+
+
+def test_final_replies_that_never_converge_are_reported(monkeypatch):
+    replies = count()
+    monkeypatch.setattr(population, "_comparable", lambda _answer: next(replies))
+    report, _ = execute(Plan(1, (1, 2), TIMEOUTS, Conditions(), Load(1.0, 1, 0.0, 0, 0.0), False, (), 0.0, Options()))
+    assert report.violations
+    assert all("should give the same reply" in str(violation) for violation in report.violations)
 
 
 @pytest.mark.parametrize("seed", series(REGRESSIONS, 0))
