@@ -14,7 +14,7 @@ from corosyncsim.plan.faults import Fault, Load, Plan, draw
 from corosyncsim.plan.options import Options
 from corosyncsim.run import execute
 from corosyncsim.scenarios.scenario import blocks
-from corosyncsim.scenarios.scenario_programs import steps_of
+from corosyncsim.scenarios.scenario_programs import steps_of, without_orphans
 from corosyncsim.scenarios.scenario_runner import perform
 from corosyncsim.scenarios.shrink import shrink
 from corosyncsim.services.service_faults import with_services
@@ -118,15 +118,19 @@ def test_a_run_of_whole_nodes_shrinks_to_what_its_members_did() -> None:
     made, *steps = blocks(text)[0].commands()
     assert len(plan.faults) > 5
     assert {step.verb for step in steps} <= {"start", "program", "join", "say", "say-safe", "quit", "check"}, "no chance or fault"
-    assert len(steps) <= 8
     assert len(made.options["nodes"].split(",")) < 3
     assert (steps[-1].at or 0.0) < plan.duration
-    for spoilt in (True, False):
-        options = {key: value for key, value in made.options.items() if spoilt or key not in ("defect", "struck")}
-        _, runner = perform("\n".join(map(str, (replace(made, options=options), *steps))))
+
+    def violated(cluster, steps):
+        _, runner = perform("\n".join(map(str, (cluster, *steps))))
         assert runner.report
-        assert (17 in {violation.number for violation in runner.report.violations}) == spoilt
-        assert spoilt or runner.report.violations == ()
+        return {violation.number for violation in runner.report.violations}
+
+    sound = replace(made, options={key: value for key, value in made.options.items() if key not in ("defect", "struck")})
+    assert 17 in violated(made, steps)
+    assert not violated(sound, steps)
+    for index, step in enumerate(steps[:-1]):
+        assert 17 not in violated(made, without_orphans(steps[:index] + steps[index + 1 :])), f"{step} is not needed"
 
 
 def test_run_prints_a_shrunk_scenario_unless_told_not_to(capsys: pytest.CaptureFixture[str]) -> None:
