@@ -7,6 +7,7 @@ restarted, /dev/shm must hold no files of processes that have exited.
 from __future__ import annotations
 
 import contextlib
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -74,13 +75,13 @@ class Ledger:
         return f"{memory} KiB and {descriptors} descriptors ({title} of node {number})"
 
 
-def anonymous_kib(node: Node) -> int:
-    """Return the total anonymous memory of a node's processes."""
-    total = 0
-    for pid in node.processes():
+def anonymous_kib(node: Node) -> Counter[str]:
+    """Return the anonymous memory of a node's processes, by role."""
+    memory: Counter[str] = Counter()
+    for pid, role in node.processes().items():
         with contextlib.suppress(OSError):
-            total += _holding(pid).memory_kib
-    return total
+            memory[role] += _holding(pid).memory_kib
+    return memory
 
 
 def _started(pid: int) -> int:

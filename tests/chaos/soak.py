@@ -38,6 +38,8 @@ MEMORY_SAMPLES: Final = 20
 """Rounds needed to judge whether memory levels off."""
 MEMORY_GROWTH_KIB: Final = 1024
 """Allowed growth of a node's median anonymous memory from the third quarter of the run to the fourth."""
+REPORTED_STEP_KIB: Final = 128
+"""Growth of one process in one round that is reported, to help tell a new peak from a leak."""
 RETAINED_HEAP_KIB: Final = 32 << 10
 """A process keeps up to this much free heap once its queues have been full, which the warm-up does not achieve."""
 
@@ -60,10 +62,16 @@ class Soak(Trial):
 
     def _rounds(self, lab: Lab) -> Iterator[Round]:
         yield Round(WARM_UP_SECONDS, floods=self._is_behind)
+        before = {number: anonymous_kib(lab[number]) for number in SURVIVORS}
         for index, seconds in enumerate(self._round_lengths()):
             yield Round(seconds, self._faults(index, seconds, tuple(lab.nodes)), floods=self._is_behind)
             for number, samples in self._memory.items():
-                samples.append(anonymous_kib(lab[number]))
+                by_role = anonymous_kib(lab[number])
+                samples.append(by_role.total())
+                for role, growth in (by_role - before[number]).items():
+                    if growth >= REPORTED_STEP_KIB:
+                        self._say(f"  node {number}, {role}: memory grew by {growth} KiB")
+                before[number] = by_role
             memory = ", ".join(f"node {number} {samples[-1]} KiB" for number, samples in self._memory.items())
             cycles = " ".join(f"{counter.cycles:.1f}" for counter in self._cycles.values())
             self._say(f"  knet cycles: {cycles}; memory: {memory}")
