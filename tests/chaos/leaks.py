@@ -7,7 +7,6 @@ restarted, /dev/shm must hold no files of processes that have exited.
 from __future__ import annotations
 
 import contextlib
-from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -73,15 +72,6 @@ class Ledger:
             return "nothing was measured"
         memory, descriptors, title, number = max(growths)
         return f"{memory} KiB and {descriptors} descriptors ({title} of node {number})"
-
-
-def anonymous_kib(node: Node) -> Counter[str]:
-    """Return the anonymous memory of a node's processes, by role."""
-    memory: Counter[str] = Counter()
-    for pid, role in node.processes().items():
-        with contextlib.suppress(OSError):
-            memory[role] += _holding(pid).memory_kib
-    return memory
 
 
 def _started(pid: int) -> int:

@@ -12,13 +12,12 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from random import Random
-from statistics import median
 from typing import Final
 
-from corosynclab import Lab
+from corosynclab import Lab, Node
 from corosynclab.node import PACKAGES
+from tests.chaos import memory
 from tests.chaos.__main__ import run
-from tests.chaos.leaks import anonymous_kib
 from tests.chaos.plan import Fault, Kind
 from tests.chaos.trial import ROUND_SECONDS, SMALL_NETMTU, TOTEM, WARM_UP_SECONDS, Plan, Round, Trial
 
@@ -34,12 +33,8 @@ SURVIVORS: Final = (1, 2)
 VICTIMS: Final = (3, 5, 4)
 KILL_ROUNDS: Final = 4
 """Rounds between two kills of a daemon. A client is killed in every round."""
-MEMORY_SAMPLES: Final = 20
-"""Rounds needed to judge whether memory levels off."""
-MEMORY_GROWTH_KIB: Final = 1024
-"""Allowed growth of a node's median anonymous memory from the third quarter of the run to the fourth."""
 REPORTED_STEP_KIB: Final = 128
-"""Growth of one process in one round that is reported, to help tell a new peak from a leak."""
+"""Growth of one process in one round that is reported."""
 RETAINED_HEAP_KIB: Final = 32 << 10
 """A process keeps up to this much free heap once its queues have been full, which the warm-up does not achieve."""
 
@@ -53,7 +48,9 @@ class Soak(Trial):
         super().__init__(plan, results, say)
         self._ledger.memory_growth_kib = RETAINED_HEAP_KIB
         self._required_cycles = int(plan.minutes * CYCLES_PER_HOUR / 60)
-        self._memory: dict[int, list[int]] = {number: [] for number in SURVIVORS}
+        self._memory: dict[int, list[memory.Usage]] = {number: [] for number in SURVIVORS}
+        self._last_usage: dict[int, memory.Usage] = {}
+        """The latest sample of each process, by pid."""
 
     def _totem(self) -> dict[str, object]:
         # With the default token_retransmit, the ring would spend most of the run waiting for lost tokens.
@@ -62,19 +59,11 @@ class Soak(Trial):
 
     def _rounds(self, lab: Lab) -> Iterator[Round]:
         yield Round(WARM_UP_SECONDS, floods=self._is_behind)
-        before = {number: anonymous_kib(lab[number]) for number in SURVIVORS}
         for index, seconds in enumerate(self._round_lengths()):
             yield Round(seconds, self._faults(index, seconds, tuple(lab.nodes)), floods=self._is_behind)
-            for number, samples in self._memory.items():
-                by_role = anonymous_kib(lab[number])
-                samples.append(by_role.total())
-                for role, growth in (by_role - before[number]).items():
-                    if growth >= REPORTED_STEP_KIB:
-                        self._say(f"  node {number}, {role}: memory grew by {growth} KiB")
-                before[number] = by_role
-            memory = ", ".join(f"node {number} {samples[-1]} KiB" for number, samples in self._memory.items())
-            cycles = " ".join(f"{counter.cycles:.1f}" for counter in self._cycles.values())
-            self._say(f"  knet cycles: {cycles}; memory: {memory}")
+            self._say(f"  knet cycles: {' '.join(f'{counter.cycles:.1f}' for counter in self._cycles.values())}")
+            for number in SURVIVORS:
+                self._sample_memory(lab[number])
         self._check_cycles()
         self._check_memory()
 
@@ -109,17 +98,28 @@ class Soak(Trial):
             if counter.cycles < required:
                 self.outcome.violations.append(f"node {number}: expected {required} knet cycles, got {counter.cycles:.1f}")
 
+    def _sample_memory(self, node: Node) -> None:
+        resident = in_use = 0
+        for pid, role in node.processes().items():
+            usage = memory.measure(pid)
+            before = self._last_usage.get(pid, usage)
+            self._last_usage[pid] = usage
+            step = memory.Usage(usage.resident - before.resident, usage.in_use - before.in_use)
+            if max(step) >= REPORTED_STEP_KIB:
+                self._say(f"  node {node.number}, {role}: {step.resident:+} KiB resident, {step.in_use:+} KiB in use")
+            resident += usage.resident
+            in_use += usage.in_use
+        self._memory[node.number].append(memory.Usage(resident, in_use))
+        self._say(f"  node {node.number}: {resident} KiB resident, {in_use} KiB in use")
+
     def _check_memory(self) -> None:
         for number, samples in self._memory.items():
-            if len(samples) < MEMORY_SAMPLES:
-                self._say(f"node {number}: memory trend NOT checked: it needs {MEMORY_SAMPLES} rounds, got {len(samples)}")
+            if len(samples) < memory.MINIMUM_SAMPLES:
+                self._say(f"node {number}: memory trend NOT checked: needs {memory.MINIMUM_SAMPLES} rounds, got {len(samples)}")
                 continue
-            quarter = len(samples) // 4
-            growth = median(samples[-quarter:]) - median(samples[-2 * quarter : -quarter])
-            text = f"node {number}: memory changed by {growth:+.0f} KiB from the third quarter of the run to the fourth"
-            self._say(text)
-            if growth > MEMORY_GROWTH_KIB:
-                self.outcome.violations.append(text)
+            grown = memory.growth(samples)
+            self._say(f"node {number}: growth per quarter: {grown.resident:+} KiB resident, {grown.in_use:+} KiB in use")
+            self.outcome.violations += [f"node {number}: {text}" for text in memory.violations(samples)]
 
 
 def main() -> int:
