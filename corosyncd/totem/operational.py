@@ -2,14 +2,15 @@
 
 Four mechanisms delay the token. They apply in this order:
 
-1. ``Ring.hold_token`` (key changes) defers the visit, before the token is even decoded.
+1. ``Ring.hold_token`` (key changes) defers the visit of a valid token.
 2. Pacing defers the visit of a valid token, at most once and never in RECOVERY. It can follow 1, and a paced token is subject
    to 1 again when its timer expires.
 3. ``hold`` keeps the token at the representative after its visit, while the ring is idle. The ``hold`` timer or a hold cancel
    then sends it, without 4.
 4. ``Ring.token_delay`` (the executive's throttle) postpones forwarding after the visit, unless 3 applies.
 
-All four restart this node's token timeout. The retransmit timer cuts 3 short if ``hold`` exceeds ``token_retransmit``.
+This node's token timeout runs from the token's arrival if 1 applies, and otherwise from its visit.
+The retransmit timer cuts 3 short if ``hold`` exceeds ``token_retransmit``.
 
 Source: Amir et al. 1995, section 4; docs/protocol/totem.md §3.7, §3.9.
 """
@@ -63,14 +64,16 @@ NOTHING: Final = _Nothing()
 
 def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     """Process a token visit (§3.7). This is the daemon's hottest path."""
+    queue = state.queue if state.recovery is None else state.recovery.queue
     if state.token_held_until > now:
-        state.waiting_token = frame
-        pause.token_deferred(state, now)
+        if _accept(state, decode_orf_token(frame, swapped), queue, now):
+            state.waiting_token = frame
+            pause.token_deferred(state, now)
+            state.token_has_waited = True
         return
     if frame is not state.paced_token:
         state.statistics.orf_token_rx += 1
     arrived = decode_orf_token(frame, swapped)
-    queue = state.queue if state.recovery is None else state.recovery.queue
     if not _accept(state, arrived, queue, now):
         return
     if now < state.pacing.until and state.recovery is None and _can_wait(state, arrived, frame):

@@ -1,4 +1,4 @@
-"""The effect of a scheduling pause on the ring's deadlines, when it ends and at the next token.
+"""The effect on the ring's deadlines of a scheduling pause, and of a token that waits for a reload.
 
 See docs/reference/failover.md "Scheduling pauses".
 """
@@ -34,6 +34,8 @@ def resume(state: RingState, gap: float, now: float) -> None:
 
 def token_deferred(state: RingState, now: float) -> None:
     """Restart the token timers while a token waits here. One that may predate a pause does not extend the timeout."""
+    if state.token_has_waited:
+        return
     deadline = state.timers.token
     state.start_token_timers(now)
     if state.token_may_be_stale:
@@ -42,7 +44,12 @@ def token_deferred(state: RingState, now: float) -> None:
 
 def token_forwarded(state: RingState, now: float) -> None:
     """Restart the token timers as a rotation begins. A token that may predate a pause earns only that one rotation."""
-    state.start_token_timers(now)
+    if state.token_has_waited and not state.token_may_be_stale:
+        # The other nodes' timeouts ran during the wait. Restarting this one would let it outlast them after a cut.
+        state.timers.retransmit = now + state.config.token_retransmit
+    else:
+        state.start_token_timers(now)
+    state.token_has_waited = False
     if state.token_may_be_stale:
         state.token_may_be_stale = False
         timers, config = state.timers, state.config

@@ -174,3 +174,68 @@ def test_a_stale_token_earns_nothing_while_it_waits(settings, timeout):
     resume_with_a_queued_token(member, 5.0)
     member.wait(timeout)
     assert member.ring.statistics.operational_token_lost == 1
+
+
+def token_lost_after(member, began):
+    for _ in range(2000):
+        if member.ring.statistics.operational_token_lost:
+            return member.now - began
+        member.wait(0.001)
+    raise AssertionError("the token timeout never expires")
+
+
+@pytest.mark.parametrize("changes", [{"token_seq": 0}, {"ring_sequence": 999}], ids=["duplicate", "foreign"])
+def test_an_invalid_token_during_a_reload_does_not_restart_the_timeout(changes):
+    member = Member()
+    began = member.now
+    member.ring.hold_token(began + 0.5)
+    assert not member.visit(after=0.45, **changes)
+    assert token_lost_after(member, began) == pytest.approx(1.0, abs=0.002)
+
+
+def test_a_duplicate_does_not_displace_the_token_that_waits_for_a_reload():
+    member = Member()
+    forwarded = member.token.token_seq
+    member.ring.hold_token(member.now + 0.1)
+    assert not member.visit()
+    assert not member.visit(token_seq=forwarded - 1)
+    member.wait(0.1)
+    assert member.token.token_seq == forwarded + 3
+
+
+@pytest.mark.parametrize("retransmitted", [False, True])
+def test_the_timeout_of_a_token_that_waits_for_a_reload_runs_from_its_arrival(retransmitted):
+    """The other nodes' timeouts run meanwhile, and both sides of a cut must decide together."""
+    member = Member()
+    forwarded = member.token.token_seq
+    member.ring.hold_token(member.now + 0.5)
+    assert not member.visit(after=0.1)
+    arrived = member.now
+    if retransmitted:
+        assert not member.visit(after=0.2)
+    assert token_lost_after(member, arrived) == pytest.approx(1.0, abs=0.002)
+    assert member.token.token_seq == forwarded + 3
+
+
+def test_the_token_after_a_reload_restarts_the_whole_timeout():
+    member = Member()
+    member.ring.hold_token(member.now + 0.5)
+    assert not member.visit()
+    member.wait(0.6)
+    assert member.visit()
+    assert token_lost_after(member, member.now) == pytest.approx(1.0, abs=0.002)
+
+
+def test_a_token_that_waited_on_a_former_ring_does_not_cancel_the_commit_timeout():
+    cluster = formed(3)
+    ring, timeout = cluster[2].ring, cluster.parameters.token
+    ring.hold_token(cluster.now + timeout / 2)
+    cluster[3].send(b"wakes the token")
+    cluster.run(timeout / 4)
+    ring.force_gather(cluster.now)
+    cluster[2].act()
+    cluster.run_until(lambda: ring.state is State.COMMIT, timeout / 8)
+    ring.handle_timer(cluster.now + timeout * 0.99)
+    assert ring.state is State.COMMIT
+    ring.handle_timer(cluster.now + timeout * 1.01)
+    assert ring.state is State.GATHER
