@@ -11,11 +11,13 @@ import struct
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path
-from statistics import median
+from statistics import mean, median
 from typing import Final, NamedTuple
 
 GROWTH_KIB: Final = 1024
 """Allowed growth of a node's memory in a quarter of the run."""
+IGNORED_PEAKS: Final = 2
+"""Rises in resident memory that may be new peaks in the queues. The memory in use has no such allowance."""
 MINIMUM_SAMPLES: Final = 20
 """Samples needed to judge a trend."""
 READ_ATTEMPTS: Final = 100
@@ -66,15 +68,13 @@ def allocated_bytes(heap: bytes) -> int | None:
 
 
 def growth(samples: Sequence[Usage]) -> Usage:
-    """Return the growth per quarter of the run, measured over its second half.
-
-    The resident figure extrapolates the median change between samples. It ignores occasional peaks but shows fragmentation.
-    """
+    """Return the growth per quarter of the run, measured over its second half. The resident figure shows fragmentation."""
     quarter = len(samples) // 4
     half = samples[-2 * quarter :]
     in_use = [sample.in_use for sample in half]
+    changes = sorted(after.resident - before.resident for before, after in pairwise(half))
     return Usage(
-        resident=round(quarter * median(after.resident - before.resident for before, after in pairwise(half))),
+        resident=round(quarter * mean(changes[:-IGNORED_PEAKS])),
         in_use=round(median(in_use[quarter:]) - median(in_use[:quarter])),
     )
 

@@ -63,7 +63,10 @@ class Soak(Trial):
             yield Round(seconds, self._faults(index, seconds, tuple(lab.nodes)), floods=self._is_behind)
             self._say(f"  knet cycles: {' '.join(f'{counter.cycles:.1f}' for counter in self._cycles.values())}")
             for number in SURVIVORS:
-                self._sample_memory(lab[number])
+                try:
+                    self._sample_memory(lab[number])
+                except OSError as error:
+                    self.outcome.violations.append(f"node {number}: cannot measure its memory: {error}")
         self._check_cycles()
         self._check_memory()
 

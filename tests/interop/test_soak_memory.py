@@ -74,9 +74,10 @@ def test_an_inconsistent_copy_of_a_heap_is_refused():
         pytest.param(lambda n: Usage(5000 * (n > 35) + 5000 * (n > 48), 0), [], id="two peaks"),
         pytest.param(lambda n: Usage(min(n, 25) * 500, min(n, 25) * 500), [], id="bounded buffer"),
         pytest.param(lambda n: Usage(0, n * 80), ["memory in use"], id="leak into free heap"),
-        pytest.param(lambda n: Usage(n // 4 * 400, n // 4 * 400), ["memory in use"], id="leak at each kill"),
+        pytest.param(lambda n: Usage(n // 4 * 400, n // 4 * 400), ["memory in use", "resident memory"], id="leak at each kill"),
         pytest.param(lambda n: Usage(2000 * (n > 48), 2000 * (n > 48)), ["memory in use"], id="single leak"),
         pytest.param(lambda n: Usage(n * 80, 0), ["resident memory"], id="fragmentation"),
+        pytest.param(lambda n: Usage(n // 4 * 1500, 0), ["resident memory"], id="fragmentation at each kill"),
     ],
 )
 def test_trend(usage, expected):
