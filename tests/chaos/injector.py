@@ -194,13 +194,14 @@ class Injector:
         return True
 
     def _await_end(self, number: int, seconds: float) -> None:
-        """Restart the node ``seconds`` after its daemon has exited."""
+        """Restart the node in ``seconds``, or once it has exited. Corosync's slow exit must not add to its downtime."""
+        due = self.now + seconds
 
         def look() -> None:
             if number in self._stopping:
                 self._later(0.05, look)
             elif number in self._down:
-                self._later(seconds, lambda: self._start(number))
+                self._at(due, lambda: self._start(number))
 
         look()
 

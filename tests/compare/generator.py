@@ -54,6 +54,8 @@ VISIT_MBIT: Final = 17 * 65536 * 8 / 1e6
 MESSAGES_PER_SECOND: Final = 60
 DEVICE_SECONDS: Final = 12.0
 """Time for corosync-qnetd to drop a silent client."""
+LEAVE_SECONDS: Final = 0.5
+"""Time for any daemon to leave the ring after SIGTERM. An earlier fault would precede the leave on some rings only."""
 SICK_SEEDS: Final = range(1000, 2000)
 """The seeds that generate scenarios with one sick node."""
 SICKNESSES: Final = {Kind.UNPLUG: 3, Kind.PAUSE_NODE: 3, Kind.KILL_NODE: 2, Kind.BLACKHOLE: 2, Kind.LOSSY_NODE: 2}
@@ -142,7 +144,8 @@ def _faults(random: Random, cluster: Cluster, at: float) -> Iterator[Fault]:
         else:
             yield Fault(at, kind, nodes, _duration(random, cluster, kind), detail, link)
         close = random.random() < 0.75
-        at += cluster.token_seconds * random.random() ** 2 if close else random.uniform(1, 1.5) * cluster.eviction_seconds
+        gap = cluster.token_seconds * random.random() ** 2 if close else random.uniform(1, 1.5) * cluster.eviction_seconds
+        at += max(gap, LEAVE_SECONDS) if kind is Kind.RESTART_NODE else gap
 
 
 def _sick_scenario(seed: int) -> Scenario:

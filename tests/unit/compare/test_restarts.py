@@ -1,0 +1,61 @@
+"""An orderly restart has the same timeline on every ring, although Corosync stops more slowly."""
+
+from itertools import pairwise
+from types import SimpleNamespace
+
+import pytest
+
+from tests.chaos import injector
+from tests.chaos.plan import Fault, Kind
+from tests.compare import generator
+
+COROSYNC_LEAVE_SECONDS = 0.25
+
+
+class SlowToExit:
+    """A node and its process."""
+
+    pid = 0
+
+    def __init__(self, clock, exit_seconds):
+        self.process, self._clock, self._exit_seconds, self._exits_at = self, clock, exit_seconds, None
+
+    def send_signal(self, _number):
+        self._exits_at = self._clock.now + self._exit_seconds
+
+    def poll(self):
+        return 0 if self._exits_at is not None and self._clock.now >= self._exits_at else None
+
+    def wait_end(self):
+        self.process = self._exits_at = None
+        return 0
+
+    def start(self):
+        self.process = self
+
+
+class OneNodeLab(dict):
+    nodes = property(dict.copy)
+
+
+@pytest.mark.parametrize(("exit_seconds", "starts_at"), [(0.1, 3), (1, 3), (2.5, 3.5)])
+def test_downtime_counts_from_the_request_but_includes_the_whole_stop(monkeypatch, exit_seconds, starts_at):
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+    monkeypatch.setattr(injector, "time", clock)
+    faults = injector.Injector(OneNodeLab({1: SlowToExit(clock, exit_seconds)}), [], None, 0.0)
+    faults.schedule([Fault(1, Kind.RESTART_NODE, (1,), 2)])
+    for step in range(600):
+        clock.now = step / 100
+        faults.step()
+    assert faults.started == {1: pytest.approx(starts_at, abs=0.07)}
+    assert not faults.complaints
+
+
+def test_no_fault_races_with_a_leave():
+    gaps = [
+        later.at - earlier.at
+        for scenario in map(generator.draw, range(1000))
+        for earlier, later in pairwise(scenario.faults)
+        if earlier.kind is Kind.RESTART_NODE and later.kind not in generator.FLAPPING
+    ]
+    assert COROSYNC_LEAVE_SECONDS < min(gaps) < 1
