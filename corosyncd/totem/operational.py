@@ -9,7 +9,7 @@ Four mechanisms delay the token. They apply in this order:
    then sends it, without 4.
 4. ``Ring.token_delay`` (the executive's throttle) postpones forwarding after the visit, unless 3 applies.
 
-This node's token timeout runs from the token's arrival if 1 applies, and otherwise from its visit.
+This node's token timeout runs from the call to ``hold_token`` if 1 applies, and otherwise from the token's visit.
 The retransmit timer cuts 3 short if ``hold`` exceeds ``token_retransmit``.
 
 Source: Amir et al. 1995, section 4; docs/protocol/totem.md §3.7, §3.9.
@@ -68,7 +68,6 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     if state.token_held_until > now:
         if _accept(state, decode_orf_token(frame, swapped), queue, now):
             state.waiting_token = frame
-            pause.token_deferred(state, now)
             state.token_has_waited = True
         return
     if frame is not state.paced_token:
@@ -78,7 +77,8 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
         return
     if now < state.pacing.until and state.recovery is None and _can_wait(state, arrived, frame):
         state.paced_token = frame
-        pause.token_deferred(state, now)
+        if not state.token_has_waited:
+            pause.wait_begins(state, now)
         state.timers.pace = state.pacing.until
         return
     _begin_visit(state, arrived, queue, now)

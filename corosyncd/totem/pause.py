@@ -32,10 +32,8 @@ def resume(state: RingState, gap: float, now: float) -> None:
     logger.warning("process_paused", pause_ms=int(gap * 1000), token_ms=int(config.token * 1000))
 
 
-def token_deferred(state: RingState, now: float) -> None:
-    """Restart the token timers while a token waits here. One that may predate a pause does not extend the timeout."""
-    if state.token_has_waited:
-        return
+def wait_begins(state: RingState, now: float) -> None:
+    """Restart the token timers for a deliberate wait. A frame that may predate a pause does not extend the timeout."""
     deadline = state.timers.token
     state.start_token_timers(now)
     if state.token_may_be_stale:

@@ -310,8 +310,15 @@ class Ring:
         self.token_delay = state.token_delay
 
     def hold_token(self, until: float) -> None:
-        """Defer the visit of an arriving token until ``until`` or ``release_token``. No node can send meanwhile."""
-        self._state.token_held_until = until
+        """Defer the visit of an arriving token until ``until`` or ``release_token``. No node can send meanwhile.
+
+        Call this on delivering a message. The token timeout restarts now, so it expires on all nodes together, whichever of them
+        hold the token and for however long.
+        """
+        state = self._state
+        state.token_held_until = until
+        if state.memb_state is State.OPERATIONAL:
+            pause.wait_begins(state, self._now)
 
     def release_token(self) -> None:
         """Start the visit of a token deferred by ``hold_token``. Idempotent."""

@@ -223,15 +223,3 @@ def test_a_node_that_is_away_while_another_dies_agrees_as_soon_as_it_is_back() -
     assert cluster.run_until(lambda: not cluster.still_apart(), 1.0)
     assert {suspicion.reporter for suspicion in cluster.recorder.suspicions.suspicions} == {1, 3, 4}
     judge(cluster)
-
-
-@pytest.mark.parametrize("held", [0.05, TOKEN / 2])
-def test_a_cut_while_a_reload_holds_the_token_does_not_overlap_quorums(held):
-    cluster = formed(plan(load=BUSY))
-    cluster.run(0.3)
-    core(cluster, 1).hold_token(cluster.kernel.now + held)
-    cluster.run(0.02)
-    cluster.partition([1], [other for other in NODES if other != 1])
-    cluster.run(3 * TOKEN + 1)
-    assert configurations(cluster, 1)[-1] == (1,)
-    assert overlap(cluster) < 0.01

@@ -204,17 +204,35 @@ def test_a_duplicate_does_not_displace_the_token_that_waits_for_a_reload():
 
 
 @pytest.mark.parametrize("retransmitted", [False, True])
-def test_the_timeout_of_a_token_that_waits_for_a_reload_runs_from_its_arrival(retransmitted):
-    """The other nodes' timeouts run meanwhile, and both sides of a cut must decide together."""
+def test_the_timeout_of_a_token_that_waits_for_a_reload_runs_from_the_reload(retransmitted):
+    """The token reaches the waiting nodes one after another, but both sides of a cut must decide together."""
     member = Member()
     forwarded = member.token.token_seq
-    member.ring.hold_token(member.now + 0.5)
+    member.wait(0.05)
+    member.ring.handle_timer(delivered := member.now)
+    member.ring.hold_token(delivered + 0.5)
     assert not member.visit(after=0.1)
-    arrived = member.now
     if retransmitted:
         assert not member.visit(after=0.2)
-    assert token_lost_after(member, arrived) == pytest.approx(1.0, abs=0.002)
+    assert token_lost_after(member, delivered) == pytest.approx(1.0, abs=0.002)
     assert member.token.token_seq == forwarded + 3
+
+
+def test_a_reload_that_may_predate_a_pause_does_not_restart_the_timeout():
+    member = Member()
+    member.now += 5.0
+    member.ring.resume_after_pause(5.0, member.now, nothing_waits)
+    member.ring.hold_token(member.now + 0.5)
+    assert token_lost_after(member, member.now) == pytest.approx(0.238, abs=0.002)
+
+
+def test_a_reload_delivered_while_gathering_starts_no_token_timeout():
+    member = Member()
+    member.ring.force_gather(member.now)
+    member.ring.hold_token(member.now + 0.5)
+    member.wait(1.1)
+    assert member.ring.state is State.GATHER
+    assert member.ring.statistics.gather_token_lost == 0
 
 
 def test_the_token_after_a_reload_restarts_the_whole_timeout():

@@ -1,0 +1,65 @@
+"""The token waits while the nodes read their files for a reload. That must not overlap quorums or lose the token."""
+
+from functools import partialmethod
+
+import pytest
+
+from corosyncd.executive.key_change import LONGEST_WAIT
+from corosyncd.totem.events import Deliver
+from corosyncd.totem.ring import Ring
+from corosyncsim.checkers.overlap import quorum_overlap
+from tests.simulation.failover_scenarios import TOKEN, configurations, formed, plan
+
+RELOAD_SIZE = 1111
+"""A message of this size stands for a reload."""
+
+
+@pytest.fixture
+def reading(monkeypatch):
+    """Return a function that forms a ring whose nodes hold the token for the given seconds, as the executive does."""
+
+    def form(seconds):
+        cluster = formed(plan(nodes=tuple(range(1, len(seconds) + 1))))
+
+        def watched(ring, method):
+            found = method(ring)
+            if any(len(body) == RELOAD_SIZE for each in found if isinstance(each, Deliver) for *_, body in each.messages):
+                ring.hold_token(cluster.kernel.now + min(seconds[ring.node_id - 1], ring.config.token * LONGEST_WAIT))
+            return found
+
+        for name in ("outputs", "deliveries"):
+            monkeypatch.setattr(Ring, name, partialmethod(watched, getattr(Ring, name)))
+        return cluster
+
+    return form
+
+
+@pytest.mark.parametrize(
+    ("seconds", "cut_at", "victim"),
+    [
+        ((1.8, 0, 0), 0.02, 1),
+        ((1.8, 1.5, 1.6), 1.7, 1),
+        ((0.4, 0.3, 0.35), 0.38, 1),
+        ((1.5, 1.5, 1.8), 1.6, 3),
+        ((1.0, 2.0, 2.1, 2.2, 2.4), 2.3, 5),
+    ],
+)
+def test_cutting_off_the_node_that_holds_the_token_does_not_overlap_quorums(reading, seconds, cut_at, victim):
+    cluster = reading(seconds)
+    cluster.programs.submit(1, RELOAD_SIZE)
+    cluster.run(cut_at)
+    cluster.partition([victim], [node for node in cluster.nodes if node != victim])
+    cluster.run(4 * TOKEN)
+    assert configurations(cluster, victim)[-1] == (victim,)
+    assert quorum_overlap(cluster.recorder.history, len(seconds), cluster.kernel.now) < 0.01
+
+
+@pytest.mark.parametrize("senders", [(1, 2), (1, 2, 3), (1, 3, 2), (5, 1, 3)])
+def test_consecutive_reloads_with_the_longest_wait_keep_the_ring(reading, senders):
+    cluster = reading([TOKEN] * max(senders))
+    formed_so_far = configurations(cluster, 1)
+    for sender in senders * 3:
+        cluster.programs.submit(sender, RELOAD_SIZE)
+        cluster.run(0.05 if sender == senders[0] else TOKEN * LONGEST_WAIT)
+    cluster.run(3 * TOKEN)
+    assert configurations(cluster, 1) == formed_so_far
