@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 GROWTH_KIB: Final = 1024
 """Allowed growth of a node's memory in a quarter of the run."""
 IGNORED_PEAKS: Final = 2
-"""Rises in resident memory that may be new peaks in the queues. The memory in use has no such allowance."""
+"""Rises, and falls, in resident memory that may come from peaks in the queues. The memory in use has no such allowance."""
 MINIMUM_SAMPLES: Final = 20
 """Samples needed to judge a trend."""
 READ_ATTEMPTS: Final = 100
@@ -74,7 +74,7 @@ def growth(samples: Sequence[Usage]) -> Usage:
     in_use = [sample.in_use for sample in half]
     changes = sorted(after.resident - before.resident for before, after in pairwise(half))
     return Usage(
-        resident=round(quarter * mean(changes[:-IGNORED_PEAKS])),
+        resident=round(quarter * mean(changes[IGNORED_PEAKS:-IGNORED_PEAKS])),
         in_use=round(median(in_use[quarter:]) - median(in_use[:quarter])),
     )
 

@@ -77,6 +77,7 @@ def test_an_inconsistent_copy_of_a_heap_is_refused():
         pytest.param(lambda n: Usage(n // 4 * 400, n // 4 * 400), ["memory in use", "resident memory"], id="leak at each kill"),
         pytest.param(lambda n: Usage(2000 * (n > 48), 2000 * (n > 48)), ["memory in use"], id="single leak"),
         pytest.param(lambda n: Usage(n * 80, 0), ["resident memory"], id="fragmentation"),
+        pytest.param(lambda n: Usage(n * 80 - 3000 * (n > 40), 0), ["resident memory"], id="fragmentation and a release"),
         pytest.param(lambda n: Usage(n // 4 * 1500, 0), ["resident memory"], id="fragmentation at each kill"),
     ],
 )
