@@ -56,6 +56,6 @@ def test_no_fault_races_with_a_leave():
         later.at - earlier.at
         for scenario in map(generator.draw, range(1000))
         for earlier, later in pairwise(scenario.faults)
-        if earlier.kind is Kind.RESTART_NODE and later.kind not in generator.FLAPPING
+        if earlier.kind is Kind.RESTART_NODE
     ]
     assert COROSYNC_LEAVE_SECONDS < min(gaps) < 1
