@@ -62,10 +62,13 @@ def campaign(seeds: list[int], options: argparse.Namespace) -> int:
                 known[result.scenario.seed] = json.loads(result.as_json())
                 print(f"{result}\nReplay: python -m tests.compare --seed {result.scenario.seed}{other_build}\n", flush=True)
     failed = [seed for seed in seeds if known[seed]["findings"]]
-    unconfirmed = [seed for seed in seeds if seed not in failed and len(known[seed]["runs"]) > 1]
+    explained = [seed for seed in seeds if seed not in failed and known[seed].get("explained")]
+    unconfirmed = [seed for seed in seeds if seed not in failed + explained and len(known[seed]["runs"]) > 1]
     print(f"{len(seeds) - len(failed)} of {len(seeds)} scenarios passed. Results and logs are in {options.output}.")
     if unconfirmed:
         print(f"Differences that did not repeat: seeds {' '.join(map(str, unconfirmed))}")
+    if explained:
+        print(f"Differences that Corosync matches with the faults further apart: seeds {' '.join(map(str, explained))}")
     if doubtful := [seed for seed in seeds if known[seed]["doubtful"]]:
         print(f"Passed on an overloaded host, and run again by --resume: seeds {' '.join(map(str, doubtful))}")
     for seed in failed:

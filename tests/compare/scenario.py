@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from itertools import permutations
 from typing import Any, Final
 
 from corosynclab.shaping import Cable
@@ -16,6 +17,8 @@ PROMISED_SECONDS: Final = 2.5
 """The manual promises that the timers of ``config new`` survive an interruption of this length..."""
 PROMISED_MBIT: Final = 100
 """...and advises against them on slower links."""
+REJOIN_SECONDS: Final = 5.0
+"""Time for any daemon to start and rejoin the ring on an idle host."""
 ENDS_DAEMON: Final = frozenset({Kind.KILL_NODE, Kind.RESTART_NODE, Kind.KILL_ENGINE})
 INTERRUPTS: Final = frozenset({Kind.PAUSE_NODE, Kind.UNPLUG, Kind.SPLIT, Kind.ONE_WAY, Kind.CUT_INBOUND, Kind.REJECT_ALL})
 DEGRADES: Final = frozenset({Kind.BLACKHOLE, Kind.LOSSY_NODE})
@@ -162,6 +165,17 @@ class Scenario:
         kinds = {fault.kind for fault in self.faults}
         applies = {Ring.DEFAULTS: promised, Ring.SPARED: Kind.KILL_ENGINE in kinds and len(kinds) > 1}
         return [ring for ring in Ring if applies.get(ring, True)]
+
+    def races_with_start(self) -> bool:
+        """Whether a fault begins so soon after a daemon's restart that the daemon's speed decides the order of events."""
+        return any(
+            stop.kind in ENDS_DAEMON and 0 <= other.at - (stop.at + stop.seconds) <= REJOIN_SECONDS
+            for stop, other in permutations(self.faults, 2)
+        )
+
+    def spread(self, seconds: float) -> Scenario:
+        """Return the scenario with this much more time between the beginnings of consecutive faults."""
+        return replace(self, faults=tuple(replace(fault, at=fault.at + i * seconds) for i, fault in enumerate(self.faults)))
 
     def upstream_nodes(self, ring: Ring) -> tuple[int, ...]:
         return {Ring.COROSYNCD: (), Ring.MIXED: self.cluster.upstream}.get(ring, tuple(self.cluster.nodes))

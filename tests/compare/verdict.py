@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
 from tests.compare.metrics import Figures, Metric
@@ -13,6 +13,10 @@ RUNS: Final = 3
 """A difference is a finding only if it appears in this many consecutive runs. Timers race, so one run proves little."""
 LAG_LIMIT: Final = 0.5
 """A host that delays a process for longer than this can hide a difference."""
+SPREADS: Final = (1, 2, 3)
+"""The seconds that each control run adds between faults."""
+CONTROLLED: Final = frozenset({Metric.NO_QUORUM, Metric.STALL})
+"""The metrics that a control run can explain. Never the safety metrics."""
 
 
 class Tolerance(NamedTuple):
@@ -70,6 +74,25 @@ class Run:
         )
 
 
+@dataclass(frozen=True, slots=True)
+class Control:
+    """A run with ``spread`` more seconds between faults, which delays the last one by ``delay`` seconds."""
+
+    spread: float
+    delay: float
+    run: Run
+
+    def explains(self, difference: Difference, runs: Sequence[Run]) -> bool:
+        """Whether Corosync does as badly here as the ring did in one of ``runs``, and the ring does no worse here."""
+        ring, metric, reference = difference
+        if metric not in CONTROLLED or not {ring, reference} <= self.run.figures.keys() or self.run.shows(difference):
+            return False
+        theirs = self.run.figures[reference]
+        # Later faults can prolong an outage by their delay alone.
+        discounted = {reference: {**theirs, metric: theirs[metric] - self.delay}}
+        return not all(replace(run, figures={**run.figures, **discounted}).shows(difference) for run in runs)
+
+
 def _excess(metric: Metric, ours: Figures, theirs: Figures) -> float:
     if metric is Metric.THROUGHPUT:
         return theirs[metric] - ours[metric]
@@ -100,12 +123,31 @@ def is_decided(runs: Sequence[Run]) -> bool:
     return bool(runs) and (len(runs) >= RUNS or bool(runs[-1].errors) or not persistent(runs))
 
 
-def is_doubtful(runs: Sequence[Run]) -> bool:
+def _confirmed(runs: Sequence[Run]) -> set[Difference]:
+    return persistent(runs) if len(runs) >= RUNS else set()
+
+
+def explained(runs: Sequence[Run], controls: Sequence[Control]) -> set[Difference]:
+    """The confirmed differences that a control run attributes to the order of events."""
+    return {difference for difference in _confirmed(runs) if any(control.explains(difference, runs) for control in controls)}
+
+
+def needs_control(runs: Sequence[Run], controls: Sequence[Control]) -> bool:
+    """Whether the scenario fails, and a control run could still change that."""
+    remaining = _confirmed(runs) - explained(runs, controls)
+    return bool(remaining) and all(each.metric in CONTROLLED for each in remaining) and not _errors(runs, controls)
+
+
+def is_doubtful(runs: Sequence[Run], controls: Sequence[Control] = ()) -> bool:
     """Return whether the scenario passed only in a run on an overloaded host."""
-    return not findings(runs) and runs[-1].lag > LAG_LIMIT
+    deciding = [control.run for control in controls] or runs[-1:]
+    return not findings(runs, controls) and any(run.lag > LAG_LIMIT for run in deciding)
 
 
-def findings(runs: Sequence[Run]) -> list[str]:
+def findings(runs: Sequence[Run], controls: Sequence[Control] = ()) -> list[str]:
     """Why the scenario fails; empty if it passes."""
-    confirmed = persistent(runs) if len(runs) >= RUNS else set()
-    return [*(error for run in runs for error in run.errors), *sorted(map(str, confirmed))]
+    return [*_errors(runs, controls), *sorted(map(str, _confirmed(runs) - explained(runs, controls)))]
+
+
+def _errors(runs: Sequence[Run], controls: Sequence[Control]) -> list[str]:
+    return [error for run in (*runs, *(control.run for control in controls)) for error in run.errors]
