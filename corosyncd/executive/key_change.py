@@ -6,7 +6,7 @@ that has a different file or reads it late delays the rotation but stays connect
 
 An upstream node switches to its new key after its own next message, regardless of the other nodes, and drops the old key after
 the message that follows. Its first packet with the new key makes the other nodes switch too. Upstream nodes do not wait for the
-helper process that reads this node's file, so this node holds the token until the new key is loaded, for at most half the token
+helper process that reads this node's file, so this node holds the token until the new key is loaded, for less than half the token
 timeout: without the token, no node can send its next message. An upstream node that had the token earlier has already switched,
 so its heartbeats are answered only once the key is loaded.
 
@@ -29,8 +29,11 @@ from corosyncd.log.api import Logger
 from corosyncd.totem.events import Group, RingId
 from corosyncd.totem.ring import Ring
 
-LONGEST_WAIT: Final = 0.5
-"""The longest time that the token is held for the key to load, as a fraction of the token timeout."""
+LONGEST_WAIT: Final = 0.45
+"""The longest time that the token is held for the key to load, as a fraction of the token timeout.
+
+Two waits must fit into one timeout, because a node that misses the second of two reloads does not restart it.
+"""
 USE, FORGET = 1, 2
 """The phases that a node announces. USE: it can decrypt with the new key. FORGET: it no longer needs the old key."""
 

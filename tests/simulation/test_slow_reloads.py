@@ -1,6 +1,7 @@
 """The token waits while the nodes read their files for a reload. That must not overlap quorums or lose the token."""
 
 from functools import partialmethod
+from itertools import count
 
 import pytest
 
@@ -8,6 +9,7 @@ from corosyncd.executive.key_change import LONGEST_WAIT
 from corosyncd.totem.events import Deliver
 from corosyncd.totem.ring import Ring
 from corosyncsim.checkers.overlap import quorum_overlap
+from corosyncsim.network import Conditions
 from tests.simulation.failover_scenarios import TOKEN, configurations, formed, plan
 
 RELOAD_SIZE = 1111
@@ -18,8 +20,8 @@ RELOAD_SIZE = 1111
 def reading(monkeypatch):
     """Return a function that forms a ring whose nodes hold the token for the given seconds, as the executive does."""
 
-    def form(seconds):
-        cluster = formed(plan(nodes=tuple(range(1, len(seconds) + 1))))
+    def form(seconds, conditions=None):
+        cluster = formed(plan(nodes=tuple(range(1, len(seconds) + 1)), conditions=conditions))
 
         def watched(ring, method):
             found = method(ring)
@@ -37,14 +39,17 @@ def reading(monkeypatch):
 @pytest.mark.parametrize(
     ("seconds", "cut_at", "victim"),
     [
-        ((1.8, 0, 0), 0.02, 1),
-        ((1.8, 1.5, 1.6), 1.7, 1),
+        ((1.6, 0, 0), 0.02, 1),
+        ((1.6, 1.3, 1.4), 1.5, 1),
         ((0.4, 0.3, 0.35), 0.38, 1),
-        ((1.5, 1.5, 1.8), 1.6, 3),
-        ((1.0, 2.0, 2.1, 2.2, 2.4), 2.3, 5),
+        ((1.3, 1.3, 1.6), 1.4, 3),
+        ((1.0, 1.8, 1.9, 2.0, 2.2), 2.1, 5),
+        # The victim has finished reading when the token passes it.
+        ((1.6, 1.4, 0.1), 1.5, 3),
+        ((1.6, 0.85, 0.26), 1.0, 3),
     ],
 )
-def test_cutting_off_the_node_that_holds_the_token_does_not_overlap_quorums(reading, seconds, cut_at, victim):
+def test_cutting_off_a_node_while_the_token_waits_does_not_overlap_quorums(reading, seconds, cut_at, victim):
     cluster = reading(seconds)
     cluster.programs.submit(1, RELOAD_SIZE)
     cluster.run(cut_at)
@@ -62,4 +67,39 @@ def test_consecutive_reloads_with_the_longest_wait_keep_the_ring(reading, sender
         cluster.programs.submit(sender, RELOAD_SIZE)
         cluster.run(0.05 if sender == senders[0] else TOKEN * LONGEST_WAIT)
     cluster.run(3 * TOKEN)
+    assert configurations(cluster, 1) == formed_so_far
+
+
+@pytest.mark.parametrize("senders", [(1, 2), (1, 3), (2, 3), (2, 1)])
+def test_a_node_that_misses_the_second_of_two_slow_reloads_stays_in_the_ring(reading, monkeypatch, senders):
+    cluster = reading([TOKEN] * 3)
+    formed_so_far = configurations(cluster, 1)
+    (victim,) = set(cluster.nodes) - set(senders)
+    reloads, receive = count(1), Ring.receive
+
+    def lossy(ring, datagram, *rest, **named):
+        if not (ring.node_id == victim and len(datagram) > RELOAD_SIZE and next(reloads) == 2):
+            receive(ring, datagram, *rest, **named)
+
+    monkeypatch.setattr(Ring, "receive", lossy)
+    for sender in senders:
+        cluster.programs.submit(sender, RELOAD_SIZE)
+        cluster.run(0.05)
+    cluster.run(3 * TOKEN)
+    assert next(reloads) > 3, "the reload was not lost and retransmitted"
+    assert configurations(cluster, 1) == formed_so_far
+
+
+@pytest.mark.parametrize(
+    ("conditions", "backlog"), [(Conditions(delay=0.8), 0), (Conditions(delay=0.002, rate=400_000), 200)], ids=["long", "slow"]
+)
+def test_a_reload_keeps_a_ring_whose_rotation_takes_most_of_the_timeout(reading, conditions, backlog):
+    cluster = reading([0.2] * 3, conditions)
+    for sender in (1, 2, 3) * backlog:
+        cluster.programs.submit(sender, 1300)
+    cluster.run(2 * TOKEN)
+    formed_so_far = configurations(cluster, 1)
+    for sender, size in [(1, RELOAD_SIZE)] + [(1, 1300), (2, 1300), (3, 1300)] * backlog:
+        cluster.programs.submit(sender, size)
+    cluster.run(15 * TOKEN)
     assert configurations(cluster, 1) == formed_so_far
