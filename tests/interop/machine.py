@@ -38,7 +38,9 @@ def debian(release: str, packages: Collection[str]) -> Iterator[Path]:
     """Yield the root file system of a minimal Debian with these packages. Raises LabError."""
     with tempfile.TemporaryDirectory(prefix="debian-") as folder:
         options = ("--variant=apt", f"--include={','.join(packages)}", "--aptopt=Apt::Install-Recommends false")
-        execute("mmdebstrap", "--quiet", "--dpkgopt=force-unsafe-io", *options, release, folder, timeout=5 * DEADLINE)
+        # If mmdebstrap is killed, its mounts of /dev, /proc and /sys must be gone before the directory is deleted.
+        contained = ("unshare", "--mount-proc", "--pid", "--kill-child", "mmdebstrap")
+        execute(*contained, "--quiet", "--dpkgopt=force-unsafe-io", *options, release, folder, timeout=5 * DEADLINE)
         yield Path(folder)
 
 
