@@ -242,7 +242,7 @@ def _silent(case: Case, node: ObservedNode, past: Explanation) -> Explanation | 
         past = Explanation(node.id)
     # ENDED is inferred from the lack of a token timeout, which is unreliable: a second fault can hide the timeout.
     if past.cause is Cause.ENDED:
-        past = replace(past, cause=Cause.SILENCE)
+        past = replace(past, cause=Cause.SILENCE, may_have_exited=True)
     if past.cause in (Cause.SILENCE, Cause.UNKNOWN) and case.network.answers(*node.links):
         return replace(past, cause=Cause.UNRESPONSIVE, confidence=Confidence.LIKELY)
     return past

@@ -87,6 +87,8 @@ class Explanation:
     """Additional information from the record, such as a reason or a duration."""
     evidence: Evidence = ()
     """The supporting events, in chronological order."""
+    may_have_exited: bool = False
+    """The ring re-formed without a timeout, as it does if only the other members receive the node's leave message."""
 
     def citing(self, *more: tuple[int, Event]) -> Explanation:
         """Return a copy of the explanation with additional evidence."""

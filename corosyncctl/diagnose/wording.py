@@ -201,6 +201,8 @@ def _candidates(case: Case, found: Explanation, *, absent: bool) -> str:
         return _RESTARTED
     if found.confidence is Confidence.CERTAIN:
         return ""
+    if found.cause is Cause.SILENCE and found.may_have_exited:
+        return f"{WORDS[found.cause].candidates}; {_RESTARTED}"
     return WORDS[found.cause].candidates or _UNRECORDED
 
 
