@@ -6,9 +6,10 @@ that has a different file or reads it late delays the rotation but stays connect
 
 An upstream node switches to its new key after its own next message, regardless of the other nodes, and drops the old key after
 the message that follows. Its first packet with the new key makes the other nodes switch too. Upstream nodes do not wait for the
-helper process that reads this node's file, so this node holds the token until the new key is loaded, for less than half the token
-timeout: without the token, no node can send its next message. An upstream node that had the token earlier has already switched,
-so its heartbeats are answered only once the key is loaded.
+helper process that reads this node's file, so in a mixed ring this node holds the token until the new key is loaded, for less
+than half the token timeout: without the token, no node can send its next message. An upstream node that had the token earlier
+has already switched, so its heartbeats are answered only once the key is loaded. Other rings do not hold the token, because any
+wait moves the nodes' token timeouts apart.
 
 Source: docs/protocol/knet.md §5.5, docs/protocol/services.md §6.4.
 """
@@ -100,7 +101,8 @@ class CryptoKeyChange:
         """Handle a message of the cfg service at its position in the total order."""
         if function == Function.RELOAD_CONFIG:
             self._reloads += 1
-            self._ring.hold_token(self._clock() + self._ring.config.token * LONGEST_WAIT)
+            if self._ring.mixed:
+                self._ring.hold_token(self._clock() + self._ring.config.token * LONGEST_WAIT)
         elif function == Function.CRYPTO_RECONFIG:
             try:
                 announcement = wire.decode(CryptoPhase, message)

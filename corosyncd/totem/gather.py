@@ -55,8 +55,7 @@ def enter_gather(state: RingState, reason: GatherReason, now: float) -> None:
     if state.memb_state is not State.GATHER and token_due != STOPPED:
         state.early_gather.begin(token_due + config.consensus, now, operational=state.memb_state is State.OPERATIONAL)
     state.early_gather.visits_left = 0
-    state.token_may_be_stale = False
-    state.token_waited_after = inf
+    state.token_may_be_stale = state.token_has_waited = False
     timers.stop_ring()
     parting = state.membership.failed_to_receive
     timers.consensus = now + (min(config.consensus, PARTING_JOINS * config.join) if parting else config.consensus)

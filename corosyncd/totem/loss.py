@@ -36,14 +36,12 @@ REPORT_INTERVAL: Final = 0.1
 class RotationTimer:
     """Estimates the token's rotation time, and derives a retransmit timeout with exponential backoff."""
 
-    __slots__ = ("_mean", "_sent_at", "cancelling", "latest", "retries")
+    __slots__ = ("_mean", "_sent_at", "cancelling", "retries")
 
     def __init__(self) -> None:
         self.retries = 0
         self.cancelling = False
         """Whether this node has sent a hold cancel and still waits for the token."""
-        self.latest = 0.0
-        """Seconds that the latest rotation without a hold took. Unlike the estimate, it follows a sudden load at once."""
         self._mean = -1.0
         self._sent_at = -1.0
 
@@ -60,8 +58,6 @@ class RotationTimer:
         measured = self._sent_at >= 0 and not (lossy and self.retries)
         self.retries = 0
         self.cancelling = False
-        if self._sent_at >= 0:
-            self.latest = now - self._sent_at
         if measured:
             sample = min(now - self._sent_at, 2 * self.timeout())
             self._mean = sample if self._mean < 0 else self._mean + SMOOTHING * (sample - self._mean)

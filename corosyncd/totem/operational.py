@@ -9,7 +9,7 @@ Four mechanisms delay the token. They apply in this order:
    then sends it, without 4.
 4. ``Ring.token_delay`` (the executive's throttle) postpones forwarding after the visit, unless 3 applies.
 
-This node's token timeout runs from the call to ``hold_token`` if 1 applies on any node, and otherwise from the visit.
+This node's token timeout runs from the call to ``hold_token`` if 1 applies, and otherwise from the token's visit.
 The retransmit timer cuts 3 short if ``hold`` exceeds ``token_retransmit``.
 
 Source: Amir et al. 1995, section 4; docs/protocol/totem.md §3.7, §3.9.
@@ -17,7 +17,6 @@ Source: Amir et al. 1995, section 4; docs/protocol/totem.md §3.7, §3.9.
 
 from __future__ import annotations
 
-from math import inf
 from typing import Final
 
 from corosyncd.totem import pause, stall
@@ -69,7 +68,7 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     if state.token_held_until > now:
         if _accept(state, decode_orf_token(frame, swapped), queue, now):
             state.waiting_token = frame
-            state.token_waited_after = -inf
+            state.token_has_waited = True
         return
     if frame is not state.paced_token:
         state.statistics.orf_token_rx += 1
@@ -78,7 +77,7 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
         return
     if now < state.pacing.until and state.recovery is None and _can_wait(state, arrived, frame):
         state.paced_token = frame
-        if now <= state.token_waited_after:
+        if not state.token_has_waited:
             pause.wait_begins(state, now)
         state.timers.pace = state.pacing.until
         return

@@ -5,8 +5,6 @@ See docs/reference/failover.md "Scheduling pauses".
 
 from __future__ import annotations
 
-from math import inf
-
 from corosyncd.totem.state import RingState
 
 
@@ -42,23 +40,14 @@ def wait_begins(state: RingState, now: float) -> None:
         state.timers.token = deadline
 
 
-def reload_delivered(state: RingState, now: float) -> None:
-    """Restart the token timers, and note when the token is due unless a node makes it wait.
-
-    A token that is merely as slow as before must restart the timeout as usual: on a slow or long link, two rotations exceed it.
-    """
-    wait_begins(state, now)
-    state.token_waited_after = min(state.token_waited_after, now + 2 * state.rotation.latest)
-
-
 def token_forwarded(state: RingState, now: float) -> None:
     """Restart the token timers as a rotation begins. A token that may predate a pause earns only that one rotation."""
-    if now > state.token_waited_after and not state.token_may_be_stale:
+    if state.token_has_waited and not state.token_may_be_stale:
         # The other nodes' timeouts ran during the wait. Restarting this one would let it outlast them after a cut.
         state.timers.retransmit = now + state.config.token_retransmit
     else:
         state.start_token_timers(now)
-    state.token_waited_after = inf
+    state.token_has_waited = False
     if state.token_may_be_stale:
         state.token_may_be_stale = False
         timers, config = state.timers, state.config

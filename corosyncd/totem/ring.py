@@ -318,7 +318,7 @@ class Ring:
         state = self._state
         state.token_held_until = until
         if state.memb_state is State.OPERATIONAL:
-            pause.reload_delivered(state, self._now)
+            pause.wait_begins(state, self._now)
 
     def release_token(self) -> None:
         """Start the visit of a token deferred by ``hold_token``. Idempotent."""
@@ -375,6 +375,11 @@ class Ring:
     def members(self) -> tuple[int, ...]:
         """The members of the installed configuration, ascending; empty before the first."""
         return self._state.membership.members
+
+    @property
+    def mixed(self) -> bool:
+        """Whether a member may be running Corosync. corosyncd 0.1.0, and a node without ``early_gather_wait``, look the same."""
+        return not self._state.early_gather.all_wait
 
     @property
     def config(self) -> TotemConfig:

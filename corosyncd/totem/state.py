@@ -112,8 +112,8 @@ class RingState:
     token_held_until: float = 0.0
     """A token that arrives before this time is deferred; see ``Ring.hold_token``."""
     waiting_token: bytes = b""
-    token_waited_after: float = inf
-    """If the next token is forwarded after this time, it has waited for a reload, here or on another node."""
+    token_has_waited: bool = False
+    """Set from the arrival of ``waiting_token`` until it is forwarded."""
     paced_token: bytes = b""
     """The token that waits for ``timers.pace``."""
     drop_joins: bool = False

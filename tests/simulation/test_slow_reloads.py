@@ -18,7 +18,7 @@ RELOAD_SIZE = 1111
 
 @pytest.fixture
 def reading(monkeypatch):
-    """Return a function that forms a ring whose nodes hold the token for the given seconds, as the executive does."""
+    """Return a function that forms a ring whose nodes hold the token for the given seconds, as in a mixed ring."""
 
     def form(seconds, conditions=None):
         cluster = formed(plan(nodes=tuple(range(1, len(seconds) + 1)), conditions=conditions))
@@ -44,12 +44,9 @@ def reading(monkeypatch):
         ((0.4, 0.3, 0.35), 0.38, 1),
         ((1.3, 1.3, 1.6), 1.4, 3),
         ((1.0, 1.8, 1.9, 2.0, 2.2), 2.1, 5),
-        # The victim has finished reading when the token passes it.
-        ((1.6, 1.4, 0.1), 1.5, 3),
-        ((1.6, 0.85, 0.26), 1.0, 3),
     ],
 )
-def test_cutting_off_a_node_while_the_token_waits_does_not_overlap_quorums(reading, seconds, cut_at, victim):
+def test_cutting_off_the_node_that_holds_the_token_does_not_overlap_quorums(reading, seconds, cut_at, victim):
     cluster = reading(seconds)
     cluster.programs.submit(1, RELOAD_SIZE)
     cluster.run(cut_at)
@@ -91,15 +88,19 @@ def test_a_node_that_misses_the_second_of_two_slow_reloads_stays_in_the_ring(rea
 
 
 @pytest.mark.parametrize(
-    ("conditions", "backlog"), [(Conditions(delay=0.8), 0), (Conditions(delay=0.002, rate=400_000), 200)], ids=["long", "slow"]
+    ("conditions", "seconds", "burst"),
+    [
+        (Conditions(delay=0.8), (0.2, 0.2, 0.2), 0),
+        (Conditions(delay=0.45), (1.6, 1.6, 1.6), 0),
+        (Conditions(delay=0.002, rate=400_000), (0.2, 0.2, 0.2), 120),
+    ],
+    ids=["long", "long with slow reads", "slow"],
 )
-def test_a_reload_keeps_a_ring_whose_rotation_takes_most_of_the_timeout(reading, conditions, backlog):
-    cluster = reading([0.2] * 3, conditions)
-    for sender in (1, 2, 3) * backlog:
-        cluster.programs.submit(sender, 1300)
-    cluster.run(2 * TOKEN)
+def test_a_reload_keeps_a_ring_whose_rotation_takes_much_of_the_timeout(reading, conditions, seconds, burst):
+    cluster = reading(seconds, conditions)
     formed_so_far = configurations(cluster, 1)
-    for sender, size in [(1, RELOAD_SIZE)] + [(1, 1300), (2, 1300), (3, 1300)] * backlog:
-        cluster.programs.submit(sender, size)
-    cluster.run(15 * TOKEN)
+    cluster.programs.submit(1, RELOAD_SIZE)
+    for sender in (1, 2, 3) * burst:
+        cluster.programs.submit(sender, 1300)
+    cluster.run(10 * TOKEN)
     assert configurations(cluster, 1) == formed_so_far

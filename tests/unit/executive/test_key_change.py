@@ -14,6 +14,7 @@ from coroipc.layouts import encode
 from corosyncd.engines.cfg.wire import Function, Reload
 from corosyncd.executive.key_change import CryptoKeyChange, Encryption
 from corosyncd.log.api import make_logger
+from corosyncd.totem import commit
 from tests.support import knet_network
 from tests.support.totem_cluster import Cluster
 
@@ -156,6 +157,7 @@ class EncryptedCluster:
         return all(member.change.complete for member in self.members.values())
 
 
+@pytest.mark.usefixtures("mixed")
 def test_a_ring_changes_its_key_without_a_new_membership() -> None:
     ring = EncryptedCluster()
     configurations = len(ring.cluster[1].configurations)
@@ -167,8 +169,28 @@ def test_a_ring_changes_its_key_without_a_new_membership() -> None:
     assert ring.members[2].log == ["the ring now uses the new key and encryption settings"] * 4
 
 
+@pytest.fixture(params=[False, True], ids=["corosyncd", "mixed"])
+def mixed(request, monkeypatch):
+    """Whether the ring looks mixed: Corosync does not count itself in the commit token."""
+    if request.param:
+        monkeypatch.setattr(commit, "all_counted", lambda token: False)
+    return request.param
+
+
+def test_the_token_waits_for_the_file_only_in_a_mixed_ring(mixed):
+    ring = EncryptedCluster()
+    ring.members[3].delay = lambda: 0.4
+    ring.reload()
+    ring.run(0.2)
+    ring.cluster[2].send(b"after the reload")
+    ring.run(0.1)
+    assert ((2, b"after the reload") in ring.cluster[1].messages) is not mixed
+    ring.run(0.2)
+    assert (2, b"after the reload") in ring.cluster[1].messages
+
+
+@pytest.mark.usefixtures("mixed")
 def test_a_file_that_is_read_late_holds_the_change_up_and_nobody_is_cut_off() -> None:
-    """The token waits for the reader, but not for ever."""
     ring = EncryptedCluster()
     installed = len(ring.cluster[1].configurations)
     ring.members[3].delay = lambda: 10.0
@@ -205,6 +227,7 @@ def test_a_node_with_another_file_holds_the_change_up_and_the_log_names_it() -> 
 
 
 @pytest.mark.parametrize("seed", range(10))
+@pytest.mark.usefixtures("mixed")
 def test_changes_in_immediate_succession_end_with_the_last_key_on_one_ring(seed: int) -> None:
     """Files are written while others are read, so that nodes may have read different ones."""
     rng = random.Random(seed)
@@ -224,6 +247,7 @@ def test_changes_in_immediate_succession_end_with_the_last_key_on_one_ring(seed:
 
 
 @pytest.mark.parametrize("seed", range(10))
+@pytest.mark.usefixtures("mixed")
 def test_a_change_on_a_network_that_loses_frames_ends_on_one_ring(seed: int) -> None:
     rng = random.Random(seed)
     ring = EncryptedCluster()
