@@ -167,9 +167,9 @@ class Scenario:
         return [ring for ring in Ring if applies.get(ring, True)]
 
     def races_with_start(self) -> bool:
-        """Whether a fault begins so soon after a daemon's restart that the daemon's speed decides the order of events."""
-        return any(
-            stop.kind in ENDS_DAEMON and 0 <= other.at - (stop.at + stop.seconds) <= REJOIN_SECONDS
+        """Whether a fault begins so soon after a daemon's restart that its speed decides what corosync-qnetd sees first."""
+        return self.cluster.has_device and any(
+            stop.kind in (Kind.KILL_NODE, Kind.RESTART_NODE) and 0 <= other.at - (stop.at + stop.seconds) <= REJOIN_SECONDS
             for stop, other in permutations(self.faults, 2)
         )
 

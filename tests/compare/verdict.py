@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from statistics import median
 from typing import Final, NamedTuple
 
 from tests.compare.metrics import Figures, Metric
@@ -25,6 +26,9 @@ class Tolerance(NamedTuple):
     absolute: float
     unit: str
     percent: int
+
+    def allowance(self, theirs: float) -> float:
+        return self.absolute + theirs * self.percent / 100
 
 
 TOLERANCES: Final = {
@@ -67,9 +71,8 @@ class Run:
         if ring not in self.figures or reference not in self.figures or metric not in self.tolerances:
             return False
         references = (reference, Ring.SPARED) if reference is Ring.UPSTREAM and Ring.SPARED in self.figures else (reference,)
-        absolute, _unit, percent = self.tolerances[metric]
         return all(
-            _excess(metric, self.figures[ring], theirs) > absolute + theirs[metric] * percent / 100
+            _excess(metric, self.figures[ring], theirs) > self.tolerances[metric].allowance(theirs[metric])
             for theirs in (self.figures[name] for name in references)
         )
 
@@ -83,14 +86,19 @@ class Control:
     run: Run
 
     def explains(self, difference: Difference, runs: Sequence[Run]) -> bool:
-        """Whether Corosync does as badly here as the ring did in one of ``runs``, and the ring does no worse here."""
+        """Whether Corosync has the outage here that the ring had in most of ``runs``, and the ring does no worse here."""
         ring, metric, reference = difference
-        if metric not in CONTROLLED or not {ring, reference} <= self.run.figures.keys() or self.run.shows(difference):
+        if metric not in CONTROLLED or not {ring, reference} <= self.run.figures.keys():
             return False
-        theirs = self.run.figures[reference]
+        strict = replace(self.run, figures={name: each for name, each in self.run.figures.items() if name is not Ring.SPARED})
+        if any(each.ring is ring for each in differences(strict)):
+            return False
         # Later faults can prolong an outage by their delay alone.
-        discounted = {reference: {**theirs, metric: theirs[metric] - self.delay}}
-        return not all(replace(run, figures={**run.figures, **discounted}).shows(difference) for run in runs)
+        theirs = self.run.figures[reference][metric] - self.delay
+        usual = max(run.figures[reference][metric] for run in runs)
+        ours = median(run.figures[ring][metric] for run in runs)
+        tolerance = self.run.tolerances[metric]
+        return theirs - usual > tolerance.allowance(usual) and ours - theirs <= tolerance.allowance(theirs)
 
 
 def _excess(metric: Metric, ours: Figures, theirs: Figures) -> float:

@@ -9,12 +9,12 @@ from tests.chaos.plan import Fault, Kind
 from tests.compare.campaign import decide
 from tests.compare.metrics import Metric
 from tests.compare.ring import Outcome
-from tests.compare.scenario import Cluster, Load, Network, Ring, Scenario
-from tests.compare.verdict import TOLERANCES
+from tests.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario
+from tests.compare.verdict import TOLERANCES, Control, Run, findings
 
 EVEN = dict.fromkeys(Metric, 10.0)
 CRASH = Fault(1, Kind.KILL_NODE, (2,), 1)
-RACE = Scenario(1, Cluster((1, 1, 1), (1,)), Network(), Load(), (CRASH, Fault(4, Kind.PAUSE_NODE, (1,), 20)))
+RACE = Scenario(1, Cluster((1, 1, 1), (1,), quorum=Quorum.LMS), Network(), Load(), (CRASH, Fault(4, Kind.PAUSE_NODE, (1,), 20)))
 WORSE = ["stall (corosyncd against upstream)"]
 
 
@@ -62,9 +62,32 @@ def test_a_control_in_which_corosyncd_is_worse_again_explains_nothing(result):
     assert result({1: (25, 40)}).findings == WORSE
 
 
-@pytest.mark.parametrize(("theirs", "findings"), [(19, WORSE), (19.2, [])])
-def test_the_added_time_is_not_credited_to_corosync(result, theirs, findings):
-    assert result({3: (theirs, theirs)}).findings == findings
+@pytest.mark.parametrize(("theirs", "expected"), [(19, WORSE), (19.2, [])])
+def test_the_added_time_is_not_credited_to_corosync(result, theirs, expected):
+    assert result({3: (theirs, theirs)}).findings == expected
+
+
+def stalls(theirs, ours, others=None):
+    return Run({Ring.UPSTREAM: EVEN | {Metric.STALL: theirs}, Ring.COROSYNCD: EVEN | {Metric.STALL: ours} | (others or {})})
+
+
+@pytest.mark.parametrize(
+    ("runs", "control"),
+    [
+        ([stalls(10, 20)] * 3, stalls(22, 22, {Metric.NOT_SICK: 11})),
+        ([stalls(10, 13.1)] * 3, stalls(11.2, 14.3)),
+        ([stalls(10, 40), stalls(10, 40), stalls(10, 15)], stalls(16, 16)),
+        ([stalls(10, 20)] * 3, Run({**stalls(25, 40).figures, Ring.SPARED: EVEN | {Metric.STALL: 40}})),
+    ],
+    ids=["worse in another metric", "Corosync is as usual", "only the best run is matched", "only another reference matches"],
+)
+def test_a_control_that_does_not_reproduce_the_outage_on_equal_terms_explains_nothing(runs, control):
+    assert findings(runs, [Control(1, 1, control)]) == WORSE
+
+
+def test_a_scenario_without_a_quorum_device_gets_no_control(result):
+    failed = result({1: (30, 30)}, scenario=replace(RACE, cluster=Cluster((1, 1, 1), (1,))))
+    assert (failed.findings, failed.controls) == (WORSE, [])
 
 
 @pytest.mark.parametrize("metric", [Metric.NOT_SICK, Metric.BLOCKED_CALL, Metric.RECOVERY])
@@ -89,6 +112,7 @@ def test_an_error_in_a_control_fails_the_scenario(result):
         (CRASH,),
         (CRASH, Fault(7.1, Kind.PAUSE_NODE, (1,), 20)),
         (replace(CRASH, seconds=20), Fault(4, Kind.PAUSE_NODE, (1,), 20)),
+        (replace(CRASH, kind=Kind.KILL_ENGINE), Fault(4, Kind.PAUSE_NODE, (1,), 20)),
         (replace(CRASH, kind=Kind.UNPLUG), Fault(4, Kind.PAUSE_NODE, (1,), 20)),
     ],
 )
