@@ -5,11 +5,9 @@ loaded, and switches to that key once all members have announced the same one. U
 that has a different file or reads it late delays the rotation but stays connected.
 
 An upstream node switches to its new key after its own next message, regardless of the other nodes, and drops the old key after
-the message that follows. Its first packet with the new key makes the other nodes switch too. Upstream nodes do not wait for the
-helper process that reads this node's file, so in a mixed ring this node holds the token until the new key is loaded, for less
-than half the token timeout: without the token, no node can send its next message. An upstream node that had the token earlier
-has already switched, so its heartbeats are answered only once the key is loaded. Other rings do not hold the token, because any
-wait moves the nodes' token timeouts apart.
+the message that follows. Its first packet with the new key makes the other nodes switch too. ``reload_wait`` delays those
+messages until this node has loaded the key. An upstream node that had the token earlier has already switched, so its heartbeats
+are answered only once the key is loaded.
 
 Source: docs/protocol/knet.md §5.5, docs/protocol/services.md §6.4.
 """
@@ -19,7 +17,6 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable
 from math import inf
-from typing import Final
 
 from coroipc.layouts import encode
 from corosyncd.engines import wire
@@ -30,11 +27,6 @@ from corosyncd.log.api import Logger
 from corosyncd.totem.events import Group, RingId
 from corosyncd.totem.ring import Ring
 
-LONGEST_WAIT: Final = 0.45
-"""The longest time that the token is held for the key to load, as a fraction of the token timeout.
-
-Two waits must fit into one timeout, because a node that misses the second of two reloads does not restart it.
-"""
 USE, FORGET = 1, 2
 """The phases that a node announces. USE: it can decrypt with the new key. FORGET: it no longer needs the old key."""
 
@@ -69,8 +61,6 @@ class CryptoKeyChange:
         self._announcements_ring: RingId | None = None
         self._late: list[int] = []
         """The members last logged as delaying the rotation."""
-        self._reloads = self._reloads_read = 0
-        """The number of reload messages delivered, and the number covered by the latest read of the file."""
 
     @property
     def complete(self) -> bool:
@@ -78,10 +68,6 @@ class CryptoKeyChange:
         return self._announced is None
 
     # Reading the key file.
-
-    def reading_begins(self) -> None:
-        """Record that a read of the file is starting, which covers all reloads delivered so far."""
-        self._reloads_read = self._reloads
 
     def file_read(self, encryption: Encryption | None) -> None:
         """Accept the file's key for decryption and announce it. ``encryption`` is None if the file was rejected."""
@@ -92,18 +78,12 @@ class CryptoKeyChange:
             if self._announced is None:
                 self._check_at = self._clock() + self._ring.config.token
             self._announce(CryptoPhase(USE, mark))
-        if self._reloads_read == self._reloads:
-            self._ring.release_token()
 
     # Ring messages.
 
     def delivered(self, source: int, function: int, message: bytes) -> None:
         """Handle a message of the cfg service at its position in the total order."""
-        if function == Function.RELOAD_CONFIG:
-            self._reloads += 1
-            if self._ring.mixed:
-                self._ring.hold_token(self._clock() + self._ring.config.token * LONGEST_WAIT)
-        elif function == Function.CRYPTO_RECONFIG:
+        if function == Function.CRYPTO_RECONFIG:
             try:
                 announcement = wire.decode(CryptoPhase, message)
             except struct.error:

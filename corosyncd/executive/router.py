@@ -39,8 +39,8 @@ class Router:
         self._batches: dict[EngineState, list[RingMessage]] = {}
         self._held: dict[EngineState, list[RingMessage]] = {}
         self._holding = False
-        self.watchers: dict[str, Callable[[int, int, bytes], None]] = {}
-        """By engine name: a callback that sees each message (source, function, body) on delivery, before the engine does."""
+        self.watchers: dict[str, list[Callable[[int, int, bytes], None]]] = {}
+        """By engine name: callbacks that see each message (source, function, body) on delivery, before the engine does."""
 
     def add(self, source: int, body: bytes, mark: int = 0) -> None:
         """Add a delivered message to its engine's batch. For the flags in ``mark``, see ``link.messages.TRANSITIONAL``."""
@@ -90,8 +90,7 @@ class Router:
         self._batches = {}
         if self.watchers:
             for engine, batch in batches.items():
-                watcher = self.watchers.get(engine.name)
-                if watcher is not None:
+                for watcher in self.watchers.get(engine.name, ()):
                     for source, function, body in batch:
                         watcher(source, function & FUNCTION_MASK, body)
         if self._holding:

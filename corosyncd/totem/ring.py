@@ -312,8 +312,8 @@ class Ring:
     def hold_token(self, until: float) -> None:
         """Defer the visit of an arriving token until ``until`` or ``release_token``. No node can send meanwhile.
 
-        Call this on delivering a message. The token timeout restarts now, so it expires on all nodes together, whichever of them
-        hold the token and for however long.
+        Call this on delivering a message. The token timeout restarts now, so it expires together on all nodes that hold the
+        token or wait for it. A node that forwards the token without holding it restarts its timeout as usual.
         """
         state = self._state
         state.token_held_until = until
@@ -375,11 +375,6 @@ class Ring:
     def members(self) -> tuple[int, ...]:
         """The members of the installed configuration, ascending; empty before the first."""
         return self._state.membership.members
-
-    @property
-    def mixed(self) -> bool:
-        """Whether a member may be running Corosync. corosyncd 0.1.0, and a node without ``early_gather_wait``, look the same."""
-        return not self._state.early_gather.all_wait
 
     @property
     def config(self) -> TotemConfig:

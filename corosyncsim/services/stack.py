@@ -29,6 +29,7 @@ from corosyncd.executive.driver import dispatch
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.executive import Executive
 from corosyncd.executive.key_change import CryptoKeyChange
+from corosyncd.executive.reload_wait import ReloadWait
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import VOTEQUORUM_READ_ONLY_KEYS
@@ -212,7 +213,8 @@ class Stack:
         if self.key_file is not None and node.links is not None and isinstance(core, Ring):
             random = salts(0, f"{node.process} after a rotation")
             self.key_change = CryptoKeyChange(node.now, random, core, node.links.knet, self.key_file, self.executive.state.logger)
-            self.executive.router.watchers["cfg"] = self.key_change.delivered
+        self._wait = ReloadWait(node.now, core) if isinstance(core, Ring) else None
+        self.executive.router.watchers["cfg"] = [each.delivered for each in (self._wait, self.key_change) if each is not None]
 
     # Called by the driver: see RingUser.
 
@@ -392,8 +394,8 @@ class Stack:
             case Ready():
                 services.trace.write(str(self.process), f"serves programs on ring {self.executive.ring_id}")
             case ReloadConfiguration():
-                if self.key_change is not None:
-                    self.key_change.reading_begins()
+                if self._wait is not None:
+                    self._wait.reading_begins()
                 services.kernel.after(services.start_delay(), self._apply_settings, True)
             case Exit(status=status, reason=reason):
                 services.kernel.after(0.0, self._exit, status, reason)
@@ -449,6 +451,8 @@ class Stack:
                 if self.key_change is not None:
                     self.key_file = services.key_file()
                     self.key_change.file_read(self.key_file)
+                if self._wait is not None:
+                    self._wait.reading_ends()
                 self.executive.configuration_read(STATUS_OK, now)
             self.node.step()
 

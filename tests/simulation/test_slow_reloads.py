@@ -5,7 +5,7 @@ from itertools import count
 
 import pytest
 
-from corosyncd.executive.key_change import LONGEST_WAIT
+from corosyncd.executive.reload_wait import LONGEST_WAIT
 from corosyncd.totem.events import Deliver
 from corosyncd.totem.ring import Ring
 from corosyncsim.checkers.overlap import quorum_overlap
@@ -18,7 +18,7 @@ RELOAD_SIZE = 1111
 
 @pytest.fixture
 def reading(monkeypatch):
-    """Return a function that forms a ring whose nodes hold the token for the given seconds, as in a mixed ring."""
+    """Return a function that forms a ring whose nodes hold the token for the given seconds, as the executive does."""
 
     def form(seconds, conditions=None):
         cluster = formed(plan(nodes=tuple(range(1, len(seconds) + 1)), conditions=conditions))

@@ -14,6 +14,7 @@ from corosyncd.daemon.runtime.member_removal import POLL_SECONDS, remove_members
 from corosyncd.daemon.runtime.transports import TransportControl, set_socket_options
 from corosyncd.executive.executive import Executive
 from corosyncd.executive.reload_plan import refusals
+from corosyncd.executive.reload_wait import ReloadWait
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, text, text_of
 from corosyncd.knet.key import erase
@@ -76,6 +77,7 @@ class Reload:
     ring: Ring
     control: TransportControl
     executive: Executive
+    wait: ReloadWait
     key_change: CryptoKeyChange | None
     """This node's state in a key rotation; None unless the transport is knet."""
     log: Channel
@@ -138,12 +140,12 @@ class Reload:
 
     async def _reload(self, answer: Callable[[int], None]) -> None:
         async with self._reading:  # Serialise the reads, or an older version of the file could be applied last.
-            if self.key_change is not None:
-                self.key_change.reading_begins()
+            self.wait.reading_begins()
             outcome = await self.read()
             problems = self._apply(outcome)
             if self.key_change is not None:
                 self.key_change.file_read(None if problems else self.control.encryption(outcome))
+            self.wait.reading_ends()
             erase(outcome.knet_key)
             for problem in problems:
                 self.log.logger.error("reload_failed", reason=problem)

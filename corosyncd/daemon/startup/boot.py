@@ -44,6 +44,7 @@ from corosyncd.daemon.system.start_error import StartError
 from corosyncd.daemon.system.watchdog_marker import WatchdogMarker
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.executive import Executive
+from corosyncd.executive.reload_wait import ReloadWait
 from corosyncd.executive.supervision import ESSENTIAL_ENGINES
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
@@ -206,8 +207,8 @@ class Boot:
         executive.on_clear("schedmiss", delays.clear)
         change = control.key_change(self._outcome, loop.time, ring, logger)
         erase(self._outcome.knet_key)
-        if change is not None:
-            executive.router.watchers["cfg"] = change.delivered
+        wait = ReloadWait(loop.time, ring)
+        executive.router.watchers["cfg"] = [each.delivered for each in (wait, change) if each is not None]
         self._announce(addresses, logger)
         parts = Parts(
             ring=ring,
@@ -218,7 +219,7 @@ class Boot:
             links=links,
             priority=priority,
             log=logger,
-            reload=Reload(self._outcome, self._read_configuration, addresses, ring, control, executive, change, log),
+            reload=Reload(self._outcome, self._read_configuration, addresses, ring, control, executive, wait, change, log),
             reopen_logs=log.reopen,
             delays=delays,
             exit_notice=exit_notice,

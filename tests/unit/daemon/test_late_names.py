@@ -79,7 +79,7 @@ def test_the_ring_learns_of_a_peer_when_its_link_is_up_or_after_a_token_timeout(
     executive.keys.config_map.items.return_value = []
     monkeypatch.setattr(asyncio, "get_running_loop", lambda: loop)
     monkeypatch.setattr(Reload, "apply_settings", Mock())
-    reload = Reload(outcome, None, outcome.addresses, ring, control, executive, None, Mock())
+    reload = Reload(outcome, None, outcome.addresses, ring, control, executive, None, None, Mock())
     reload.add_addresses(with_address(outcome, outcome.unresolved[0], "10.0.0.2"))
     control.set_links.assert_called_once_with(reload.outcome)
     ring.set_nodes.assert_not_called()

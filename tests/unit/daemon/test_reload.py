@@ -46,7 +46,7 @@ def test_of_two_reloads_the_later_one_stands() -> None:
     executive = SimpleNamespace(apply_configuration=take, keys=SimpleNamespace(config_map={"totem.transport": text("udpu")}))
     transport = Mock()
     ring = SimpleNamespace(set_nodes=lambda nodes, now: None, members=(1,))
-    reload = Reload(outcome("start"), read, {1: "127.0.0.1"}, ring, transport, executive, None, None)  # type: ignore[arg-type]
+    reload = Reload(outcome("start"), read, {1: "127.0.0.1"}, ring, transport, executive, Mock(), None, None)  # type: ignore[arg-type]
 
     def answer(status: int) -> None:
         answers.append(status)
@@ -86,10 +86,10 @@ def test_a_refused_file_changes_nothing_not_even_the_key(transport: str, address
         return outcome(transport, address, b"another")
 
     for_key: list[object] = []
-    key_change = SimpleNamespace(reading_begins=lambda: None, file_read=for_key.append)
-    ring = SimpleNamespace(members=(1,))
+    key_change = SimpleNamespace(file_read=for_key.append)
+    ring, wait = SimpleNamespace(members=(1,)), Mock()
     executive = Mock(keys=SimpleNamespace(config_map={}))
-    reload = Reload(outcome("knet", "127.0.0.1", b""), read, {1: "127.0.0.1"}, ring, None, executive, key_change, log)  # type: ignore[arg-type]
+    reload = Reload(outcome("knet", "127.0.0.1", b""), read, {1: "127.0.0.1"}, ring, None, executive, wait, key_change, log)
 
     async def answer() -> int:
         status = asyncio.get_running_loop().create_future()
@@ -98,5 +98,6 @@ def test_a_refused_file_changes_nothing_not_even_the_key(transport: str, address
 
     assert asyncio.run(answer()) == Status.INVALID_PARAM
     assert for_key == [None]
+    wait.reading_ends.assert_called_once()
     (line,) = written
     assert complaint in line

@@ -13,8 +13,8 @@ import pytest
 from coroipc.layouts import encode
 from corosyncd.engines.cfg.wire import Function, Reload
 from corosyncd.executive.key_change import CryptoKeyChange, Encryption
+from corosyncd.executive.reload_wait import ReloadWait
 from corosyncd.log.api import make_logger
-from corosyncd.totem import commit
 from tests.support import knet_network
 from tests.support.totem_cluster import Cluster
 
@@ -69,6 +69,7 @@ class Member:
             encryption("old"),
             make_logger(lambda event: self.log.append(event.text)),
         )
+        self.wait = ReloadWait(encrypted.clock.time, self.node.ring)
         self.file = "old"
         self.delay: Callable[[], float] = lambda: 0.1
         self._clock = encrypted.clock
@@ -81,18 +82,20 @@ class Member:
         messages = self.node.messages
         for source, body in messages[self._seen :]:
             function = int.from_bytes(body[:2], "little")
+            self.wait.delivered(source, function, body)
             self.change.delivered(source, function, body)
             self._wanted |= function == Function.RELOAD_CONFIG
         self._seen = len(messages)
         self.change.handle_timer(self._clock.time())
         if self._wanted and not self._reading:
             self._wanted, self._reading = False, True
-            self.change.reading_begins()
+            self.wait.reading_begins()
             self._clock.call_later(self.delay(), self._read, self.file)
 
     def _read(self, content: str) -> None:
         self._reading = False
         self.change.file_read(encryption(content))
+        self.wait.reading_ends()
         self.node.act()
 
 
@@ -157,7 +160,6 @@ class EncryptedCluster:
         return all(member.change.complete for member in self.members.values())
 
 
-@pytest.mark.usefixtures("mixed")
 def test_a_ring_changes_its_key_without_a_new_membership() -> None:
     ring = EncryptedCluster()
     configurations = len(ring.cluster[1].configurations)
@@ -169,28 +171,8 @@ def test_a_ring_changes_its_key_without_a_new_membership() -> None:
     assert ring.members[2].log == ["the ring now uses the new key and encryption settings"] * 4
 
 
-@pytest.fixture(params=[False, True], ids=["corosyncd", "mixed"])
-def mixed(request, monkeypatch):
-    """Whether the ring looks mixed: Corosync does not count itself in the commit token."""
-    if request.param:
-        monkeypatch.setattr(commit, "all_counted", lambda token: False)
-    return request.param
-
-
-def test_the_token_waits_for_the_file_only_in_a_mixed_ring(mixed):
-    ring = EncryptedCluster()
-    ring.members[3].delay = lambda: 0.4
-    ring.reload()
-    ring.run(0.2)
-    ring.cluster[2].send(b"after the reload")
-    ring.run(0.1)
-    assert ((2, b"after the reload") in ring.cluster[1].messages) is not mixed
-    ring.run(0.2)
-    assert (2, b"after the reload") in ring.cluster[1].messages
-
-
-@pytest.mark.usefixtures("mixed")
 def test_a_file_that_is_read_late_holds_the_change_up_and_nobody_is_cut_off() -> None:
+    """The token waits for the reader, but not for ever."""
     ring = EncryptedCluster()
     installed = len(ring.cluster[1].configurations)
     ring.members[3].delay = lambda: 10.0
@@ -227,7 +209,6 @@ def test_a_node_with_another_file_holds_the_change_up_and_the_log_names_it() -> 
 
 
 @pytest.mark.parametrize("seed", range(10))
-@pytest.mark.usefixtures("mixed")
 def test_changes_in_immediate_succession_end_with_the_last_key_on_one_ring(seed: int) -> None:
     """Files are written while others are read, so that nodes may have read different ones."""
     rng = random.Random(seed)
@@ -247,7 +228,6 @@ def test_changes_in_immediate_succession_end_with_the_last_key_on_one_ring(seed:
 
 
 @pytest.mark.parametrize("seed", range(10))
-@pytest.mark.usefixtures("mixed")
 def test_a_change_on_a_network_that_loses_frames_ends_on_one_ring(seed: int) -> None:
     rng = random.Random(seed)
     ring = EncryptedCluster()

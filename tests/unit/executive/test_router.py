@@ -89,7 +89,7 @@ def test_run_reaches_its_engine_whole_and_is_counted_by_message():
 def test_run_is_split_if_the_executive_must_see_its_messages():
     made, seen = router(), []
     made.services[1].control_messages = {0: 0}
-    made.watchers["engine2"] = lambda *message: seen.append(message)
+    made.watchers["engine2"] = [lambda *message: seen.append(message)]
     for service in (1, 2, 9):
         made.add_run(3, runs.join([body(service)] * 5))
     made.flush(0.0)
