@@ -89,7 +89,7 @@ async def _attempt(path: str, strict: bool, local_node: str, key_pipe: KeyPipe) 
                 outputs = (answer.fileno(), complaint.fileno(), key_writer)
                 child = Child(command(path, strict, local_node), environment() | {KEY_WRITER: "3"}, outputs)
             async with child, asyncio.timeout(TIMEOUT_SECONDS):
-                status = await child.wait(urgent=True)  # With encryption, the node holds the token during this wait.
+                status = await child.wait(urgent=True)  # The node holds the token during this wait.
             answer.seek(0)
             complaint.seek(0)
             said = answer.read() or complaint.read()

@@ -111,7 +111,7 @@ def test_the_token_waits_for_a_node_that_reads_its_file_a_second_late(
     (tmp_path / "sitecustomize.py").write_text(late, encoding="utf-8")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     with Lab(3, namespaces=True, upstream=upstream) as lab:
-        totem = ENCRYPTED | {"token": 4000}  # The token waits for half of it.
+        totem = ENCRYPTED | {"token": 4000}  # The token waits for up to 45% of it.
         start(lab, totem)
         at_startup = len(list(delays.iterdir()))
         change_the_key(lab, program, totem)
