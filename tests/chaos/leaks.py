@@ -6,7 +6,6 @@ restarted, /dev/shm must hold no files of processes that have exited.
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,10 +13,12 @@ from typing import Final, NamedTuple
 
 from corosynclab import Node
 from corosynclab.processes import shared_files
+from tests.chaos.memory import Usage, measure
 
 DESCRIPTORS_GROWTH: Final = 4
-MEMORY_GROWTH_KIB: Final = 8 << 10
-"""Allowed growth of one process's anonymous memory. Python's allocator retains its peak usage; a leak grows beyond that."""
+MEASURES: Final = ("resident", "in use")
+MEMORY_GROWTH: Final = Usage(resident=32 << 10, in_use=8 << 10)
+"""Allowed growth of one process. It keeps up to 32 MiB of free heap after a peak in its queues, which is resident but unused."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +26,7 @@ class Holding:
     """The resource usage of one process."""
 
     descriptors: int
-    memory_kib: int
+    memory: Usage
 
 
 class Life(NamedTuple):
@@ -39,7 +40,6 @@ class Life(NamedTuple):
 class Ledger:
     """Tracks the resource usage of the corosyncd nodes' processes across rounds."""
 
-    memory_growth_kib: int = MEMORY_GROWTH_KIB
     first: dict[Life, tuple[int, str, Holding]] = field(default_factory=dict)
     """Each process's node, title and first sample."""
     last: dict[Life, Holding] = field(default_factory=dict)
@@ -53,25 +53,31 @@ class Ledger:
         if sorted(titles.values()) != expected:
             yield f"node {node.number} has the processes {sorted(titles.values())}, and had {expected}"
         for pid, title in titles.items():
-            with contextlib.suppress(OSError):
+            try:
                 life, holding = Life(pid, _started(pid)), _holding(pid)
-                _, _, before = self.first.setdefault(life, (node.number, title, holding))
-                self.last[life] = holding
-                if holding.descriptors > before.descriptors + DESCRIPTORS_GROWTH:
-                    yield f"node {node.number}, {title}: {before.descriptors} descriptors have become {holding.descriptors}"
-                if holding.memory_kib > before.memory_kib + self.memory_growth_kib:
-                    yield f"node {node.number}, {title}: {before.memory_kib} KiB have become {holding.memory_kib} KiB"
+            except OSError as error:
+                if pid in node.processes():
+                    yield f"node {node.number}, {title}: cannot measure it: {error}"
+                continue
+            _, _, before = self.first.setdefault(life, (node.number, title, holding))
+            self.last[life] = holding
+            if holding.descriptors > before.descriptors + DESCRIPTORS_GROWTH:
+                yield f"node {node.number}, {title}: {before.descriptors} descriptors have become {holding.descriptors}"
+            for name, old, new, limit in zip(MEASURES, before.memory, holding.memory, MEMORY_GROWTH, strict=True):
+                if new > old + limit:
+                    yield f"node {node.number}, {title}: {old} KiB {name} have become {new} KiB"
 
     def largest_growth(self) -> str:
         """Describe the process that grew most, for the summary."""
-        growths = [
-            (self.last[life].memory_kib - before.memory_kib, self.last[life].descriptors - before.descriptors, title, number)
-            for life, (number, title, before) in self.first.items()
-        ]
+        growths = []
+        for life, (number, title, before) in self.first.items():
+            last = self.last[life]
+            resident, in_use = (new - old for old, new in zip(before.memory, last.memory, strict=True))
+            growths.append((resident, in_use, last.descriptors - before.descriptors, title, number))
         if not growths:
             return "nothing was measured"
-        memory, descriptors, title, number = max(growths)
-        return f"{memory} KiB and {descriptors} descriptors ({title} of node {number})"
+        resident, in_use, descriptors, title, number = max(growths)
+        return f"{resident} KiB resident, {in_use} KiB in use and {descriptors} descriptors ({title} of node {number})"
 
 
 def _started(pid: int) -> int:
@@ -79,10 +85,7 @@ def _started(pid: int) -> int:
 
 
 def _holding(pid: int) -> Holding:
-    # Unlike PSS, anonymous memory does not change when unrelated processes map the same libraries.
-    lines = Path(f"/proc/{pid}/status").read_text().splitlines()
-    memory = sum(int(line.split()[1]) for line in lines if line.startswith("RssAnon:"))
-    return Holding(len(list(Path(f"/proc/{pid}/fd").iterdir())), memory)
+    return Holding(len(list(Path(f"/proc/{pid}/fd").iterdir())), measure(pid))
 
 
 def left_in_shared_memory(living: set[int], ended: set[int]) -> list[str]:

@@ -35,8 +35,6 @@ KILL_ROUNDS: Final = 4
 """Rounds between two kills of a daemon. A client is killed in every round."""
 REPORTED_STEP_KIB: Final = 128
 """Growth of one process in one round that is reported."""
-RETAINED_HEAP_KIB: Final = 32 << 10
-"""A process keeps up to this much free heap once its queues have been full, which the warm-up does not achieve."""
 
 
 class Soak(Trial):
@@ -46,7 +44,6 @@ class Soak(Trial):
 
     def __init__(self, plan: Plan, results: Path, say: Callable[[str], None]) -> None:
         super().__init__(plan, results, say)
-        self._ledger.memory_growth_kib = RETAINED_HEAP_KIB
         self._required_cycles = int(plan.minutes * CYCLES_PER_HOUR / 60)
         self._memory: dict[int, list[memory.Usage]] = {number: [] for number in SURVIVORS}
         self._last_usage: dict[int, memory.Usage] = {}

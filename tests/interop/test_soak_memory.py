@@ -2,9 +2,11 @@
 
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 
+from tests.chaos.leaks import Ledger
 from tests.chaos.memory import Usage, allocated_bytes, measure, violations
 
 CHILD = """
@@ -36,6 +38,7 @@ def growth_of():
             before, usage = after("pass"), after(statement)
             return Usage(usage.resident - before.resident, usage.in_use - before.in_use)
 
+        growth.pid = child.pid
         yield growth
 
 
@@ -55,6 +58,23 @@ def test_a_leak_into_free_heap_is_in_use_although_nothing_becomes_resident(growt
 def test_a_leak_of_small_objects_outside_the_heap_is_in_use(growth_of):
     grown = growth_of("kept += [b'x' * size for size in [400] * 10240]")
     assert grown.in_use > 3000
+
+
+@pytest.mark.parametrize(
+    ("statement", "measures"),
+    [
+        (PEAK, []),
+        ("kept += [b'x' * size for size in [16384] * 640]", ["in use"]),
+        (PEAK.replace("640", "2560"), ["resident"]),
+    ],
+    ids=["peak", "leak", "peak beyond the retained heap"],
+)
+def test_the_ledger_reports_a_leak_but_not_a_retained_peak(growth_of, statement, measures):
+    node, ledger = SimpleNamespace(number=1, processes=lambda: {growth_of.pid: "executive"}), Ledger()
+    growth_of("pass")
+    assert not list(ledger.look(node))
+    growth_of(statement)
+    assert [text.split(" KiB ")[1].split(" have")[0] for text in ledger.look(node)] == measures
 
 
 def chunk(size, previous_in_use):
