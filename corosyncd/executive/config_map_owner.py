@@ -6,7 +6,7 @@ owns the map").
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
 from coroipc.errors import Status
@@ -14,7 +14,7 @@ from corosyncd.executive.engine_state import EngineState
 from corosyncd.icmap.changes import KeyChange, KeyOperation, Track
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.values import NO_VALUE, Value
-from corosyncd.link.messages import SNAPSHOT_CONTINUES, KeysChanged, KeysResult
+from corosyncd.link.messages import SNAPSHOT_CONTINUES, KeysChanged, KeysResult, ToEngine
 
 SNAPSHOT_BYTES: Final = 256 * 1024
 """Bytes of names and values per snapshot message; well below an engine link's maximum frame size."""
@@ -30,7 +30,7 @@ class ConfigMapOwner:
         self.config_map = config_map
         self._engines = engines
         self._changed = changed
-        self._pending: dict[int, tuple[EngineState, KeysResult, set[str]]] = {}
+        self._pending: dict[int, tuple[EngineState, ToEngine, set[str]]] = {}
         """The pending requests by confirmation number: the requesting engine, its reply, and the engines yet to confirm."""
         self._next_confirm = 1
 
@@ -63,6 +63,16 @@ class ConfigMapOwner:
         confirm = self._next_confirm
         self._next_confirm += 1
         self._pending[confirm] = requester, KeysResult(token, tuple(statuses)), self._notify_engines(changes, confirm, requester)
+        self._answer(confirm)
+
+    def reply_when_applied(self, requester: EngineState, reply: ToEngine, names: Collection[str]) -> None:
+        """Send a reply once the other engines that track any of these keys have applied all changes so far."""
+        confirm = self._next_confirm
+        self._next_confirm += 1
+        trackers = [engine for engine in self._engines() if engine is not requester and any(map(engine.tracks, names))]
+        for engine in trackers:
+            engine.send(KeysChanged(confirm, []))
+        self._pending[confirm] = requester, reply, {engine.name for engine in trackers}
         self._answer(confirm)
 
     def confirmed(self, engine: EngineState, confirm: int) -> None:

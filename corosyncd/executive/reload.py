@@ -31,6 +31,8 @@ class Reloads:
         self._keys = keys
         self._reading: list[tuple[EngineState, int]] | None = None
         self._next: list[tuple[EngineState, int]] = []
+        self._written: list[str] = []
+        """The keys that the current read has changed."""
 
     def add(self, engine: EngineState, token: int) -> None:
         """Queue an engine's reload request. The reply is a ``Reloaded`` with the same token."""
@@ -38,10 +40,14 @@ class Reloads:
         self._start()
 
     def done(self, status: int) -> None:
-        """Reply to the requests that the finished read covers, and start another read if more have arrived."""
+        """Reply to the requests that the finished read covers, and start another read if more have arrived.
+
+        The replies wait for the affected engines. Otherwise a client's next request could overtake the reload, and be undone.
+        """
         answered, self._reading = self._reading or [], None
+        written, self._written = self._written, []
         for engine, token in answered:
-            engine.send(Reloaded(token, status))
+            self._keys.reply_when_applied(engine, Reloaded(token, status), written)
         self._start()
 
     def engine_gone(self, engine: EngineState) -> None:
@@ -68,10 +74,11 @@ class Reloads:
         for name in changes.after_restart:
             self._state.logger.notice("setting_needs_restart", key=name)
         self._state.logger.notice("config_reloaded", changes=changes.summary())
-        self._keys.publish(runtime_keys.reload_progress(True, True))
+        self._publish(runtime_keys.reload_progress(True, True))
         self._keys.remove([*changes.removed, runtime_keys.RELOAD_ERROR])
-        self._keys.publish([*changes.changed, (runtime_keys.RELOAD_SUMMARY, text(changes.summary()))])
-        self._keys.publish([("config.reload_status", int32(1)), *runtime_keys.reload_progress(False, False)])
+        self._written += changes.removed
+        self._publish([*changes.changed, (runtime_keys.RELOAD_SUMMARY, text(changes.summary()))])
+        self._publish([("config.reload_status", int32(1)), *runtime_keys.reload_progress(False, False)])
 
     def refuse(self, problems: Sequence[str]) -> None:
         """Publish why the file was rejected.
@@ -80,4 +87,8 @@ class Reloads:
         """
         more = f" (and {len(problems) - 1} more in the log)" if len(problems) > 1 else ""
         message = text(problems[0][:MAXIMUM_ERROR_LENGTH].replace("\0", "?") + more)
-        self._keys.publish([(runtime_keys.RELOAD_ERROR, message), ("config.reload_status", int32(Status.INVALID_PARAM))])
+        self._publish([(runtime_keys.RELOAD_ERROR, message), ("config.reload_status", int32(Status.INVALID_PARAM))])
+
+    def _publish(self, pairs: Sequence[tuple[str, Value]]) -> None:
+        self._written += [name for name, _value in pairs]
+        self._keys.publish(pairs)

@@ -1,4 +1,4 @@
-"""A reload precedes every later change on all nodes, however late a node reads its file."""
+"""A change made after a reload has returned follows it on all nodes, even one that reads its file late."""
 
 import os
 import signal

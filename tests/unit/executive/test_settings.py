@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+import pytest
+
 from coroipc.errors import Status
 from corosyncd.executive.actions import ReloadConfiguration, SettingsChanged
 from corosyncd.executive.config_map_owner import SNAPSHOT_BYTES
@@ -74,6 +76,40 @@ def test_the_restarted_engine_of_an_engine_gets_no_answer_to_requests_that_are_n
     node.executive.configuration_read(Status.OK, 0.0)
     assert readings(node) == 0
     assert answers(node, "cfg") == [Reloaded(3, Status.OK)]
+
+
+def finish_read(node, slow, *, refused):
+    """Finish a reload that changes a key of votequorum, while one engine does not confirm."""
+    node.engines[slow].silent = {KeysChanged}
+    ask(node, "cfg", [1])
+    if refused:
+        node.executive.reloads.refuse(["a mistake"])
+    else:
+        node.executive.apply_configuration([("quorum.expected_votes", uint32(7))], node.now)
+    node.executive.configuration_read(Status.INVALID_PARAM if refused else Status.OK, node.now)
+
+
+@pytest.mark.parametrize(("slow", "refused"), [("votequorum", False), ("cmap", False), ("cmap", True)])
+@pytest.mark.parametrize("dies", [False, True])
+def test_a_reload_is_answered_once_the_affected_engines_have_applied_it(slow, refused, dies):
+    cluster, node = idle_node()
+    finish_read(node, slow, refused=refused)
+    cluster.settle()
+    assert answers(node, "cfg") == []
+    engine = node.engines[slow]
+    if dies:
+        node.kill(engine)
+    else:
+        node.send(engine, KeysConfirmed(max(message.confirm for message in engine.received(KeysChanged))))
+    cluster.settle()
+    assert answers(node, "cfg") == [Reloaded(1, Status.INVALID_PARAM if refused else Status.OK)]
+
+
+def test_a_reload_does_not_wait_for_an_engine_that_it_does_not_affect():
+    cluster, node = idle_node()
+    finish_read(node, "cpg", refused=False)
+    cluster.settle()
+    assert answers(node, "cfg") == [Reloaded(1, Status.OK)]
 
 
 def test_changes_that_wait_for_confirmations_together_are_all_answered() -> None:
