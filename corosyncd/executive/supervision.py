@@ -6,6 +6,7 @@ See docs/internals/architecture.md "Failure recovery" and "Life cycle".
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
 from typing import Final
 
 from corosyncd.executive.actions import DisableEngine, Exit, KillEngine, SpawnEngine
@@ -34,6 +35,8 @@ DRAIN_LIMIT: Final = 1.0
 
 This node may itself be stalling the ring, in which case the others cannot continue until it leaves. Corosync does not wait.
 """
+DRAIN_MINIMUM: Final = 0.15
+"""Seconds that it waits even if a link is about to time out. Corosync takes about as long to unload its services."""
 CHECK_PERIOD: Final = 0.25
 """Seconds between checks of the engines. A check that is a whole period late shows that this process was not scheduled."""
 PING_PERIOD: Final = 2.0
@@ -70,12 +73,15 @@ class Supervision:
         self._engine_gone = engine_gone
         self.cpu_time: Callable[[str], float | None] = lambda _engine: None
         """Returns the CPU seconds used by a runnable engine, or None if it is not runnable. Set by the driver."""
+        self.links_reliable_until: Callable[[], float] = lambda: inf
+        """Returns the time after which the transport may refuse traffic to a member. Set by the driver."""
         self._next_check = 0.0
         self._check_was_late = False
         """Whether the last check was late."""
         self._stopping: list[EngineState] | None = None
         self._stop_deadline = 0.0
         self._leave_at: float | None = None
+        self._earliest_leave = inf
         self._unsent = 0
         """The last result of ``_final_messages``."""
         self._exit = Exit(0, "")
@@ -208,7 +214,8 @@ class Supervision:
     def next_timer(self) -> float:
         """Return the time at which ``handle_timer`` is due."""
         if self._leave_at is not None:
-            return self._leave_at
+            # Leave before a link goes down. Otherwise the leave message is lost, and the others wait for the token timeout.
+            return min(self._leave_at, max(self._earliest_leave, self.links_reliable_until()))
         return self._next_check
 
     def handle_timer(self, now: float) -> None:
@@ -328,6 +335,7 @@ class Supervision:
     def _await_final_messages(self) -> None:
         self._unsent = self._final_messages()
         self._leave_at = self._state.now + (min(DRAIN_LIMIT, self.token_timeout) if self._unsent else 0.0)
+        self._earliest_leave = self._state.now + DRAIN_MINIMUM
 
     def _final_messages(self) -> int:
         """Return the number of unsent bytes, plus one if any control message is unconfirmed.
@@ -343,6 +351,6 @@ class Supervision:
 
     def _leave(self) -> None:
         state = self._state
-        self._leave_at = float("inf")
+        self._leave_at = self._earliest_leave = inf
         state.ring.leave(state.now)
         state.act(self._exit)

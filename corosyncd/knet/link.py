@@ -50,6 +50,8 @@ class Link:
         self.pongs = 0
         """Pongs received since the link last went down."""
         self.seen_at = self.pinged_at = 0.0
+        self.answered_at = 0.0
+        """When the peer's last ping arrived."""
         self.latency = 0
         """Mean latency in microseconds."""
         self.latency_min = NO_LATENCY
@@ -93,6 +95,13 @@ class Link:
         At the default interval, a single lost ping would otherwise take the link down.
         """
         return self.connected and (self.refused_at < inf or self.seen_at < self.pinged_at)
+
+    @property
+    def reliable_until(self) -> float:
+        """The time shortly before either end can time out, if no further ping or pong arrives."""
+        config = self.config
+        margin = max(0.0, config.ping_timeout - config.ping_interval) / 4
+        return min(self.seen_at, self.answered_at) + config.ping_timeout - margin
 
     def pong(self, sent_at: float, now: float) -> bool:
         """Record the pong for a ping sent at ``sent_at``; return whether it brought the link up."""

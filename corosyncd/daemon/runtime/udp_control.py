@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Mapping
+from math import inf
 from typing import Self
 
 from corosyncd.config.problems import Outcome
@@ -37,6 +38,9 @@ class UdpControl:
 
     def reaches(self, nodes: Iterable[int]) -> bool:
         return True
+
+    def reliable_until(self, nodes: Iterable[int]) -> float:
+        return inf
 
     def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
         self.transport.block_unlisted = text_of(keys.get("totem.block_unlisted_ips")) != "no"

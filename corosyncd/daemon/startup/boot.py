@@ -202,6 +202,7 @@ class Boot:
             parameters.token,
         )
         executive.supervision.cpu_time = links.cpu_time
+        executive.supervision.links_reliable_until = lambda: control.reliable_until(ring.members)
         executive.on_clear("totem", ring.statistics.clear)
         executive.on_clear("knet", transport.clear)
         executive.on_clear("schedmiss", delays.clear)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from corosyncd.executive.actions import Exit, KillEngine
 from corosyncd.link.messages import Multicast, Stop
 from tests.support.executive_cluster import PROGRESS_LIMIT, ScriptedCluster, ScriptedNode, idle_node, let_time_pass
@@ -58,8 +60,11 @@ def test_a_stopping_engine_keeps_its_full_timeout_when_the_executive_was_paused(
     assert killed(node) == ["cfg"]
 
 
-def test_final_messages_that_the_ring_does_not_take_delay_the_leave_for_a_second() -> None:
+@pytest.mark.parametrize(("links_last", "stays"), [(5.0, DRAIN_SECONDS), (0.5, 0.5), (-1.0, 0.15)])
+def test_final_messages_that_the_ring_does_not_take_delay_the_leave_while_the_links_last(links_last, stays):
     cluster, node = idle_node()
+    deadline = node.now + links_last
+    node.executive.supervision.links_reliable_until = lambda: deadline
     node.ring.hold_normal = True
     cpg = node.engines["cpg"]
     message = cpg.message(1, b"goodbye")
@@ -67,10 +72,12 @@ def test_final_messages_that_the_ring_does_not_take_delay_the_leave_for_a_second
     node.executive.shutdown("a signal", node.now)
     cluster.settle()
     node.executive.ring_advanced(node.now)
-    live(cluster, node, DRAIN_SECONDS - 0.1)
+    live(cluster, node, stays - 0.01)
     assert not node.ring.left
-    live(cluster, node, 0.2)
+    live(cluster, node, 0.02)
     assert node.ring.left
+    live(cluster, node, 1.0)
+    assert node.exits() == [Exit(0, "a signal")]
 
 
 def test_a_node_stays_as_long_as_the_ring_takes_its_final_messages() -> None:

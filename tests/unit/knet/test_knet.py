@@ -58,6 +58,31 @@ def test_only_a_host_that_has_just_lost_its_last_link_is_back_after_one_tick(lin
     assert link.connected is quick
 
 
+@pytest.mark.parametrize("phase", [0.0, 0.05, 0.1, 0.15, 0.2])
+@pytest.mark.parametrize("lost", [{PacketType.PING}, {PacketType.PONG}, set(PacketType)], ids=["pings", "pongs", "all"])
+def test_a_node_that_hears_nothing_can_still_send_for_as_long_as_it_expects(phase, lost):
+    network = Network()
+    network.run(15.0 + phase)
+    host = network.nodes[1].hosts[2]
+    assert host.reliable_until > network.now
+    network.lose = lambda link, sender, receiver, packet: receiver == 1 and read_common(packet)[0] in lost
+    network.run(host.reliable_until - network.now)
+    network.run(max(0.0, host.reliable_until - network.now))
+    assert host.reliable_until <= network.now
+    network.nodes[1].send([frame(b"leave")])
+    network.run(0.01)
+    assert network.frames[2] == [frame(b"leave")]
+
+
+def test_a_host_stays_reliable_while_one_of_its_links_works():
+    network = Network(links=2)
+    network.run(15.0)
+    network.lose = lambda link, sender, receiver, packet: link == 1
+    for _ in range(40):
+        network.run(0.05)
+        assert network.nodes[1].hosts[2].reliable_until > network.now
+
+
 def test_a_token_goes_to_its_target_alone_and_behind_the_frames() -> None:
     network = Network(nodes=3)
     network.run(1.0)
