@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from tests.chaos.plan import Fault, Kind
 from tests.compare.record import Event, NodeRecord, Record
-from tests.compare.scenario import INTERRUPTS, Ring, Scenario, separates
+from tests.compare.scenario import ENDS_DAEMON, INTERRUPTS, Ring, Scenario, separates
 
 PROBE_SIZE: Final = 16
 """As in observer.c."""
@@ -65,7 +65,10 @@ def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
         held = [view for view in views if view.begins <= now < view.ends and not _overlap(hangs[view.node], begins, ends)]
         conflicts = [(one, other) for one, other in permutations(held, 2) if other.node not in one.members]
         losers = [view for view in held if _is_outdated(view, scenario, now)]
-        lingers = all(other in losers and one.node in other.members for one, other in conflicts)
+        lingers = all(
+            any(loser in losers and _supersedes(winner, loser, faults) for winner, loser in permutations(pair))
+            for pair in conflicts
+        )
         two += (ends - begins) * bool(conflicts)
         undue += (ends - begins) * bool(conflicts and (_overlap(timeouts, begins, ends) or not lingers))
         old += (ends - begins) * bool(losers)
@@ -132,6 +135,13 @@ def _is_outdated(view: View, scenario: Scenario, now: float) -> bool:
         for member in view.members
         if member != view.node and separates(fault, view.node, member)
     )
+
+
+def _supersedes(winner: View, loser: View, faults: Sequence[Fault]) -> bool:
+    """Return whether a view excludes a loser, and its node was in the loser's view or has restarted and joined its members."""
+    was_down = any(fault.kind in ENDS_DAEMON and winner.node in fault.nodes and fault.at <= loser.begins for fault in faults)
+    rejoined = was_down and winner.begins > loser.begins and not set(winner.members).isdisjoint(loser.members)
+    return loser.node not in winner.members and (winner.node in loser.members or rejoined)
 
 
 def _evictions(scenario: Scenario, views: Sequence[View]) -> set[tuple[int, View]]:

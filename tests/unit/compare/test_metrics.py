@@ -73,6 +73,25 @@ def test_an_overlap_that_no_fault_justifies_is_undue():
     assert figure(Metric.UNDUE_OVERLAP, RELOAD, *majority(5), node("9 view 0 3")) == 4
 
 
+@pytest.mark.parametrize(
+    ("first", "joins", "undue"),
+    [
+        pytest.param(Kind.RESTART_NODE, "1 2", 0, id="it restarts and joins the winner"),
+        pytest.param(Kind.RESTART_NODE, "2", 3, id="it restarts and claims quorum alone"),
+        pytest.param(Kind.RELOAD, "1 2", 3, id="it was excluded without a reason"),
+    ],
+)
+def test_an_old_quorum_may_predate_the_return_of_a_restarted_node(first, joins, undue):
+    faults = (Fault(0.5, first, (2,), 1), Fault(2, Kind.SPLIT, (3,), 17))
+    nodes = (
+        node("1 view 1 1 3; 12 view 1 1 2"),
+        node(f"0.5 lost; 2 view 0 2; 12 view 1 {joins}; 15 view 1 1 2"),
+        node("1 view 1 1 3; 15 view 0 3"),
+    )
+    figures = measure(Scenario(1, Cluster((1, 1, 1), (1,)), Network(), Load(), faults), Ring.COROSYNCD, record(*nodes))
+    assert (figures[Metric.TWO_QUORUMS], figures[Metric.UNDUE_OVERLAP]) == (3, undue)
+
+
 @pytest.mark.parametrize("noticed", [2, 9])
 def test_a_quorum_that_counts_an_absent_node_is_none(noticed):
     assert figure(Metric.NO_QUORUM, CUT, *majority(noticed), node("9 view 0 3")) == noticed - 1
