@@ -36,7 +36,7 @@ DRAIN_LIMIT: Final = 1.0
 This node may itself be stalling the ring, in which case the others cannot continue until it leaves. Corosync does not wait.
 """
 DRAIN_MINIMUM: Final = 0.15
-"""Seconds that it waits even if a link is about to time out. Corosync takes about as long to unload its services."""
+"""Seconds that it waits even if its last link is about to time out. Corosync takes about as long to unload its services."""
 CHECK_PERIOD: Final = 0.25
 """Seconds between checks of the engines. A check that is a whole period late shows that this process was not scheduled."""
 PING_PERIOD: Final = 2.0
@@ -74,7 +74,7 @@ class Supervision:
         self.cpu_time: Callable[[str], float | None] = lambda _engine: None
         """Returns the CPU seconds used by a runnable engine, or None if it is not runnable. Set by the driver."""
         self.links_reliable_until: Callable[[], float] = lambda: inf
-        """Returns the time after which the transport may refuse traffic to a member. Set by the driver."""
+        """Returns the time after which the transport may reach no other member. Set by the driver."""
         self._next_check = 0.0
         self._check_was_late = False
         """Whether the last check was late."""
@@ -214,7 +214,7 @@ class Supervision:
     def next_timer(self) -> float:
         """Return the time at which ``handle_timer`` is due."""
         if self._leave_at is not None:
-            # Leave before a link goes down. Otherwise the leave message is lost, and the others wait for the token timeout.
+            # Leave while a member can still be told. Otherwise the others wait for the token and consensus timeouts.
             return min(self._leave_at, max(self._earliest_leave, self.links_reliable_until()))
         return self._next_check
 

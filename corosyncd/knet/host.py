@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from math import inf
-
 from corosyncd.knet.config import LinkMode
 from corosyncd.knet.defragmenter import Defragmenter
 from corosyncd.knet.link import Link
@@ -24,11 +22,6 @@ class KnetHost:
         """Replace the links and rebuild the index by address."""
         self.links = links
         self.by_address = {link.address: link for _number, link in sorted(links.items(), reverse=True)}
-
-    @property
-    def reliable_until(self) -> float:
-        """The time shortly before the last connected link can time out; infinite if none is left to lose."""
-        return max((link.reliable_until for link in self.links.values() if link.connected), default=inf)
 
     def reconnects(self, link: Link, eviction: float, now: float) -> bool:
         """Return whether to ping the link on every tick and to use it as soon as one pong arrives.

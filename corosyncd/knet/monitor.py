@@ -5,6 +5,7 @@ Source: docs/protocol/knet.md §3 (heartbeat), §4 (path MTU).
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from math import inf
 from typing import Final, NamedTuple
 
@@ -90,6 +91,10 @@ class LinkMonitor:
             host.select_active_links(config.mode)
         self._links = [link for host in self.hosts.values() for link in host.links.values()]
         self._update_limits()
+
+    def reliable_until(self, nodes: Collection[int]) -> float:
+        """Return the time shortly before the last link to any of these nodes can time out; infinite if none is connected."""
+        return max((link.reliable_until for link in self._links if link.connected and link.host in nodes), default=inf)
 
     @property
     def _overhead(self) -> Overhead:

@@ -6,7 +6,6 @@ import os
 import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
-from math import inf
 from typing import Self
 
 from corosyncd.config import knet_settings
@@ -43,8 +42,7 @@ class KnetControl:
         return all(self.transport.knet.hosts[node].active_links for node in nodes)
 
     def reliable_until(self, nodes: Iterable[int]) -> float:
-        hosts = self.transport.knet.hosts
-        return min((hosts[node].reliable_until for node in nodes if node in hosts), default=inf)
+        return self.transport.knet.reliable_until(frozenset(nodes))
 
     def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
         addresses, ports = _own_links(outcome)

@@ -33,7 +33,7 @@ class TransportControl(Protocol):
         """Whether frames can be sent to all of these nodes, which ``set_links`` has added."""
 
     def reliable_until(self, nodes: Iterable[int]) -> float:
-        """Return the time after which a missing heartbeat may stop the traffic to one of these nodes."""
+        """Return the time after which missing heartbeats may stop the traffic to all of these nodes."""
 
     def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
         """Apply the map's runtime-changeable ``totem.`` keys to the links of ``outcome``.

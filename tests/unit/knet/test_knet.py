@@ -63,24 +63,27 @@ def test_only_a_host_that_has_just_lost_its_last_link_is_back_after_one_tick(lin
 def test_a_node_that_hears_nothing_can_still_send_for_as_long_as_it_expects(phase, lost):
     network = Network()
     network.run(15.0 + phase)
-    host = network.nodes[1].hosts[2]
-    assert host.reliable_until > network.now
+    knet = network.nodes[1]
+    assert knet.reliable_until({1, 2}) > network.now
     network.lose = lambda link, sender, receiver, packet: receiver == 1 and read_common(packet)[0] in lost
-    network.run(host.reliable_until - network.now)
-    network.run(max(0.0, host.reliable_until - network.now))
-    assert host.reliable_until <= network.now
-    network.nodes[1].send([frame(b"leave")])
+    network.run(knet.reliable_until({1, 2}) - network.now)
+    network.run(max(0.0, knet.reliable_until({1, 2}) - network.now))
+    assert knet.reliable_until({1, 2}) <= network.now
+    knet.send([frame(b"leave")])
     network.run(0.01)
     assert network.frames[2] == [frame(b"leave")]
 
 
-def test_a_host_stays_reliable_while_one_of_its_links_works():
-    network = Network(links=2)
+@pytest.mark.parametrize(("members", "reliable"), [({1, 2, 3}, True), ({1, 2}, False)])
+def test_one_working_link_to_one_member_is_reliable_enough(members, reliable):
+    network = Network(nodes=3, links=2)
     network.run(15.0)
-    network.lose = lambda link, sender, receiver, packet: link == 1
+    network.lose = lambda link, sender, receiver, packet: link == 1 or sender == 2
+    answers = []
     for _ in range(40):
         network.run(0.05)
-        assert network.nodes[1].hosts[2].reliable_until > network.now
+        answers.append(network.nodes[1].reliable_until(members) > network.now)
+    assert all(answers) is reliable
 
 
 def test_a_token_goes_to_its_target_alone_and_behind_the_frames() -> None:
