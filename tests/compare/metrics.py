@@ -66,7 +66,7 @@ def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
         conflicts = [(one, other) for one, other in permutations(held, 2) if other.node not in one.members]
         losers = [view for view in held if _is_outdated(view, scenario, now)]
         lingers = all(
-            any(loser in losers and _supersedes(winner, loser, faults) for winner, loser in permutations(pair))
+            any(loser in losers and _supersedes(winner, loser, faults, views) for winner, loser in permutations(pair))
             for pair in conflicts
         )
         two += (ends - begins) * bool(conflicts)
@@ -137,9 +137,11 @@ def _is_outdated(view: View, scenario: Scenario, now: float) -> bool:
     )
 
 
-def _supersedes(winner: View, loser: View, faults: Sequence[Fault]) -> bool:
+def _supersedes(winner: View, loser: View, faults: Sequence[Fault], views: Sequence[View]) -> bool:
     """Return whether a view excludes a loser, and its node was in the loser's view or has restarted and joined its members."""
-    was_down = any(fault.kind in ENDS_DAEMON and winner.node in fault.nodes and fault.at <= loser.begins for fault in faults)
+    seen = [view.begins for view in views if view.node == winner.node and view.begins <= loser.begins]
+    since = max(seen, default=0.0)
+    was_down = any(each.kind in ENDS_DAEMON and winner.node in each.nodes and since <= each.at <= loser.begins for each in faults)
     rejoined = was_down and winner.begins > loser.begins and not set(winner.members).isdisjoint(loser.members)
     return loser.node not in winner.members and (winner.node in loser.members or rejoined)
 

@@ -74,18 +74,19 @@ def test_an_overlap_that_no_fault_justifies_is_undue():
 
 
 @pytest.mark.parametrize(
-    ("first", "joins", "undue"),
+    ("first", "returns", "joins", "undue"),
     [
-        pytest.param(Kind.RESTART_NODE, "1 2", 0, id="it restarts and joins the winner"),
-        pytest.param(Kind.RESTART_NODE, "2", 3, id="it restarts and claims quorum alone"),
-        pytest.param(Kind.RELOAD, "1 2", 3, id="it was excluded without a reason"),
+        pytest.param(Kind.RESTART_NODE, "", "1 2", 0, id="it restarts and joins the winner"),
+        pytest.param(Kind.RESTART_NODE, "", "2", 3, id="it restarts and claims quorum alone"),
+        pytest.param(Kind.RESTART_NODE, "0.8 view 1 1 2 3;", "1 2", 3, id="it had returned and was excluded again"),
+        pytest.param(Kind.RELOAD, "", "1 2", 3, id="it was excluded without a reason"),
     ],
 )
-def test_an_old_quorum_may_predate_the_return_of_a_restarted_node(first, joins, undue):
-    faults = (Fault(0.5, first, (2,), 1), Fault(2, Kind.SPLIT, (3,), 17))
+def test_an_old_quorum_may_predate_the_return_of_a_restarted_node(first, returns, joins, undue):
+    faults = (Fault(0.5, first, (2,), 0.1), Fault(2, Kind.SPLIT, (3,), 17))
     nodes = (
         node("1 view 1 1 3; 12 view 1 1 2"),
-        node(f"0.5 lost; 2 view 0 2; 12 view 1 {joins}; 15 view 1 1 2"),
+        node(f"0.5 lost; {returns} 1 view 0 2; 12 view 1 {joins}; 15 view 1 1 2"),
         node("1 view 1 1 3; 15 view 0 3"),
     )
     figures = measure(Scenario(1, Cluster((1, 1, 1), (1,)), Network(), Load(), faults), Ring.COROSYNCD, record(*nodes))
