@@ -1,4 +1,4 @@
-"""A change made after a reload has returned follows it on all nodes, even one that reads its file late."""
+"""A change that a client makes after its reload has returned follows it on all nodes, even one that reads its file late."""
 
 import os
 import signal
