@@ -31,6 +31,10 @@ SLOWEST_RATE: Final = 125_000
 
 A burst that is larger than upstream's must be able to cross such a link in half the token timeout.
 """
+SINGLETON_PERIOD: Final = 0.2
+"""Seconds; the default ``merge`` timeout, so a busy ring of one announces itself at least as often as an idle one."""
+SINGLETON_BYTES: Final = 16 << 10
+"""Bytes that a ring of one may put on the network per SINGLETON_PERIOD. Membership changes and light traffic fit."""
 
 
 class SendBudget:
@@ -92,6 +96,24 @@ class SendBudget:
         fitting = sent * GROWTH if rotation * sent * GROWTH <= target * ahead else int(ahead * target / rotation)
         if fitting >= self._budget or rotation > target:
             self._budget, self._measured_at = max(fitting, SMALLEST_FRAME), now
+
+
+class SingletonTraffic:
+    """Counts the bytes of a ring of one, whose token never crosses the network and therefore limits nothing."""
+
+    __slots__ = ("_sent", "_until")
+
+    def __init__(self) -> None:
+        self._sent = 0
+        self._until = -inf
+
+    def add(self, size: int, now: float) -> int:
+        """Count a visit's bytes, and return how many the current period had before it."""
+        if now >= self._until:
+            self._sent, self._until = 0, now + SINGLETON_PERIOD
+        before = self._sent
+        self._sent += size
+        return before
 
 
 def even_frame_size(budget: int, largest: int) -> int:

@@ -52,11 +52,15 @@ class EffectQueue:
         outputs = self._outputs
         last = outputs[-1] if outputs else None
         if self.muted or self.parked:
-            outputs.append(Withheld(frames))
+            self.withhold(frames)
         elif type(last) is Multicast:
             last.frames.extend(frames)
         else:
             outputs.append(_multicast((frames,)))
+
+    def withhold(self, frames: list[bytes]) -> None:
+        """Report frames that have their place in the total order, but are not sent."""
+        self._outputs.append(Withheld(frames))
 
     def broadcast(self, frame: bytes) -> None:
         """Send a frame to every other node, even while ordinary multicasts are withheld because of the quarantine."""

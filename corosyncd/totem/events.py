@@ -69,7 +69,7 @@ class Multicast(NamedTuple):
 
 
 class Withheld(NamedTuple):
-    """Multicast frames that must not be sent, because this node has isolated itself."""
+    """Multicast frames that are not sent, because this node has isolated itself or is a busy ring of one."""
 
     frames: list[bytes]
 

@@ -21,10 +21,10 @@ from typing import Final
 
 from corosyncd.totem import pause, stall
 from corosyncd.totem.commit import install
-from corosyncd.totem.congestion import even_frame_size
+from corosyncd.totem.congestion import SINGLETON_BYTES, even_frame_size
 from corosyncd.totem.early_gather import PROVING_VISITS
 from corosyncd.totem.events import RingId
-from corosyncd.totem.gather import enter_gather
+from corosyncd.totem.gather import detect_merge, enter_gather
 from corosyncd.totem.mcast import reform_after_forgery
 from corosyncd.totem.membership import GatherReason
 from corosyncd.totem.ordering import WINDOW, FrameSource, SortQueue
@@ -130,8 +130,26 @@ def _send_frames(state: RingState, arrived: OrfToken, queue: SortQueue, now: flo
     if frames:
         state.frame_sizer.sent(ordering.new_bytes)
         state.statistics.mcast_rx += len(frames)
-        state.effects.multicast(frames)
+        if state.target == state.node_id and recovery is None and state.config.adaptive_window:
+            _announce_singleton(state, frames, now)
+        else:
+            state.effects.multicast(frames)
     return leaving
+
+
+def _announce_singleton(state: RingState, frames: list[bytes], now: float) -> None:
+    """Multicast the frames of a ring of one or, if they are too many, a merge detect in their place.
+
+    Other nodes use them only to start a merge. A backlog sent at full speed would fill a slow link's queue and delay that merge.
+    """
+    size = state.ordering.new_bytes
+    before = state.singleton_traffic.add(size, now)
+    if before + size <= SINGLETON_BYTES:
+        state.effects.multicast(frames)
+        return
+    state.effects.withhold(frames)
+    if before <= SINGLETON_BYTES:
+        detect_merge(state)
 
 
 def _check_progress(state: RingState, arrived: OrfToken, leaving: OrfToken, queue: SortQueue, now: float) -> bool:

@@ -12,7 +12,7 @@ from enum import IntEnum
 from math import inf
 
 from corosyncd.totem.config import TotemConfig
-from corosyncd.totem.congestion import SendBudget
+from corosyncd.totem.congestion import SendBudget, SingletonTraffic
 from corosyncd.totem.connectivity import BrokenPairs, Suspicions
 from corosyncd.totem.delivery import Delivery
 from corosyncd.totem.diagnostics import Diagnostics
@@ -84,6 +84,7 @@ class RingState:
     rotation: RotationTimer = field(default_factory=RotationTimer)
     pacing: Pacing = field(default_factory=Pacing)
     send_budget: SendBudget = field(default_factory=SendBudget)
+    singleton_traffic: SingletonTraffic = field(default_factory=SingletonTraffic)
     frame_loss: FrameLoss = field(default_factory=FrameLoss)
     frame_sizer: FrameSizer = field(init=False)
     node_list: NodeList = field(init=False)

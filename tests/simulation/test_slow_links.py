@@ -124,6 +124,48 @@ def test_link_that_slows_down_under_load_costs_one_token():
     assert total(cluster, "recovery_token_lost") == 0
 
 
+def split_pair(knet, rate):
+    """Two rings of one whose knet links stay up, as they do just after a leave."""
+    cluster = ring(2, knet=knet)
+    slow_down(cluster, rate)
+    for frame_type in FrameType:
+        cluster.network.mute(1, 2, frame_type)
+        cluster.network.mute(2, 1, frame_type)
+    assert cluster.run_until(lambda: all(len(node.core.members) == 1 for node in cluster.nodes.values()), 30.0)
+    cluster.run(1.0)
+    return cluster
+
+
+def seconds_to_merge(cluster, meanwhile=lambda: None):
+    for frame_type in FrameType:
+        cluster.network.unmute(1, 2, frame_type)
+        cluster.network.unmute(2, 1, frame_type)
+    began = cluster.kernel.now
+    for _ in range(3000):
+        if all(node.core.members == (1, 2) for node in cluster.nodes.values()):
+            break
+        meanwhile()
+        cluster.run(0.01)
+    assert violations_of(cluster) == ()
+    return cluster.kernel.now - began
+
+
+@pytest.mark.parametrize("knet", [True, False])
+def test_the_backlog_of_a_ring_of_one_does_not_delay_a_merge(knet):
+    cluster = split_pair(knet, 10 * MBIT)
+    messages = submit(cluster, 8)
+    assert cluster.run_until(lambda: cluster.nodes[2].upper.delivered.issuperset(messages), 1.0)
+    assert seconds_to_merge(cluster) < 1.0
+
+
+@pytest.mark.parametrize("knet", [True, False])
+def test_rings_of_one_merge_although_neither_is_ever_idle(knet):
+    cluster = split_pair(knet, 1000 * MBIT)
+    submit(cluster, 1, 30_000, (1, 2))
+    cluster.run(0.01)
+    assert seconds_to_merge(cluster, lambda: submit(cluster, 1, 30_000, (1, 2))) < 0.3
+
+
 def test_retransmits_fit_a_slow_link():
     cluster = ring(**SHORT_TIMERS)
     slow_down(cluster, 10 * MBIT)
