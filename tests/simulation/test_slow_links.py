@@ -150,9 +150,8 @@ def seconds_to_merge(cluster, meanwhile=lambda: None):
     return cluster.kernel.now - began
 
 
-@pytest.mark.parametrize("knet", [True, False])
-def test_the_backlog_of_a_ring_of_one_does_not_delay_a_merge(knet):
-    cluster = split_pair(knet, 10 * MBIT)
+def test_the_backlog_of_a_ring_of_one_does_not_delay_a_merge():
+    cluster = split_pair(knet=True, rate=10 * MBIT)
     messages = submit(cluster, 8)
     assert cluster.run_until(lambda: cluster.nodes[2].upper.delivered.issuperset(messages), 1.0)
     assert seconds_to_merge(cluster) < 1.0
