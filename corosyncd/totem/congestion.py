@@ -32,9 +32,9 @@ SLOWEST_RATE: Final = 125_000
 A burst that is larger than upstream's must be able to cross such a link in half the token timeout.
 """
 SINGLETON_PERIOD: Final = 0.2
-"""Seconds; the default ``merge`` timeout, so a busy ring of one announces itself at least as often as an idle one."""
+"""Seconds; the default ``merge`` timeout."""
 SINGLETON_BYTES: Final = 16 << 10
-"""Bytes that a ring of one may put on the network per SINGLETON_PERIOD. Membership changes and light traffic fit."""
+"""Bytes of message frames that a ring of one may multicast per SINGLETON_PERIOD. Membership changes and light traffic fit."""
 
 
 class SendBudget:

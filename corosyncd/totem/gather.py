@@ -306,7 +306,7 @@ def lose_token(state: RingState, now: float) -> None:
 
 
 def detect_merge(state: RingState) -> None:
-    """At the representative, announce an idle ring with a merge detect. Other rings notice a busy ring by its multicasts."""
+    """At the representative, announce a ring that is idle or withholds its frames. Otherwise its frames announce it."""
     if state.memb_state is State.OPERATIONAL and state.ring_id[0] == state.node_id:
         merge = wire.MergeDetect(0, state.node_id, 0, state.node_id, *state.ring_id)
         state.effects.multicast_and_loop(wire.encode_merge_detect(merge))
