@@ -16,6 +16,8 @@ TOLERANCE: Final = 10
 """Initial multiplier of a new link's ping timeout (libknet's pong timeout backoff). It decreases by 1 per second."""
 REFUSED: Final = 0.5
 """Seconds for which a link stays up after an ICMP error, waiting for a pong. A firewall may reject packets while it reloads."""
+MANAGER_RECONNECT: Final = 2.25
+"""Seconds that Pacemaker's controller needs to rejoin its group after a restart of the daemon: two retries of 1 s each."""
 NO_LATENCY: Final = 0xFFFFFFFF
 
 KINDS: Final = ("data", "ping", "pong", "pmtu")
@@ -43,6 +45,9 @@ class Link:
         self.refused_at = inf
         """When the first ICMP error arrived; infinite if a pong or data has arrived since."""
         self.ping_at = now
+        self._first_ping_at = inf
+        self._delay = 0.0
+        """Seconds after the first ping during which the link stays down."""
         self.lost_at = -inf
         """When the last ping was answered before the link went down."""
         self.port_closed = False
@@ -103,6 +108,22 @@ class Link:
         margin = max(0.0, config.ping_timeout - config.ping_interval) / 4
         return min(self.seen_at, self.answered_at) + config.ping_timeout - margin
 
+    def delay(self) -> float:
+        """Keep a new link down until a cluster manager can have reconnected; return the delay.
+
+        It is limited to the time that a Corosync peer can take to bring up its end of the link.
+        """
+        self._delay = min(MANAGER_RECONNECT, (self.config.pong_count + 1) * self.config.ping_interval)
+        return self._delay
+
+    def ping(self, now: float) -> None:
+        """Record a heartbeat ping and schedule the next, at the latest for the end of the delay."""
+        self._first_ping_at = min(self._first_ping_at, now)
+        self.pinged_at = now
+        self.ping_at = now + self.config.ping_interval
+        if now < self._first_ping_at + self._delay:
+            self.ping_at = min(self.ping_at, self._first_ping_at + self._delay)
+
     def pong(self, sent_at: float, now: float) -> bool:
         """Record the pong for a ping sent at ``sent_at``; return whether it brought the link up."""
         latency = now - sent_at
@@ -145,6 +166,8 @@ class Link:
             traffic.size += len(packet)
 
     def _up(self) -> bool:
+        if self._delay and self.seen_at < self._first_ping_at + self._delay:
+            return False
         self.connected = True
         self.up_count += 1
         return True

@@ -92,6 +92,15 @@ class LinkMonitor:
         self._links = [link for host in self.hosts.values() for link in host.links.values()]
         self._update_limits()
 
+    def delay_links(self) -> None:
+        """Keep the links down for a moment after a restart that follows a crash. Call this before the first tick.
+
+        Pacemaker fences a node that rejoins the ring without its controller. Corosync's links come up slowly enough to prevent
+        that, but a peer's fast pings would bring them up at once.
+        """
+        if delays := [link.delay() for link in self._links]:
+            self._logger.notice("links_delayed", seconds=round(min(delays), 2))
+
     def reliable_until(self, nodes: Collection[int]) -> float:
         """Return the time shortly before the last link to any of these nodes can time out; infinite if none is connected."""
         return max((link.reliable_until for link in self._links if link.connected and link.host in nodes), default=inf)
@@ -178,8 +187,7 @@ class LinkMonitor:
                 if link.silent(now):
                     self._down(host, link, now)
                 if now >= link.ping_at or (self.config.fast_ping and link.in_doubt) or self._reconnects(host, link, now):
-                    link.ping_at = now + link.config.ping_interval
-                    link.pinged_at = now
+                    link.ping(now)
                     self._ping(link, now, timed=True)
 
     def packet_loss(self, persistent: bool, now: float) -> None:

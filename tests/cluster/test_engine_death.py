@@ -305,4 +305,4 @@ def test_the_third_death_of_an_engine_within_a_minute_ends_the_node() -> None:
         os.kill(node.pid_of("cpg"), signal.SIGKILL)
         assert node.wait_end() == 15
         assert node.logged("engine cpg died 3 times within 60 s")
-        assert not (node.run_dir / "corosync.pid").exists()
+        assert (node.run_dir / "corosync.pid").exists()

@@ -53,3 +53,16 @@ def test_the_notice_is_sealed_with_the_key_in_force(pair):
     pair[2].signal(signal.SIGKILL)
     pair[1].wait_members([1], quorate=False)
     pair[2].wait_end()
+
+
+@pytest.mark.parametrize(("end", "fast_failover", "delays"), [("kill", "no", 1), ("stop", "no", 0), ("kill", "yes", 0)])
+def test_links_are_delayed_only_after_an_unannounced_crash(end, fast_failover, delays):
+    with Lab(2, totem=TOTEM | {"token": 3000, "interface": PINGS, "fast_failover": fast_failover}) as lab:
+        lab.start()
+        lab[2].wait_logged("is up")
+        getattr(lab[2], end)()
+        earlier = lab[2].logged("is up")
+        lab[2].start()
+        lab[2].wait_logged("is up", earlier + 1)
+        lab.wait_ring([1, 2])
+        assert lab[2].logged("the links stay down for 0.6 s") == delays

@@ -54,13 +54,15 @@ class TransportControl(Protocol):
         """Return this node's participant in key changes; None if the transport cannot encrypt."""
 
 
-def open_transport(outcome: Outcome) -> TransportControl:
-    """Open and bind the sockets. Raises BindError."""
+def open_transport(outcome: Outcome, *, delay_links: bool = False) -> TransportControl:
+    """Open and bind the sockets. Raises BindError. For ``delay_links``, which only knet has, see ``LinkMonitor``."""
     control: TransportControl
     if outcome.settings["transport"] == "knet":
         from corosyncd.daemon.runtime.knet_control import KnetControl  # Imported late to save memory with other transports.
 
-        control = KnetControl.open(outcome)
+        control = knet = KnetControl.open(outcome)
+        if delay_links:
+            knet.transport.knet.delay_links()
     else:
         control = UdpControl.open(outcome)
     set_socket_options(control.transport, dict(outcome.keys))

@@ -98,13 +98,16 @@ class Boot:
         os.umask(os.umask(0o077) | 0o022)  # Never grant write access to the group or others.
         with self._stack:
             try:
+                lock = self._lock()
                 try:
-                    node = self._make()
+                    node = self._make(lock)
                 except ServerGone as error:
                     raise StartError(str(error.strerror), start_steps.EXIT_SERVICES) from error
                 if caller is not None:
                     caller.report(0)
-                return node.run()
+                status = node.run()
+                lock.unclean = status != 0
+                return status
             except start_steps.START_FAILURES as error:
                 if self._log is not None:
                     # Log it too, because the error output of a background start may go unseen.
@@ -112,12 +115,15 @@ class Boot:
                     self._log.logger.error("daemon_exiting", status=status, reason=reason)
                 raise
 
-    def _make(self) -> NodeRuntime:
-        settings = self._settings
+    def _lock(self) -> PidLock:
         start_steps.check_system_calls()
-        start_steps.prepare_folders(settings)
+        start_steps.prepare_folders(self._settings)
         lock = PidLock(self._pid_file)
         self._stack.callback(lock.release)
+        return lock
+
+    def _make(self, lock: PidLock) -> NodeRuntime:
+        settings = self._settings
         process.raise_descriptor_limit(FILE_LIMIT)
         process.keep_heap()
         start_steps.sweep_leftovers()
@@ -170,11 +176,12 @@ class Boot:
                 self._stack.callback(close_listener, listeners[spec.name])
         start_steps.check_shared_memory(specs, settings)
         addresses = self._outcome.addresses
-        control = open_transport(self._outcome)
+        parameters = derive(settings["totem"], settings["node_count"])
+        # Without an exit notice, the other nodes may still count the crashed daemon as a member.
+        control = open_transport(self._outcome, delay_links=lock.unclean and not parameters.fast_failover)
         transport = control.transport
         self._stack.callback(transport.close)
         process.set_title("executive", "corosync")  # Scripts and ``pcs cluster kill`` look for this name.
-        parameters = derive(settings["totem"], settings["node_count"])
         priority = Priority(settings["sched_rr"], settings["priority"], settings["move_to_root_cgroup"], parameters.token, logger)
         lock_memory(logger)
         loop = new_event_loop()

@@ -48,6 +48,8 @@ class PidLock:
         except OSError as error:
             os.close(self._descriptor)
             raise StartError(f"Another Corosync instance is already running (it holds {file}).", EXIT_RUNNING) from error
+        self.unclean = os.fstat(self._descriptor).st_size > 0
+        """Whether the last daemon to run here failed, and so left its pid file behind."""
         os.ftruncate(self._descriptor, 0)
         os.write(self._descriptor, f"{os.getpid()}\n".encode())
 
@@ -56,6 +58,7 @@ class PidLock:
         return self._descriptor
 
     def release(self) -> None:
-        """Remove the file and release the lock."""
-        self._file.unlink(missing_ok=True)
+        """Release the lock, and remove the file unless the next daemon must learn of a failure."""
+        if not self.unclean:
+            self._file.unlink(missing_ok=True)
         os.close(self._descriptor)

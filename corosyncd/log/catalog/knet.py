@@ -14,6 +14,7 @@ KNET: Final[Templates] = {
         " is down: {reason}; ",
         If("reachable", "traffic continues on its other links", "the node is unreachable: check it, its network, and firewalls"),
     ),
+    "links_delayed": "the previous daemon did not exit cleanly; the links stay down for {seconds} s while its clients reconnect",
     "link_lossy": ("link {link} to ", _PEER, " is losing packets; traffic moves to another link. Check its cables and switches"),
     "link_clean": ("link {link} to ", _PEER, " no longer loses packets"),
     "link_mtu": ("link {link} to ", _PEER, " carries IP packets of up to {mtu} bytes"),

@@ -121,6 +121,16 @@ def test_each_attempt_extends_the_start_timeout_but_the_log_is_limited(tmp_path,
     assert not log.pid_file.exists()
 
 
+def test_the_wait_keeps_the_evidence_of_a_crash(tmp_path, monkeypatch):
+    monkeypatch.setattr(waiting, "time", SimpleNamespace(sleep=lambda _seconds: None))
+    pid_file = tmp_path / "pid"
+    pid_file.write_text("4242\n")
+    unready = without(tmp_path, "a0", "a1")
+    unready.settings["log_dir"] = str(tmp_path)
+    waiting.wait(unready, lambda: without(tmp_path), Mock(pid_file=pid_file), None)
+    assert pid_file.exists()
+
+
 def test_a_stopped_unit_does_not_claim_to_be_waiting(tmp_path, monkeypatch):
     notices = []
     monkeypatch.setattr(waiting, "notify", notices.append)
