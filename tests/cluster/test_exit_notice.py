@@ -11,13 +11,20 @@ from corosynclab import Lab
 EXITED = "node 2 reports that its daemon has exited"
 TOTEM = {"transport": "knet", "crypto_cipher": "aes256", "crypto_hash": "sha256", "token": 120_000}
 """No timer expires during a test."""
-PINGS = [{"linknumber": 0, "knet_ping_interval": 200, "knet_ping_timeout": 5000}]
+PINGS = {"linknumber": 0, "knet_ping_interval": 200, "knet_ping_timeout": 5000}
+
+
+def start(lab):
+    """Start the nodes with short ping intervals, on the lab's own port."""
+    for node in lab:
+        lab.configure(node, totem={"interface": [PINGS | {"mcastport": lab.network.port}]})
+    lab.start()
 
 
 @pytest.fixture
 def pair():
-    with Lab(2, totem=TOTEM | {"interface": PINGS, "token_retransmit": 200}) as lab:
-        lab.start()
+    with Lab(2, totem=TOTEM | {"token_retransmit": 200}) as lab:
+        start(lab)
         yield lab
 
 
@@ -57,8 +64,8 @@ def test_the_notice_is_sealed_with_the_key_in_force(pair):
 
 @pytest.mark.parametrize(("end", "fast_failover", "delays"), [("kill", "no", 1), ("stop", "no", 0), ("kill", "yes", 0)])
 def test_links_are_delayed_only_after_an_unannounced_crash(end, fast_failover, delays):
-    with Lab(2, totem=TOTEM | {"token": 3000, "interface": PINGS, "fast_failover": fast_failover}) as lab:
-        lab.start()
+    with Lab(2, totem=TOTEM | {"token": 3000, "fast_failover": fast_failover}) as lab:
+        start(lab)
         lab[2].wait_logged("is up")
         getattr(lab[2], end)()
         earlier = lab[2].logged("is up")
