@@ -183,8 +183,11 @@ class Connection:
             self._gated = False
             self._schedule()
 
-    def close(self, reason: str) -> None:
-        """Close the connection immediately. ``Handler.gone`` is called in a later loop iteration. Idempotent."""
+    def close(self, reason: str, *, hang_up: bool = True) -> None:
+        """Close the connection immediately. ``Handler.gone`` is called in a later loop iteration. Idempotent.
+
+        Without ``hang_up``, the socket stays open for as long as another process holds a copy of it.
+        """
         if self.closed:
             return
         self.closed = True
@@ -193,7 +196,8 @@ class Connection:
             self._server.loop.remove_reader(self._socket.fileno())
         try:
             self.orphaned = bool(self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR))
-            self._socket.shutdown(socket.SHUT_RDWR)
+            if hang_up:
+                self._socket.shutdown(socket.SHUT_RDWR)
         except OSError:
             pass
         self._socket.close()

@@ -97,8 +97,8 @@ class Server:
             self._suspended = False
             self.start()
 
-    def close(self, reason: str = "the service is shutting down") -> None:
-        """Close every connection, notify the handler, and close the listening socket. Idempotent."""
+    def close(self, reason: str = "the service is shutting down", *, hang_up: bool = True) -> None:
+        """Close every connection with ``Connection.close``, notify the handler, and close the listening socket. Idempotent."""
         if self._closed:
             return
         self._closed = True
@@ -107,7 +107,7 @@ class Server:
         self.loop.remove_reader(self._listening.fileno())
         self._pending_handshakes.close()
         for connection in list(self.connections.values()):
-            connection.close(reason)
+            connection.close(reason, hang_up=hang_up)
         self.backlog.close()
         self._report_departed()
         close_listener(self._listening)

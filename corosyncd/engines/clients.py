@@ -62,6 +62,9 @@ class Clients:
         """Close every connection and the listening socket, and return the clients that were connected."""
         return []
 
+    def abandon(self) -> None:
+        """Like ``close_all``, but a connection stays open for as long as another process holds a copy of its socket."""
+
     def statistics(self) -> dict[str, Value]:
         """Return the counters by their keys in the stats map."""
         return {}

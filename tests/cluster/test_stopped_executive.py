@@ -1,8 +1,13 @@
 """Like a Corosync daemon, a node answers clients exactly while its executive runs."""
 
+import os
+import select
 import signal
+import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+
+import pytest
 
 from corosynclab import Lab, wait_until
 from libcmap import Cmap, Map
@@ -27,6 +32,27 @@ def test_requests_and_connections_wait_until_the_executive_continues():
             lab[3].signal(signal.SIGCONT)
         for future in (*calls, *connects):
             future.result(60)
+
+
+def test_a_client_that_sees_one_connection_end_cannot_send_on_another():
+    """corosync-qdevice does this as it exits, and libqb would wait 2 s for the reply. systemd restarts the daemon only then."""
+    with Lab(1) as lab, ExitStack() as stack:
+        lab.start()
+        connections = {name: stack.enter_context(lab[1].connect(library)) for name, (library, _) in LIBRARIES.items()}
+        for name, (_, call) in LIBRARIES.items():
+            answered(connections[name], call)
+        with lab[1].connect(Cmap) as cmap:
+            cmap.set("test.barrier", "The executive has passed on every socket before it replies.")
+        sockets = [stack.enter_context(socket.socket(fileno=os.dup(each.fileno()))) for each in connections.values()]
+        poller = select.poll()
+        for each in sockets:
+            poller.register(each, select.POLLRDHUP)
+        lab[1].signal(signal.SIGKILL)
+        assert poller.poll(60_000)
+        for each in sockets:
+            with pytest.raises(ConnectionError):
+                each.send(b"x")
+        lab[1].wait_end()
 
 
 def test_the_half_that_wins_a_tie_answers_throughout():

@@ -95,7 +95,7 @@ class EngineLinks:
         self._frames = frames
         self._death = death
         self._loss = loss
-        self._client_sockets = ClientSockets(self._loop, self._log)
+        self._client_sockets = ClientSockets(self._loop, self._log, self._fork_server.socket_channel)
         self._loop.add_reader(self._fork_server.fileno(), self._on_reports)
 
     def spawn(self, name: str, saved_state: bytes | None, serves_later: bool) -> None:

@@ -2,7 +2,7 @@
 
 The executive forks it first, before acquiring the key, an event loop, sockets or real-time priority. It then requests processes
 over a seqpacket socket, passing their descriptors and policy with each request. When that socket closes, the server kills its
-engines, sends the exit notice, waits for its helpers to finish their pending work, and exits.
+engines, ends their clients' connections, sends the exit notice, waits for its helpers to finish their pending work, and exits.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from coroipc.liveness import is_dead
 from coroipc.server import files
 from coroipc.syscalls import memfd_create, pidfd_open
 from corosyncd.confinement.policy import Policy, Result, confine
+from corosyncd.daemon.children.socket_copies import SocketCopies
 from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.daemon.system.process import die_with_parent, ignore_stop_signals, outlive_parent, set_realtime, set_title
 
@@ -102,9 +103,11 @@ class ServerGone(ConnectionError):
 class ForkServer:
     """The executive's handle on the fork server. ``fileno`` is readable when reports wait; ``closed`` is set if it dies."""
 
-    def __init__(self, pid: int, control: socket.socket) -> None:
+    def __init__(self, pid: int, control: socket.socket, socket_channel: socket.socket) -> None:
         """Use ``start``."""
         self.pid = pid
+        self.socket_channel = socket_channel
+        """The channel to the server's ``SocketCopies``. It is separate, so that new clients cannot crowd out a request."""
         self.closed = False
         self.on_confined: Callable[[Sequence[str], Result], None] = lambda _names, _result: None
         """Callback that ``read_reports`` calls with a confined process's names and the result of confining it."""
@@ -125,6 +128,7 @@ class ForkServer:
         ``private`` descriptors. In all methods of this class, a policy of None leaves a process unconfined.
         """
         own, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        socket_channel, inbox = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         sys.stdout.flush()
         sys.stderr.flush()
         _keep_pages_shared()
@@ -134,15 +138,17 @@ class ForkServer:
             status = EXIT_ENGINE_FAILED
             try:
                 own.close()
-                _Server(other, parent, private, sweeper_policy).run(engines_gone, policy)
+                socket_channel.close()
+                _Server(other, SocketCopies(inbox), parent, private, sweeper_policy).run(engines_gone, policy)
                 status = 0
             except BaseException:
                 traceback.print_exc()
             finally:
                 os._exit(status)
         other.close()
+        inbox.close()
         own.setblocking(False)
-        return cls(pid, own)
+        return cls(pid, own, socket_channel)
 
     def fileno(self) -> int:
         """The control socket, for the event loop."""
@@ -207,6 +213,7 @@ class ForkServer:
     def close(self) -> int:
         """Stop the server and its engines, and return its exit status or the negated signal number. Idempotent."""
         self._control.close()
+        self.socket_channel.close()
         return self._wait()
 
     def _wait(self) -> int:
@@ -235,8 +242,11 @@ def _keep_pages_shared() -> None:
 class _Server:
     """The fork server itself: it forks a process for each request, and reaps and reports those that exit."""
 
-    def __init__(self, control: socket.socket, parent: int, private: Sequence[int], sweeper_policy: Policy | None) -> None:
+    def __init__(
+        self, control: socket.socket, clients: SocketCopies, parent: int, private: Sequence[int], sweeper_policy: Policy | None
+    ) -> None:
         self._control = control
+        self._clients = clients
         self._parent = parent
         self._private = private
         self._sweeper_policy = sweeper_policy
@@ -253,11 +263,14 @@ class _Server:
         self._confine(["fork server"], policy)
         _keep_pages_shared()
         self._poll.register(self._control, select.POLLIN)
+        self._poll.register(self._clients, select.POLLIN)
         serving = True
         while serving:
             for descriptor, _ in self._poll.poll():
                 if descriptor == self._control.fileno():
                     serving = self._request()
+                elif descriptor == self._clients.fileno():
+                    self._clients.update()
                 else:
                     self._reap(descriptor)
         self._kill_engines()
@@ -329,6 +342,7 @@ class _Server:
         try:
             for descriptor in (*self._children, *self._private):
                 os.close(descriptor)
+            self._clients.close()
             if kind == _ENGINE:
                 die_with_parent(server)
             self._confine([engine_label(name) for name in names] if kind == _ENGINE else names, policy)
@@ -366,6 +380,7 @@ class _Server:
         for kind, _names, pid in self._children.values():
             if kind != _HELPER:
                 os.kill(pid, signal.SIGKILL)
+        self._clients.hang_up()
         for descriptor, (kind, _names, pid) in list(self._children.items()):
             if kind == _ENGINE:
                 os.waitpid(pid, 0)

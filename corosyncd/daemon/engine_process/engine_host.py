@@ -114,12 +114,12 @@ class EngineDriver:
         self._link.flush()
 
     def close(self) -> None:
-        """Close the connections and the engine link, and remove their socket paths and shared memory.
+        """Close the engine link and, unless the engine has failed, remove the connections' socket paths and shared memory.
 
-        After a failure the connections are left to the executive, which closes them together with the clients' other connections.
+        The executive or the fork server ends any remaining connections, together with the clients' other connections.
         """
         if not self.status:
-            self._clients.close_all()
+            self._clients.abandon()
         self._link.close()
         self._end.close()
 

@@ -20,7 +20,7 @@ from coroipc.server.connection import Connection
 from coroipc.server.local_group import MONITOR_GROUP, LocalGroup
 from coroipc.server.server import USER_CONNECTION_LIMIT, Server
 from coroipc.server.shared_file import SharedFile
-from corosyncd.daemon.children import client_sockets
+from corosyncd.daemon.children import socket_copies
 from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.engines.clients import Clients
 from corosyncd.engines.engine import Buffer, Client, Description
@@ -151,7 +151,7 @@ class IpcClients(Clients):
     def _register(self, client: socket.socket) -> None:
         if self._socket_channel is not None:
             try:
-                client_sockets.register(self._socket_channel, self._description.name, client)
+                socket_copies.register(self._socket_channel, self._description.name, client)
             except OSError as error:
                 self._throttled_log(error.errno).warning("client_not_tracked", reason=error.strerror)
 
@@ -339,6 +339,10 @@ class IpcClients(Clients):
         self._closed = []
         self._server.close("the service is shutting down")
         return self._closed
+
+    def abandon(self) -> None:
+        self._closed = []
+        self._server.close(hang_up=False)
 
     def flush(self) -> None:
         """Write the events collected in this turn."""

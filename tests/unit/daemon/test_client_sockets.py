@@ -8,7 +8,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from corosyncd.daemon.children.client_sockets import ClientSockets, register
+from corosyncd.daemon.children.client_sockets import ClientSockets
+from corosyncd.daemon.children.socket_copies import register
 from corosyncd.log.api import make_logger
 
 
@@ -19,7 +20,8 @@ class Executive:
         self.loop = asyncio.new_event_loop()
         stack.callback(self.loop.close)
         stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE))
-        self.sockets = ClientSockets(self.loop, make_logger(self.events.append))
+        fork_server, _inbox = map(stack.enter_context, socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET))
+        self.sockets = ClientSockets(self.loop, make_logger(self.events.append), fork_server)
         stack.callback(self.sockets.close)
 
     def connect(self, engine):
@@ -67,16 +69,27 @@ def test_a_connection_that_has_ended_before_the_death_costs_no_other(executive, 
 def test_copies_are_released_with_their_connections_and_stay_out_of_the_reserved_range(executive):
     client, _ = executive.connect("cpg")
     executive.run()
-    (descriptor,) = executive.sockets._copies
-    assert descriptor >= min(1024, resource.getrlimit(resource.RLIMIT_NOFILE)[1] // 2)
+    (copy,) = executive.sockets._copies.current()
+    assert copy.socket.fileno() >= min(1024, resource.getrlimit(resource.RLIMIT_NOFILE)[1] // 2)
     client.close()
     executive.run()
-    assert executive.sockets._copies == {}
+    assert copy.socket.fileno() == -1
+
+
+def test_a_failing_executive_ends_every_connection():
+    with ExitStack() as stack:
+        executive = Executive(stack)
+        pairs = [socket.socketpair() for _ in range(2)]
+        for _client, served in pairs:
+            register(executive.sockets.channel, "cpg", served)
+    with ExitStack() as stack:
+        clients = [stack.enter_context(end) for pair in pairs for end in pair][::2]
+        assert all(map(ended, clients))
 
 
 def test_without_a_free_descriptor_a_connection_still_ends_with_its_engine(executive):
     client, served = executive.connect("cpg")
-    resource.setrlimit(resource.RLIMIT_NOFILE, (executive.sockets._lowest, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (executive.sockets._copies._lowest, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
     executive.run()
     assert [event.level for event in executive.events] == ["warning"]
     served.close()
