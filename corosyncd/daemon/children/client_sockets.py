@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import resource
 import socket
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
@@ -55,9 +56,11 @@ class ClientSockets:
                 "clients_disconnected", engine=engine, count=len(others), pids=" ".join(map(str, others[:_PIDS_LOGGED]))
             )
 
-    def close(self) -> None:
-        """End the connections that remain because the daemon has failed, and release every copy."""
+    def close(self, kill: Callable[[str], None]) -> None:
+        """Release every copy. If connections remain because the daemon has failed, ``kill`` their engines and end them."""
         self._loop.remove_reader(self._copies.fileno())
+        for engine in {copy.engine for copy in self._copies.current()}:
+            kill(engine)
         self._copies.hang_up()
         self._copies.close()
         self.channel.close()

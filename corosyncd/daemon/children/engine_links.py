@@ -227,7 +227,7 @@ class EngineLinks:
         """Close every engine link. The engines exit when their doorbells close."""
         self._loop.remove_reader(self._fork_server.fileno())
         if self._client_sockets is not None:
-            self._client_sockets.close()
+            self._client_sockets.close(self.kill)
         for name in list(self._children):
             self._drop(name)
 

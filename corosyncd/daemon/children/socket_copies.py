@@ -82,6 +82,7 @@ class SocketCopies:
         """End every connection, so that no client can see one as closed and still send on another.
 
         libqb would wait 2 s for the reply to such a request. The first pass makes requests fail, but wakes no client.
+        Kill the engines first, because it would wake them, and they would hang up themselves.
         """
         copies = self.current()
         for how in (socket.SHUT_RD, socket.SHUT_RDWR):

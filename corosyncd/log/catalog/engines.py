@@ -42,7 +42,7 @@ ENGINES: Final[Templates] = {
         "when it next reads"
     ),
     "client_disconnected": "process {client_pid} ({command}) of user {uid} disconnected: {reason}",
-    "client_not_tracked": "A client's connections may not end together if an engine dies: {reason}",
+    "client_not_tracked": "A client's connections may not end together after a crash: {reason}",
     "client_dropped": "the connection of process {client_pid} ({command}) of user {uid} was closed: {reason}",
     # Events of the cfg, cpg and votequorum engines.
     "kill_requested": "Node {by} is killing the daemon of node {node}: {reason}",

@@ -14,7 +14,7 @@ from corosyncd.log.api import make_logger
 
 
 class Executive:
-    def __init__(self, stack):
+    def __init__(self, stack, kill=lambda engine: None):
         self._stack = stack
         self.events = []
         self.loop = asyncio.new_event_loop()
@@ -22,7 +22,7 @@ class Executive:
         stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE))
         fork_server, _inbox = map(stack.enter_context, socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET))
         self.sockets = ClientSockets(self.loop, make_logger(self.events.append), fork_server)
-        stack.callback(self.sockets.close)
+        stack.callback(self.sockets.close, kill)
 
     def connect(self, engine):
         """The client's end and the engine's."""
@@ -76,15 +76,15 @@ def test_copies_are_released_with_their_connections_and_stay_out_of_the_reserved
     assert copy.socket.fileno() == -1
 
 
-def test_a_failing_executive_ends_every_connection():
-    with ExitStack() as stack:
-        executive = Executive(stack)
-        pairs = [socket.socketpair() for _ in range(2)]
-        for _client, served in pairs:
+def test_a_failing_executive_kills_the_engines_and_then_ends_every_connection():
+    client, served = socket.socketpair()
+    killed = []
+    with client, served:
+        with ExitStack() as stack:
+            executive = Executive(stack, kill=lambda engine: killed.append((engine, ended(served))))
             register(executive.sockets.channel, "cpg", served)
-    with ExitStack() as stack:
-        clients = [stack.enter_context(end) for pair in pairs for end in pair][::2]
-        assert all(map(ended, clients))
+        assert killed == [("cpg", False)]
+        assert ended(client)
 
 
 def test_without_a_free_descriptor_a_connection_still_ends_with_its_engine(executive):
