@@ -16,8 +16,6 @@ TOLERANCE: Final = 10
 """Initial multiplier of a new link's ping timeout (libknet's pong timeout backoff). It decreases by 1 per second."""
 REFUSED: Final = 0.5
 """Seconds for which a link stays up after an ICMP error, waiting for a pong. A firewall may reject packets while it reloads."""
-MANAGER_RECONNECT: Final = 2.25
-"""Seconds that Pacemaker's controller needs to rejoin its group after a restart of the daemon: two retries of 1 s each."""
 NO_LATENCY: Final = 0xFFFFFFFF
 
 KINDS: Final = ("data", "ping", "pong", "pmtu")
@@ -108,13 +106,9 @@ class Link:
         margin = max(0.0, config.ping_timeout - config.ping_interval) / 4
         return min(self.seen_at, self.answered_at) + config.ping_timeout - margin
 
-    def delay(self) -> float:
-        """Keep a new link down until a cluster manager can have reconnected; return the delay.
-
-        It is limited to the time that a Corosync peer can take to bring up its end of the link.
-        """
-        self._delay = min(MANAGER_RECONNECT, (self.config.pong_count + 1) * self.config.ping_interval)
-        return self._delay
+    def delay(self, seconds: float) -> None:
+        """Keep a new link down for ``seconds`` after its first ping."""
+        self._delay = seconds
 
     def ping(self, now: float) -> None:
         """Record a heartbeat ping and schedule the next, at the latest for the end of the delay."""

@@ -35,6 +35,10 @@ from corosyncd.log.event import LogEvent
 
 TICK: Final = 0.2
 """Seconds between heartbeat ticks, at which pings are sent and link timeouts are checked."""
+MANAGER_RECONNECT: Final = 2.25
+"""Seconds that Pacemaker's controller needs to rejoin its group after a restart of the daemon: two retries of 1 s each."""
+RESTART_TIME: Final = 2.0
+"""Seconds allowed for restarting a crashed daemon and for merging the rings."""
 LINKS: Final = 8
 ETHERNET_MTU: Final = 1500
 _NO_OVERHEAD: Final = Overhead()
@@ -96,10 +100,13 @@ class LinkMonitor:
         """Keep the links down for a moment after a restart that follows a crash. Call this before the first tick.
 
         Pacemaker fences a node that rejoins the ring without its controller. Corosync's links come up slowly enough to prevent
-        that, but a peer's fast pings would bring them up at once.
+        that, but a peer's fast pings would bring them up at once. The delay ends in time to avoid eviction.
         """
-        if delays := [link.delay() for link in self._links]:
-            self._logger.notice("links_delayed", seconds=round(min(delays), 2))
+        seconds = min(MANAGER_RECONNECT, self.config.eviction - RESTART_TIME)
+        if seconds > 0 and self._links:
+            for link in self._links:
+                link.delay(seconds)
+            self._logger.notice("links_delayed", seconds=round(seconds, 2))
 
     def reliable_until(self, nodes: Collection[int]) -> float:
         """Return the time shortly before the last link to any of these nodes can time out; infinite if none is connected."""

@@ -72,4 +72,4 @@ def test_links_are_delayed_only_after_an_unannounced_crash(end, fast_failover, d
         lab[2].start()
         lab[2].wait_logged("is up", earlier + 1)
         lab.wait_ring([1, 2])
-        assert lab[2].logged("the links stay down for 0.6 s") == delays
+        assert lab[2].logged("the links stay down for 2.25 s") == delays

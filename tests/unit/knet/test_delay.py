@@ -12,11 +12,11 @@ from tests.support.knet_network import Network, frame
 STEP = 0.01
 
 
-def restarted(link, *, delay=True):
+def restarted(link, *, eviction=6.6, delay=True):
     """Restart node 2 of two, whose peer still has its link up."""
     network = Network()
     network.run(15.0)
-    network.nodes[2] = Knet(replace(network.configs[2], links={0: link}), network.now)
+    network.nodes[2] = Knet(replace(network.configs[2], links={0: link}, eviction=eviction), network.now)
     if delay:
         network.nodes[2].delay_links()
     return network
@@ -37,14 +37,20 @@ def test_without_a_delay_the_first_frame_brings_the_link_up():
 
 
 @pytest.mark.parametrize(
-    ("link", "seconds"),
-    [(LinkConfig(0.75, 1.5), 2.25), (LinkConfig(5.6, 11.2), 2.25), (LinkConfig(0.2, 0.9, pong_count=1), 0.4)],
+    ("link", "eviction", "seconds"),
+    [(LinkConfig(0.75, 1.5), 6.6, 2.25), (LinkConfig(5.6, 11.2), 49.5, 2.25), (LinkConfig(0.2, 0.9, pong_count=1), 3.96, 1.96)],
     ids=["2 nodes", "32 nodes", "config new"],
 )
-def test_link_comes_up_on_the_first_tick_after_the_delay(link, seconds):
-    network = restarted(link)
+def test_link_comes_up_on_the_first_tick_after_the_delay(link, eviction, seconds):
+    network = restarted(link, eviction=eviction)
     assert seconds <= seconds_until_heard(network) <= seconds + TICK + STEP
     assert sum(f"the links stay down for {seconds} s" in notice for notice in network.notices[2]) == 1
+
+
+def test_timers_that_leave_no_time_for_a_delay_get_none():
+    network = restarted(LinkConfig(0.2, 0.4), eviction=1.1)
+    assert seconds_until_heard(network) < TICK
+    assert not any("stay down" in notice for notice in network.notices[2])
 
 
 def test_delay_runs_from_the_first_ping_however_slow_the_startup():
