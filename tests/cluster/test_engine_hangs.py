@@ -20,12 +20,13 @@ from tests.cluster.stopping_engine import AT_ACTIVATION, IN_STEP
 ALL = {1, 2, 3}
 BUSY = 10
 """Programs that leave an engine beside them on one processor waiting for seconds until it runs at all."""
+TIMERS = {"token": 1000, "token_coefficient": 0}
 STOPPING = {"name": "stopping", "import": "tests.cluster.stopping_engine:Stopping", "id": 8, "crash_policy": "restart"}
 
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Lab]:
-    with Lab(3, totem={"token": 1000, "token_coefficient": 0}, engines=[STOPPING]) as formed:
+    with Lab(3, totem=TIMERS, engines=[STOPPING]) as formed:
         formed.start()
         yield formed
 
@@ -77,19 +78,23 @@ def test_counters_are_read_though_an_engine_hangs_over_its_own(cluster: Lab) -> 
         wait_replaced(struck, "cpg")
 
 
-def test_a_loss_of_quorum_is_told_though_the_quorum_engine_hangs_over_the_decision(cluster: Lab) -> None:
-    struck = cluster[1]
-    with struck.connect(Votequorum) as votequorum, struck.connect(Cmap) as cmap:
-        votequorum.trackstart()
-        os.kill(struck.pid_of("quorum"), signal.SIGSTOP)
-        cmap.set("quorum.expected_votes", 7)
-        assert any(not event.quorate for event in votequorum.events(DEADLINE) if isinstance(event, VoteNotification))
-        wait_replaced(struck, "quorum")
-        for node in cluster:
-            node.wait_members(ALL, quorate=False)
-        cmap.delete("quorum.expected_votes")
-        for node in cluster:
-            node.wait_members(ALL, quorate=True)
+def test_a_loss_of_quorum_is_told_though_the_quorum_engine_hangs_over_the_decision() -> None:
+    # The shared cluster may still be synchronising after an engine restart, which can undo the change of expected votes. See
+    # docs/protocol/services.md, P35.
+    with Lab(3, totem=TIMERS) as cluster:
+        cluster.start()
+        struck = cluster[1]
+        with struck.connect(Votequorum) as votequorum, struck.connect(Cmap) as cmap:
+            votequorum.trackstart()
+            os.kill(struck.pid_of("quorum"), signal.SIGSTOP)
+            cmap.set("quorum.expected_votes", 7)
+            assert any(not event.quorate for event in votequorum.events(DEADLINE) if isinstance(event, VoteNotification))
+            wait_replaced(struck, "quorum")
+            for node in cluster:
+                node.wait_members(ALL, quorate=False)
+            cmap.delete("quorum.expected_votes")
+            for node in cluster:
+                node.wait_members(ALL, quorate=True)
 
 
 @pytest.mark.extensive
