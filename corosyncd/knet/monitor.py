@@ -96,13 +96,14 @@ class LinkMonitor:
         self._links = [link for host in self.hosts.values() for link in host.links.values()]
         self._update_limits()
 
-    def delay_links(self) -> None:
+    def delay_links(self, eviction: float) -> None:
         """Keep the links down for a moment after a restart that follows a crash. Call this before the first tick.
 
         Pacemaker fences a node that rejoins the ring without its controller. Corosync's links come up slowly enough to prevent
-        that, but a peer's fast pings would bring them up at once. The delay ends in time to avoid eviction.
+        that, but a peer's fast pings would bring them up at once. ``eviction`` is the shortest time after which the ring can
+        continue without this node; the delay leaves RESTART_TIME of it.
         """
-        seconds = min(MANAGER_RECONNECT, self.config.eviction - RESTART_TIME)
+        seconds = min(MANAGER_RECONNECT, eviction - RESTART_TIME)
         if seconds > 0 and self._links:
             for link in self._links:
                 link.delay(seconds)

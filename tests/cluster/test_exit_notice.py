@@ -73,3 +73,13 @@ def test_links_are_delayed_only_after_an_unannounced_crash(end, fast_failover, d
         lab[2].wait_logged("is up", earlier + 1)
         lab.wait_ring([1, 2])
         assert lab[2].logged("the links stay down for 2.25 s") == delays
+
+
+def test_the_delay_leaves_time_for_an_eviction_by_the_heartbeat_timeout():
+    timers = {"token": 3000, "token_retransmit": 250, "heartbeat_failures_allowed": 3, "max_network_delay": 50, "consensus": 2200}
+    with Lab(2, totem=TOTEM | timers | {"fast_failover": "no"}) as lab:
+        start(lab)
+        lab[2].kill()
+        lab[2].start()
+        lab[2].wait_logged("the links stay down for")
+        assert lab[2].logged("the links stay down for 1.0 s")  # 3 * 0.25 + 0.05 + 2.2 - 2

@@ -9,6 +9,7 @@ from corosyncd.config.problems import Outcome
 from corosyncd.daemon.runtime.udp_control import UdpControl
 from corosyncd.icmap.values import Value, integer_of, text_of
 from corosyncd.log.api import Logger
+from corosyncd.totem.config import derive
 from corosyncd.totem.ring import Ring
 from corosyncd.transport.protocol import Transport
 
@@ -62,7 +63,8 @@ def open_transport(outcome: Outcome, *, delay_links: bool = False) -> TransportC
 
         control = knet = KnetControl.open(outcome)
         if delay_links:
-            knet.transport.knet.delay_links()
+            totem = derive(outcome.settings["totem"], outcome.settings["node_count"])
+            knet.transport.knet.delay_links((totem.heartbeat or totem.token) + totem.consensus)
     else:
         control = UdpControl.open(outcome)
     set_socket_options(control.transport, dict(outcome.keys))

@@ -16,9 +16,9 @@ def restarted(link, *, eviction=6.6, delay=True):
     """Restart node 2 of two, whose peer still has its link up."""
     network = Network()
     network.run(15.0)
-    network.nodes[2] = Knet(replace(network.configs[2], links={0: link}, eviction=eviction), network.now)
+    network.nodes[2] = Knet(replace(network.configs[2], links={0: link}), network.now)
     if delay:
-        network.nodes[2].delay_links()
+        network.nodes[2].delay_links(eviction)
     return network
 
 
