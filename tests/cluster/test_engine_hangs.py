@@ -86,9 +86,11 @@ def test_a_loss_of_quorum_is_told_though_the_quorum_engine_hangs_over_the_decisi
         struck = cluster[1]
         with struck.connect(Votequorum) as votequorum, struck.connect(Cmap) as cmap:
             votequorum.trackstart()
-            os.kill(struck.pid_of("quorum"), signal.SIGSTOP)
+            hung = struck.pid_of("quorum")
+            os.kill(hung, signal.SIGSTOP)
             cmap.set("quorum.expected_votes", 7)
             assert any(not event.quorate for event in votequorum.events(DEADLINE) if isinstance(event, VoteNotification))
+            assert hung not in struck.processes(), "votequorum did not wait for the quorum engine"
             wait_replaced(struck, "quorum")
             for node in cluster:
                 node.wait_members(ALL, quorate=False)
