@@ -17,6 +17,7 @@ from corosyncctl.cluster.snapshot import take
 from corosyncctl.tool import Failed
 from corosynclab import DEADLINE, Lab, Node, wait_until
 from libcpg import Cpg
+from tests.support.groups import join_when_synchronised
 from tests.support.json_shapes import checked
 
 NODES = [("node1", True, 1), ("node2", True, 1), ("node3", True, 1)]
@@ -62,7 +63,7 @@ def test_json_output_is_as_documented(cluster: Lab) -> None:
     commands += ["reload --json", f"reload --dry-run --config {other} --json"]
     commands += [f"config {words} --json" for words in (f"check {typo}", f"show {node.file}", f"diff {node.file} {other}")]
     with node.connect(Cpg) as cpg:
-        cpg.join("documented")
+        join_when_synchronised(cpg, "documented")
         cpg.next_event(DEADLINE)
         for command in commands:
             checked(command, ctl(node, command)[1].splitlines()[0])
@@ -96,7 +97,7 @@ def test_a_whole_cluster(cluster: Lab) -> None:
 
 def test_a_group_name_is_shown_as_text(cluster: Lab) -> None:
     with cluster[1].connect(Cpg) as cpg:
-        cpg.join("grüppe\x1b[7m\0".encode())
+        join_when_synchronised(cpg, "grüppe\x1b[7m\0".encode())
         assert cpg.next_event(DEADLINE)
         assert ctl(cluster[1], "groups")[1].startswith("grüppe\\x1b[7m  1 member\n")
 

@@ -21,6 +21,7 @@ from libcpg import ConfigurationChange, Cpg, Deliver
 from libquorum import NodeListNotification, QuorumNotification
 from tests.support.bystander import bystander
 from tests.support.engine_calls import LIBRARIES, answered, wait_closed
+from tests.support.groups import join_when_synchronised
 
 ALL = {1, 2, 3}
 LOAD = 15_000
@@ -59,7 +60,7 @@ def call_through(node: Node, connection: object, call: Callable[[Any], object]) 
 
 def joined_cpg(stack: ExitStack, node: Node, group: bytes) -> Cpg:
     cpg = stack.enter_context(node.connect(Cpg))
-    cpg.join(group)
+    join_when_synchronised(cpg, group)
     return cpg
 
 

@@ -24,6 +24,7 @@ from libcpg import ConfigurationChange, Cpg, Deliver, Reason
 from libquorum import Quorum
 from libvotequorum import Votequorum
 from tests.data.coroipc_process import RawClient
+from tests.support.groups import join_when_synchronised
 from tests.support.totem_vectors import HEX
 
 ALL = {1, 2, 3}
@@ -260,7 +261,7 @@ def test_a_program_that_never_reads_is_disconnected_at_its_limit_while_the_other
         node = cluster[1]
         others = Bystanders(node, stack)
         sender = stack.enter_context(node.connect(Cpg))
-        sender.join(b"flood")
+        join_when_synchronised(sender, b"flood")
         idle = node.popen(sys.executable, "-c", NEVER_READS)
         assert idle.stdout is not None
         assert idle.stdout.readline() == "joined\n"

@@ -12,6 +12,7 @@ import pytest
 
 from corosynclab import DEADLINE, Lab
 from libcpg import ATOMIC_MESSAGE_LIMIT, ConfigurationChange, Cpg, Deliver
+from tests.support.groups import join_when_synchronised
 
 MESSAGES = 20_000
 """That each of the three nodes sends."""
@@ -42,7 +43,7 @@ def test_messages_of_every_size_arrive_whole_at_all(cluster: Lab) -> None:
     with ExitStack() as stack:
         members = [stack.enter_context(node.connect(Cpg)) for node in cluster]
         for cpg in members:
-            cpg.join(b"sizes")
+            join_when_synchronised(cpg, b"sizes")
         for cpg in members:
             while not (isinstance(event := cpg.next_event(DEADLINE), ConfigurationChange) and len(event.members) == 3):
                 assert event is not None

@@ -26,6 +26,7 @@ from libcfg import Cfg
 from libcmap import Cmap, Map
 from libcpg import Cpg, Deliver, messages
 from tests.interop.test_permissions import become, cut_own_files
+from tests.support.groups import join_when_synchronised
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(120)]
 
@@ -176,7 +177,7 @@ def test_a_multicast_is_dropped_and_counted_and_no_message_is_received(node):
             return caller.next_event(0)
 
     with node.connect(Cpg) as application:
-        application.join(b"app")
+        join_when_synchronised(application, b"app")
         application.next_event(DEADLINE)
         assert as_user(node, send) is None
         application.mcast(b"own")

@@ -5,6 +5,7 @@ import pytest
 from corosynclab import DEADLINE, Lab, wait_until
 from libcmap import Cmap, Map
 from libcpg import ConfigurationChange, Cpg, Deliver, Guarantee, TotemConfiguration, TransitionalConfiguration
+from tests.support.groups import join_when_synchronised
 
 pytestmark = pytest.mark.interop
 
@@ -33,7 +34,7 @@ def test_a_safe_message_waits_for_an_upstream_member_and_is_transitional_if_that
         with lab[1].connect(Cpg) as sender, lab[2].connect(Cpg) as peer, lab[3].connect(Cpg) as upstream:
             clients = (sender, peer, upstream)
             for client in clients:
-                client.join("safe")
+                join_when_synchronised(client, "safe")
             for client in clients:
                 until(client, has_members(3))
             sender.mcast(b"first", Guarantee.SAFE)

@@ -5,6 +5,7 @@ import pytest
 from corosynclab import DEADLINE, Lab
 from libcmap import Cmap
 from libcpg import Cpg, Deliver
+from tests.support.groups import join_when_synchronised
 from tests.support.live_settings import observes
 
 pytestmark = pytest.mark.interop
@@ -20,7 +21,7 @@ def loses_a_train(lab):
     """Send a message over such a path; it must arrive in any case."""
     with lab[1].connect(Cpg) as sender, lab[2].connect(Cpg) as receiver:
         for client in (receiver, sender):
-            client.join("trains")
+            join_when_synchronised(client, "trains")
             next(client.events(timeout=DEADLINE))
         lab[2].run("nft", LOSE_TRAINS)
         sender.mcast(MESSAGE)
