@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing
 from importlib.util import find_spec
 from pathlib import Path
@@ -18,7 +18,7 @@ from corosyncd.daemon.startup.start_steps import sweep_leftovers
 from corosynclab.loopback import Loopback
 from corosynclab.namespaces import Namespaces
 from corosynclab.node import PACKAGES, Node
-from corosynclab.processes import shared_files_of
+from corosynclab.processes import shared_files, shared_files_of
 from corosynclab.waiting import LabError
 
 ENCRYPTED_KNET: Final = {"transport": "knet", "crypto_cipher": "aes256", "crypto_hash": "sha256"}
@@ -54,6 +54,7 @@ class Lab:
         """
         self.sections = sections
         self.packages = packages
+        self._earlier_files = {file.name for file in shared_files()}
         can_encrypt = find_spec("cryptography") is not None and Path(packages, "corosyncd", "knet").is_dir()
         self._default_transport = ENCRYPTED_KNET if can_encrypt else {"transport": "udpu"}
         numbers = range(1, nodes + 1)
@@ -163,6 +164,10 @@ class Lab:
         """Return the last lines of every node's log."""
         return "\n".join(node.log() for node in self)
 
+    def own_files(self, names: Iterable[str]) -> list[str]:
+        """Return the given names in /dev/shm, except those that predate the lab. Their pids may have been reused since."""
+        return [name for name in names if name not in self._earlier_files]
+
     def close(self) -> list[str]:
         """Stop the running nodes cleanly and remove the lab's resources. Return a description of each problem found."""
         with self._resources:
@@ -173,7 +178,7 @@ class Lab:
                 if not node.upstream and node.logged("Traceback"):
                     complaints.append(f"an exception in the log of node {node.number}\n{node.log(300)}")
             sweep_leftovers()  # Remove the files of killed nodes, as the next daemon start would.
-            if left := shared_files_of(set().union(*(node.pids for node in self))):
+            if left := self.own_files(shared_files_of(set().union(*(node.pids for node in self)))):
                 complaints.append(f"left in /dev/shm: {left}")
         return complaints
 

@@ -215,7 +215,7 @@ class Story:
         returning = self._nodes[-1]
         ring = self._nodes[0].ring
         killed = returning.daemon.pids - returning.daemon.processes().keys() - {returning.program.pid}
-        left_behind = shared_files_of(killed)
+        left_behind = self._lab.own_files(shared_files_of(killed))
         self._screen.note(f"client connection directories left in /dev/shm: {len(left_behind)}")
         began = time.monotonic()
         returning.start()
@@ -226,7 +226,7 @@ class Story:
             lambda: f": {ring_name(self._nodes[0].ring)}, after {time.monotonic() - began:.1f} s",
         )
         await self._claim("all three are quorate", lambda: all(node.quorate for node in self._nodes))
-        unswept = shared_files_of(killed)
+        unswept = self._lab.own_files(shared_files_of(killed))
         await self._claim(
             f"startup removed the killed daemon's files from /dev/shm{self._list(unswept)}",
             lambda: not unswept,
@@ -256,7 +256,7 @@ class Story:
         await self._claim(
             f"the daemons exited with status 0 after {took:.1f} s, with all their processes", lambda: not any(statuses), limit=0
         )
-        shared = shared_files_of(set().union(*(node.daemon.pids for node in self._nodes)))
+        shared = self._lab.own_files(shared_files_of(set().union(*(node.daemon.pids for node in self._nodes))))
         await self._claim(f"they left nothing in /dev/shm{self._list(shared)}", lambda: not shared, limit=0)
 
     # Helpers shared by the chapters.

@@ -378,11 +378,11 @@ class Trial:
             self.outcome.violations += self._ledger.look(lab[number])
         self._servers |= {life.pid for life in self._ledger.first}
         living = {pid for number in self._corosyncd for pid in lab[number].processes()}
-        self._complain_of_shared_memory(living, self._servers - living)
+        self._complain_of_shared_memory(lab, living, self._servers - living)
 
-    def _complain_of_shared_memory(self, living: set[int], ended: set[int]) -> None:
+    def _complain_of_shared_memory(self, lab: Lab, living: set[int], ended: set[int]) -> None:
         deadline = time.monotonic() + CLEAN_UP_SECONDS
-        while (left := left_in_shared_memory(living, ended)) and time.monotonic() < deadline:
+        while (left := lab.own_files(left_in_shared_memory(living, ended))) and time.monotonic() < deadline:
             time.sleep(STEP_SECONDS)
         self.outcome.violations += [f"left in /dev/shm: {name}" for name in left]
 
@@ -391,7 +391,7 @@ class Trial:
         for number in self._corosyncd:
             if (status := lab[number].stop()) != 0:
                 self.outcome.violations.append(f"node {number} ended with status {status} when it was stopped")
-        self._complain_of_shared_memory(set(), self._servers)
+        self._complain_of_shared_memory(lab, set(), self._servers)
 
     # Statistics
 

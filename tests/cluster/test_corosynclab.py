@@ -7,6 +7,7 @@ import re
 import signal
 import subprocess
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -92,3 +93,19 @@ def test_a_second_lab_of_one_name_is_refused_and_leaves_nothing(tmp_path: Path, 
         with pytest.raises(LabError, match=f"a lab with the name '{name}' already exists"):
             Lab(1, name=name)
         assert list(tmp_path.iterdir()) == folders
+
+
+def test_only_files_created_after_the_lab_count_as_its_leaks() -> None:
+    pid = 2**22 + os.getpid()  # No process can have this pid.
+    earlier, leaked = (Path(f"/dev/shm/qb-corosync-{pid}-blackbox-{part}") for part in ("data", "header"))
+    with ExitStack() as stack:
+        earlier.touch()
+        stack.callback(earlier.unlink)
+        lab = Lab(1)
+        try:
+            lab[1].pids.add(pid)
+            leaked.touch()
+            stack.callback(leaked.unlink)
+        finally:
+            complaints = lab.close()
+    assert complaints == [f"left in /dev/shm: {[leaked.name]}"]
