@@ -101,13 +101,15 @@ class LinkMonitor:
 
         Pacemaker fences a node that rejoins the ring without its controller. Corosync's links come up slowly enough to prevent
         that, but a peer's fast pings would bring them up at once. ``eviction`` is the shortest time after which the ring can
-        continue without this node; the delay leaves RESTART_TIME of it.
+        continue without this node; the delay leaves RESTART_TIME of it, unless Corosync would still be counting pongs by then.
         """
-        seconds = min(MANAGER_RECONNECT, eviction - RESTART_TIME)
-        if seconds > 0 and self._links:
-            for link in self._links:
-                link.delay(seconds)
-            self._logger.notice("links_delayed", seconds=round(seconds, 2))
+        if not self._links:
+            return
+        counting_pongs = min(link.config.pong_count * link.config.ping_interval for link in self._links)
+        seconds = min(MANAGER_RECONNECT, max(eviction - RESTART_TIME, counting_pongs))
+        for link in self._links:
+            link.delay(seconds)
+        self._logger.notice("links_delayed", seconds=round(seconds, 2))
 
     def reliable_until(self, nodes: Collection[int]) -> float:
         """Return the time shortly before the last link to any of these nodes can time out; infinite if none is connected."""

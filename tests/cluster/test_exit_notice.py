@@ -75,11 +75,18 @@ def test_links_are_delayed_only_after_an_unannounced_crash(end, fast_failover, d
         assert lab[2].logged("the links stay down for 2.25 s") == delays
 
 
-def test_the_delay_leaves_time_for_an_eviction_by_the_heartbeat_timeout():
-    timers = {"token": 3000, "token_retransmit": 250, "heartbeat_failures_allowed": 3, "max_network_delay": 50, "consensus": 2200}
-    with Lab(2, totem=TOTEM | timers | {"fast_failover": "no"}) as lab:
-        start(lab)
+@pytest.mark.parametrize(
+    ("consensus", "seconds"),
+    [
+        pytest.param(3000, 1.8, id="the heartbeat and consensus timeouts less 2 s"),
+        pytest.param(2200, 1.5, id="two ping intervals as in Corosync"),
+    ],
+)
+def test_a_heartbeat_timeout_shortens_the_delay(consensus, seconds):
+    heartbeat = {"token_retransmit": 250, "heartbeat_failures_allowed": 3, "max_network_delay": 50}  # 0.8 s
+    with Lab(2, totem=TOTEM | heartbeat | {"token": 3000, "consensus": consensus, "fast_failover": "no"}) as lab:
+        lab.start()
         lab[2].kill()
         lab[2].start()
         lab[2].wait_logged("the links stay down for")
-        assert lab[2].logged("the links stay down for 1.0 s")  # 3 * 0.25 + 0.05 + 2.2 - 2
+        assert lab[2].logged(f"the links stay down for {seconds} s")

@@ -9,7 +9,6 @@ from corosyncd.config.problems import Outcome
 from corosyncd.daemon.runtime.udp_control import UdpControl
 from corosyncd.icmap.values import Value, integer_of, text_of
 from corosyncd.log.api import Logger
-from corosyncd.totem.config import derive
 from corosyncd.totem.ring import Ring
 from corosyncd.transport.protocol import Transport
 
@@ -55,16 +54,15 @@ class TransportControl(Protocol):
         """Return this node's participant in key changes; None if the transport cannot encrypt."""
 
 
-def open_transport(outcome: Outcome, *, delay_links: bool = False) -> TransportControl:
-    """Open and bind the sockets. Raises BindError. For ``delay_links``, which only knet has, see ``LinkMonitor``."""
+def open_transport(outcome: Outcome, *, eviction: float | None = None) -> TransportControl:
+    """Open and bind the sockets. Raises BindError. Given ``eviction``, knet starts with ``LinkMonitor.delay_links``."""
     control: TransportControl
     if outcome.settings["transport"] == "knet":
         from corosyncd.daemon.runtime.knet_control import KnetControl  # Imported late to save memory with other transports.
 
         control = knet = KnetControl.open(outcome)
-        if delay_links:
-            totem = derive(outcome.settings["totem"], outcome.settings["node_count"])
-            knet.transport.knet.delay_links((totem.heartbeat or totem.token) + totem.consensus)
+        if eviction is not None:
+            knet.transport.knet.delay_links(eviction)
     else:
         control = UdpControl.open(outcome)
     set_socket_options(control.transport, dict(outcome.keys))

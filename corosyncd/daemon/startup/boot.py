@@ -178,7 +178,9 @@ class Boot:
         addresses = self._outcome.addresses
         parameters = derive(settings["totem"], settings["node_count"])
         # Without an exit notice, the other nodes may still count the crashed daemon as a member.
-        control = open_transport(self._outcome, delay_links=lock.unclean and not parameters.fast_failover)
+        still_a_member = lock.unclean and not parameters.fast_failover
+        eviction = (parameters.heartbeat or parameters.token) + parameters.consensus
+        control = open_transport(self._outcome, eviction=eviction if still_a_member else None)
         transport = control.transport
         self._stack.callback(transport.close)
         process.set_title("executive", "corosync")  # Scripts and ``pcs cluster kill`` look for this name.

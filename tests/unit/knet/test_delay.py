@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from corosyncd.knet.config import LinkConfig
+from corosyncd.knet.config import KnetConfig, LinkConfig
 from corosyncd.knet.knet import Knet
 from corosyncd.knet.monitor import TICK
 from tests.support.knet_network import Network, frame
@@ -38,8 +38,14 @@ def test_without_a_delay_the_first_frame_brings_the_link_up():
 
 @pytest.mark.parametrize(
     ("link", "eviction", "seconds"),
-    [(LinkConfig(0.75, 1.5), 6.6, 2.25), (LinkConfig(5.6, 11.2), 49.5, 2.25), (LinkConfig(0.2, 0.9, pong_count=1), 3.96, 1.96)],
-    ids=["2 nodes", "32 nodes", "config new"],
+    [
+        pytest.param(LinkConfig(0.75, 1.5), 6.6, 2.25, id="2 nodes"),
+        pytest.param(LinkConfig(5.6, 11.2), 49.5, 2.25, id="32 nodes"),
+        pytest.param(LinkConfig(0.2, 0.9, pong_count=1), 3.96, 1.96, id="config new"),
+        pytest.param(LinkConfig(0.75, 1.5), 3.0, 1.5, id="heartbeat or short consensus"),
+        pytest.param(LinkConfig(1.25, 2.5), 2.3, 2.25, id="long token and short heartbeat"),
+        pytest.param(LinkConfig(0.125, 0.4), 1.1, 0.25, id="short token"),
+    ],
 )
 def test_link_comes_up_on_the_first_tick_after_the_delay(link, eviction, seconds):
     network = restarted(link, eviction=eviction)
@@ -47,10 +53,11 @@ def test_link_comes_up_on_the_first_tick_after_the_delay(link, eviction, seconds
     assert sum(f"the links stay down for {seconds} s" in notice for notice in network.notices[2]) == 1
 
 
-def test_timers_that_leave_no_time_for_a_delay_get_none():
-    network = restarted(LinkConfig(0.2, 0.4), eviction=1.1)
-    assert seconds_until_heard(network) < TICK
-    assert not any("stay down" in notice for notice in network.notices[2])
+def test_link_with_the_fastest_pings_sets_the_shortest_delay():
+    links = {0: LinkConfig(1.0, 2.0), 1: LinkConfig(0.4, 0.8)}
+    knet = Knet(KnetConfig(2, links, {1: {0: "10.0.0.1", 1: "10.0.1.1"}}), 0.0)
+    knet.delay_links(1.1)
+    assert [notice.fields["seconds"] for notice in knet.notices] == [0.8]
 
 
 def test_delay_runs_from_the_first_ping_however_slow_the_startup():
