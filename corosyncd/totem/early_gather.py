@@ -5,8 +5,9 @@ example after an exit notice, would exclude it after the consensus timeout alone
 timeout.
 
 The wait delays the new ring, so it ends when a node leaves or joins: Corosync also gathers then, without waiting. It helps
-only if every member waits. In a mixed ring, corosyncd keeps Corosync's timing and starts no early gather that Corosync would
-not start. See docs/internals/membership.md.
+only if every member waits, and a member that waited alone would keep its quorum after the others had excluded it. So a member
+whose wait has ended says so in its joins. In a mixed ring, corosyncd keeps Corosync's timing and starts no early gather that
+Corosync would not start. See docs/internals/membership.md.
 """
 
 from __future__ import annotations
@@ -73,6 +74,15 @@ class EarlyGather:
         elif any(node not in members and node not in join.failed for node in join.proc):
             self.node_joins()
 
+    @property
+    def wait_ended(self) -> bool:
+        """Whether this gather keeps Corosync's timing, although the ring's members would otherwise all wait."""
+        return self.all_wait and self._in_step and self._corosync_gathers
+
+    def end_wait(self) -> None:
+        """Follow a member whose wait has ended. It has seen a leave that this node may have missed."""
+        self._in_step = self._corosync_gathers = True
+
     def join_received(self, join: MembJoin, node_id: int) -> None:
         """Stop waiting for an accused member once its join lists either this node or itself as failed."""
         if node_id in join.failed or join.system_from in join.failed:
@@ -84,5 +94,5 @@ class EarlyGather:
 
     def delays_consensus(self, silent: Iterable[int], members: tuple[int, ...], now: float) -> bool:
         """Return whether the consensus timeout must be extended to ``deadline``."""
-        waits = self.all_wait and not (self._in_step and self._corosync_gathers) and now < self.deadline
+        waits = self.all_wait and not self.wait_ended and now < self.deadline
         return self.delays_commit(now) or (waits and any(node in members for node in silent))

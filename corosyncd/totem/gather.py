@@ -37,8 +37,11 @@ _ATTEMPT_FAILED: Final = (GatherReason.TOKEN_LOST_COMMIT, GatherReason.TOKEN_LOS
 _SENDER: Final = slice(wire.MEMB_JOIN.offsets["system_from"], wire.MEMB_JOIN.offsets["system_from"] + 4)
 
 
-def enter_gather(state: RingState, reason: GatherReason, now: float) -> None:
-    """Enter GATHER: send this node's proc and failed sets, and wait for matching joins (§3.4)."""
+def enter_gather(state: RingState, reason: GatherReason, now: float, cause: MembJoin | None = None) -> None:
+    """Enter GATHER: send this node's proc and failed sets, and wait for matching joins (§3.4).
+
+    ``cause`` is the join that led here, if any. It can end the wait for silent members, which even the first join must show.
+    """
     if state.memb_state is State.OPERATIONAL:
         state.delivery.contiguous(state.queue)
         state.membership.forget_implausible()
@@ -54,6 +57,9 @@ def enter_gather(state: RingState, reason: GatherReason, now: float) -> None:
     token_due = min(timers.token, timers.heartbeat)
     if state.memb_state is not State.GATHER and token_due != STOPPED:
         state.early_gather.begin(token_due + config.consensus, now, operational=state.memb_state is State.OPERATIONAL)
+    if cause is not None:
+        state.early_gather.join_caused_gather(cause, state.membership.members)
+        _observe_wait(state, cause)
     state.early_gather.visits_left = 0
     state.token_may_be_stale = state.token_has_waited = False
     timers.stop_ring()
@@ -84,7 +90,11 @@ def send_join(state: RingState) -> None:
     """Multicast a join with this node's proc and failed sets."""
     membership = state.membership
     join = wire.memb_join(
-        sender=state.node_id, ring_seq=state.ring_id.sequence, proc=tuple(membership.proc), failed=tuple(membership.failed)
+        sender=state.node_id,
+        ring_seq=state.ring_id.sequence,
+        proc=tuple(membership.proc),
+        failed=tuple(membership.failed),
+        waits=not state.early_gather.wait_ended,
     )
     # The join is also looped back, so that a lone node reaches consensus when it receives its own join, after any earlier joins
     # from other nodes.
@@ -165,6 +175,13 @@ def _accept_exit_notice(state: RingState, notice: MembJoin) -> bool:
     return True
 
 
+def _observe_wait(state: RingState, join: MembJoin) -> None:
+    """End the wait for silent members if a member of the installed ring has ended its own."""
+    current = join.system_from in state.membership.members and join.ring_seq >= state.queue.ring_id.sequence
+    if current and join.encapsulated == wire.NO_WAIT_MARK:
+        state.early_gather.end_wait()
+
+
 def join_operational(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     """Enter GATHER on a join, unless the join is stale or lists this node as failed."""
     join = _join(state, frame, swapped, now)
@@ -193,6 +210,7 @@ def join_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> No
     if exclusion.fail_unreachable(state, now, join) or verdict is Verdict.CHANGED:
         _gather_with(state, join, GatherReason.JOIN_CHANGED_SETS, now)
     else:
+        _observe_wait(state, join)
         follow(state, verdict, now)
 
 
@@ -201,8 +219,7 @@ def _gather_with(state: RingState, join: MembJoin, reason: GatherReason, now: fl
 
     Upstream instead waits one join interval for the join to be repeated.
     """
-    enter_gather(state, reason, now)
-    state.early_gather.join_caused_gather(join, state.membership.members)
+    enter_gather(state, reason, now, join)
     follow(state, state.membership.process_join(join), now)
 
 
@@ -236,10 +253,9 @@ def join_forming(state: RingState, frame: bytes, swapped: bool, now: float) -> N
     exclusion.fail_unreachable(state, now, join)
     if state.memb_state is State.RECOVERY:
         state.statistics.recovery_token_lost += 1
-        enter_gather(state, GatherReason.JOIN_RECOVERY, now)
+        enter_gather(state, GatherReason.JOIN_RECOVERY, now, join)
     else:
-        enter_gather(state, GatherReason.JOIN_COMMIT, now)
-    state.early_gather.join_caused_gather(join, membership.members)
+        enter_gather(state, GatherReason.JOIN_COMMIT, now, join)
 
 
 def expire_consensus(state: RingState, reason: GatherReason, now: float) -> None:
@@ -277,9 +293,8 @@ def foreign(state: RingState, node: int, ring: RingId, reason: GatherReason, now
     elif not exclusion.observe_frame(state, node, now):
         state.statistics.drop(Reason.IGNORED_NODE)
     elif membership.add(node) or state.memb_state is State.OPERATIONAL:
-        enter_gather(state, reason, now)
-        if node not in membership.members:
-            state.early_gather.node_joins()
+        # The frame has the effect of a join from its sender.
+        enter_gather(state, reason, now, wire.memb_join(sender=node, ring_seq=ring.sequence, proc=(node,)))
 
 
 def lose_token(state: RingState, now: float) -> None:

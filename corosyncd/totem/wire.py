@@ -214,9 +214,13 @@ class MembJoin(NamedTuple):
     failed: tuple[int, ...]
 
 
-def memb_join(*, sender: int, ring_seq: int, proc: tuple[int, ...], failed: tuple[int, ...] = ()) -> MembJoin:
-    """Build a join."""
-    return MembJoin(0, sender, 0, sender, ring_seq, proc, failed)
+NO_WAIT_MARK: Final = 0x4E
+"""The value of a join's ``encapsulated`` field that means the sender does not wait for silent members. Upstream ignores it."""
+
+
+def memb_join(*, sender: int, ring_seq: int, proc: tuple[int, ...], failed: tuple[int, ...] = (), waits: bool = True) -> MembJoin:
+    """Build a join. For ``waits``, see ``early_gather``."""
+    return MembJoin(0 if waits else NO_WAIT_MARK, sender, 0, sender, ring_seq, proc, failed)
 
 
 def memb_leave(*, sender: int, ring_seq: int, proc: tuple[int, ...], failed: tuple[int, ...]) -> MembJoin:

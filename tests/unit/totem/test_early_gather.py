@@ -171,6 +171,76 @@ def test_a_leave_while_a_ring_is_being_formed_keeps_the_timing_of_corosync(state
     cluster.run_until(lambda: cluster.formed((1, 2, 3)), CONSENSUS + TOLERANCE)
 
 
+def leave_unheard_by(cluster, member, node):
+    """``member`` learns of the leave only from the other members' joins."""
+    passes = cluster.passes
+    cluster.passes = lambda sender, receiver, frame: (sender, receiver) != (node, member) and passes(sender, receiver, frame)
+    leave(cluster, node)
+    cluster.passes = passes
+
+
+def start_node_7(cluster):
+    cluster.restart(7)
+
+
+@pytest.mark.parametrize("cut_after", [0.0, 0.01, CONSENSUS / 2])
+@pytest.mark.parametrize("cause", [None, leave, start_node_7], ids=["same gather", "next leave", "next join"])
+def test_a_member_that_missed_a_leave_does_not_wait_alone(cause, cut_after):
+    cluster = idle(count=7)
+    if cause:
+        leave_unheard_by(cluster, 2, 7)
+        cluster.run_until(lambda: cluster.formed((1, 2, 3, 4, 5, 6)))
+    cluster.kill(5)
+    if cause:
+        cause(cluster)
+    else:
+        leave_unheard_by(cluster, 2, 7)
+    cluster.run_until(lambda: cluster[2].ring.state is State.GATHER)
+    cluster.run(cut_after)
+    isolate(cluster, 2)
+    assert overlap(cluster, 2) < TOLERANCE
+
+
+@pytest.mark.parametrize("gathering", [False, True])
+def test_a_single_marked_join_ends_the_wait(gathering):
+    cluster = idle()
+    cluster.kill(5)
+    if gathering:
+        restart_engine(cluster)
+        cluster.run(0.1)
+    join = wire.memb_join(sender=3, ring_seq=cluster[3].ring.ring_id.sequence, proc=(1, 2, 3, 4, 5), waits=False)
+    cluster.multicast(3, [wire.encode_memb_join(join)])
+    cluster.run_until(lambda: cluster.formed((1, 2, 3, 4)), CONSENSUS + TOLERANCE)
+
+
+@pytest.mark.parametrize(("sender", "age"), [(3, 4), (6, 0)], ids=["earlier ring", "not a member"])
+def test_a_mark_from_outside_the_installed_ring_does_not_end_the_wait(sender, age):
+    cluster = idle(count=6)
+    leave(cluster, 6)
+    cluster.run_until(lambda: cluster.formed((1, 2, 3, 4, 5)))
+    isolate(cluster, 5)
+    crash(cluster)
+    cluster.run(0.1)
+    join = wire.memb_join(sender=sender, ring_seq=cluster[1].ring.ring_id.sequence - age, proc=(1, 2, 3), waits=False)
+    cluster.multicast(sender, [wire.encode_memb_join(join)])
+    assert overlap(cluster, 5) < TOLERANCE
+
+
+@pytest.mark.parametrize(("kind", "marks"), [(Cluster, {wire.NO_WAIT_MARK}), (MixedCluster, {0})])
+def test_joins_are_marked_only_in_a_ring_whose_members_all_wait(kind, marks):
+    cluster, seen = idle(kind), set()
+
+    def record(sender, receiver, frame):
+        if sender != 4 and classify(frame)[0] is FrameType.MEMB_JOIN:
+            seen.add(wire.decode_memb_join(frame).encapsulated)
+        return True
+
+    cluster.passes = record
+    leave(cluster)
+    cluster.run_until(lambda: cluster.formed((1, 2, 3, 5)))
+    assert seen == marks
+
+
 def test_a_leave_ends_only_the_wait_of_its_own_gather():
     cluster = idle(count=6)
     leave(cluster, 6)
