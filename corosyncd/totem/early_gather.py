@@ -35,13 +35,15 @@ def all_counted(token: CommitToken) -> bool:
 class EarlyGather:
     """The conditions that a gather must wait for before it excludes a member of the installed ring."""
 
-    __slots__ = ("_corosync_gathers", "_from_operational", "_in_step", "accused", "all_wait", "deadline", "visits_left")
+    __slots__ = ("_corosync_gathers", "_from_operational", "_in_step", "accused", "all_wait", "deadline", "early", "visits_left")
 
     def __init__(self) -> None:
         self.all_wait = False
         """Whether every member of the installed ring follows this module's rules."""
         self.deadline = -inf
         """When a member that has lost the token gives up the ring."""
+        self.early = False
+        """Whether the gather began before the token timeout. Otherwise ``wait_ended`` still describes an earlier gather."""
         self.accused: set[int] = set()
         """Members that this node has failed for stalling the ring, and that may not know it."""
         self.visits_left = 0
@@ -80,7 +82,7 @@ class EarlyGather:
         return self.all_wait and self._in_step and self._corosync_gathers
 
     def end_wait(self) -> None:
-        """Follow a member whose wait has ended. It has seen a leave that this node may have missed."""
+        """Follow a member whose wait has ended. This node may have missed a leave, in this gather or the previous one."""
         self._in_step = self._corosync_gathers = True
 
     def join_received(self, join: MembJoin, node_id: int) -> None:

@@ -55,8 +55,10 @@ def enter_gather(state: RingState, reason: GatherReason, now: float, cause: Memb
     state.diagnostics.lacking.clear()
     timers, config = state.timers, state.config
     token_due = min(timers.token, timers.heartbeat)
-    if state.memb_state is not State.GATHER and token_due != STOPPED:
-        state.early_gather.begin(token_due + config.consensus, now, operational=state.memb_state is State.OPERATIONAL)
+    if state.memb_state is not State.GATHER:
+        state.early_gather.early = token_due != STOPPED
+        if state.early_gather.early:
+            state.early_gather.begin(token_due + config.consensus, now, operational=state.memb_state is State.OPERATIONAL)
     if cause is not None:
         state.early_gather.join_caused_gather(cause, state.membership.members)
         _observe_wait(state, cause)
@@ -94,7 +96,7 @@ def send_join(state: RingState) -> None:
         ring_seq=state.ring_id.sequence,
         proc=tuple(membership.proc),
         failed=tuple(membership.failed),
-        waits=not state.early_gather.wait_ended,
+        waits=not (state.early_gather.early and state.early_gather.wait_ended),
     )
     # The join is also looped back, so that a lone node reaches consensus when it receives its own join, after any earlier joins
     # from other nodes.

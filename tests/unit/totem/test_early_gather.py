@@ -213,6 +213,23 @@ def test_a_single_marked_join_ends_the_wait(gathering):
     cluster.run_until(lambda: cluster.formed((1, 2, 3, 4)), CONSENSUS + TOLERANCE)
 
 
+@pytest.mark.parametrize("rejoins", [False, True], ids=["ring formed by a leave", "ring formed by a join"])
+@pytest.mark.parametrize("cause", [crash, restart_engine])
+def test_a_member_that_lost_the_token_does_not_end_the_wait(cause, rejoins):
+    cluster = idle(count=7)
+    leave(cluster, 7)
+    cluster.run(3 * TOKEN)
+    if rejoins:
+        cluster.restart(7)
+        cluster.run(3 * TOKEN)
+    cluster.passes = lambda sender, receiver, frame: not {5, 6} & {sender, receiver}
+    cluster.run(0.01)
+    cause(cluster)
+    cluster.run_until(lambda: cluster[6].ring.state is State.GATHER)
+    isolate(cluster, 5)
+    assert overlap(cluster, 5) < TOLERANCE
+
+
 @pytest.mark.parametrize(("sender", "age"), [(3, 4), (6, 0)], ids=["earlier ring", "not a member"])
 def test_a_mark_from_outside_the_installed_ring_does_not_end_the_wait(sender, age):
     cluster = idle(count=6)
