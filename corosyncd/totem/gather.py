@@ -91,12 +91,14 @@ def schedule_join(state: RingState, now: float) -> None:
 def send_join(state: RingState) -> None:
     """Multicast a join with this node's proc and failed sets."""
     membership = state.membership
+    # A restarted daemon's ring of one has nobody to tell, and its mark could be mistaken for one from its former ring.
+    marked = state.early_gather.early and state.early_gather.wait_ended and len(membership.members) > 1
     join = wire.memb_join(
         sender=state.node_id,
         ring_seq=state.ring_id.sequence,
         proc=tuple(membership.proc),
         failed=tuple(membership.failed),
-        waits=not (state.early_gather.early and state.early_gather.wait_ended),
+        waits=not marked,
     )
     # The join is also looped back, so that a lone node reaches consensus when it receives its own join, after any earlier joins
     # from other nodes.
@@ -178,8 +180,11 @@ def _accept_exit_notice(state: RingState, notice: MembJoin) -> bool:
 
 
 def _observe_wait(state: RingState, join: MembJoin) -> None:
-    """End the wait for silent members if a member of the installed ring has ended its own."""
-    current = join.system_from in state.membership.members and join.ring_seq >= state.queue.ring_id.sequence
+    """End the wait for silent members if another member has ended its own.
+
+    A lower ring sequence belongs to a previous gather, and a higher one to a member that has since formed another ring.
+    """
+    current = join.system_from in state.membership.members and join.ring_seq == state.ring_id.sequence
     if current and join.encapsulated == wire.NO_WAIT_MARK:
         state.early_gather.end_wait()
 

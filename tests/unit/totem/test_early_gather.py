@@ -230,8 +230,49 @@ def test_a_member_that_lost_the_token_does_not_end_the_wait(cause, rejoins):
     assert overlap(cluster, 5) < TOLERANCE
 
 
-@pytest.mark.parametrize(("sender", "age"), [(3, 4), (6, 0)], ids=["earlier ring", "not a member"])
-def test_a_mark_from_outside_the_installed_ring_does_not_end_the_wait(sender, age):
+def test_restarted_members_do_not_end_the_wait():
+    cluster = idle(count=7)
+    isolate(cluster, 5)
+    for node in (3, 4):
+        crash(cluster, node)
+    cluster.run(0.9 * TOKEN)
+    for node in (3, 4):
+        cluster.restart(node)
+    assert overlap(cluster, 5) < TOLERANCE
+
+
+def test_a_late_mark_does_not_end_the_wait_after_a_crash_in_recovery():
+    cluster = idle(count=7)
+    late = wire.memb_join(sender=3, ring_seq=cluster[3].ring.ring_id.sequence, proc=tuple(range(1, 8)), failed=(7,), waits=False)
+    leave(cluster, 7)
+    cluster.run_until(lambda: all(cluster[node].ring.state is State.RECOVERY for node in range(1, 7)))
+    isolate(cluster, 5)
+    crash(cluster)
+    cluster.run(0.01)
+    cluster.multicast(3, [wire.encode_memb_join(late)])
+    assert overlap(cluster, 5) < TOLERANCE
+
+
+def test_a_ring_of_one_sends_no_mark():
+    cluster, seen = idle(), set()
+    cluster.kill(4)
+
+    def record(sender, receiver, frame):
+        if sender == 4 and classify(frame)[0] is FrameType.MEMB_JOIN:
+            seen.add(wire.decode_memb_join(frame).encapsulated)
+        return True
+
+    cluster.run_until(lambda: cluster.formed((1, 2, 3, 5)))
+    cluster.passes = lambda sender, receiver, frame: 4 not in (sender, receiver)
+    cluster.restart(4)
+    cluster.run_until(lambda: cluster.formed((4,)))
+    cluster.passes = record
+    cluster.run_until(lambda: cluster.formed((1, 2, 3, 4, 5)))
+    assert seen == {0}
+
+
+@pytest.mark.parametrize(("sender", "age"), [(3, 4), (3, -4), (6, 0)], ids=["earlier ring", "later ring", "not a member"])
+def test_a_mark_from_another_ring_does_not_end_the_wait(sender, age):
     cluster = idle(count=6)
     leave(cluster, 6)
     cluster.run_until(lambda: cluster.formed((1, 2, 3, 4, 5)))
