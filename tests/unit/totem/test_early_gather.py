@@ -230,13 +230,14 @@ def test_a_member_that_lost_the_token_does_not_end_the_wait(cause, rejoins):
     assert overlap(cluster, 5) < TOLERANCE
 
 
-def test_restarted_members_do_not_end_the_wait():
+@pytest.mark.parametrize("order", [(3, 4), (4, 3)])
+def test_restarted_members_do_not_end_the_wait(order):
     cluster = idle(count=7)
     isolate(cluster, 5)
     for node in (3, 4):
         crash(cluster, node)
     cluster.run(0.9 * TOKEN)
-    for node in (3, 4):
+    for node in order:
         cluster.restart(node)
     assert overlap(cluster, 5) < TOLERANCE
 
