@@ -56,12 +56,13 @@ def enter_gather(state: RingState, reason: GatherReason, now: float, cause: Memb
     timers, config = state.timers, state.config
     token_due = min(timers.token, timers.heartbeat)
     if state.memb_state is not State.GATHER:
-        state.early_gather.early = token_due != STOPPED
-        if state.early_gather.early:
+        if token_due == STOPPED:
+            state.early_gather.begin_after_token_loss()
+        else:
             state.early_gather.begin(token_due + config.consensus, now, operational=state.memb_state is State.OPERATIONAL)
     if cause is not None:
         state.early_gather.join_caused_gather(cause, state.membership.members)
-        _observe_wait(state, cause)
+        state.early_gather.follow_mark(cause, state.membership.members, state.ring_id.sequence)
     state.early_gather.visits_left = 0
     state.token_may_be_stale = state.token_has_waited = False
     timers.stop_ring()
@@ -91,14 +92,12 @@ def schedule_join(state: RingState, now: float) -> None:
 def send_join(state: RingState) -> None:
     """Multicast a join with this node's proc and failed sets."""
     membership = state.membership
-    # A restarted daemon's ring of one has nobody to tell, and its mark could be mistaken for one from its former ring.
-    marked = state.early_gather.early and state.early_gather.wait_ended and len(membership.members) > 1
     join = wire.memb_join(
         sender=state.node_id,
         ring_seq=state.ring_id.sequence,
         proc=tuple(membership.proc),
         failed=tuple(membership.failed),
-        waits=not marked,
+        marked=state.early_gather.marks_joins(membership.members),
     )
     # The join is also looped back, so that a lone node reaches consensus when it receives its own join, after any earlier joins
     # from other nodes.
@@ -179,16 +178,6 @@ def _accept_exit_notice(state: RingState, notice: MembJoin) -> bool:
     return True
 
 
-def _observe_wait(state: RingState, join: MembJoin) -> None:
-    """End the wait for silent members if another member has ended its own.
-
-    A lower ring sequence belongs to a previous gather, and a higher one to a member that has since formed another ring.
-    """
-    current = join.system_from in state.membership.members and join.ring_seq == state.ring_id.sequence
-    if current and join.encapsulated == wire.NO_WAIT_MARK:
-        state.early_gather.end_wait()
-
-
 def join_operational(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     """Enter GATHER on a join, unless the join is stale or lists this node as failed."""
     join = _join(state, frame, swapped, now)
@@ -217,7 +206,7 @@ def join_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> No
     if exclusion.fail_unreachable(state, now, join) or verdict is Verdict.CHANGED:
         _gather_with(state, join, GatherReason.JOIN_CHANGED_SETS, now)
     else:
-        _observe_wait(state, join)
+        state.early_gather.follow_mark(join, state.membership.members, state.ring_id.sequence)
         follow(state, verdict, now)
 
 

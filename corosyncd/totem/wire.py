@@ -218,9 +218,11 @@ NO_WAIT_MARK: Final = 0x4E
 """The value of a join's ``encapsulated`` field that means the sender does not wait for silent members. Upstream ignores it."""
 
 
-def memb_join(*, sender: int, ring_seq: int, proc: tuple[int, ...], failed: tuple[int, ...] = (), waits: bool = True) -> MembJoin:
-    """Build a join. For ``waits``, see ``early_gather``."""
-    return MembJoin(0 if waits else NO_WAIT_MARK, sender, 0, sender, ring_seq, proc, failed)
+def memb_join(
+    *, sender: int, ring_seq: int, proc: tuple[int, ...], failed: tuple[int, ...] = (), marked: bool = False
+) -> MembJoin:
+    """Build a join. A ``marked`` join carries ``NO_WAIT_MARK``; see ``early_gather``."""
+    return MembJoin(NO_WAIT_MARK if marked else 0, sender, 0, sender, ring_seq, proc, failed)
 
 
 def memb_leave(*, sender: int, ring_seq: int, proc: tuple[int, ...], failed: tuple[int, ...]) -> MembJoin:

@@ -208,7 +208,7 @@ def test_a_single_marked_join_ends_the_wait(gathering):
     if gathering:
         restart_engine(cluster)
         cluster.run(0.1)
-    join = wire.memb_join(sender=3, ring_seq=cluster[3].ring.ring_id.sequence, proc=(1, 2, 3, 4, 5), waits=False)
+    join = wire.memb_join(sender=3, ring_seq=cluster[3].ring.ring_id.sequence, proc=(1, 2, 3, 4, 5), marked=True)
     cluster.multicast(3, [wire.encode_memb_join(join)])
     cluster.run_until(lambda: cluster.formed((1, 2, 3, 4)), CONSENSUS + TOLERANCE)
 
@@ -244,7 +244,7 @@ def test_restarted_members_do_not_end_the_wait(order):
 
 def test_a_late_mark_does_not_end_the_wait_after_a_crash_in_recovery():
     cluster = idle(count=7)
-    late = wire.memb_join(sender=3, ring_seq=cluster[3].ring.ring_id.sequence, proc=tuple(range(1, 8)), failed=(7,), waits=False)
+    late = wire.memb_join(sender=3, ring_seq=cluster[3].ring.ring_id.sequence, proc=tuple(range(1, 8)), failed=(7,), marked=True)
     leave(cluster, 7)
     cluster.run_until(lambda: all(cluster[node].ring.state is State.RECOVERY for node in range(1, 7)))
     isolate(cluster, 5)
@@ -254,20 +254,27 @@ def test_a_late_mark_does_not_end_the_wait_after_a_crash_in_recovery():
     assert overlap(cluster, 5) < TOLERANCE
 
 
-def test_a_ring_of_one_sends_no_mark():
-    cluster, seen = idle(), set()
-    cluster.kill(4)
+def record_marks(cluster, senders):
+    """Let all frames pass, and return a set that collects the ``encapsulated`` bytes of the joins from ``senders``."""
+    seen = set()
 
     def record(sender, receiver, frame):
-        if sender == 4 and classify(frame)[0] is FrameType.MEMB_JOIN:
+        if sender in senders and classify(frame)[0] is FrameType.MEMB_JOIN:
             seen.add(wire.decode_memb_join(frame).encapsulated)
         return True
 
+    cluster.passes = record
+    return seen
+
+
+def test_a_ring_of_one_sends_no_mark():
+    cluster = idle()
+    cluster.kill(4)
     cluster.run_until(lambda: cluster.formed((1, 2, 3, 5)))
     cluster.passes = lambda sender, receiver, frame: 4 not in (sender, receiver)
     cluster.restart(4)
     cluster.run_until(lambda: cluster.formed((4,)))
-    cluster.passes = record
+    seen = record_marks(cluster, senders=(4,))
     cluster.run_until(lambda: cluster.formed((1, 2, 3, 4, 5)))
     assert seen == {0}
 
@@ -280,21 +287,15 @@ def test_a_mark_from_another_ring_does_not_end_the_wait(sender, age):
     isolate(cluster, 5)
     crash(cluster)
     cluster.run(0.1)
-    join = wire.memb_join(sender=sender, ring_seq=cluster[1].ring.ring_id.sequence - age, proc=(1, 2, 3), waits=False)
+    join = wire.memb_join(sender=sender, ring_seq=cluster[1].ring.ring_id.sequence - age, proc=(1, 2, 3), marked=True)
     cluster.multicast(sender, [wire.encode_memb_join(join)])
     assert overlap(cluster, 5) < TOLERANCE
 
 
 @pytest.mark.parametrize(("kind", "marks"), [(Cluster, {wire.NO_WAIT_MARK}), (MixedCluster, {0})])
 def test_joins_are_marked_only_in_a_ring_whose_members_all_wait(kind, marks):
-    cluster, seen = idle(kind), set()
-
-    def record(sender, receiver, frame):
-        if sender != 4 and classify(frame)[0] is FrameType.MEMB_JOIN:
-            seen.add(wire.decode_memb_join(frame).encapsulated)
-        return True
-
-    cluster.passes = record
+    cluster = idle(kind)
+    seen = record_marks(cluster, senders=(1, 2, 3, 5))
     leave(cluster)
     cluster.run_until(lambda: cluster.formed((1, 2, 3, 5)))
     assert seen == marks
