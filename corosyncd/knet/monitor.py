@@ -37,8 +37,6 @@ TICK: Final = 0.2
 """Seconds between heartbeat ticks, at which pings are sent and link timeouts are checked."""
 MANAGER_RECONNECT: Final = 2.25
 """Seconds that Pacemaker's controller needs to rejoin its group after a restart of the daemon: two retries of 1 s each."""
-RESTART_TIME: Final = 2.0
-"""Seconds allowed for restarting a crashed daemon and for merging the rings."""
 LINKS: Final = 8
 ETHERNET_MTU: Final = 1500
 _NO_OVERHEAD: Final = Overhead()
@@ -96,17 +94,16 @@ class LinkMonitor:
         self._links = [link for host in self.hosts.values() for link in host.links.values()]
         self._update_limits()
 
-    def delay_links(self, eviction: float) -> None:
-        """Keep the links down for a moment after a restart that follows a crash. Call this before the first tick.
+    def delay_links(self, wanted: float) -> None:
+        """Keep the links down for ``wanted`` seconds after a crash, or for as long as Corosync counts pongs if that is longer.
 
-        Pacemaker fences a node that rejoins the ring without its controller. Corosync's links come up slowly enough to prevent
-        that, but a peer's fast pings would bring them up at once. ``eviction`` is the shortest time after which the ring can
-        continue without this node; the delay leaves RESTART_TIME of it, unless Corosync would still be counting pongs by then.
+        A peer's fast pings would otherwise bring them up before clients have reconnected. The delay never exceeds
+        MANAGER_RECONNECT. Call this before the first tick.
         """
         if not self._links:
             return
         counting_pongs = min(link.config.pong_count * link.config.ping_interval for link in self._links)
-        seconds = min(MANAGER_RECONNECT, max(eviction - RESTART_TIME, counting_pongs))
+        seconds = min(MANAGER_RECONNECT, max(wanted, counting_pongs))
         for link in self._links:
             link.delay(seconds)
         self._logger.notice("links_delayed", seconds=round(seconds, 2))

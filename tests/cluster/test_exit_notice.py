@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from coroipc.server.listener import listen
 from corosynclab import Lab
 
 EXITED = "node 2 reports that its daemon has exited"
@@ -72,19 +73,24 @@ def test_links_are_delayed_only_after_an_unannounced_crash(end, fast_failover, d
         lab[2].start()
         lab[2].wait_logged("is up", earlier + 1)
         lab.wait_ring([1, 2])
-        assert lab[2].logged("the links stay down for 2.25 s") == delays
+        assert lab[2].logged("the links stay down for") == delays
+
+
+HEARTBEAT = {"token_retransmit": 250, "heartbeat_failures_allowed": 3, "max_network_delay": 50}  # 0.8 s
 
 
 @pytest.mark.parametrize(
-    ("consensus", "seconds"),
+    ("service", "timers", "seconds"),
     [
-        pytest.param(3000, 1.8, id="the heartbeat and consensus timeouts less 2 s"),
-        pytest.param(2200, 1.5, id="two ping intervals as in Corosync"),
+        pytest.param("pacemakerd", {}, 2.25, id="two retries of the controller"),
+        pytest.param("pacemakerd", HEARTBEAT | {"consensus": 3000}, 1.8, id="the heartbeat and consensus timeouts less 2 s"),
+        pytest.param("pacemakerd", HEARTBEAT | {"consensus": 2200}, 1.5, id="two ping intervals as in Corosync"),
+        pytest.param("another", {}, 1.5, id="two ping intervals without Pacemaker"),
     ],
 )
-def test_a_heartbeat_timeout_shortens_the_delay(consensus, seconds):
-    heartbeat = {"token_retransmit": 250, "heartbeat_failures_allowed": 3, "max_network_delay": 50}  # 0.8 s
-    with Lab(2, totem=TOTEM | heartbeat | {"token": 3000, "consensus": consensus, "fast_failover": "no"}) as lab:
+def test_the_delay_is_longer_than_corosyncs_only_for_pacemaker(service, timers, seconds):
+    totem = TOTEM | timers | {"token": 3000, "fast_failover": "no"}
+    with Lab(2, totem=totem) as lab, listen(service, instance=lab[2].instance):
         lab.start()
         lab[2].kill()
         lab[2].start()

@@ -54,15 +54,15 @@ class TransportControl(Protocol):
         """Return this node's participant in key changes; None if the transport cannot encrypt."""
 
 
-def open_transport(outcome: Outcome, *, eviction: float | None = None) -> TransportControl:
-    """Open and bind the sockets. Raises BindError. Given ``eviction``, knet starts with ``LinkMonitor.delay_links``."""
+def open_transport(outcome: Outcome, *, link_delay: float | None = None) -> TransportControl:
+    """Open and bind the sockets. Raises BindError. Given ``link_delay``, knet starts with ``LinkMonitor.delay_links``."""
     control: TransportControl
     if outcome.settings["transport"] == "knet":
         from corosyncd.daemon.runtime.knet_control import KnetControl  # Imported late to save memory with other transports.
 
         control = knet = KnetControl.open(outcome)
-        if eviction is not None:
-            knet.transport.knet.delay_links(eviction)
+        if link_delay is not None:
+            knet.transport.knet.delay_links(link_delay)
     else:
         control = UdpControl.open(outcome)
     set_socket_options(control.transport, dict(outcome.keys))

@@ -36,7 +36,7 @@ from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, quarantine_keys, ring_keys, transport_keys
 from corosyncd.daemon.runtime.transports import NAMES, TransportControl, open_transport
 from corosyncd.daemon.startup import background, start_steps
-from corosyncd.daemon.system import outdated_unit, process
+from corosyncd.daemon.system import outdated_unit, pacemaker, process
 from corosyncd.daemon.system.event_loop import new_event_loop
 from corosyncd.daemon.system.pid_lock import EXIT_NO_LOCK, PidLock
 from corosyncd.daemon.system.priority import Priority, lock_memory
@@ -179,8 +179,8 @@ class Boot:
         parameters = derive(settings["totem"], settings["node_count"])
         # Without an exit notice, the other nodes may still count the crashed daemon as a member.
         still_a_member = lock.unclean and not parameters.fast_failover
-        eviction = (parameters.heartbeat or parameters.token) + parameters.consensus
-        control = open_transport(self._outcome, eviction=eviction if still_a_member else None)
+        link_delay = pacemaker.link_delay(parameters, settings["instance"]) if still_a_member else None
+        control = open_transport(self._outcome, link_delay=link_delay)
         transport = control.transport
         self._stack.callback(transport.close)
         process.set_title("executive", "corosync")  # Scripts and ``pcs cluster kill`` look for this name.

@@ -12,13 +12,13 @@ from tests.support.knet_network import Network, frame
 STEP = 0.01
 
 
-def restarted(link, *, eviction=6.6, delay=True):
+def restarted(link, *, wanted=4.6, delay=True):
     """Restart node 2 of two, whose peer still has its link up."""
     network = Network()
     network.run(15.0)
     network.nodes[2] = Knet(replace(network.configs[2], links={0: link}), network.now)
     if delay:
-        network.nodes[2].delay_links(eviction)
+        network.nodes[2].delay_links(wanted)
     return network
 
 
@@ -37,18 +37,19 @@ def test_without_a_delay_the_first_frame_brings_the_link_up():
 
 
 @pytest.mark.parametrize(
-    ("link", "eviction", "seconds"),
+    ("link", "wanted", "seconds"),
     [
-        pytest.param(LinkConfig(0.75, 1.5), 6.6, 2.25, id="2 nodes"),
-        pytest.param(LinkConfig(5.6, 11.2), 49.5, 2.25, id="32 nodes"),
-        pytest.param(LinkConfig(0.2, 0.9, pong_count=1), 3.96, 1.96, id="config new"),
-        pytest.param(LinkConfig(0.75, 1.5), 3.0, 1.5, id="heartbeat or short consensus"),
-        pytest.param(LinkConfig(1.25, 2.5), 2.3, 2.25, id="long token and short heartbeat"),
-        pytest.param(LinkConfig(0.125, 0.4), 1.1, 0.25, id="short token"),
+        pytest.param(LinkConfig(0.75, 1.5), 4.6, 2.25, id="2 nodes"),
+        pytest.param(LinkConfig(5.6, 11.2), 47.5, 2.25, id="32 nodes"),
+        pytest.param(LinkConfig(0.2, 0.9, pong_count=1), 1.96, 1.96, id="config new"),
+        pytest.param(LinkConfig(0.2, 0.9, pong_count=1), 0.0, 0.2, id="config new without Pacemaker"),
+        pytest.param(LinkConfig(0.75, 1.5), 1.0, 1.5, id="heartbeat or short consensus"),
+        pytest.param(LinkConfig(1.25, 2.5), 0.3, 2.25, id="long token and short heartbeat"),
+        pytest.param(LinkConfig(0.125, 0.4), -0.9, 0.25, id="short token"),
     ],
 )
-def test_link_comes_up_on_the_first_tick_after_the_delay(link, eviction, seconds):
-    network = restarted(link, eviction=eviction)
+def test_link_comes_up_on_the_first_tick_after_the_delay(link, wanted, seconds):
+    network = restarted(link, wanted=wanted)
     assert seconds <= seconds_until_heard(network) <= seconds + TICK + STEP
     assert sum(f"the links stay down for {seconds} s" in notice for notice in network.notices[2]) == 1
 
@@ -56,7 +57,7 @@ def test_link_comes_up_on_the_first_tick_after_the_delay(link, eviction, seconds
 def test_link_with_the_fastest_pings_sets_the_shortest_delay():
     links = {0: LinkConfig(1.0, 2.0), 1: LinkConfig(0.4, 0.8)}
     knet = Knet(KnetConfig(2, links, {1: {0: "10.0.0.1", 1: "10.0.1.1"}}), 0.0)
-    knet.delay_links(1.1)
+    knet.delay_links(0.0)
     assert [notice.fields["seconds"] for notice in knet.notices] == [0.8]
 
 
