@@ -1,13 +1,15 @@
 """The timer for a late token, and the detection of retransmits that are lost too."""
 
+from collections import deque
 from itertools import pairwise
 from math import inf
 
 import pytest
 
 from corosyncd.totem.loss import FrameLoss, RotationTimer
+from corosyncd.totem.ring import State
 from corosyncd.totem.wire import FrameType
-from tests.support.totem_cluster import formed
+from tests.support.totem_cluster import Cluster, formed
 
 
 def rotate(timer, now, seconds, lossy=False):
@@ -68,6 +70,52 @@ def test_a_late_token_is_retransmitted_at_doubling_intervals_up_to_the_regular_t
     gaps = [later - earlier for earlier, later in pairwise(times)]
     assert [later / earlier for earlier, later in pairwise(gaps[:5])] == pytest.approx([2] * 4)
     assert len(times) < 12
+
+
+class DistantCluster(Cluster):
+    """Frames to and from the last node take 25 ms."""
+
+    def __init__(self, count):
+        super().__init__(count)
+        self.in_flight = deque()
+
+    def transmit(self, sender, receiver, frame):
+        if len(self.nodes) in (sender, receiver):
+            self.in_flight.append((self.now + 0.025, sender, receiver, frame))
+        else:
+            super().transmit(sender, receiver, frame)
+
+    def step(self):
+        while self.in_flight and self.in_flight[0][0] <= self.now:
+            super().transmit(*self.in_flight.popleft()[1:])
+        return super().step() or bool(self.in_flight)
+
+
+@pytest.mark.parametrize("count", [2, 4])
+def test_a_distant_new_member_causes_no_retransmits(count):
+    """Corosync counts duplicates as idle visits, and would hold the token in the middle of the recovery."""
+    cluster = DistantCluster(count)
+    near = tuple(range(1, count))
+    cluster.start(near)
+    cluster.run_until(lambda: cluster.formed(near))
+    cluster.run(1.0)
+    for node in near:
+        cluster[node].sent.clear()
+    cluster.start([count])
+    cluster.run_until(lambda: cluster.formed((*near, count)))
+    for node in cluster.nodes.values():
+        tokens = [frame for _at, _receiver, frame in node.sent if frame[3] == FrameType.ORF_TOKEN]
+        assert len(tokens) == len(set(tokens)) > 0
+
+
+def test_a_ring_that_has_only_lost_members_retransmits_its_first_token_early():
+    cluster = formed(3)
+    cluster.kill(3)
+    cluster.run_until(lambda: cluster[2].ring.state is State.RECOVERY)
+    cluster[2].sent.clear()
+    cluster.passes = lambda sender, receiver, frame: sender != 2 or frame[3] != FrameType.ORF_TOKEN
+    cluster.run(0.1)
+    assert sum(frame[3] == FrameType.ORF_TOKEN for _at, _receiver, frame in cluster[2].sent) > 1
 
 
 def test_loss_is_persistent_from_the_third_retransmit_of_one_frame():
