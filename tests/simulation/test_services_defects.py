@@ -19,7 +19,7 @@ from tests.support.series import series
 
 SEEDS = {
     "hand messages over before the round is complete": 1,
-    "keep the sync data of an aborted round": 4,
+    "keep the sync data of an aborted round": 42,
     "forget a leave": 7,
     "swap two messages of a group": 2,
     "claim quorum always": 1,
