@@ -95,9 +95,9 @@ class LinkMonitor:
         self._update_limits()
 
     def delay_links(self, wanted: float) -> None:
-        """Keep the links down for ``wanted`` seconds after a crash, or for as long as Corosync counts pongs if that is longer.
+        """Keep the links down after a crash, or a peer's fast pings would bring them up before clients have reconnected.
 
-        A peer's fast pings would otherwise bring them up before clients have reconnected. The delay never exceeds
+        The delay is the longer of ``wanted`` seconds and the time that Corosync spends counting pongs, but at most
         MANAGER_RECONNECT. Call this before the first tick.
         """
         if not self._links:

@@ -41,6 +41,8 @@ def measure(tmp_path_factory):
             else:  # A crashed node may recover before it is fenced.
                 cluster.wait(cluster.is_stable, "a healthy cluster")
             assert {host.name for host in cluster.hosts if host.is_fenced()} <= {victim.name}
+            if cluster.has_device and fault == "kill" and not upstream:
+                assert victim.node.logged("the links stay down for 2.25 s"), "the restarted daemon did not detect Pacemaker"
             last_start = max(event.time for event in history(cluster.lab) if event.kind == "start")
             outcome = Outcome(max(0.0, last_start - struck), victim.is_fenced())
             if not outcome.fenced:
