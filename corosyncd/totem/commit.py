@@ -10,7 +10,6 @@ from typing import Final
 from corosyncd.totem import exclusion, pause, wire
 from corosyncd.totem.early_gather import all_counted, count_member
 from corosyncd.totem.events import Configuration, ConfigurationKind, RingId
-from corosyncd.totem.loss import RotationTimer
 from corosyncd.totem.membership import fill_entry
 from corosyncd.totem.recovery import Recovery
 from corosyncd.totem.sequence import MASK, precedes
@@ -46,6 +45,7 @@ def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
     state.memb_state = State.COMMIT
     _send_commit_token(state, token)
     pause.token_forwarded(state, now)
+    state.rotation.sent(now)
     state.ordering.commit()
     state.statistics.commit_entered += 1
 
@@ -116,9 +116,7 @@ def _enter_recovery(state: RingState, token: CommitToken, now: float) -> None:
     state.new_members_wait = all_counted(token)
     state.new_members_quarantine = token.token_seq // QUARANTINE_COUNT == len(token.addresses)
     state.ordering.recover()
-    if not set(token.addresses).issubset(state.membership.members):
-        # A new member may be far away. Needless retransmits would make Corosync hold the token, as on an idle ring.
-        state.rotation = RotationTimer()
+    state.rotation.commit_returned(now, state.config.token_retransmit)
     pause.token_forwarded(state, now)
     state.memb_state = State.RECOVERY
     state.statistics.recovery_entered += 1

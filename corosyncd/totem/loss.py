@@ -63,6 +63,16 @@ class RotationTimer:
             self._mean = sample if self._mean < 0 else self._mean + SMOOTHING * (sample - self._mean)
         self._sent_at = -1.0
 
+    def commit_returned(self, now: float, token_retransmit: float) -> None:
+        """Raise the estimate to the commit token's rotation time, unless that may include a retransmit.
+
+        A new member may be far away, and needless retransmits would make Corosync hold the token, as on an idle ring.
+        """
+        sample = now - self._sent_at
+        if sample < token_retransmit:
+            self._mean = max(self._mean, sample)
+        self._sent_at = -1.0
+
     def timeout(self) -> float:
         """Return the seconds to wait for the token; infinite before the first sample."""
         return inf if self._mean < 0 else (2 * self._mean + SHORTEST_TIMEOUT) * (1 << self.retries)

@@ -18,7 +18,7 @@ from tests.simulation.quorum_scenarios import outage
 from tests.support.series import series
 
 SEEDS = {
-    "hand messages over before the round is complete": 1,
+    "hand messages over before the round is complete": 3,
     "keep the sync data of an aborted round": 42,
     "forget a leave": 7,
     "swap two messages of a group": 2,
@@ -30,7 +30,7 @@ SEEDS = {
     "form no new ring for a restarted engine": 2,
     "time out engines after its own pause": 1,
     "let the programs of another engine share its fate": 1,
-    "answer without the executive": 2,
+    "answer without the executive": 1,
     "exclude a silent member early": 1,
     "give up a lost ring late": 1,
     "count a device that withholds its vote": 1,

@@ -58,6 +58,18 @@ def test_while_frames_are_lost_only_a_token_that_was_not_retransmitted_is_timed(
     assert timer.timeout() == pytest.approx(0.026)
 
 
+@pytest.mark.parametrize(
+    ("commit", "mean"), [(0.05, 0.05), (0.001, 0.01), (0.7, 0.01)], ids=["longer", "shorter", "retransmitted"]
+)
+def test_the_commit_token_only_raises_the_mean(commit, mean):
+    timer = RotationTimer()
+    rotate(timer, 1.0, 0.01)
+    timer.sent(2.0)
+    timer.commit_returned(2.0 + commit, 0.5)
+    timer.returned(9.0, lossy=False)  # The first token was not sent by this node, so it gives no sample.
+    assert timer.timeout() == pytest.approx(2 * mean + 0.004)
+
+
 def test_a_late_token_is_retransmitted_at_doubling_intervals_up_to_the_regular_timer():
     cluster = formed(3)
     cluster[1].send(b"busy")
@@ -108,9 +120,13 @@ def test_a_distant_new_member_causes_no_retransmits(count):
         assert len(tokens) == len(set(tokens)) > 0
 
 
-def test_a_ring_that_has_only_lost_members_retransmits_its_first_token_early():
+@pytest.mark.parametrize("joins", [False, True])
+def test_a_new_ring_retransmits_its_first_token_early(joins):
     cluster = formed(3)
     cluster.kill(3)
+    if joins:
+        cluster.run_until(lambda: cluster.formed((1, 2)))
+        cluster.restart(3)
     cluster.run_until(lambda: cluster[2].ring.state is State.RECOVERY)
     cluster[2].sent.clear()
     cluster.passes = lambda sender, receiver, frame: sender != 2 or frame[3] != FrameType.ORF_TOKEN
