@@ -268,7 +268,8 @@ class VoteCount:
     def window_expired(self) -> None:
         """End the last_man_standing window. If the remaining nodes are quorate, lower the expected votes to their number."""
         self.window_open = False
-        if self.votes.quorate:
+        # Early in a round, the latest decision is still the previous ring's. Corosync trusts it, so a minority can keep quorum.
+        if self.votes.quorate and arithmetic.recalculate(self.votes).votes.quorate:
             self.recalculate(allow_decrease=True, by_nodes=True)
 
     def activate(self) -> None:

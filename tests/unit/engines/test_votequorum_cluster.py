@@ -307,6 +307,27 @@ def test_the_last_man_standing_window_has_no_effect_on_nodes_that_lost_quorum_me
     assert (ring.expected(), ring.quorate(1)) == (4, [False])
 
 
+@pytest.mark.parametrize("wait_for_all", [0, 1])
+@pytest.mark.parametrize(
+    ("options", "parts", "quorate"),
+    [
+        pytest.param({}, [[1], [2], [3]], [False, False, False], id="no majority"),
+        pytest.param({}, [[1, 2], [3]], [False, False, False], id="half"),
+        pytest.param({"auto_tie_breaker": 1}, [[1, 2], [3]], [True, True, False], id="half with the tie breaker"),
+        pytest.param({}, [[1, 2, 3]], [True, True, True], id="same members"),
+    ],
+)
+def test_a_window_that_ends_during_a_round_helps_only_a_quorate_partition(options, parts, quorate, wait_for_all) -> None:
+    ring = cluster(4, last_man_standing=1, wait_for_all=wait_for_all, **options)
+    ring.form([1, 2, 3])
+    for part in [ring.install(members) for members in parts]:
+        for node in part.nodes:
+            node.host.expire(node.engine, WINDOW_TIMER)
+        ring.synchronise(part)
+    assert ring.quorate(1, 2, 3) == quorate
+    assert [ring.expected(node) for node in (1, 2, 3)] == [len(parts[0]) if wins else 4 for wins in quorate]
+
+
 def test_last_man_standing_with_a_tie_breaker_reaches_the_last_node() -> None:
     ring = cluster(4, last_man_standing=1, auto_tie_breaker=1, wait_for_all=1)
     for members in ([1, 2, 3], [1, 2], [1]):
