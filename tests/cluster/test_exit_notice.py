@@ -73,7 +73,7 @@ def test_links_are_delayed_only_after_an_unannounced_crash(end, fast_failover, d
         lab[2].start()
         lab[2].wait_logged("is up", earlier + 1)
         lab.wait_ring([1, 2])
-        assert lab[2].logged("the links stay down for") == delays
+        assert lab[2].logged("the links stay down for") == lab[2].logged("the links stay down for 0.4 s") == delays
 
 
 HEARTBEAT = {"token_retransmit": 250, "heartbeat_failures_allowed": 3, "max_network_delay": 50}  # 0.8 s

@@ -22,7 +22,7 @@ def link_delay(totem: TotemConfig, instance: str) -> float:
     Their ring is stalled meanwhile, so a node without Pacemaker asks for none.
     """
     eviction = (totem.heartbeat or totem.token) + totem.consensus
-    return eviction - RESTART_TIME if is_running(instance) else 0.0
+    return max(0.0, eviction - RESTART_TIME) if is_running(instance) else 0.0
 
 
 def is_running(instance: str, table: Path = UNIX_SOCKETS) -> bool:

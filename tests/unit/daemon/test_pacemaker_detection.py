@@ -1,11 +1,13 @@
-"""Detection of Pacemaker in the kernel's table of Unix sockets."""
+"""Detection of Pacemaker in the kernel's table of Unix sockets, and the delay that it is given."""
 
 import uuid
 
 import pytest
 
 from coroipc.server.listener import listen
+from corosyncctl.cluster.timers import FAILURE_TIMERS
 from corosyncd.daemon.system import pacemaker
+from corosyncd.totem.config import derive
 
 ROW = "0000000000000000: 00000002 00000000 00010000 0001 01 52114"
 
@@ -40,3 +42,18 @@ def test_default_instance_uses_the_plain_names(path, found, tmp_path):
 
 def test_unreadable_table_counts_as_a_running_pacemaker(tmp_path):
     assert pacemaker.is_running("", tmp_path / "missing")
+
+
+@pytest.mark.parametrize(
+    ("timers", "seconds"),
+    [
+        pytest.param({}, 4.6, id="defaults"),
+        pytest.param(FAILURE_TIMERS, 1.96, id="config new"),
+        pytest.param({"token": 500}, 0.0, id="short token"),
+    ],
+)
+def test_pacemaker_gets_the_time_that_is_left_before_eviction(timers, seconds):
+    instance, totem = uuid.uuid4().hex[:8], derive(timers, 2)
+    with listen("pacemakerd", instance=instance):
+        assert pacemaker.link_delay(totem, instance) == pytest.approx(seconds)
+    assert pacemaker.link_delay(totem, instance) == 0.0

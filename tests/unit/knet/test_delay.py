@@ -45,7 +45,7 @@ def test_without_a_delay_the_first_frame_brings_the_link_up():
         pytest.param(LinkConfig(0.2, 0.9, pong_count=1), 0.0, 0.2, id="config new without Pacemaker"),
         pytest.param(LinkConfig(0.75, 1.5), 1.0, 1.5, id="heartbeat or short consensus"),
         pytest.param(LinkConfig(1.25, 2.5), 0.3, 2.25, id="long token and short heartbeat"),
-        pytest.param(LinkConfig(0.125, 0.4), -0.9, 0.25, id="short token"),
+        pytest.param(LinkConfig(0.125, 0.4), 0.0, 0.25, id="short token"),
     ],
 )
 def test_link_comes_up_on_the_first_tick_after_the_delay(link, wanted, seconds):
