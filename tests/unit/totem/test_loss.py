@@ -121,7 +121,7 @@ def test_a_distant_new_member_causes_no_retransmits(count):
 
 
 @pytest.mark.parametrize("joins", [False, True])
-def test_a_new_ring_retransmits_its_first_token_early(joins):
+def test_a_member_of_a_new_ring_retransmits_the_first_token_that_it_forwards_early(joins):
     cluster = formed(3)
     cluster.kill(3)
     if joins:
@@ -130,6 +130,21 @@ def test_a_new_ring_retransmits_its_first_token_early(joins):
     cluster.run_until(lambda: cluster[2].ring.state is State.RECOVERY)
     cluster[2].sent.clear()
     cluster.passes = lambda sender, receiver, frame: sender != 2 or frame[3] != FrameType.ORF_TOKEN
+    cluster.run(0.1)
+    assert sum(frame[3] == FrameType.ORF_TOKEN for _at, _receiver, frame in cluster[2].sent) > 1
+
+
+def test_a_retransmitted_commit_token_does_not_delay_early_retransmits():
+    cluster = formed(3)
+    cluster.kill(3)
+    cluster.run_until(lambda: cluster.formed((1, 2)))
+    cluster.passes = lambda sender, receiver, frame: sender != 3 or frame[3] != FrameType.COMMIT_TOKEN
+    cluster.restart(3)
+    cluster.run_until(lambda: cluster[3].ring.state is State.COMMIT)
+    cluster.run(0.1)
+    cluster.passes = lambda sender, receiver, frame: sender != 2 or frame[3] != FrameType.ORF_TOKEN
+    cluster.run_until(lambda: cluster[2].ring.state is State.RECOVERY)
+    cluster[2].sent.clear()
     cluster.run(0.1)
     assert sum(frame[3] == FrameType.ORF_TOKEN for _at, _receiver, frame in cluster[2].sent) > 1
 
