@@ -5,11 +5,11 @@ import os
 import re
 import shutil
 import signal
-import time
 from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 
 from bench.pacemaker.hosts import Host, history, now
+from bench.usage import spinning
 from corosynclab import Lab, wait_until
 from corosynclab.lab import ENCRYPTED_KNET
 from corosynclab.node import PACKAGES
@@ -134,15 +134,14 @@ class Cluster:
 
     def is_stable(self) -> bool:
         """Return whether the cluster is healthy after STABLE_SECONDS without a process restart. Fails if a process spins."""
-        before = self._runnable_seconds()
-        time.sleep(STABLE_SECONDS)
-        after = self._runnable_seconds()
-        spinning = [process for process in before if after.get(process, 0) - before[process] > 0.9 * STABLE_SECONDS]
-        assert not spinning
-        return bool(self.running()) and after.keys() == before.keys() and not self.problem()
+        before = self._processes()
+        busy = spinning(before, STABLE_SECONDS)
+        assert not busy, {pid: before[pid] for pid in busy}
+        unchanged = self._processes() == before
+        return bool(self.running()) and unchanged and not self.problem()
 
-    def _runnable_seconds(self) -> dict[tuple[int, str], float]:
-        return {process: seconds for host in self.hosts for process, seconds in host.runnable_seconds().items()}
+    def _processes(self) -> dict[int, str]:
+        return {pid: title for host in self.hosts for pid, title in host.processes().items()}
 
     def check_control(self) -> None:
         """Check that Pacemaker on the victim can still stop the resource and hand it over."""

@@ -171,14 +171,5 @@ class Host:
                 found[int(pid)] = Path(f"/proc/{pid}/cmdline").read_text().replace("\0", " ").strip()
         return found
 
-    def runnable_seconds(self) -> dict[tuple[int, str], float]:
-        """Return the seconds that each process has spent running or waiting for a CPU, by pid and command line."""
-        found = {}
-        for pid, title in self.processes().items():
-            with contextlib.suppress(OSError):
-                running_ns, waiting_ns, _ = Path(f"/proc/{pid}/schedstat").read_text().split()
-                found[pid, title] = (int(running_ns) + int(waiting_ns)) / 1e9
-        return found
-
     def is_fenced(self) -> bool:
         return any(event.host == self.name and event.kind == "off" for event in history(self.node.lab))
