@@ -127,7 +127,9 @@ class VoteCount:
         self.votes = votes
         self.settings = settings
         self.window_open = False
-        """Whether the last_man_standing timer is running. When it expires, expected votes drop to the number of members."""
+        """Whether a last_man_standing window is open. When it ends, expected votes drop to the number of members."""
+        self._window_overdue = False
+        """Whether the open window's timer has expired, and its end waits for the round's votes."""
         self.removed: tuple[int, ...] = ()
         """Members that a reload removed from the nodelist. Expected votes cannot drop until they have left the ring."""
         self._host = host
@@ -254,7 +256,7 @@ class VoteCount:
 
     def open_window(self) -> None:
         """Start or restart the last_man_standing window."""
-        self.window_open = True
+        self.window_open, self._window_overdue = True, False
         self._host.after(self.settings.window_ms / 1000, WINDOW_TIMER)
 
     def _window_wanted(self, somebody_left: bool) -> bool:
@@ -266,10 +268,19 @@ class VoteCount:
         return (count >= votes.quorum and somebody_left) or (count <= votes.quorum and tie)
 
     def window_expired(self) -> None:
-        """End the last_man_standing window. If the remaining nodes are quorate, lower the expected votes to their number."""
-        self.window_open = False
-        # Early in a round, the latest decision is still the previous ring's. Corosync trusts it, so a minority can keep quorum.
-        if self.votes.quorate and arithmetic.recalculate(self.votes).votes.quorate:
+        """End the last_man_standing window, unless only the previous ring's decision says that this node is quorate.
+
+        Corosync trusts that decision until a round's first recount, so a minority can keep quorum.
+        """
+        if self._notifier.held and self.votes.quorate and not arithmetic.recalculate(self.votes).votes.quorate:
+            self._window_overdue = True
+        else:
+            self._end_window()
+
+    def _end_window(self) -> None:
+        """If the remaining nodes are quorate, lower the expected votes to their number."""
+        self.window_open = self._window_overdue = False
+        if self.votes.quorate:
             self.recalculate(allow_decrease=True, by_nodes=True)
 
     def activate(self) -> None:
@@ -282,6 +293,8 @@ class VoteCount:
             change = wire.Reconfigure(self.votes.own_id, self.settings.expected_votes, wire.Parameter.EXPECTED_VOTES)
             self.send(change, MulticastClass.NORMAL)
         self.recalculate()
+        if self._window_overdue:
+            self._end_window()
         self._publish_majority()
         self._notifier.activate(self.votes)
 
@@ -347,7 +360,7 @@ class VoteCount:
         if self.votes.rules.last_man_standing and node.votes > 1:
             self._host.logger.warning("last_man_standing_disabled")
             self.votes = replace(self.votes, rules=replace(self.votes.rules, last_man_standing=False))
-            self.window_open = False
+            self.window_open = self._window_overdue = False
             self._host.cancel(WINDOW_TIMER)
 
     def _log_waiting(self, total: int) -> None:

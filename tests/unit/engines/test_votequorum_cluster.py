@@ -328,6 +328,31 @@ def test_a_window_that_ends_during_a_round_helps_only_a_quorate_partition(option
     assert [ring.expected(node) for node in (1, 2, 3)] == [len(parts[0]) if wins else 4 for wins in quorate]
 
 
+@pytest.mark.parametrize(("next_ring", "expected"), [(None, 3), ([1, 2, 4], 3), ([1, 2], 5), ([1, 2, 5], 5)])
+def test_a_window_that_ends_before_a_joiners_votes_arrive_waits_for_them(next_ring, expected) -> None:
+    """If the round is aborted, the next one decides, unless another departure has restarted the window."""
+    ring = cluster(5, last_man_standing=1)
+    ring.form([1, 2, 3])
+    part = ring.install([1, 2, 4])
+    for node in (1, 2):
+        ring[node].host.expire(ring[node].engine, WINDOW_TIMER)
+    if next_ring:
+        ring.abort(part)
+        part = ring.install(next_ring)
+    ring.synchronise(part)
+    assert [ring.expected(1), ring.expected(2)] == [expected] * 2
+
+
+def test_a_window_that_ended_without_quorum_has_no_effect_on_a_later_ring() -> None:
+    ring = cluster(5, last_man_standing=1)
+    ring.form([1, 2, 3])
+    part = ring.install([1, 2])
+    ring[1].host.expire(ring[1].engine, WINDOW_TIMER)
+    ring.synchronise(part)
+    ring.form([1, 2, 3])
+    assert (ring.expected(), ring.vote_count(1).window_open) == (5, False)
+
+
 def test_last_man_standing_with_a_tie_breaker_reaches_the_last_node() -> None:
     ring = cluster(4, last_man_standing=1, auto_tie_breaker=1, wait_for_all=1)
     for members in ([1, 2, 3], [1, 2], [1]):
