@@ -109,6 +109,7 @@ class Votes:
     """The votes needed for quorum. It decreases only in a calculation with ``allow_decrease``."""
     members: tuple[int, ...] = ()
     previous_members: tuple[int, ...] = ()
+    """The members before the last join or departure."""
     ring_id: RingId = NO_RING
     expected_barrier: int = 0
     """The expected votes set by the configuration or an administrator. allow_downscale never goes below this."""
@@ -274,4 +275,6 @@ def members_changed(votes: Votes, new: tuple[int, ...], ring_id: RingId) -> tupl
     gone = [node_id for node_id in votes.members if node_id not in new]
     known = [votes.nodes[node_id] for node_id in gone if node_id in votes.nodes]
     votes = votes.with_nodes(*(replace(node, state=NodeState.DEAD) for node in known))
-    return replace(votes, previous_members=votes.members, members=new, ring_id=ring_id), bool(gone)
+    # Corosync forgets the departed nodes if the same members form another ring, so the side that lost a tie can then win it too.
+    previous = votes.previous_members if set(new) == set(votes.members) else votes.members
+    return replace(votes, previous_members=previous, members=new, ring_id=ring_id), bool(gone)

@@ -286,6 +286,25 @@ def test_the_quarantine_is_told_no_majority_without_quorum():
     assert ring[1].host.majority[1] == 0
 
 
+@pytest.mark.parametrize("aborted", [False, True])
+@pytest.mark.parametrize(
+    ("count", "options", "winners", "losers"),
+    [
+        pytest.param(4, {"auto_tie_breaker_node": "1 3"}, [1, 2], [3, 4], id="list"),
+        pytest.param(4, {}, [1, 2], [3, 4], id="lowest"),
+        pytest.param(3, {"wait_for_all": 1}, [2, 3], [1], id="odd"),
+    ],
+)
+def test_a_new_ring_with_the_same_members_does_not_change_who_wins_a_tie(count, options, winners, losers, aborted) -> None:
+    """A lost token or an engine restart forms such a ring."""
+    ring = cluster(count, auto_tie_breaker=1, **options)
+    for members in (winners, losers):
+        (ring.abort if aborted else ring.synchronise)(ring.install(members))
+        ring.form(members)
+    assert all(ring.quorate(*winners))
+    assert not any(ring.quorate(*losers))
+
+
 def test_the_last_men_standing_lower_what_they_expect_after_the_window() -> None:
     ring = cluster(4, last_man_standing=1, last_man_standing_window=500)
     for members, quorum in (([1, 2, 3], 2), ([1, 2], 2)):
