@@ -339,13 +339,15 @@ class Node:
 
     def discard(self) -> None:
         """Kill any remaining daemon processes, and release the node's resources."""
-        for pid in self.processes():
+        remaining = self.processes()
+        for pid in remaining:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
         if self.process is not None:
             self.process.kill()
             self.process.wait(DEADLINE)
-            if self.upstream:
-                remove_shared_files(self.process.pid)
             self.process = None
+        if self.upstream:
+            for pid in remaining:  # If a signal interrupted start(), the daemon is among these but was never self.process.
+                remove_shared_files(pid)
         self._notices.close()
