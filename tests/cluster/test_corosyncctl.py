@@ -284,6 +284,7 @@ exec sh -c "$3"
 """A node's name leads to its daemon in the lab."""
 
 
+@pytest.mark.extensive
 def test_the_records_of_others_come_through_ssh(cluster: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     programs = {
         "ssh": SSH.format(lab=cluster.name),
@@ -313,11 +314,13 @@ def test_the_records_of_others_come_through_ssh(cluster: Lab, tmp_path: Path, mo
     cluster[3].stop()
 
 
-def test_a_caller_that_has_closed_its_output_gets_the_status(cluster: Lab) -> None:
-    command = f"exec {sys.executable} -m corosyncctl --instance {cluster[1].instance} >&-"
-    done = subprocess.run(
-        ["sh", "-c", command], env=cluster[1].environment(), stderr=subprocess.PIPE, timeout=DEADLINE, check=False
-    )
+def test_a_caller_that_has_closed_its_output_gets_the_status() -> None:
+    with Lab(2) as lab:
+        lab.start(1)
+        command = f"exec {sys.executable} -m corosyncctl --instance {lab[1].instance} >&-"
+        done = subprocess.run(
+            ["sh", "-c", command], env=lab[1].environment(), stderr=subprocess.PIPE, timeout=DEADLINE, check=False
+        )
     assert (done.returncode, done.stderr) == (2, b"")  # No quorum.
 
 

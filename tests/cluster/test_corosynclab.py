@@ -42,7 +42,7 @@ def test_a_session_goes_as_the_page_shows_and_leaves_nothing(tmp_path: Path) -> 
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.parametrize("number", series([signal.SIGINT, signal.SIGTERM]))
+@pytest.mark.parametrize("number", series([signal.SIGINT, signal.SIGTERM], 0))
 def test_wrong_commands_are_answered_and_a_signal_ends_everything(tmp_path: Path, number: int) -> None:
     with keeper(f"test{os.getpid()}", tmp_path) as process:
         assert process.stdin is not None

@@ -149,6 +149,7 @@ def test_an_engine_that_takes_no_part_in_synchronisation_comes_back_without_a_me
             assert list(tracker.events(0.0)) == []
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("engine", ["cpg", "quorum"])
 def test_under_a_cluster_manager_other_nodes_see_a_disconnected_client_leave_only_when_it_rejoins(engine: str) -> None:
     with Lab(2, totem={"token": 10_000}) as lab, ExitStack() as stack:

@@ -78,6 +78,7 @@ def test_counters_are_read_though_an_engine_hangs_over_its_own(cluster: Lab) -> 
         wait_replaced(struck, "cpg")
 
 
+@pytest.mark.extensive
 def test_a_loss_of_quorum_is_told_though_the_quorum_engine_hangs_over_the_decision() -> None:
     # The shared cluster may still be synchronising after an engine restart, which can undo the change of expected votes. See
     # docs/protocol/services.md, P35.

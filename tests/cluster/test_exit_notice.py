@@ -53,6 +53,7 @@ def test_command_announces_a_daemon_only_after_all_its_processes_are_gone(pair):
     pair[1].wait_logged(EXITED)
 
 
+@pytest.mark.extensive
 def test_the_notice_is_sealed_with_the_key_in_force(pair):
     pair.write_key(os.urandom(256))
     pair[1].run(sys.executable, "-m", "corosyncctl", "reload")
@@ -63,6 +64,7 @@ def test_the_notice_is_sealed_with_the_key_in_force(pair):
     pair[2].wait_end()
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(("end", "fast_failover", "delays"), [("kill", "no", 1), ("stop", "no", 0), ("kill", "yes", 0)])
 def test_links_are_delayed_only_after_an_unannounced_crash(end, fast_failover, delays):
     with Lab(2, totem=TOTEM | {"token": 3000, "fast_failover": fast_failover}) as lab:
@@ -79,6 +81,7 @@ def test_links_are_delayed_only_after_an_unannounced_crash(end, fast_failover, d
 HEARTBEAT = {"token_retransmit": 250, "heartbeat_failures_allowed": 3, "max_network_delay": 50}  # 0.8 s
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(
     ("service", "timers", "seconds"),
     [

@@ -110,6 +110,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         yield Cluster(lab, programs)
 
 
+@pytest.mark.extensive
 def test_all_nodes_get_the_new_key_and_the_ring_stays(cluster: Cluster) -> None:
     old = cluster.keys()
     ring = cluster.lab[1].membership()
@@ -128,6 +129,7 @@ def test_all_nodes_get_the_new_key_and_the_ring_stays(cluster: Cluster) -> None:
     assert cluster.lab[1].membership() == ring
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(
     ("file", "content", "answer"),
     [
@@ -146,6 +148,7 @@ def test_where_one_node_fails_all_keep_the_old_key(cluster: Cluster, file: str, 
     assert cluster.keys() == old
 
 
+@pytest.mark.extensive
 def test_a_node_that_may_be_left_with_the_new_key_is_named(cluster: Cluster) -> None:
     (cluster.folder / "node3" / "breaks-behind").write_text("mv -f")
     status, text = cluster.rotate()

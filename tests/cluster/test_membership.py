@@ -62,6 +62,7 @@ def test_a_ring_of_restarted_nodes_is_newer_than_all_before(cluster: Lab) -> Non
     assert after.pop() > before
 
 
+@pytest.mark.extensive
 def test_a_node_that_is_stopped_says_farewell_and_nobody_waits_for_the_token_timeout() -> None:
     with Lab(3, totem={"token": LONG_TOKEN_SECONDS * 1000}) as cluster, ExitStack() as stack:
         # One by one: where a third node joins while two are committing to a ring, Totem itself may wait for that timeout.

@@ -1,11 +1,14 @@
 """A running daemon imports none of its own modules, so an upgrade on disk cannot mix two versions in one process."""
 
+import pytest
+
 from corosynclab import Lab
 from corosynclab.lab import ENCRYPTED_KNET
 from corosynclab.node import PACKAGES
 from tests.support.replaced_files import install, use_everything
 
 
+@pytest.mark.extensive
 def test_a_node_keeps_running_after_its_modules_are_replaced(tmp_path):
     install(PACKAGES, tmp_path / "installed")
     with Lab(2, totem=ENCRYPTED_KNET, packages=tmp_path / "installed") as lab:

@@ -27,6 +27,7 @@ def send(pid: int, *numbers: int) -> None:
             os.kill(pid, number)
 
 
+@pytest.mark.extensive
 def test_hup_to_all_processes_of_a_node_makes_every_node_reload_and_nothing_dies() -> None:
     with Lab(2) as cluster:
         cluster.start()

@@ -93,6 +93,7 @@ def test_a_refused_start_is_in_the_flight_record_and_the_log_file(cluster: Lab, 
     assert diagnosis(node) is Cause.START_FAILED
 
 
+@pytest.mark.extensive
 def test_a_node_that_is_not_in_the_nodelist_yet_waits(cluster: Lab, node: Node) -> None:
     strangers = [{"ring0_addr": f"127.0.0.{200 + number}", "nodeid": number} for number in (1, 2)]
     configuration = cluster.configuration(node, nodelist={"node": strangers})

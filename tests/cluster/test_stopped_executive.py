@@ -15,6 +15,7 @@ from libvotequorum import InfoFlag, Votequorum
 from tests.support.engine_calls import LIBRARIES, answered
 
 
+@pytest.mark.extensive
 def test_requests_and_connections_wait_until_the_executive_continues():
     with ExitStack() as stack, Lab(3, totem={"token": 1000, "token_coefficient": 0}) as lab:
         pool = stack.enter_context(ThreadPoolExecutor(2 * len(LIBRARIES)))
@@ -55,6 +56,7 @@ def test_a_client_that_sees_one_connection_end_cannot_send_on_another():
         lab[1].wait_end()
 
 
+@pytest.mark.extensive
 def test_the_half_that_wins_a_tie_answers_throughout():
     """sbd polls like this, and treats a blocked call as a hang."""
     with Lab(4, totem={"token": 3000, "token_coefficient": 0, "consensus": 3000}, quorum={"auto_tie_breaker": 1}) as lab:

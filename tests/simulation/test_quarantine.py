@@ -348,6 +348,7 @@ def test_a_node_whose_large_frames_reach_nobody_does_not_stall_recovery_for_ever
     assert ring.cluster.run_until(ring.send(2, 100), 3 * ROUND)
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("inbound", [True, False], ids=["receive", "send"])
 @pytest.mark.parametrize("sick", [1, 2, 5])
 def test_a_node_that_cannot_pass_the_commit_token_is_held(sick, inbound):
@@ -430,6 +431,7 @@ def test_a_node_whose_loss_the_ring_copes_with_is_not_evicted():
         assert members(ring) == ALL
 
 
+@pytest.mark.extensive
 def test_short_pauses_are_tolerated_only_for_ten_seconds_in_total():
     ring = VotingRing.form(3)
     assert ring.suffer(Sickness(pause, 3.0, 3.0), 3, 42.0).stalls == 4

@@ -14,6 +14,7 @@ from tests.replication.linearizability import Grant, Operation, is_linearizable,
 from tests.replication.previous import previous
 from tests.replication.simulation import Simulation
 from tests.replication.world import World
+from tests.support.series import series
 from tests.unit.libraries.test_replication_core import begin, submit
 
 SEEDS_OF_DEFECTS = {
@@ -89,13 +90,14 @@ def test_checker_rejects_shared_and_decreasing_tokens():
     assert "lower" in token_violations([Grant(3, 0, 1), Grant(2, 0, 9), Grant(1, 2, 3)])[0]
 
 
-@pytest.mark.parametrize("seed", range(1, 15))
+@pytest.mark.parametrize("seed", series(range(1, 15)))
 def test_history_is_linearizable_and_the_group_recovers(seed):
     simulation = Simulation(seed)
     assert simulation.run() == []
     assert simulation.counts["confirmed"] > 10
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("defect", SEEDS_OF_DEFECTS)
 def test_defect_makes_the_history_non_linearizable(defect):
     seeds = range(SEEDS_OF_DEFECTS[defect], SEEDS_OF_DEFECTS[defect] + 500)

@@ -24,6 +24,7 @@ TWO_LEADERS = [
 """What the search finds for four replicas without the last-promise check, which takes too long to repeat here."""
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("bounds", [SMALL, SMALL._replace(directories=True, restarts=1)], ids=["memory", "directories"])
 def test_elections_of_three_replicas_are_safe(bounds):
     model = Model(bounds)
@@ -31,6 +32,7 @@ def test_elections_of_three_replicas_are_safe(bounds):
     assert model.states > 10_000
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("mutant", [mutant for mutant, bounds in MUTANTS.items() if bounds == SMALL])
 def test_search_finds_the_mutant(mutant):
     assert mutant(SMALL).search()

@@ -80,7 +80,7 @@ def test_a_violation_makes_the_command_fail(capsys: pytest.CaptureFixture[str], 
     assert "seed 1: property 14 (merge and termination)" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize("seed", series(range(1, 4)))
+@pytest.mark.parametrize("seed", series(range(1, 4), 0))
 def test_paced_streams_survive_loss_and_crashes(seed, monkeypatch):
     """Without its thresholds, pacing goes on through the faults."""
     holds = []

@@ -90,11 +90,13 @@ def unreachable(path: Path, text: str) -> Iterator[str]:
         yield from (f"{found[0]}: no title {title!r}" for title in re.findall(r'"([^"]+)"', targets) if title not in titles)
 
 
+@pytest.mark.extensive
 def test_every_citation_leads_to_a_document_and_a_section() -> None:
     wrong = [f"{path.relative_to(ROOT)}: {what}" for path, text in tracked().items() for what in unreachable(path, text)]
     assert not wrong, "\n".join(wrong)
 
 
+@pytest.mark.extensive
 def test_a_section_sign_without_a_page_belongs_to_a_page_that_its_file_cites_or_to_its_own() -> None:
     wrong = []
     for path, text in tracked().items():
