@@ -11,6 +11,7 @@ FRESH  ?= --fresh-env
 MINUTES ?=
 BUILD   ?=
 CLUSTER ?= tests/cluster
+MARKERS ?= extensive
 # OURS and STOCK are the former names of NODES and UPSTREAM.
 NODES   ?= $(or $(OURS),5)
 TRANSPORT ?= knet
@@ -52,8 +53,8 @@ test: $(STAMP)  ## run the quick tests (no root needed)
 
 # The slow tests that make test leaves out.
 extensive: $(STAMP)
-	$(BIN)/python -m pytest -m extensive --numprocesses 3 tests/unit tests/simulation tests/fuzz
-	$(if $(CLUSTER),$(BIN)/python -m pytest -m extensive --numprocesses 4 --dist loadfile $(CLUSTER))
+	$(BIN)/python -m pytest -m '$(MARKERS)' --numprocesses 3 tests/unit tests/simulation tests/fuzz
+	$(if $(CLUSTER),$(BIN)/python -m pytest -m '$(MARKERS)' --numprocesses 4 --dist loadfile $(CLUSTER))
 
 # The unit tests on the other supported Python versions, which must be installed.
 pythons: $(STAMP)
@@ -105,7 +106,7 @@ incidents: $(STAMP)
 
 # The cluster commands under traffic, interrupted, and in random order under faults. Needs the interop setup and openssh-server.
 changes: $(STAMP)
-	$(BIN)/python -m pytest tests/interop/test_cluster_changes.py tests/interop/test_device_commands.py
+	$(BIN)/python -m pytest tests/interop/test_cluster_changes.py tests/interop/test_device_commands.py tests/interop/test_random_changes.py
 	$(BIN)/python -m tests.changes --steps $(or $(STEPS),200) --seed $(or $(SEED),1)
 
 # Check the diagnosis on every node for generated incidents and healthy clusters. Needs the compare setup and iputils-ping.

@@ -148,6 +148,7 @@ def test_five_hundred_programs_at_once_are_each_served(node: Node) -> None:
     settled(node, before)
 
 
+@pytest.mark.extensive
 def test_ten_thousand_connections_half_of_them_killed_leave_nothing_behind(node: Node, churn: Path) -> None:
     node.run(churn, str(WARM_UP), str(KILLED))
     before = at_rest(node)

@@ -51,7 +51,7 @@ def test_one_ring_stands_and_the_pair_is_named(graph: str, cut_at: float) -> Non
     assert report.one_configuration_after is not None
 
 
-@pytest.mark.parametrize("number", series(SOME, 0), ids=lambda number: f"{number} {PROMISED[number - 1][1]}")
+@pytest.mark.parametrize("number", series(SOME, 0, in_ci=2), ids=lambda number: f"{number} {PROMISED[number - 1][1]}")
 def test_some_of_the_promised_graphs_settle(number: int) -> None:
     """All of them: ``python -m tests.simulation.broken_links``."""
     report, _ = execute(promised(number))

@@ -48,7 +48,7 @@ def evictions(seed, outage, *, phases, timers=FAILURE_TIMERS, link=GENERATED, li
     return [members for node in nodes for members in configurations(cluster, node)[before[node] :] if members != nodes]
 
 
-@pytest.mark.parametrize("seed", series(range(1, 4)))
+@pytest.mark.parametrize("seed", series(range(1, 4), in_ci=1))
 @pytest.mark.parametrize("name", CLUSTERS)
 def test_an_outage_evicts_nobody(name, seed):
     assert evictions(seed, phases=10, **CLUSTERS[name]) == []

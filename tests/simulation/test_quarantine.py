@@ -26,6 +26,7 @@ from corosyncsim.sickness import (
     reboot,
 )
 from tests.simulation import sick_nodes
+from tests.support.series import series
 
 ALL, HEALTHY = (1, 2, 3, 4, 5), (1, 2, 3, 4)
 ROUND = 4.2
@@ -257,7 +258,7 @@ def test_a_defect_breaks_the_rule(rule, monkeypatch):
 
 
 @pytest.mark.extensive
-@pytest.mark.parametrize("seed", [*range(1, 9), 158, 313])
+@pytest.mark.parametrize("seed", [158, 313, *series(range(1, 9), 0, in_ci=2)])
 def test_the_rules_hold_in_a_generated_run(seed):
     assert sick_nodes.played(seed).broken == {}
 

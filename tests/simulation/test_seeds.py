@@ -22,7 +22,7 @@ NODES = (3, 7)
 SECONDS = 40.0
 
 
-@pytest.mark.parametrize("first", series(range(1, SEEDS + 1, BLOCK), 0))
+@pytest.mark.parametrize("first", series(range(1, SEEDS + 1, BLOCK), 0, in_ci=8))
 def test_no_seed_violates_a_property(first: int) -> None:
     violations = []
     for seed in range(first, first + BLOCK):

@@ -1,4 +1,4 @@
-"""Applies the ``extensive`` marker, which excludes test cases from ``make test``."""
+"""Divides a test's cases among ``make test``, CI and the release check."""
 
 from __future__ import annotations
 
@@ -8,6 +8,15 @@ from typing import Any
 import pytest
 
 
-def series(cases: Iterable[Any], first: int = 1) -> list[Any]:
-    """Return test parameters with all but the ``first`` cases marked extensive; the first few catch nearly every bug."""
-    return [case if place < first else pytest.param(case, marks=pytest.mark.extensive) for place, case in enumerate(cases)]
+def series(cases: Iterable[Any], first: int = 1, *, in_ci: int | None = None) -> list[Any]:
+    """Return test parameters of which ``make test`` runs the ``first``, and CI the first ``in_ci`` (default: all).
+
+    The first few cases catch nearly every bug.
+    """
+
+    def marked(place: int, case: Any) -> Any:
+        if in_ci is not None and place >= in_ci:
+            return pytest.param(case, marks=[pytest.mark.extensive, pytest.mark.exhaustive])
+        return case if place < first else pytest.param(case, marks=pytest.mark.extensive)
+
+    return [marked(place, case) for place, case in enumerate(cases)]
