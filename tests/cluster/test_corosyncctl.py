@@ -35,6 +35,14 @@ def cluster() -> Iterator[Lab]:
         yield formed
 
 
+@pytest.fixture
+def minority() -> Iterator[Lab]:
+    """A new cluster of three in which only node 1 runs."""
+    with Lab(3) as lab:
+        lab.start(1)
+        yield lab
+
+
 def ctl(node: Node, command: str) -> tuple[int, str]:
     """Exit status and everything that it says."""
     done = subprocess.run(
@@ -285,9 +293,9 @@ exec sh -c "$3"
 
 
 @pytest.mark.extensive
-def test_the_records_of_others_come_through_ssh(cluster: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_records_of_others_come_through_ssh(minority: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     programs = {
-        "ssh": SSH.format(lab=cluster.name),
+        "ssh": SSH.format(lab=minority.name),
         "corosyncctl": f'#!/bin/sh\nexec {sys.executable} -m corosyncctl "$@"\n',
         "id": "#!/bin/sh\necho 0\n",  # Keeps sudo out of the test.
     }
@@ -295,14 +303,14 @@ def test_the_records_of_others_come_through_ssh(cluster: Lab, tmp_path: Path, mo
         (tmp_path / name).write_text(script)
         (tmp_path / name).chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
-    cluster.start(3)
-    cluster[3].kill()
-    cluster[1].wait_members({1})
-    status, text = ctl(cluster[1], "explain node3")
+    minority.start(3)
+    minority[3].kill()
+    minority[1].wait_members({1})
+    status, text = ctl(minority[1], "explain node3")
     assert status == 0
     assert "This is likely, not certain" in text
-    cluster.start(3)
-    status, text = ctl(cluster[1], "explain node3 --ssh --json")
+    minority.start(3)
+    status, text = ctl(minority[1], "explain node3 --ssh --json")
     assert status == 0
     complaint, text = text.splitlines()
     assert complaint.startswith("corosyncctl: no record of node2: ")
@@ -311,16 +319,14 @@ def test_the_records_of_others_come_through_ssh(cluster: Lab, tmp_path: Path, mo
     assert [(each["name"], each["cause"], each["confidence"]) for each in answer["explanations"]] == [
         ("node3", "daemon failed", "certain")
     ]
-    cluster[3].stop()
+    minority[3].stop()
 
 
-def test_a_caller_that_has_closed_its_output_gets_the_status() -> None:
-    with Lab(2) as lab:
-        lab.start(1)
-        command = f"exec {sys.executable} -m corosyncctl --instance {lab[1].instance} >&-"
-        done = subprocess.run(
-            ["sh", "-c", command], env=lab[1].environment(), stderr=subprocess.PIPE, timeout=DEADLINE, check=False
-        )
+def test_a_caller_that_has_closed_its_output_gets_the_status(minority: Lab) -> None:
+    command = f"exec {sys.executable} -m corosyncctl --instance {minority[1].instance} >&-"
+    done = subprocess.run(
+        ["sh", "-c", command], env=minority[1].environment(), stderr=subprocess.PIPE, timeout=DEADLINE, check=False
+    )
     assert (done.returncode, done.stderr) == (2, b"")  # No quorum.
 
 
