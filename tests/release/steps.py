@@ -42,7 +42,7 @@ STEPS = {
     "failover": Step("python -m pytest tests/interop/test_systemd.py -k failover_time", (*LAB, "systemd")),
     "fencing": Step(f"{PYTEST}test_fencing.py", (*LAB, *CLUSTER_STACK)),
     "owners": Step(f"{PYTEST}test_owners.py", (*MACHINES, "qemu-system-x86", "e2fsprogs")),
-    "extensive": Step("make extensive"),
+    "extensive": Step("make extensive", ("groff-base",)),
     "load": Step("python -m pytest tests/interop/test_load.py", C_CLIENTS),
     "compare": Step("make compare SCENARIOS=200 SEED=1", (*C_CLIENTS, *DEVICE)),
     "campaign": Step("python -m corosyncsim campaign"),
