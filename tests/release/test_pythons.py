@@ -16,15 +16,17 @@ def install(python, folder, *requirements):
     shell('set -f; "$PYTHON" -m pip install --quiet $WHAT', cwd=folder, PYTHON=python, WHAT=" ".join(requirements))
 
 
-def run_tests(python, *paths):
-    shell('"$PYTHON" -m pytest --numprocesses 3 --dist loadfile -m "not extensive" $PATHS', PYTHON=python, PATHS=" ".join(paths))
+def run_tests(python, *paths, markers="not extensive"):
+    command = '"$PYTHON" -m pytest --numprocesses 3 --dist loadfile -m "$MARKERS" $PATHS'
+    shell(command, PYTHON=python, MARKERS=markers, PATHS=" ".join(paths))
 
 
 def test_conda_forge_python_3_14(tmp_path):
     python = environment(conda_forge("3.14"), tmp_path)
     install(python, tmp_path, "./source[test]")
     assert encrypted_ring(python) == "pure"
-    run_tests(python, "tests/unit", "tests/cluster")
+    run_tests(python, "tests/unit")
+    run_tests(python, "tests/cluster", markers="")  # Signals, forks and imports differ most between versions.
 
 
 def test_oldest_dependencies(tmp_path):

@@ -84,7 +84,6 @@ def test_the_source_distribution_has_the_whole_checkout(source: Path) -> None:
     assert {path for path in files(source) - made if path.parts[0] != "corosyncd.egg-info"} == tracked()
 
 
-@pytest.mark.extensive
 def test_the_wheel_has_every_file_of_the_packages_and_nothing_else(wheel: Path) -> None:
     packages = {pattern.rstrip("*") for pattern in PROJECT["tool"]["setuptools"]["packages"]["find"]["include"]}
     wanted = {path for path in tracked() if path.parts[0] in packages}
@@ -100,7 +99,6 @@ def run(wheel: Path, *calls: str) -> str:
     return done.stdout
 
 
-@pytest.mark.extensive
 def test_every_command_works_or_says_what_to_install(wheel: Path) -> None:
     arguments = {"map": "list", "config": "check", "expel": "2", "wait": "--timeout 0", "install": f"--root {wheel}"}
     ctl = [f"{SCRIPTS['corosyncctl']} {name} {arguments.get(name, '')}" for name in COMMANDS]
@@ -109,6 +107,5 @@ def test_every_command_works_or_says_what_to_install(wheel: Path) -> None:
     assert "pip install '.[ctl]'" in output
 
 
-@pytest.mark.extensive
 def test_pytest_starts_with_the_plugins(wheel: Path) -> None:
     assert run(wheel, *PROJECT["project"]["entry-points"]["pytest11"].values()) == ""
