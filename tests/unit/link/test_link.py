@@ -98,6 +98,7 @@ def bodies(frame: Frame) -> list[bytes]:
 def echo(end: LinkEnd) -> None:
     """Send every delivery back as a multicast."""
     while frames := read(end):
+        signal.alarm(LIMIT_SECONDS)  # Limit a stall, not the run, whose length depends on the host's load.
         for frame in frames:
             end.writer.ring_id = frame.ring_id
             for body in bodies(frame):
@@ -123,6 +124,7 @@ def test_messages_come_back_in_order_through_rings_that_wrap_and_fill(kind: str)
 
 
 @pytest.mark.extensive
+@pytest.mark.timeout(600)  # On a busy host, each of the 80,000 wakeups waits for a time slice.
 def test_100000_messages_survive_readers_that_sleep_after_every_frame() -> None:
     total, window = 100_000, 4
     with link_to(echo) as end:
@@ -134,7 +136,9 @@ def test_100000_messages_survive_readers_that_sleep_after_every_frame() -> None:
                 end.writer.send(Deliver([(1, 0, sent.to_bytes(4, "little"))]))
                 sent += 1
             flush(end)
-            for frame in read(end):
+            frames = read(end)
+            assert frames, f"the child stalled or died after {back} messages"
+            for frame in frames:
                 for body in bodies(frame):
                     assert int.from_bytes(body, "little") == back
                     back += 1
