@@ -131,7 +131,6 @@ class EngineRound:
         self._router.release(state.now)
         self.has_served = True
         state.logger.notice("sync_completed", ring=str(state.ring_id))
-        self.overdue.complete()
         if self.reform:
             self.reform = False
             state.logger.notice("sync_interrupted")

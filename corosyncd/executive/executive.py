@@ -206,7 +206,7 @@ class Executive:
     def set_token_timeout(self, seconds: float) -> None:
         """Update the deadlines that derive from the token timeout."""
         self.supervision.token_timeout = seconds
-        self.round.overdue.set_token_timeout(seconds)
+        self.round.overdue.token_timeout = seconds
 
     def on_clear(self, group: str, clear: Callable[[], None]) -> None:
         """Register the function that resets a group of counters: totem, knet (the transport) or schedmiss."""

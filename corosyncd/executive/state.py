@@ -41,9 +41,6 @@ class RingPort(Protocol):
     def force_gather(self, now: float) -> None:
         """Re-form the ring with the same members."""
 
-    def blame(self, nodes: Sequence[int], now: float) -> None:
-        """Record a fault against members that are stalling a synchronisation."""
-
     def set_majority(self, votes: Mapping[int, int], needed: int, now: float) -> None:
         """Supply the votes from which the quarantine determines which nodes are not needed for quorum."""
 

@@ -243,9 +243,7 @@ class Supervision:
         elapsed = CHECK_PERIOD if self._check_was_late else CHECK_PERIOD + late
         for engine in state.engines.values():
             self._check_engine(engine, now, elapsed)
-        if self._round.overdue.check(now, may_reform=self._is_enabled("totem.stall_recovery")):
-            state.ring.blame(self._round.sync.owing(), now)
-            state.ring.force_gather(now)
+        self._round.overdue.check(now)
 
     def _extend_deadlines(self, late: float, now: float) -> None:
         """Extend the engines' deadlines by the ``late`` seconds in which this process was too busy or paused to read replies."""

@@ -1,8 +1,7 @@
 """The synchronisation round: each service takes its turn, followed by a barrier across all members.
 
 Source: docs/protocol/services.md §2.2, docs/internals/architecture.md "A round of synchronisation". A missing barrier blocks the
-whole ring, so this node sends one even for services that it lacks. Upstream waits indefinitely; here ``OverdueRound`` imposes a
-timeout.
+whole ring, so this node sends one even for services that it lacks. As upstream, a round has no timeout.
 
 A round at one node::
 
@@ -18,17 +17,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from enum import Enum, auto
-from typing import Final, Protocol
+from typing import Protocol
 
 from corosyncd.executive import sync_wire
 from corosyncd.log.api import Logger
 from corosyncd.totem.events import NO_RING, RingId
-
-REFORM_FACTOR: Final = 10
-"""Token timeouts that a round waits for silent members before the ring is re-formed.
-
-The wait doubles with each retry, because a service may legitimately need a long time to send its data.
-"""
 
 
 class Phase(Enum):
@@ -226,45 +219,31 @@ class Sync:
 
 
 class OverdueRound:
-    """Detects a round that stalls on a silent member, as when a remote engine hangs or a forged frame displaced a message."""
+    """Names the members that hold up a round for a token timeout, as when a remote engine or corosync-qdevice hangs.
+
+    Re-forming the ring would not help: it restarts the wait for a quorum device, on which sbd's timeouts are based.
+    """
 
     def __init__(self, sync: Sync, token_timeout: float, log: Logger) -> None:
+        self.token_timeout = token_timeout
         self._log = log
         self._sync = sync
-        self._token_timeout = token_timeout
-        self._reform_timeout = REFORM_FACTOR * token_timeout
         self._waits: tuple[RingId, int | None, tuple[int, ...]] = (NO_RING, None, ())
         self._since = 0.0
         self._warned = False
-
-    def complete(self) -> None:
-        """Reset the timeout after a completed round."""
-        self._reform_timeout = REFORM_FACTOR * self._token_timeout
-
-    def set_token_timeout(self, seconds: float) -> None:
-        """Scale the deadline to a new token timeout."""
-        self._reform_timeout *= seconds / self._token_timeout
-        self._token_timeout = seconds
 
     def extend(self, seconds: float) -> None:
         """Extend the deadline by the length of a pause of this process."""
         self._since += seconds
 
-    def check(self, now: float, may_reform: bool = True) -> bool:
-        """Log a warning if the round is overdue, and return whether to re-form the ring."""
+    def check(self, now: float) -> None:
+        """Log one warning for each overdue step."""
         sync = self._sync
         waits = (sync.ring_id, sync.service, sync.owing())
         if waits != self._waits or not waits[2]:
             self._waits, self._since, self._warned = waits, now, False
-            return False
-        seconds = now - self._since
-        reform = may_reform and seconds >= self._reform_timeout
-        if not reform and (self._warned or seconds < self._token_timeout):
-            return False
-        self._warned = True
-        what = "the list of services" if waits[1] is None else f"the barrier of service {waits[1]}"
-        self._log.warning("sync_overdue", nodes=waits[2], step=what, seconds=seconds, reforming=reform)
-        if reform:
-            self._reform_timeout *= 2
-            self._since = now
-        return reform
+        elif not self._warned and now - self._since >= self.token_timeout:
+            self._warned = True
+            what = "the list of services" if waits[1] is None else f"the barrier of service {waits[1]}"
+            # ``reforming`` is a released field of the event.
+            self._log.warning("sync_overdue", nodes=waits[2], step=what, seconds=now - self._since, reforming=False)

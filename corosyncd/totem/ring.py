@@ -253,11 +253,6 @@ class Ring:
         if self._state.memb_state is State.OPERATIONAL and not self._silent:
             operational.request_gather(self._state, now)
 
-    def blame(self, nodes: Sequence[int], now: float) -> None:
-        """Count a fault against members that are stalling a synchronisation. The caller then calls ``force_gather``."""
-        if self._state.memb_state is State.OPERATIONAL and not self._silent:
-            exclusion.blame(self._state, nodes, now)
-
     def set_majority(self, votes: Mapping[int, int], needed: int, now: float) -> None:
         """Set the nodes' votes and the strict majority ``needed`` (0 if inquorate), on which hold-downs depend."""
         state = self._state

@@ -144,9 +144,6 @@ class Mutated:
     def exit_notice(self) -> bytes:
         return self.core.exit_notice()
 
-    def blame(self, nodes: Sequence[int], now: float) -> None:
-        self.core.blame(nodes, now)
-
     def set_majority(self, votes: Mapping[int, int], needed: int, now: float) -> None:
         self.core.set_majority(votes, needed, now)
 

@@ -132,9 +132,6 @@ class Port:
     def synchronization_complete(self) -> None:
         self._core.synchronization_complete()
 
-    def blame(self, nodes: Sequence[int], now: float) -> None:
-        self._core.blame(nodes, now)
-
     def set_majority(self, votes: Mapping[int, int], needed: int, now: float) -> None:
         self._core.set_majority(votes, needed, now)
 

@@ -93,9 +93,6 @@ class ScriptedRing:
         for _tag, group, message in waiting:
             self.order.append((self.node_id, group, message))
 
-    def blame(self, nodes, now):
-        self.blamed = tuple(nodes)
-
     def set_majority(self, votes, needed, now):
         self.majority = (votes, needed)
 

@@ -4,14 +4,13 @@ from itertools import pairwise
 
 import pytest
 
-from corosyncd.executive.sync import REFORM_FACTOR
-from corosyncd.link.messages import Multicast, SyncProcess
+from corosyncd.link.messages import Multicast
 from corosyncd.totem.config import EXTENSIONS
 from corosyncd.totem.pacing import PERIOD
 from corosyncd.totem.ring import State
 from corosyncd.totem.wire import FrameType, encode_memb_join, memb_join
 from tests.support import knet_network
-from tests.support.executive_cluster import ScriptedCluster, idle_node, let_time_pass
+from tests.support.executive_cluster import idle_node, let_time_pass
 from tests.support.live_settings import observes
 from tests.support.totem_cluster import addresses, formed, inject, last_token
 from tests.unit.daemon.test_live_settings import File, link, reload_knet, sent, time_to_go_down
@@ -182,16 +181,3 @@ def test_drain_on_stop(tmp_path, value):
     cluster.settle()
     let_time_pass(node, 0.5)
     assert node.ring.left == (value == "no")
-
-
-@pytest.mark.parametrize(("value", "gathers"), [("yes", 1), ("no", 0)])
-def test_stall_recovery_also_governs_an_overdue_synchronisation(tmp_path, value, gathers):
-    cluster = ScriptedCluster(2)
-    node = cluster.nodes[0]
-    reload_executive(node, tmp_path, "totem", "stall_recovery", value)
-    cluster.nodes[1].engines["cpg"].silent = {SyncProcess}
-    cluster.configure()
-    for _ in range(round(4 * 1.5 * REFORM_FACTOR * node.executive.supervision.token_timeout)):
-        cluster.settle()
-        let_time_pass(node, 0.25)
-    assert node.ring.gathers == gathers

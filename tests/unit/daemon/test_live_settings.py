@@ -19,14 +19,12 @@ from corosyncd.daemon.runtime.knet_control import KnetControl
 from corosyncd.daemon.runtime.reload import file_keys, totem_settings
 from corosyncd.daemon.runtime.udp_control import UdpControl
 from corosyncd.executive.reload_plan import plan, refusals
-from corosyncd.executive.sync import OverdueRound
 from corosyncd.icmap.values import text, uint64
 from corosyncd.log.levels import Priority
 from corosyncd.log.records import Record
 from corosyncd.log.settings import from_keys
 from corosyncd.log.sink import Sink
 from corosyncd.totem.config import derive
-from corosyncd.totem.events import RingId
 from corosyncd.totem.ring import State
 from corosyncd.totem.wire import FrameType
 from corosyncd.transport.udp import MulticastConfig, UdpTransport
@@ -451,10 +449,3 @@ def test_logging(file, settings, target, expected):
 def test_logging_of_one_subsystem(file, section, keys, settings, target, expected):
     assert log_output(file, {section: keys | settings | {"subsys": "CPG"}})[target] != expected
     assert log_output(file, {section: keys | settings | {"subsys": "CFG"}})[target] == expected
-
-
-@pytest.mark.pure
-def test_a_longer_token_timeout_gives_a_synchronisation_more_time():
-    overdue = OverdueRound(Mock(ring_id=RingId(1, 4), service=1, owing=lambda: (2,)), 1.0, Mock())
-    overdue.set_token_timeout(30.0)
-    assert [overdue.check(now) for now in (0, 299, 301)] == [False, False, True]

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from corosyncd.executive.actions import Exit, Ready, SpawnEngine, StartRing, StoreExpectedVotes
-from corosyncd.executive.sync import REFORM_FACTOR, Phase
+from corosyncd.executive.sync import Phase
 from corosyncd.icmap.changes import KeyOperation
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER as BARRIER
 from corosyncd.icmap.rules import writable_by_clients
@@ -151,7 +151,7 @@ def test_a_new_configuration_aborts_the_open_round_and_starts_another() -> None:
     assert node.executive.sync.phase is Phase.COMPLETE
 
 
-def test_a_member_whose_barrier_is_missing_is_logged_and_later_the_ring_is_formed_again() -> None:
+def test_a_missing_barrier_is_logged_once_and_keeps_the_ring() -> None:
     cluster = ScriptedCluster(3)
     node, token_timeout = cluster.nodes[0], 3.65
     cluster.nodes[1].engines["cpg"].silent = {SyncProcess}
@@ -170,15 +170,12 @@ def test_a_member_whose_barrier_is_missing_is_logged_and_later_the_ring_is_forme
     assert warnings_within(token_timeout - 0.5) == []
     (text,) = warnings_within(token_timeout)
     assert "the barrier of service 2 from node 2;" in text
+    assert warnings_within(50 * token_timeout) == []
     assert node.ring.gathers == 0
-    warnings_within(REFORM_FACTOR * token_timeout)
-    assert node.ring.gathers == 1
+    node.executive.set_token_timeout(30.0)
     cluster.configure([1, 2, 3])
     cluster.settle()
-    warnings_within(1.5 * REFORM_FACTOR * token_timeout)
-    assert node.ring.gathers == 1
-    warnings_within(REFORM_FACTOR * token_timeout)
-    assert node.ring.gathers == 2
+    assert (len(warnings_within(29.0)), len(warnings_within(2.0))) == (0, 1)
 
 
 def test_a_node_without_a_service_still_sends_its_barrier() -> None:

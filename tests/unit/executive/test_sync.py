@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from corosyncd.executive.sync import REFORM_FACTOR, OverdueRound, Phase, Sync
+from corosyncd.executive.sync import OverdueRound, Phase, Sync
 from corosyncd.executive.sync_wire import encode_barrier, encode_service_build
 from corosyncd.log.api import make_logger
 from corosyncd.totem.events import RingId
@@ -156,18 +156,7 @@ def test_a_pause_of_this_process_does_not_count_as_silence_of_the_members() -> N
     sync.start((1, 2), NEW, (0,))
     overdue.check(0.0)
     overdue.extend(60.0)
-    assert (overdue.check(60.5), logged) == (False, [])
-    assert overdue.check(60.0 + REFORM_FACTOR)
-
-
-def test_the_patience_with_a_round_doubles_until_one_is_complete() -> None:
-    sync = Sync(Port((0,)))
-    logged = []
-    overdue = OverdueRound(sync, 1.0, make_logger(logged.append))
-    sync.start((1, 2), NEW, (0,))
-    overdue.check(0.0)
-    assert overdue.check(REFORM_FACTOR)
-    assert not overdue.check(2.5 * REFORM_FACTOR)
-    assert overdue.check(3 * REFORM_FACTOR)
-    overdue.complete()
-    assert overdue.check(4 * REFORM_FACTOR)
+    overdue.check(60.5)
+    assert logged == []
+    overdue.check(61.0)
+    assert [event.name for event in logged] == ["sync_overdue"]
