@@ -19,7 +19,7 @@ HOT = {
     # Token handling, message ordering and packing.
     "corosyncd": "wire_layout",
     "corosyncd/totem": "assembly config congestion delivery early_gather effects loss mcast operational ordering pacing "
-    "packing pause ring runs sequence stall state statistics timers wire",
+    "packing ring runs sequence stall state statistics timers wire",
     # Packet handling, encryption and sockets.
     "corosyncd/knet": "compression crypto defragmenter host keyring knet link monitor packets quality survey",
     "corosyncd/transport": "datagrams knet udp udpu",

@@ -119,19 +119,6 @@ def missing_frame(settings: Settings) -> float:
     return _transfer(cluster, 1300, 9000)  # More frames than the members retain for retransmission.
 
 
-def common_pause(settings: Settings) -> float:
-    """New rings after all nodes were paused together for 5 s, as on a shared hypervisor"""
-    cluster = _ring(settings)
-    before = _rings(cluster)
-    for node in cluster.nodes.values():
-        node.pause()
-    cluster.run(5.0)
-    for node in cluster.nodes.values():
-        node.resume()
-    cluster.run(10.0)
-    return _rings(cluster) - before
-
-
 def slow_link(settings: Settings) -> float:
     """New rings while one node sends 8 MB at 10 Mbit/s with ``token: 1800``"""
     cluster = _ring({"token": 1800, "token_coefficient": 0, **settings})
@@ -209,7 +196,6 @@ EXPERIMENTS: Final = (
     Experiment("quarantine", broken_pair),
     Experiment("nodelist_check", wrong_node_id),
     Experiment("stall_recovery", missing_frame),
-    Experiment("pause_grace", common_pause),
     Experiment("adaptive_window", slow_link),
     Experiment("adaptive_window", lone_sender),
     Experiment("loss_adaptation", light_loss),

@@ -154,6 +154,7 @@ def violations_of(cluster: Cluster) -> tuple[Violation, ...]:
     return (
         *recorder.rules.violations,
         *recorder.suspicions.violations,
+        *recorder.deadlines.violations,
         *check_history(recorder.history),
     )
 

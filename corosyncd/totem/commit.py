@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from corosyncd.totem import exclusion, pause, wire
+from corosyncd.totem import exclusion, wire
 from corosyncd.totem.early_gather import all_counted, count_member
 from corosyncd.totem.events import Configuration, ConfigurationKind, RingId
 from corosyncd.totem.membership import fill_entry
@@ -44,7 +44,7 @@ def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
     state.early_gather.accused.clear()
     state.memb_state = State.COMMIT
     _send_commit_token(state, token)
-    pause.token_forwarded(state, now)
+    state.start_token_timers(now)
     state.rotation.sent(now)
     state.ordering.commit()
     state.statistics.commit_entered += 1
@@ -106,7 +106,7 @@ def commit_token_recovery(state: RingState, frame: bytes, swapped: bool, now: fl
     state.stored_token = wire.encode_orf_token(recovery.first_token(state.target))
     state.effects.unicast(state.target, state.stored_token)
     state.statistics.orf_token_tx += 1
-    pause.token_forwarded(state, now)
+    state.start_token_timers(now)
 
 
 def _enter_recovery(state: RingState, token: CommitToken, now: float) -> None:
@@ -117,7 +117,7 @@ def _enter_recovery(state: RingState, token: CommitToken, now: float) -> None:
     state.new_members_quarantine = token.token_seq // QUARANTINE_COUNT == len(token.addresses)
     state.ordering.recover()
     state.rotation.commit_returned(now, state.config.token_retransmit)
-    pause.token_forwarded(state, now)
+    state.start_token_timers(now)
     state.memb_state = State.RECOVERY
     state.statistics.recovery_entered += 1
 

@@ -35,7 +35,6 @@ EXTENSIONS: Final = (
     "fast_failover",
     "loss_adaptation",
     "nodelist_check",
-    "pause_grace",
     "quarantine",
     "stall_recovery",
     "token_pacing",
@@ -99,7 +98,6 @@ class TotemConfig:
     early_gather_wait: bool
     loss_adaptation: bool
     nodelist_check: bool
-    pause_grace: bool
     quarantine: bool
     quarantine_hold: float
     """The longest hold-down, the time for which a quarantined node must stay healthy to return; 0 disables the quarantine."""
@@ -215,7 +213,6 @@ def _parameters(values: Mapping[str, int]) -> TotemConfig:
         fast_failover=bool(values["fast_failover"]),
         loss_adaptation=bool(values["loss_adaptation"]),
         nodelist_check=bool(values["nodelist_check"]),
-        pause_grace=bool(values["pause_grace"]),
         quarantine=bool(values["quarantine"]),
         quarantine_hold=values["quarantine_hold"] / 1000 if values["quarantine"] else 0.0,
         stall_recovery=bool(values["stall_recovery"]),

@@ -64,7 +64,7 @@ def enter_gather(state: RingState, reason: GatherReason, now: float, cause: Memb
         state.early_gather.join_caused_gather(cause, state.membership.members)
         state.early_gather.follow_mark(cause, state.membership.members, state.ring_id.sequence)
     state.early_gather.visits_left = 0
-    state.token_may_be_stale = state.token_has_waited = False
+    state.token_has_waited = False
     timers.stop_ring()
     parting = state.membership.failed_to_receive
     timers.consensus = now + (min(config.consensus, PARTING_JOINS * config.join) if parting else config.consensus)

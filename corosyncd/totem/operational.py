@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from corosyncd.totem import pause, stall
+from corosyncd.totem import stall
 from corosyncd.totem.commit import install
 from corosyncd.totem.congestion import SINGLETON_BYTES, even_frame_size
 from corosyncd.totem.early_gather import PROVING_VISITS
@@ -78,7 +78,7 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     if now < state.pacing.until and state.recovery is None and _can_wait(state, arrived, frame):
         state.paced_token = frame
         if not state.token_has_waited:
-            pause.wait_begins(state, now)
+            state.start_token_timers(now)
         state.timers.pace = state.pacing.until
         return
     _begin_visit(state, arrived, queue, now)
@@ -238,7 +238,12 @@ def _pass_on(state: RingState, frame: bytes, keep: bool, now: float) -> None:
     else:
         state.effects.unicast(state.target, frame)
         state.statistics.orf_token_tx += 1
-    pause.token_forwarded(state, now)
+    if state.token_has_waited:
+        # The other nodes' timeouts ran during the wait. Restarting this one would let it outlast them after a cut.
+        timers.retransmit = now + config.token_retransmit
+        state.token_has_waited = False
+    else:
+        state.start_token_timers(now)
     if not state.ordering.held and not state.token_delay:
         state.rotation.sent(now)
         _expect_token(state, now)

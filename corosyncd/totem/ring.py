@@ -313,7 +313,7 @@ class Ring:
         state = self._state
         state.token_held_until = until
         if state.memb_state is State.OPERATIONAL:
-            pause.wait_begins(state, self._now)
+            state.start_token_timers(self._now)
 
     def release_token(self) -> None:
         """Start the visit of a token deferred by ``hold_token``. Idempotent."""

@@ -118,9 +118,7 @@ class RingState:
     paced_token: bytes = b""
     """The token that waits for ``timers.pace``."""
     drop_joins: bool = False
-    """Set after a pause: waiting joins describe an outdated membership."""
-    token_may_be_stale: bool = False
-    """Set after a pause in which the token timeout expired, until the timeout is next restarted."""
+    """Set after a long pause: waiting joins and quarantine notices describe an outdated membership."""
     joins_sent: int = 0
     join_counts: dict[bytes, tuple[int, bytes]] = field(default_factory=dict)
     """The number of joins in the current ``JOIN_SPAN`` and the last join, keyed by the raw bytes of the sender's id."""

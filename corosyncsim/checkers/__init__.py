@@ -1,7 +1,7 @@
 """The property checkers, one module per property.
 
 docs/protocol/evs-properties.md specifies the properties under the same numbers. ``HISTORY_CHECKERS`` examine the history of a
-finished run, whereas ``ring_rules`` and ``early_suspicion`` check each step as it happens.
+finished run, whereas ``ring_rules``, ``early_suspicion`` and ``exclusion_deadline`` check each step as it happens.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from corosyncsim.checkers import (
     duplication,
     early_suspicion,
     engine_death,
+    exclusion_deadline,
     holes,
     identity,
     inclusion,
@@ -115,6 +116,7 @@ PROPERTIES: dict[int, str] = {
         stale_replies.PROPERTY,
         quorum_overlap.PROPERTY,
         responsiveness.PROPERTY,
+        exclusion_deadline.PROPERTY,
     )
 }
 """Property names by number."""

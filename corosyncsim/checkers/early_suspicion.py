@@ -1,8 +1,7 @@
-"""Property 23: only a member's own notice justifies suspecting it early; ICMP errors and local pauses never do.
+"""Property 23: only a member's own notice justifies suspecting it early; ICMP errors never do.
 
 - A node's first join after a configuration may list a member as failed only if the node has received that member's leave or exit
   notice, has received another node's suspicion, or has logged the member's eviction for a stall or a quarantine.
-- After a pause of more than a fifth of the token timeout, a node waits one token retransmit interval before suspecting anyone.
 - ICMP errors prove nothing in the gather state. A member whose host returns them may be suspected no sooner than one consensus
   timeout after the node last changed its join sets. Members that another node suspects are exempt. So are members that suspect a
   node themselves, because they may be excluded as one end of a broken pair just as they crash.
@@ -59,8 +58,6 @@ class _Incarnation:
     suspected: frozenset[int] = frozenset()
     changed: float = -inf
     """When the membership sets in this node's join messages last changed."""
-    grace_until: float = -inf
-    """End of the grace period that follows a pause."""
 
 
 class EarlySuspicions:
@@ -72,7 +69,6 @@ class EarlySuspicions:
         self.odd_nodes: set[int] = set()
         """Nodes with a wrong node list. They reject their peers immediately, so they are not checked."""
         self._consensus_timeout = parameters.consensus
-        self._grace_period = parameters.token_retransmit
         self._incarnations: dict[int, _Incarnation] = {}
 
     def started(self, node_id: int) -> None:
@@ -81,14 +77,11 @@ class EarlySuspicions:
 
     def installed(self, node_id: int, members: tuple[int, ...]) -> None:
         """Record that a node installed a regular configuration."""
-        before = self._incarnations[node_id]
-        self._incarnations[node_id] = _Incarnation(members, grace_until=before.grace_until)
+        self._incarnations[node_id] = _Incarnation(members)
 
-    def resumed(self, node_id: int, clock: float) -> None:
+    def resumed(self, node_id: int) -> None:
         """Record that a node resumed after a long pause."""
-        incarnation = self._incarnations[node_id]
-        incarnation.grace_until = clock + self._grace_period
-        incarnation.refusals.clear()
+        self._incarnations[node_id].refusals.clear()
 
     def heard(self, node_id: int, sender: int) -> None:
         """Record that a node received a frame from ``sender``."""
@@ -140,9 +133,6 @@ class EarlySuspicions:
         incarnation.proc, incarnation.suspected, incarnation.has_joined = proc, failed, True
 
     def _check_gathering(self, incarnation: _Incarnation, node_id: int, suspected: int, now: float, clock: float) -> None:
-        if clock < incarnation.grace_until - INSTANT and suspected not in incarnation.reporters:
-            expected = f"node {suspected} should get {self._grace_period:.3f} s to respond, because this node was just paused"
-            self.violations.append(PROPERTY.broken(node_id, now, expected))
         waited = clock - incarnation.changed
         if (
             suspected in incarnation.members

@@ -211,6 +211,7 @@ class SimulatedNode:
 
     def _missed(self, gap: float) -> None:
         """Catch up after the node did not run for ``gap`` seconds on its own clock."""
+        self._recorder.missed(self.process, gap)
         if gap > self._pause_limit and self._listening:
             self._recorder.caught_up(self.process)
             self._drive(lambda driver, now: driver.resume(gap, now), self.now())

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import cast
 from zlib import crc32
 
@@ -11,6 +10,7 @@ from corosyncd.log.event import LogEvent
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import Configuration, ConfigurationKind, RingId
 from corosyncsim.checkers.early_suspicion import EarlySuspicions
+from corosyncsim.checkers.exclusion_deadline import ExclusionDeadlines
 from corosyncsim.checkers.ring_rules import Progress, RingRules
 from corosyncsim.kernel import Kernel
 from corosyncsim.model.knet import KnetLinks
@@ -35,8 +35,6 @@ from corosyncsim.record.mechanisms import LOGGED, Mechanism
 from corosyncsim.record.trace import Trace
 from corosyncsim.record.wiretap import BadFrame
 
-_JOIN = bytes((wiretap.JOIN,))
-
 
 class _Sender:
     """Reassembly state for a process's two streams of packed frames: ordinary and synchronisation."""
@@ -59,6 +57,7 @@ class Recorder:
         self.history = History()
         self.rules = RingRules(parameters.window_size)
         self.suspicions = EarlySuspicions(parameters)
+        self.deadlines = ExclusionDeadlines(parameters)
         self._ahead: dict[int, float] = {}
         self.trace = trace
         self._kernel = kernel
@@ -94,6 +93,7 @@ class Recorder:
         """Record the end of an incarnation."""
         self._add(process, Failed(self._next(), self._kernel.now, how))
         self.rules.ended(process.node_id)
+        self.deadlines.ended(process.node_id)
         self.trace.write(str(process), how)
 
     def note(self, process: Process | str, what: str) -> None:
@@ -106,6 +106,8 @@ class Recorder:
         self.note(process, f"{event.level}: {event.text}")
         if event.name in ("node_quarantined", "member_accused", "outsider_excluded"):
             self.suspicions.evicts(process.node_id, cast(int, event.fields["node"]))
+        if event.name == "outsider_excluded" or (event.name == "failed_to_receive" and event.fields["local"]):
+            self.deadlines.withdraws(process.node_id)
         if event.name in LOGGED:
             self.reached(LOGGED[event.name])
 
@@ -129,9 +131,14 @@ class Recorder:
         self.history.pauses.append((process, paused_at, self._kernel.now))
         self.note(process, f"resumes after {self._kernel.now - paused_at:.3f} s")
 
+    def missed(self, process: Process, gap: float) -> None:
+        """Record that a process did not run for the last ``gap`` seconds on its own clock."""
+        clock = self._clock(process)
+        self.deadlines.resumed(process.node_id, clock - gap, clock)
+
     def caught_up(self, process: Process) -> None:
         """Record that a process has detected that it was paused for a long time."""
-        self.suspicions.resumed(process.node_id, self._clock(process))
+        self.suspicions.resumed(process.node_id)
 
     def fault_injected(self, kind: str, nodes: tuple[int, ...], duration: float, text: str, link: int | None = None) -> None:
         """Record the start of a fault."""
@@ -140,6 +147,7 @@ class Recorder:
 
     def clock_jumped(self, process: Process, ahead: float) -> None:
         """Record that a node's clock is now ``ahead`` seconds ahead of simulated time."""
+        self.deadlines.jumped(process.node_id, ahead - self._ahead.get(process.node_id, 0.0))
         self._ahead[process.node_id] = ahead
 
     def _clock(self, process: Process) -> float:
@@ -149,12 +157,15 @@ class Recorder:
         """Record that a process read a datagram or a train of datagrams."""
         if len(buffer) >= wiretap.SMALLEST and buffer.startswith(wiretap.HEADER_MAGIC):
             self.suspicions.heard(process.node_id, wiretap.sender(buffer))
-        if len(buffer) > wiretap.TYPE_OFFSET and segment_size >= len(buffer) and buffer[wiretap.TYPE_OFFSET] != wiretap.JOIN:
-            return
+        now, clock = self._kernel.now, self._clock(process)
         for start in range(0, len(buffer), segment_size):
-            if buffer[start + wiretap.TYPE_OFFSET : start + wiretap.TYPE_OFFSET + 1] == _JOIN:
-                with suppress(BadFrame):
-                    self.suspicions.join_read(process.node_id, wiretap.join(buffer[start : start + segment_size]))
+            frame = buffer[start : start + segment_size]
+            try:
+                self.deadlines.read(process.node_id, frame, now, clock)
+                if frame[wiretap.TYPE_OFFSET] == wiretap.JOIN:
+                    self.suspicions.join_read(process.node_id, wiretap.join(frame))
+            except BadFrame:
+                continue
 
     def refused(self, process: Process, peer: int, offender: int) -> None:
         """Record an ICMP error for a datagram to ``peer``. ``offender`` is the peer's host, or 0 for a router."""
@@ -184,6 +195,8 @@ class Recorder:
         if configuration.kind is ConfigurationKind.REGULAR:
             self.rules.installed(ring, configuration.members)
             self.suspicions.installed(process.node_id, configuration.members)
+            times = self._kernel.now, self._clock(process)
+            self.deadlines.installed(process.node_id, ring, configuration.ring_id, configuration.members, *times)
         if self.trace.wanted:
             joined, left = list(configuration.joined), list(configuration.left)
             what = f"{configuration.kind.value} {ring} members {list(configuration.members)} joined {joined} left {left}"

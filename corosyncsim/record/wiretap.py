@@ -107,6 +107,15 @@ def mcast(frame: bytes, first: int = 0) -> Frame:
     return Frame(system_from, since(first, seq), RingId(rep, ring_seq), frame[4] == _ENCAPSULATED)
 
 
+def ring_of(frame: bytes) -> RingId:
+    """Return the ring of a multicast frame or a merge detect. Raises BadFrame."""
+    if frame[TYPE_OFFSET] == MCAST:
+        return mcast(frame).ring_id
+    if len(frame) < _HEADER.size + _MERGE.size:
+        raise BadFrame(f"merge detect of {len(frame)} bytes")
+    return RingId(*_MERGE.unpack_from(frame, _HEADER.size)[1:])
+
+
 def commit_ring_id(frame: bytes) -> RingId:
     """Return the id of the ring that a commit token forms. Raises BadFrame."""
     if len(frame) < _HEADER.size + _COMMIT.size:

@@ -54,12 +54,6 @@ def refuses_an_unlisted_node(cluster):
     return cluster[1].ring.state is State.OPERATIONAL
 
 
-def keeps_the_ring_after_a_pause(cluster):
-    cluster.now += 1.0
-    cluster[1].ring.resume_after_pause(1.0, cluster.now, lambda: None)
-    return cluster[1].ring.state is State.OPERATIONAL
-
-
 def recovers_from_a_false_sequence_number(cluster):
     cluster.run(0.3)
     token = last_token(cluster, 1)
@@ -84,7 +78,6 @@ EFFECTS = {
     "loss_adaptation": retransmits_a_token_early,
     "nodelist_check": refuses_an_unlisted_node,
     "quarantine": excludes_an_end_of_a_broken_pair,
-    "pause_grace": keeps_the_ring_after_a_pause,
     "stall_recovery": recovers_from_a_false_sequence_number,
     "token_pacing": holds_the_token_for_a_stream,
 }

@@ -1,4 +1,4 @@
-"""After a pause, a node first reads its pending frames, and does not suspect peers for their apparent silence.
+"""A pause extends no deadline, and a long one makes the queued joins stale.
 
 Source: docs/protocol/totem.md §3.4.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from corosyncd.totem.ring import State
-from corosyncd.totem.wire import OrfToken, Reason, encode_memb_join, memb_join
+from corosyncd.totem.wire import Reason, encode_memb_join, memb_join
 from tests.support.totem_cluster import formed
 from tests.unit.totem.scripted_ring import Member
 
@@ -17,24 +17,18 @@ def nothing_waits() -> None:
     """The sockets are empty."""
 
 
-def test_after_a_pause_waiting_joins_are_dropped_and_the_token_gets_a_grace() -> None:
-    cluster = formed(2)
-    cluster.run(2)
-    ring = cluster[1].ring
-    pause = cluster.parameters.token * 0.9
-    cluster.now += pause
+@pytest.mark.parametrize(("pause", "dropped", "state"), [(0.49, 0, State.GATHER), (0.51, 1, State.OPERATIONAL)])
+def test_queued_joins_are_dropped_after_half_a_token_timeout(pause, dropped, state):
+    member = Member()
+    member.now += pause
 
-    def drain() -> None:
-        ring.receive(encode_memb_join(memb_join(sender=2, ring_seq=99, proc=(2,), failed=(1,))), 0, cluster.now)
-        ring.receive(encode_memb_join(memb_join(sender=3, ring_seq=99, proc=(3,))), 0, cluster.now)
+    def join():
+        member.ring.receive(encode_memb_join(memb_join(sender=9, ring_seq=99, proc=(9,))), 0, member.now)
 
-    ring.resume_after_pause(pause, cluster.now, drain)
-    assert ring.state is State.OPERATIONAL
-    assert ring.statistics.dropped[Reason.STALE_JOIN] == 2
-    cluster[1].act()
-    assert ring.statistics.pauses == 1
-    ring.receive(encode_memb_join(memb_join(sender=3, ring_seq=99, proc=(3,))), 0, cluster.now)
-    assert ring.state is State.GATHER
+    member.ring.resume_after_pause(pause, member.now, join)
+    assert (member.ring.statistics.dropped.get(Reason.STALE_JOIN, 0), member.ring.state) == (dropped, state)
+    join()
+    assert member.ring.state is State.GATHER
 
 
 def test_short_pauses_are_logged_at_most_once_a_minute_and_long_ones_always() -> None:
@@ -52,43 +46,15 @@ def test_short_pauses_are_logged_at_most_once_a_minute_and_long_ones_always() ->
     assert ring.statistics.pauses == 3
 
 
-def test_a_node_that_was_paused_during_a_gather_does_not_suspect_the_others_for_it() -> None:
-    cluster = formed(3)
-    cluster[1].ring.force_gather(cluster.now)
-    cluster[1].act()
-    pause = cluster.parameters.consensus + 1
-    cluster.now += pause
-    ring = cluster[1].ring
-    ring.resume_after_pause(pause, cluster.now, nothing_waits)
-    cluster[1].act()
-    assert (ring.state, ring.statistics.consensus_timeouts) == (State.GATHER, 0)
-    cluster.run_until(lambda: cluster.formed((1, 2, 3)), 1.0)
-
-
-@pytest.mark.parametrize("heartbeat_failures_allowed", [0, 2])
-def test_an_overdue_token_gets_one_retransmit_interval_after_a_pause(heartbeat_failures_allowed: int) -> None:
-    member = Member(heartbeat_failures_allowed=heartbeat_failures_allowed)
-    member.now += 5.0
-    member.ring.resume_after_pause(5.0, member.now, nothing_waits)
-    member.wait(0.237)
-    assert member.ring.statistics.operational_token_lost == 0
-    member.wait(0.002)
-    assert member.ring.statistics.operational_token_lost == 1
-
-
-def test_an_overdue_consensus_gets_one_retransmit_interval_after_a_pause() -> None:
+def test_a_pause_does_not_extend_the_consensus_timeout() -> None:
     member = Member()
     member.ring.force_gather(member.now)
-    member.now += 5.0
-    member.ring.resume_after_pause(5.0, member.now, nothing_waits)
-    member.wait(0.237)
-    assert member.ring.statistics.consensus_timeouts == 0
-    member.wait(0.002)
+    member.ring.resume_after_pause(5.0, member.now + 5.0, nothing_waits)
     assert member.ring.statistics.consensus_timeouts == 1
 
 
-def test_without_pause_grace_an_overdue_token_is_lost_at_once() -> None:
-    member = Member(pause_grace=0)
+def test_a_pause_does_not_extend_the_token_timeout() -> None:
+    member = Member()
     member.ring.resume_after_pause(5.0, member.now + 5.0, nothing_waits)
     assert member.ring.state is State.GATHER
 
@@ -110,16 +76,6 @@ def resume_with_a_queued_token(member, pause):
 def test_a_token_queued_during_a_pause_does_not_renew_an_expired_timeout(pause, settings):
     member = Member(**settings)
     resume_with_a_queued_token(member, pause)
-    assert member.sent(OrfToken)
-    member.wait(0.237)
-    assert member.ring.statistics.operational_token_lost == 0
-    member.wait(0.002)
-    assert member.ring.statistics.operational_token_lost == 1
-
-
-def test_without_pause_grace_a_queued_token_does_not_save_the_ring():
-    member = Member(pause_grace=0)
-    resume_with_a_queued_token(member, 5.0)
     assert member.ring.statistics.operational_token_lost == 1
 
 
@@ -128,20 +84,6 @@ def test_a_token_queued_during_a_shorter_pause_restarts_the_whole_timeout():
     resume_with_a_queued_token(member, 0.9)
     member.wait(0.999)
     assert member.ring.state is State.OPERATIONAL
-
-
-def test_after_an_expired_timeout_only_a_full_rotation_restarts_the_whole_timeout():
-    for visits, timeout in ((1, 0.238), (2, 1.0)):
-        member = Member()
-        member.now += 5.0
-        member.ring.resume_after_pause(5.0, member.now, nothing_waits)
-        for _ in range(visits):
-            member.wait(0.2)
-            assert member.visit()
-        member.wait(timeout - 0.001)
-        assert member.ring.state is State.OPERATIONAL
-        member.wait(0.002)
-        assert member.ring.state is State.GATHER
 
 
 def test_the_next_ring_after_a_pause_starts_with_the_whole_timeout():
@@ -154,26 +96,6 @@ def test_the_next_ring_after_a_pause_starts_with_the_whole_timeout():
     cluster.run_until(lambda: ring.state is State.COMMIT, 1.0)
     ring.handle_timer(cluster.now + cluster.parameters.token * 0.9)
     assert ring.state is State.COMMIT
-
-
-def test_a_stale_token_that_waits_for_a_reload_earns_one_rotation_from_its_release():
-    member = Member()
-    member.ring.hold_token(member.now + 5.1)
-    resume_with_a_queued_token(member, 5.0)
-    assert member.wait(0.337)[0] == pytest.approx(0.1)
-    assert member.ring.statistics.operational_token_lost == 0
-    member.wait(0.002)
-    assert member.ring.statistics.operational_token_lost == 1
-
-
-@pytest.mark.parametrize(("settings", "timeout"), [({}, 0.239), ({"pause_grace": 0}, 0.0)])
-def test_a_stale_token_earns_nothing_while_it_waits(settings, timeout):
-    """It has not been validated yet, and may be a duplicate."""
-    member = Member(**settings)
-    member.ring.hold_token(member.now + 5.5)
-    resume_with_a_queued_token(member, 5.0)
-    member.wait(timeout)
-    assert member.ring.statistics.operational_token_lost == 1
 
 
 def token_lost_after(member, began):
@@ -221,9 +143,8 @@ def test_the_timeout_of_a_token_that_waits_for_a_reload_runs_from_the_reload(ret
 def test_a_reload_that_may_predate_a_pause_does_not_restart_the_timeout():
     member = Member()
     member.now += 5.0
-    member.ring.resume_after_pause(5.0, member.now, nothing_waits)
-    member.ring.hold_token(member.now + 0.5)
-    assert token_lost_after(member, member.now) == pytest.approx(0.238, abs=0.002)
+    member.ring.resume_after_pause(5.0, member.now, lambda: member.ring.hold_token(member.now + 0.5))
+    assert member.ring.statistics.operational_token_lost == 1
 
 
 def test_a_reload_delivered_while_gathering_starts_no_token_timeout():

@@ -1,0 +1,147 @@
+"""Property 29: a silent member has exactly the token timeout plus the consensus timeout, from its last fresh token.
+
+- The others do not exclude it sooner, unless it has said that it left, or Corosync would exclude it too. Corosync's consensus
+  timeout starts early when a node leaves, joins or restarts. As in Corosync, each member times the last rotation from its own
+  visit.
+- The member itself gives up the ring no later, if it hears nothing. A timeout that expires during a pause is due when the node
+  resumes.
+
+This is not a lease: a node that exchanges joins with others may keep its ring for longer. The checker uses only the frames that
+were received and the rings that were installed. Source: docs/internals/membership.md.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from math import inf
+from typing import Final
+
+from corosyncd.totem.config import TotemConfig
+from corosyncd.totem.events import RingId
+from corosyncsim.checkers.violation import Property, Violation
+from corosyncsim.record import wiretap
+from corosyncsim.record.history import Ring
+
+PROPERTY = Property(29, "exclusion deadline")
+INSTANT: Final = 1e-6
+"""Tolerance for floating-point error when comparing times, in seconds."""
+PACING: Final = 0.01
+"""Seconds by which a token's visit may follow its arrival."""
+
+
+@dataclass(slots=True)
+class _Members:
+    """What the members of one ring have received. Times are simulated time."""
+
+    nodes: tuple[int, ...]
+    token_at: dict[int, float] = field(default_factory=dict)
+    """When each node that has installed the ring last received a fresh token."""
+    responded: set[int] = field(default_factory=set)
+    """The senders of joins, leaves and exit notices."""
+    corosync_gathers_at: float = inf
+    jumped: float = 0.0
+    """Total seconds by which the members' clocks have jumped ahead."""
+
+
+@dataclass(slots=True)
+class _Node:
+    """One node in its installed ring. Times are on its own clock."""
+
+    ring_id: RingId
+    ring: _Members
+    token_due: float = inf
+    token_seq: int = -1
+    hears_others: bool = False
+    """Whether the node has received a join or a foreign frame."""
+    resumed_at: float = -inf
+    withdrawn: bool = False
+
+
+class ExclusionDeadlines:
+    """Observes received frames and installed rings, and collects ``violations``."""
+
+    def __init__(self, parameters: TotemConfig) -> None:
+        self.violations: list[Violation] = []
+        self._parameters = parameters
+        self._rings: dict[Ring, _Members] = {}
+        self._nodes: dict[int, _Node] = {}
+
+    def ended(self, node_id: int) -> None:
+        """Forget a node whose process has exited."""
+        self._nodes.pop(node_id, None)
+
+    def resumed(self, node_id: int, paused_at: float, clock: float) -> None:
+        """Record that a node did not run from ``paused_at`` until ``clock``."""
+        if (node := self._nodes.get(node_id)) is not None:
+            node.resumed_at = clock
+            if paused_at <= node.token_due:
+                node.token_due = max(node.token_due, clock)
+
+    def jumped(self, node_id: int, seconds: float) -> None:
+        """Record that a node's clock has jumped ahead, which shortens its timeouts."""
+        if (node := self._nodes.get(node_id)) is not None:
+            node.ring.jumped += seconds
+
+    def withdraws(self, node_id: int) -> None:
+        """Record that a node leaves its ring to form its own, rather than excluding the others."""
+        if (node := self._nodes.get(node_id)) is not None:
+            node.withdrawn = True
+
+    def read(self, node_id: int, frame: bytes, now: float, clock: float) -> None:
+        """Record a received frame. Raises BadFrame."""
+        node, kind = self._nodes.get(node_id), wiretap.frame_type(frame)
+        if node is None:
+            return
+        if kind == wiretap.TOKEN:
+            token = wiretap.token(frame, self._parameters.first_sequence)
+            if token.ring_id == node.ring_id and token.token_seq > node.token_seq:
+                node.token_seq = token.token_seq
+                self._renew(node_id, now, clock)
+        elif kind == wiretap.JOIN:
+            self._join(node, wiretap.join(frame), now)
+        elif kind in (wiretap.MCAST, wiretap.MERGE_DETECT) and wiretap.ring_of(frame) != node.ring_id:
+            node.hears_others = True
+            node.ring.corosync_gathers_at = min(node.ring.corosync_gathers_at, now)
+
+    def _renew(self, node_id: int, now: float, clock: float) -> None:
+        node = self._nodes[node_id]
+        if clock < node.token_due:
+            node.ring.token_at[node_id] = now
+            node.token_due = clock + self._parameters.token
+
+    def _join(self, node: _Node, join: wiretap.Join, now: float) -> None:
+        ring = node.ring
+        if join.sender in ring.nodes and join.ring_seq < node.ring_id.sequence:
+            return
+        node.hears_others = True
+        ring.responded.add(join.sender)
+        leaves = join.sender in join.failed and not join.exited
+        changes = not join.leaves and set(join.proc) != set(ring.nodes)
+        if leaves or changes or not self._parameters.early_gather_wait:
+            ring.corosync_gathers_at = min(ring.corosync_gathers_at, now)
+
+    def installed(self, node_id: int, ring: Ring, ring_id: RingId, members: tuple[int, ...], now: float, clock: float) -> None:
+        """Check the end of a node's previous ring, and record the new one."""
+        node = self._nodes.get(node_id)
+        if node is not None and len(node.ring.nodes) > 1 and not node.withdrawn:
+            self._check_not_early(node_id, node.ring, members, now)
+            self._check_not_late(node_id, node, now, clock)
+        self._nodes[node_id] = _Node(ring_id, self._rings.setdefault(ring, _Members(members)))
+        self._renew(node_id, now, clock)
+
+    def _check_not_early(self, node_id: int, ring: _Members, members: tuple[int, ...], now: float) -> None:
+        silent = set(ring.nodes).difference(members, ring.responded)
+        if not silent or len(ring.token_at) < len(ring.nodes):
+            return
+        timers = self._parameters
+        gather = min(min(ring.token_at.values()) + (timers.heartbeat or timers.token), ring.corosync_gathers_at)
+        early = gather + timers.consensus - ring.jumped - now
+        if early > INSTANT:
+            self.violations.append(PROPERTY.broken(node_id, now, f"{sorted(silent)} should have {early:.3f} s more to respond"))
+
+    def _check_not_late(self, node_id: int, node: _Node, now: float, clock: float) -> None:
+        timers = self._parameters
+        late = clock - max(node.token_due + timers.consensus, node.resumed_at)
+        # A lone node forms its ring on receiving its own join, and drops the first one after a pause.
+        if not node.hears_others and late > timers.join + timers.send_join + PACING:
+            self.violations.append(PROPERTY.broken(node_id, now, f"the ring should have been given up {late:.3f} s earlier"))
