@@ -19,7 +19,7 @@ from corosyncd.extras import needs
 with needs("daemon"):
     from corosyncsim import timeline
     from corosyncsim.injection.link_faults import draw_with_links
-    from corosyncsim.injection.mutations import NAMES, Mutant, changes, needs_links, needs_services
+    from corosyncsim.injection.mutations import FORMER_NAMES, NAMES, Mutant, changes, current_name, needs_links, needs_services
     from corosyncsim.injection.node_lists import with_mistakes
     from corosyncsim.injection.quorum_plans import with_quorum
     from corosyncsim.injection.traffic import with_traffic
@@ -54,6 +54,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command and return its exit status."""
     parser = _parser()
     options = parser.parse_args(arguments)
+    options.defect = options.defect and current_name(options.defect)
     if not options.links and (options.encrypted or (options.defect and needs_links(options.defect))):
         parser.error("--encrypted and knet defects require --links")
     if options.links and options.node_lists:
@@ -80,7 +81,9 @@ def _parser() -> argparse.ArgumentParser:
     replay.add_argument("--frames", action="store_true", help="also show every frame on the wire")
     replay.add_argument("--html", type=Path, metavar="FILE", help="draw the history as one HTML file instead of printing it")
     for command in (run, replay):
-        command.add_argument("--defect", choices=NAMES, metavar="NAME", help="inject a defect into one node: " + "; ".join(NAMES))
+        command.add_argument(
+            "--defect", choices=(*NAMES, *FORMER_NAMES), metavar="NAME", help="inject a defect into one node: " + "; ".join(NAMES)
+        )
         command.add_argument("--nodes", type=_range(2, NODES_LIMIT), default=(3, 7), metavar="FEWEST-MOST")
         command.add_argument("--minutes", type=float, default=1.0, help="simulated time with faults, per seed")
         command.add_argument(

@@ -29,8 +29,6 @@ from corosyncsim.timing import ample, timing_of
 from libcpg.session import Event
 
 PROBE_INTERVAL: Final = 0.02
-HOLD: Final = 5000
-"""The default ``totem.quarantine_hold`` in milliseconds. The daemon's default is much longer than a generated run."""
 
 
 class Cluster:
@@ -45,7 +43,7 @@ class Cluster:
         frames: bool = True,
     ) -> None:
         self.plan = plan
-        settings = {"quarantine_hold": HOLD, **({} if plan.knet is None else {"netmtu": NETMTU}), **plan.timeouts}
+        settings = {**({} if plan.knet is None else {"netmtu": NETMTU}), **plan.timeouts}
         self.parameters: TotemConfig = derive(settings, len(plan.node_ids))
         if plan.aged:
             self.parameters = replace(self.parameters, first_sequence=ageing.first_sequence(plan.seed))

@@ -66,7 +66,6 @@ def simulated_cluster() -> Iterator[MakeCluster]:
         milliseconds = round(token * 1000)
         timeouts = {"token": milliseconds, "token_coefficient": 1, "join": 50, "merge": 200}
         timeouts["consensus"] = round(CONSENSUS_FACTOR * milliseconds)
-        timeouts["quarantine_hold"] = 0  # As in a lab, a node rejoins immediately, however often it fails.
         options = Options(wait_for_all=wait_for_all)
         cluster = Cluster(Plan(seed, node_ids, timeouts, Conditions(**conditions), IDLE, False, (), 0.0, options))
         made.append(cluster)

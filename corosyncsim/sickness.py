@@ -6,7 +6,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from corosyncd.totem.config import DEFAULTS
 from corosyncd.totem.events import Queue
 from corosyncd.totem.ring import Ring
 from corosyncsim.cluster import Cluster
@@ -18,7 +17,7 @@ from corosyncsim.plan.options import KnetOptions
 from corosyncsim.record.payload import NODES_LIMIT
 
 SHORT_TIMERS: Final = {"token": 1800, "token_coefficient": 0, "token_retransmits_before_loss_const": 10}
-"""The timer settings that ``corosyncctl config new`` writes."""
+"""The timer settings of ``corosyncctl config new --timers fast``."""
 STALL: Final = 1.0
 """Seconds that a message must wait for its delay to count as a stall."""
 BLACKHOLE: Final = 500
@@ -154,10 +153,9 @@ class VotingRing:
 
             return voting
 
-        timeouts = {"quarantine_hold": DEFAULTS["quarantine_hold"], **settings}
         # Higher node ids do not fit in a message's identity field, so larger rings skip the synchronisation barrier.
         barrier = nodes < NODES_LIMIT
-        plan = Plan(seed, tuple(weights), timeouts, Conditions(delay=0.0002), _IDLE, barrier, (), 0.0)
+        plan = Plan(seed, tuple(weights), dict(settings), Conditions(delay=0.0002), _IDLE, barrier, (), 0.0)
         cluster = Cluster(replace(plan, knet=KnetOptions() if knet else None), adapt=adapt)
         cluster.start()
         cluster.run(_SETTLED)

@@ -45,7 +45,7 @@ PACKAGES = {
 DIFFERENCES: dict[str, tuple[str, ...]] = {
     **{f"corosyncd/totem/{name}.py": () for name in ("congestion", "early_gather", "loss", "pacing", "pause")},
     **{f"corosyncd/totem/{name}.py": () for name in ("connectivity", "exclusion", "node_list", "list_mismatch")},
-    **{f"corosyncd/totem/{name}.py": () for name in ("quarantine", "roll_call", "health", "health_check", "health_wire")},
+    **{f"corosyncd/totem/{name}.py": () for name in ("quarantine", "size_check", "health", "health_check", "health_wire")},
     "corosyncd/totem/gather.py": ("_accept_exit_notice",),
     "corosyncd/totem/operational.py": ("request_gather", "_can_wait", "_adapt_to_loss", "_expect_token", "token_late"),
     "corosyncd/totem/stall.py": (),

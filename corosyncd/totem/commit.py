@@ -17,9 +17,10 @@ from corosyncd.totem.state import RingState, State
 from corosyncd.totem.wire import CommitToken, Reason
 
 QUARANTINE_COUNT: Final = 1 << 16
-"""Added to the commit token's ``token_seq`` by each member that has the quarantine enabled.
+"""Subtracted from the commit token's ``token_seq`` by each member that has the quarantine enabled.
 
-Corosync only increments that field.
+Corosync only increments that field. Versions 0.6.0 to 1.0.0rc1 add this number instead, so they never count a later version as
+taking part. If they did, they would evict it for not answering their roll calls.
 """
 
 
@@ -30,8 +31,8 @@ def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
     token = fill_entry(token, wire.CommitEntry(*queue.ring_id, queue.aru, queue.high_delivered, received))
     if state.config.early_gather_wait:
         token = count_member(token)
-    if state.config.quarantine_hold:
-        token = token._replace(token_seq=token.token_seq + QUARANTINE_COUNT)
+    if state.config.quarantine:
+        token = token._replace(token_seq=(token.token_seq - QUARANTINE_COUNT) & MASK)
     token = token._replace(retrans_flg=(token.retrans_flg + 1) & MASK)
     state.new_members = token.addresses
     state.target = token.addresses[token.memb_index % len(token.addresses)]
@@ -114,7 +115,7 @@ def _enter_recovery(state: RingState, token: CommitToken, now: float) -> None:
     _send_commit_token(state, token)
     state.recovery = Recovery(state.node_id, token, state.queue, state.membership.members, state.config.first_sequence)
     state.new_members_wait = all_counted(token)
-    state.new_members_quarantine = token.token_seq // QUARANTINE_COUNT == len(token.addresses)
+    state.new_members_quarantine = (token.token_seq + QUARANTINE_COUNT * len(token.addresses)) & MASK < QUARANTINE_COUNT
     state.ordering.recover()
     state.rotation.commit_returned(now, state.config.token_retransmit)
     state.start_token_timers(now)
@@ -145,9 +146,8 @@ def install(state: RingState, recovery: Recovery, now: float) -> None:
     departed = {node: node in membership.exited for node in unannounced if not _kept_up(state, recovery.old_rings.get(node))}
     state.queue = recovery.queue
     state.queue.mark_all_delivered()
-    state.recovery, state.failed_attempts = None, 0
+    state.recovery = None
     state.ordering.operational()
-    state.quarantine.refused(membership.failed.keys() - membership.members, now)
     membership.install(members)
     state.early_gather.all_wait = state.new_members_wait
     exclusion.installed(state, members, departed, now)

@@ -60,7 +60,7 @@ DEFAULTS: Final[Mapping[str, int]] = MappingProxyType(
         "max_network_delay": 50,
         "cancel_token_hold_on_retransmit": 0,
         "netmtu": 1500,
-        "quarantine_hold": 110_000,
+        "quarantine_hold": 0,
         **dict.fromkeys(EXTENSIONS, 1),
     }
 )
@@ -68,7 +68,7 @@ DEFAULTS: Final[Mapping[str, int]] = MappingProxyType(
 DEVICE_KEY: Final = "quorum.device.model"
 """If set, ``fast_failover`` is off by default. corosync-qdevice.service restarts a crashed daemon, which then rejoins before the
 timeouts expire; an exit notice would have the node fenced instead."""
-ZERO_IS_A_VALUE: Final = ("token_warning", "token_coefficient", "quarantine_hold", *EXTENSIONS)
+ZERO_IS_A_VALUE: Final = ("token_warning", "token_coefficient", *EXTENSIONS)
 """Keys for which 0 is taken literally. For all others, 0 selects the default."""
 UNPUBLISHED: Final = ("token_coefficient", "netmtu", "quarantine_hold", *EXTENSIONS)
 """Settings that are not published, because Corosync has no ``runtime.config.totem`` key for them."""
@@ -100,7 +100,7 @@ class TotemConfig:
     nodelist_check: bool
     quarantine: bool
     quarantine_hold: float
-    """The longest hold-down, the time for which a quarantined node must stay healthy to return; 0 disables the quarantine."""
+    """The hold-down: how long a node that the timeouts have dropped repeatedly must stay healthy to return."""
     stall_recovery: bool
     token_pacing: bool
     net_mtu: int

@@ -284,19 +284,17 @@ class BrokenPairs:
         """Release each excluded node whose unreachable peers have all been absent from the ring for ``timeout`` seconds."""
         self._release({ends for ends, pair in self.pairs.items() if now >= pair.peer_absent_since + timeout}, now)
 
-    def release_without(self, gone: Collection[int], now: float) -> list[int]:
-        """Release each excluded node whose unreachable peers are all in ``gone``; return the released nodes."""
-        return self._release({ends for ends, pair in self.pairs.items() if ends.other(pair.excluded) in gone}, now)
+    def release_without(self, gone: Collection[int], now: float) -> None:
+        """Release each excluded node whose unreachable peers are all in ``gone``."""
+        self._release({ends for ends, pair in self.pairs.items() if ends.other(pair.excluded) in gone}, now)
 
-    def _release(self, obsolete: set[NodePair], now: float) -> list[int]:
+    def _release(self, obsolete: set[NodePair], now: float) -> None:
         nodes = {self.pairs[ends].excluded for ends in obsolete}
         nodes.difference_update(pair.excluded for ends, pair in self.pairs.items() if ends not in obsolete)
         records = self._quarantine.records
-        free = [node for node in sorted(nodes & self._quarantine.held()) if records[node].cause is Cause.UNREACHABLE]
-        free = [node for node in free if records[node].settled]
-        for node in free:
-            self._quarantine.release(node, Release.PEER_GONE, now)
-        return free
+        for node in sorted(nodes & self._quarantine.held()):
+            if records[node].cause is Cause.UNREACHABLE and records[node].settled:
+                self._quarantine.release(node, Release.PEER_GONE, now)
 
     def statuses(self, now: float) -> list[PairStatus]:
         """Return the status of each broken pair, and of each node that is excluded because it transmits but never responds."""

@@ -10,20 +10,16 @@ from collections.abc import Collection, Mapping, Sequence
 from math import inf
 from typing import Final
 
-from corosyncd.totem import health_wire, roll_call
 from corosyncd.totem.connectivity import NodePair, PairRecord
-from corosyncd.totem.health_wire import FAILING, Cause, Report
-from corosyncd.totem.quarantine import FIRST_HOLD
+from corosyncd.totem.health_wire import Cause
+from corosyncd.totem.quarantine import FIRST_HOLD, RECENT
+from corosyncd.totem.size_check import SizeCheck
 from corosyncd.totem.state import RingState, State
+from corosyncd.totem.timers import STOPPED
 from corosyncd.totem.wire import MembJoin, Reason
 
-IDLE_MARGIN: Final = 0.1
-"""Margin, as a fraction of the token timeout, between an idle ring's ``hold`` time and the start of a roll call."""
-INVITATION_JOINS: Final = 10
-"""Join periods for which a gather waits for a quarantined node whose vote is needed.
-
-The wait is short, since quorum may already be lost.
-"""
+LATE_ANSWER: Final = 0.5
+"""Seconds into a gather after which a member that has sent no join is reported as unresponsive."""
 ACCUSATION_JOINS: Final = 4
 """Join periods for which a member delays its reply when another member excludes it."""
 WINDOW_ROUNDS: Final = 2
@@ -45,10 +41,8 @@ def _ignores(state: RingState, node: int, now: float) -> bool:
     operational = state.memb_state is State.OPERATIONAL
     if state.health_check is not None and node not in state.membership.proc and (operational or state.effects.parked):
         return True
-    if state.quarantine.holds(node):
-        state.quarantine.records[node].heard_at = now
-        if operational:
-            state.broken_pairs.release(_round(state), now)
+    if operational and state.quarantine.holds(node):
+        state.broken_pairs.release(_round(state), now)
     return state.quarantine.holds(node)
 
 
@@ -69,7 +63,6 @@ def observe(state: RingState, join: MembJoin, now: float) -> bool:
         asked_for = set()
     elif sender != node:
         quarantine.answered(sender, _window(state), now)
-        state.invited.pop(sender, None)
         if not member and state.health_check is not None and sender in state.health_check.notice.members:
             end_health_check(state, now)
     if _ignores(state, sender, now):
@@ -104,89 +97,76 @@ def end_health_check(state: RingState, now: float) -> None:
 
 def begin_gather(state: RingState, now: float) -> None:
     """Decide which nodes the next ring excludes, and which held nodes it needs for quorum."""
-    quarantine, membership = state.quarantine, state.membership
-    running = set(membership.candidates())
-    # Count members that are already in the failed set: another member's join may have put them there just before this node would
-    # have.
-    if state.memb_state is State.OPERATIONAL:
-        running.update(set(membership.members) - membership.left_on_purpose - membership.exited)
-    if state.memb_state is not State.GATHER:
-        blame_for_token(state, running, now)
-    candidates, had_majority = membership.candidates(), quarantine.majority.held_by(membership.members)
-    needed = quarantine.review(candidates, now)
-    if had_majority and not quarantine.majority.held_by(candidates):
-        needed += state.broken_pairs.release_without(membership.failed.keys() & set(membership.members), now)
-    for node in needed:
-        if membership.add(node):
-            state.invited[node] = now + INVITATION_JOINS * state.config.join
-    for node in quarantine.held().intersection(running, membership.members):
-        # A node of a broken pair has already left its peer's ring, so there is no need to wait for it.
-        if quarantine.records[node].cause is not Cause.UNREACHABLE:
-            state.early_gather.accuse(node, now + state.config.consensus)
+    quarantine, membership, config = state.quarantine, state.membership, state.config
+    if state.memb_state is State.OPERATIONAL and quarantine.enforcing:
+        state.timers.late_answer = now + LATE_ANSWER + config.send_join
+        state.timers.size_check = now + config.token + config.consensus
+    # Wait only for a held node that the timeouts would have kept as a member. Waiting for another would prolong the quorum of a
+    # node that is cut off.
+    answering = quarantine.answering(now - config.consensus - (0.0 if state.memb_state is State.GATHER else config.token))
+    candidates = membership.candidates()
+    quarantine.review(candidates, now)
+    if quarantine.majority.held_by(membership.members) and not quarantine.majority.held_by(candidates):
+        state.broken_pairs.release_without(membership.failed.keys() & set(membership.members), now)
+    state.invited.update(node for node in sorted(answering - quarantine.held()) if membership.add(node))
     fail_unreachable(state, now)
 
 
-def blame_for_token(state: RingState, running: Collection[int], now: float) -> None:
-    """Apply the roll call's verdict, if any, when this node stops waiting for a token or commit token."""
-    blamed = verdict(state, running, now)
-    state.roll_call.forget()
-    if state.node_id in blamed:
-        state.general_fault = True
-    else:
-        state.quarantine.lost_token(blamed, now - state.config.token, now)
+def report_unresponsive(state: RingState, now: float) -> None:
+    """Count a fault for the members that keep a majority waiting. This only names them; the timeouts decide the rest."""
+    state.timers.late_answer = STOPPED
+    members = set(state.membership.candidates()).intersection(state.membership.members)
+    late = state.suspicions.never_heard(members - {state.node_id})
+    if state.memb_state is State.GATHER and state.quarantine.can_exclude(late, members):
+        for node in late:
+            state.quarantine.fault(node, Cause.UNRESPONSIVE, now)
 
 
-def verdict(state: RingState, candidates: Collection[int], now: float) -> list[int]:
-    """Return the nodes that the roll call blames, if they can be excluded. If this node is blamed, return it alone."""
-    quarantine = state.quarantine
-    blamed = state.roll_call.verdict(candidates, now)
-    if state.node_id in blamed:
-        return [state.node_id]
-    return sorted(blamed) if quarantine.can_exclude(blamed, candidates) and blamed <= quarantine.testable else []
+def apply_size_check(state: RingState, now: float) -> None:
+    """Quarantine the candidates whose large packets are lost, now that another attempt to form a ring has failed."""
+    quarantine, membership = state.quarantine, state.membership
+    culprits = state.size_check.verdict(membership.candidates())
+    if quarantine.can_exclude((*culprits, *membership.failed), membership.members):
+        for node in culprits:
+            quarantine.fault(node, Cause.STALLED, now)
+            quarantine.confine(node, now)
+            if node in membership.members:
+                state.early_gather.accuse(node, now + state.config.consensus)
 
 
 def blame(state: RingState, nodes: Collection[int], now: float) -> None:
-    """Count a fault for members that stall the ring, and quarantine those that have done so before."""
+    """Count a fault for members that stall the ring, and require the health check of those with an earlier fault."""
     quarantine, members = state.quarantine, set(state.membership.members)
     culprits = members.intersection(nodes) - {state.node_id}
     if quarantine.can_exclude(culprits.union(state.membership.failed), members):
         for node in sorted(culprits):
-            if quarantine.fault(node, Cause.STALLED, now).hold:
+            if quarantine.fault(node, Cause.STALLED, now).faults > 1:
                 quarantine.confine(node, now)
 
 
 def installed(state: RingState, members: tuple[int, ...], departed: Mapping[int, bool], now: float) -> None:
     """Update the quarantine for a newly installed ring; see ``Quarantine.installed``."""
     quarantine = state.quarantine
-    blameless = state.general_fault or not quarantine.supported
-    state.general_fault = False
+    state.size_check = SizeCheck(state.node_id)
+    state.timers.late_answer = state.timers.size_check = STOPPED
     state.invited.clear()
     state.suspicions.forget()
     state.broken_pairs.installed(members, now)
-    quarantine.installed(members, {} if blameless else departed, state.new_members_quarantine, now)
+    supported = state.new_members_quarantine and state.config.quarantine
+    quarantine.installed(members, departed if quarantine.supported else {}, supported, now)
     if state.health_check is not None and not set(members).isdisjoint(state.health_check.notice.members):
         end_health_check(state, now)
-    review(state, now)
-
-
-def review(state: RingState, now: float) -> None:
-    """Apply or suspend hold-downs after a change of the ring, the votes or the settings."""
-    quarantine, config, uptime = state.quarantine, state.config, now - state.started_at
-    quarantine.review(state.membership.members, now)
-    state.roll_call_after = max(roll_call.START, config.hold / config.token + IDLE_MARGIN) if quarantine.enforcing else inf
-    if quarantine.enforcing and uptime < quarantine.longest_hold:
-        # Tell members that have a fault record of this node that it has restarted.
-        state.effects.multicast([health_wire.encode(Report(state.node_id, uptime, FAILING))])
+    quarantine.review(members, now)
 
 
 def fail_unreachable(state: RingState, now: float, join: MembJoin | None = None) -> bool:
-    """Add quarantined, unlisted and unresponsive invited nodes to the failed set; return whether the set changed.
+    """Add quarantined and unlisted nodes to the failed set; return whether the set changed.
 
     Also add nodes that ``join`` reports as failed and that this node has never heard, even if the sender is not a member: this
     node's own consensus timeout would fail them anyway.
     """
     membership, suspected = state.membership, state.quarantine.held()
-    suspected.update(state.node_list.lacks(membership.proc), (node for node, until in state.invited.items() if until <= now))
+    suspected.update(state.node_list.lacks(membership.proc))
     trusted = join is not None and join.nodeid and state.node_id not in join.failed and join.system_from not in membership.failed
     if join is not None and trusted and state.config.quarantine:
         suspected.update(state.suspicions.never_heard(set(join.failed).difference(membership.members)))
@@ -195,7 +175,7 @@ def fail_unreachable(state: RingState, now: float, join: MembJoin | None = None)
 
 def report_silent(state: RingState, silent: Sequence[int], now: float) -> None:
     """Record the nodes that missed the consensus timeout, unless this node is itself quarantined."""
-    if not state.config.quarantine or now < state.noticed_at + state.config.quarantine_hold:
+    if not state.config.quarantine or now < state.noticed_at + RECENT:
         return
     suspicions = state.suspicions
     outsiders = [node for node in silent if node not in state.membership.members]

@@ -33,7 +33,6 @@ A short wait is enough, because the other members continue without the node as s
 GOLDEN_RATIO: Final = 0x9E3779B1
 """The golden ratio's fractional part times 2**32. Its multiples are evenly distributed modulo 2**32."""
 
-_ATTEMPT_FAILED: Final = (GatherReason.TOKEN_LOST_COMMIT, GatherReason.TOKEN_LOST_RECOVERY, GatherReason.STANDSTILL)
 _SENDER: Final = slice(wire.MEMB_JOIN.offsets["system_from"], wire.MEMB_JOIN.offsets["system_from"] + 4)
 
 
@@ -48,7 +47,8 @@ def enter_gather(state: RingState, reason: GatherReason, now: float, cause: Memb
     elif state.ring_id.sequence > state.membership.ring_sequence_max:
         # The failed ring had an implausible sequence number. Forget it, or all later rings would be rejected as older.
         state.ring_id = RingId(0, state.membership.ring_sequence_max)
-    state.failed_attempts += state.memb_state is not State.OPERATIONAL and reason in _ATTEMPT_FAILED
+    if state.memb_state in (State.COMMIT, State.RECOVERY) or reason is GatherReason.CONSENSUS_TIMEOUT_EXPIRED:
+        exclusion.apply_size_check(state, now)
     state.recovery = None
     state.membership.restart()
     exclusion.begin_gather(state, now)
@@ -257,8 +257,8 @@ def join_forming(state: RingState, frame: bytes, swapped: bool, now: float) -> N
 def expire_consensus(state: RingState, reason: GatherReason, now: float) -> None:
     """Handle the consensus timeout, or the token timeout in GATHER."""
     membership = state.membership
-    silent = membership.silent()
-    if not membership.failed_to_receive and state.early_gather.delays_consensus(silent, membership.members, now):
+    silent, awaited = membership.silent(), (*membership.members, *state.invited)
+    if not membership.failed_to_receive and state.early_gather.delays_consensus(silent, awaited, now):
         state.timers.consensus = state.early_gather.deadline
         return
     state.statistics.consensus_timeouts += 1
@@ -305,7 +305,6 @@ def lose_token(state: RingState, now: float) -> None:
         enter_gather(state, GatherReason.TOKEN_LOST_OPERATIONAL, now)
     elif state.memb_state is State.GATHER:
         statistics.gather_token_lost += 1
-        exclusion.blame_for_token(state, state.membership.candidates(), now)
         expire_consensus(state, GatherReason.CONSENSUS_TIMEOUT_EXPIRED, now)
     elif state.memb_state is State.COMMIT:
         statistics.commit_token_lost += 1

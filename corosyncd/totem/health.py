@@ -1,17 +1,16 @@
-"""The quarantine's own traffic: roll calls, the members' notices, and a quarantined node's probes and reports.
+"""The quarantine's own traffic: the members' notices and probes, and a quarantined node's probes and reports.
 
 See docs/internals/quarantine.md.
 """
 
 from __future__ import annotations
 
-from math import inf
 from typing import Final
 
 from corosyncd.totem import exclusion, health_wire, operational
 from corosyncd.totem.gather import enter_gather
 from corosyncd.totem.health_check import LARGEST_PROBE, NOTICE_LIFETIME, TICK, HealthCheck
-from corosyncd.totem.health_wire import FAILING, Beacon, Cause, Notice, Probe, Report
+from corosyncd.totem.health_wire import FAILING, Cause, Notice, Probe, Report
 from corosyncd.totem.membership import GatherReason
 from corosyncd.totem.quarantine import QuarantineStatus, Record, Release
 from corosyncd.totem.state import RingState, State
@@ -38,46 +37,16 @@ def _receive(state: RingState, content: bytes, now: float) -> None:
     sender, nodes = frame.sender, state.node_list
     if sender in (0, state.node_id) or nodes.source not in (0, sender) or nodes.lacks((sender,)):
         state.statistics.drop(Reason.NODE_LIST)
-    elif isinstance(frame, Beacon):
-        _beacon(state, frame, now)
     elif isinstance(frame, Probe):
         _probe(state, frame, now)
     elif isinstance(frame, Report):
         state.quarantine.reported(frame, now)
+    elif state.drop_joins:
+        state.statistics.drop(Reason.STALE_JOIN)
     elif frame.node == state.node_id:
         _own_notice(state, frame, now)
     else:
         _notice(state, frame, now)
-
-
-# Roll calls, which find the node that delays the token
-
-
-def token_overdue(state: RingState, now: float) -> None:
-    """Start or extend a roll call because the token is overdue."""
-    state.timers.overdue = STOPPED
-    state.roll_call.begin(inf, state.config.token, len(state.stored_token) if state.tests_packet_size() else 0, now)
-    send_beacon(state, now, padded=False)  # The others must take part even if this node's large packets are lost.
-
-
-def send_beacon(state: RingState, now: float, *, padded: bool = True) -> None:
-    """Send this node's next beacon, and evaluate the roll call when its verdict is due."""
-    beacon = state.roll_call.beacon(state.membership.candidates(), now)
-    state.effects.multicast([health_wire.encode(beacon).ljust(beacon.token_size if padded else 0, b"\0")])
-    state.timers.beacon = state.roll_call.next_beacon(now)
-    if now >= state.roll_call.verdict_at and state.memb_state is State.OPERATIONAL:
-        blamed = exclusion.verdict(state, state.membership.members, now)
-        lossy = [node for node in blamed if node != state.node_id and not state.roll_call.fell_silent(node, now)]
-        state.quarantine.lossy(lossy, now)
-
-
-def _beacon(state: RingState, beacon: Beacon, now: float) -> None:
-    if beacon.sender not in state.membership.proc:
-        return
-    starts = beacon.left > 0.0 and state.roll_call.begin(beacon.left, state.config.token, beacon.token_size, now)
-    state.roll_call.heard(beacon, now)
-    if starts or (beacon.left > 0.0 and state.timers.beacon == STOPPED):
-        send_beacon(state, now)
 
 
 # Functions that run on the ring's members
@@ -87,30 +56,22 @@ def tick(state: RingState, now: float) -> None:
     """Send the notices and probes that are due, and expire holds."""
     quarantine, timers = state.quarantine, state.timers
     quarantine.expire(now)
-    _evict(state, now)
     _announce(state)
     _check_health(state, now)
-    pending = any(record.held or record.evict_at != inf for record in quarantine.records.values())
-    timers.quarantine = now + TICK if pending or quarantine.released else STOPPED
+    held = sorted(quarantine.held())
+    for node in held if quarantine.enforcing else ():
+        _send_probe(state, node, SMALL_PROBE)  # The echo shows whether to wait for the node if its vote is needed.
+    timers.quarantine = now + TICK if held or quarantine.released else STOPPED
     if state.health_check is not None:
         timers.quarantine = min(timers.quarantine, state.health_check.due)
 
 
-def _evict(state: RingState, now: float) -> None:
-    """Quarantine the members that are still in the ring despite a repeated fault, and re-form the ring without them.
-
-    Such members either lose packets or restarted before the ring was re-formed.
-    """
-    quarantine, members = state.quarantine, state.membership.members
-    due = [node for node, record in quarantine.records.items() if record.evict_at <= now]
-    if not due or state.memb_state is not State.OPERATIONAL:
-        return
-    for node in due:
-        quarantine.records[node].evict_at = inf
-    if quarantine.can_exclude(due, members) and not set(due).isdisjoint(members):
-        for node in due:
-            quarantine.confine(node, now)
-        enter_gather(state, GatherReason.QUARANTINE, now)
+def check_sizes(state: RingState, now: float) -> None:
+    """Probe the candidates, because no ring has formed within the timeouts."""
+    state.timers.size_check = now + TICK
+    for node in state.size_check.probe(state.membership.candidates()):
+        _send_probe(state, node, SMALL_PROBE)
+        _send_probe(state, node, _full_size(state))
 
 
 def _announce(state: RingState) -> None:
@@ -122,7 +83,7 @@ def _announce(state: RingState) -> None:
         notices += [(node, record) for node, record in quarantine.records.items() if record.held and (regular or record.announce)]
     for node, record in notices:
         record.announce = False
-        facts = (record.held, record.cause, record.peer, record.faults, record.restarted, record.hold)
+        facts = (record.held, record.cause, record.peer, record.faults, record.hold)
         notice = Notice(state.node_id, state.queue.ring_id.sequence, node, *facts, members)
         state.effects.multicast([health_wire.encode(notice)])
 
@@ -169,8 +130,11 @@ def _own_notice(state: RingState, notice: Notice, now: float) -> None:
             if operating:
                 enter_gather(state, GatherReason.QUARANTINE, now)  # The members would otherwise wait for a merge detect.
         return
-    member = notice.sender in members
-    outdated = notice.ring_sequence < state.queue.ring_id.sequence if member else state.quarantine.majority.held_by(members)
+    sequence = state.queue.ring_id.sequence
+    if notice.sender in members:
+        outdated = notice.ring_sequence < sequence
+    else:
+        outdated = notice.ring_sequence <= sequence and state.quarantine.majority.held_by(members)
     if outdated or not state.config.quarantine or not notice.members or state.node_id in notice.members:
         return
     if state.node_list.lacks(notice.members):
@@ -187,13 +151,23 @@ def _own_notice(state: RingState, notice: Notice, now: float) -> None:
             seconds=notice.hold,
         )
     state.health_check.notice, state.noticed_at = notice, now
-    if operating and len(members) > 1:
-        # The members wait until this node has left their ring. This node also separates from other non-members. Otherwise it
-        # would propose them after its readmission, and be excluded again if they are quarantined.
-        outsiders = sorted(set(members).difference(notice.members, (state.node_id,)))
-        for outsider in outsiders:
-            state.effects.logger.debug("outsider_excluded", node=outsider)
-        state.membership.add_failed(set(outsiders))
+    if notice.sender in members and notice.ring_sequence == sequence:
+        if operating:
+            enter_gather(state, GatherReason.QUARANTINE, now)  # The members are still gathering, and wait for this node's join.
+    elif len(members) > 1:
+        _give_up_ring(state, now)
+
+
+def _give_up_ring(state: RingState, now: float) -> None:
+    """Form a ring of one immediately, which ends this node's quorum: the members have continued without it, and ignore its joins.
+
+    Other non-members are left too. Otherwise this node would propose them after its readmission, although they may be held.
+    """
+    others = [node for node in state.membership.candidates() if node != state.node_id]
+    for node in others:
+        state.effects.logger.debug("outsider_excluded", node=node)
+    state.early_gather.accused.clear()
+    if state.membership.add_failed(others):
         enter_gather(state, GatherReason.QUARANTINE, now)
 
 
@@ -219,7 +193,10 @@ def _probe(state: RingState, probe: Probe, now: float) -> None:
     check = state.health_check
     if not probe.echo:
         state.effects.unicast(probe.sender, health_wire.encode(Probe(state.node_id, True, min(probe.size, LARGEST_PROBE))))
-    elif check is not None:
+    elif check is None:
+        state.quarantine.echoed(probe.sender, now)
+        state.size_check.echoed(probe.sender, probe.size > SMALL_PROBE)
+    else:
         failing = check.healthy(now) == FAILING
         if check.echoed(probe.sender, probe.size > SMALL_PROBE, now):
             _send_probe(state, check.target, _full_size(state))

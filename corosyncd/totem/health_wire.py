@@ -1,4 +1,4 @@
-"""The quarantine's frames: beacons, notices, reports and probes.
+"""The quarantine's frames: notices, reports and probes.
 
 Each is a token hold cancel for ring 0.0 with extra fields appended, which Corosync and earlier releases of corosyncd ignore.
 The layout is in docs/internals/quarantine.md.
@@ -24,29 +24,13 @@ class Cause(IntEnum):
     DEPARTED = 1
     """The node left without notice."""
     UNRESPONSIVE = 2
-    """The token was lost while the node missed a roll call."""
+    """The other members had to wait for the node in a gather."""
     STALLED = 3
-    """Frames to or from the node were lost, or it did not finish a synchronisation."""
+    """Frames to or from the node were lost."""
     UNREACHABLE = 4
     """The node and one member cannot reach each other."""
     SILENT = 5
     """The node transmits, but never responds."""
-
-
-class Beacon(NamedTuple):
-    """The frame that each node multicasts periodically during a roll call."""
-
-    sender: int
-    left: float
-    """Seconds for which the roll call continues."""
-    ready: bool
-    """Whether the sender has listened for long enough to fill ``unheard``."""
-    token_size: int
-    """The size in bytes of the late token.
-
-    Beacons are padded to this size, so that a node that loses packets of that size fails the roll call too.
-    """
-    unheard: tuple[int, ...]
 
 
 class Notice(NamedTuple):
@@ -59,7 +43,6 @@ class Notice(NamedTuple):
     cause: Cause
     peer: int
     faults: int
-    restarted: bool
     hold: float
     members: tuple[int, ...]
 
@@ -69,6 +52,7 @@ class Report(NamedTuple):
 
     sender: int
     uptime: float
+    """Versions up to 1.0.0rc1 end a hold-down when this shows a restart, as for an upgrade."""
     healthy: float
 
 
@@ -80,13 +64,13 @@ class Probe(NamedTuple):
     size: int
 
 
-HealthFrame = Beacon | Notice | Report | Probe
+HealthFrame = Notice | Report | Probe
 
 _KIND_AT: Final[int] = TOKEN_HOLD_CANCEL.size
 _RING_AT: Final[int] = TOKEN_HOLD_CANCEL.offsets["ring_representative"]
 _NO_RING: Final = bytes(_KIND_AT - _RING_AT)
-_BEACON, _NOTICE, _REPORT, _PROBE = 1, 2, 3, 4
-_FIELDS: Final = {_BEACON: Struct("<i?HH"), _NOTICE: Struct("<QI?BIH?iH"), _REPORT: Struct("<ii"), _PROBE: Struct("<?")}
+_NOTICE, _REPORT, _PROBE = 2, 3, 4
+_FIELDS: Final = {_NOTICE: Struct("<QI?BIHxiH"), _REPORT: Struct("<ii"), _PROBE: Struct("<?")}
 """The layout of each kind of frame. Times are in milliseconds, and a final ``H`` is the number of node ids that follow."""
 
 
@@ -98,10 +82,8 @@ def is_health_frame(frame: bytes) -> bool:
 def encode(frame: HealthFrame) -> bytes:
     """Serialise a health frame."""
     match frame:
-        case Beacon(sender, left, ready, token_size, unheard):
-            return _pack(sender, _BEACON, (_milliseconds(left), ready, token_size, len(unheard)), unheard)
         case Notice():
-            fields = (*frame[1:6], min(frame.faults, 0xFFFF), frame.restarted, _milliseconds(frame.hold), len(frame.members))
+            fields = (*frame[1:6], min(frame.faults, 0xFFFF), _milliseconds(frame.hold), len(frame.members))
             return _pack(frame.sender, _NOTICE, fields, frame.members)
         case Report(sender, uptime, healthy):
             return _pack(sender, _REPORT, (_milliseconds(uptime), _milliseconds(healthy)))
@@ -124,12 +106,10 @@ def decode(frame: bytes) -> HealthFrame:
     if kind == _REPORT:
         return Report(sender, fields[0] / 1000, fields[1] / 1000)
     nodes = _nodes(frame, end, fields[-1])
-    if kind == _BEACON:
-        return Beacon(sender, fields[0] / 1000, fields[1], fields[2], nodes)
-    sequence, node, held, cause, peer, faults, restarted, hold, _ = fields
+    sequence, node, held, cause, peer, faults, hold, _ = fields
     if cause not in tuple(Cause):
         raise MalformedFrame(Reason.TYPE)
-    return Notice(sender, sequence, node, held, Cause(cause), peer, faults, restarted, max(hold, 0) / 1000, nodes)
+    return Notice(sender, sequence, node, held, Cause(cause), peer, faults, max(hold, 0) / 1000, nodes)
 
 
 def _milliseconds(seconds: float) -> int:

@@ -254,7 +254,7 @@ class Ring:
             operational.request_gather(self._state, now)
 
     def set_majority(self, votes: Mapping[int, int], needed: int, now: float) -> None:
-        """Set the nodes' votes and the strict majority ``needed`` (0 if inquorate), on which hold-downs depend."""
+        """Set the nodes' votes and the strict majority ``needed`` (0 if inquorate), on which the quarantine depends."""
         state = self._state
         state.quarantine.majority = Majority(votes, needed)
         if self._nodes:
@@ -269,7 +269,7 @@ class Ring:
     def _review(self, now: float) -> None:
         self._now = now
         if self._state.memb_state is State.OPERATIONAL:  # In other states, the gather reviews the quarantined nodes itself.
-            exclusion.review(self._state, now)
+            self._state.quarantine.review(self.members, now)
 
     def set_nodes(self, addresses: Mapping[int, str], now: float) -> None:
         """Set the node list, mapping ids to addresses and including this node. Until the first call, any node may join."""
@@ -291,11 +291,12 @@ class Ring:
         state.config = state.ordering.config = replace(config, net_mtu=state.config.net_mtu)
         if config.nodelist_check != previous.nodelist_check:
             self.set_nodes(self._nodes, self._now)
-        state.quarantine.limit_holds(config.quarantine_hold)
+        state.quarantine.set_hold_down(config.quarantine_hold)
         if previous.quarantine and not config.quarantine:
             for node in state.quarantine.held():
                 state.quarantine.release(node, Release.OPERATOR, self._now)
             state.quarantine.records.clear()
+            state.quarantine.supported = False
             state.broken_pairs = BrokenPairs(state.node_id, state.quarantine)
         self._review(self._now)
         if not config.heartbeat:
@@ -476,10 +477,10 @@ def _expire(state: RingState, now: float) -> None:
         operational.warn_of_token(state, now)
     if timers.list_retry <= now and list_mismatch.retry(state) and state.memb_state is State.OPERATIONAL:
         gather.enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
-    if timers.beacon <= now:
-        health.send_beacon(state, now)
-    if timers.overdue <= now:
-        health.token_overdue(state, now)
+    if timers.late_answer <= now:
+        exclusion.report_unresponsive(state, now)
+    if timers.size_check <= now:
+        health.check_sizes(state, now)
     if timers.quarantine <= now:
         health.tick(state, now)
     if timers.consensus <= now:

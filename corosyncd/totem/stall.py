@@ -5,7 +5,6 @@ See docs/internals/membership.md, "Stalled rings".
 
 from __future__ import annotations
 
-from math import inf
 from typing import Final
 
 from corosyncd.totem.events import Queue
@@ -15,7 +14,6 @@ from corosyncd.totem.membership import GatherReason
 from corosyncd.totem.ordering import SortQueue
 from corosyncd.totem.sequence import MASK
 from corosyncd.totem.state import RingState
-from corosyncd.totem.timers import STOPPED
 from corosyncd.totem.wire import OrfToken, RetransmitRequest
 
 STANDSTILL_VISITS: Final = 5
@@ -69,11 +67,6 @@ def _handle_standstill(state: RingState, token: OrfToken, queue: SortQueue, now:
     timeout = config.token if lacks else BLOCKED_FACTOR * config.token
     if ordering.standstill <= config.miss_count_const + STANDSTILL_VISITS:
         return False
-    if lacks and state.recovery is not None and state.tests_packet_size() and state.timers.beacon == STOPPED:
-        # Start a roll call with full-size beacons, which shows the node whose large packets are lost, even if they are lost in
-        # both directions. The next gather applies the verdict.
-        state.roll_call.begin(inf, config.token, config.full_frame_size, now)
-        state.timers.beacon = now
     missing = RetransmitRequest(*queue.ring_id, (queue.aru + 1) & MASK)
     # Act early on a fast ring, where fail_recv_const would otherwise be reached first and the faulty sender's healthy successor
     # would be quarantined.

@@ -28,7 +28,7 @@ from corosyncd.totem.pacing import Pacing
 from corosyncd.totem.packing import Packer
 from corosyncd.totem.quarantine import Quarantine
 from corosyncd.totem.recovery import Recovery
-from corosyncd.totem.roll_call import RollCall
+from corosyncd.totem.size_check import SizeCheck
 from corosyncd.totem.statistics import Statistics
 from corosyncd.totem.timers import STOPPED, Timers
 
@@ -62,13 +62,9 @@ class RingState:
     suspicions: Suspicions = field(init=False)
     broken_pairs: BrokenPairs = field(init=False)
     quarantine: Quarantine = field(init=False)
-    roll_call: RollCall = field(init=False)
-    roll_call_after: float = inf
-    """Fraction of the token timeout after which a roll call starts; infinite unless hold-downs are enforced."""
-    general_fault: bool = False
-    """Whether a roll call since the last ring blamed this node. Other nodes' departures then do not count as faults."""
-    invited: dict[int, float] = field(default_factory=dict)
-    """Released nodes that this gather needs for quorum, with their deadlines for responding."""
+    size_check: SizeCheck = field(init=False)
+    invited: set[int] = field(default_factory=set)
+    """Released nodes that this gather needs for quorum. They get as long to respond as a member."""
     health_check: HealthCheck | None = None
     """Present while this node is quarantined."""
     noticed_at: float = -inf
@@ -99,8 +95,6 @@ class RingState:
     """The members of the ring being formed."""
     recent_rings: deque[RingId] = field(default_factory=lambda: deque(maxlen=8))
     """The latest rings for which this node has entered COMMIT, whether or not they were installed."""
-    failed_attempts: int = 0
-    """Rings since the last installation that lost their token or stalled while being formed."""
     new_members_wait: bool = False
     """``EarlyGather.all_wait`` for the ring being formed."""
     new_members_quarantine: bool = False
@@ -147,18 +141,11 @@ class RingState:
         self.suspicions = Suspicions(node_id)
         self.quarantine = Quarantine(config.quarantine_hold, self.timers, self.effects.logger)
         self.broken_pairs = BrokenPairs(node_id, self.quarantine)
-        self.roll_call = RollCall(node_id)
+        self.size_check = SizeCheck(node_id)
         self.diagnostics = Diagnostics(node_id, self.effects)
         self.frame_sizer = FrameSizer(config.net_mtu)
         self.node_list = NodeList(node_id)
         self.queue = SortQueue(self.ring_id, (node_id,), node_id, config.first_sequence)
-
-    def tests_packet_size(self) -> bool:
-        """Return whether to pad beacons to full size.
-
-        Padding can congest a link, so it is used only in every third attempt to form a ring.
-        """
-        return self.quarantine.enforcing and self.failed_attempts % 3 == 1
 
     def send_stored_token(self) -> None:
         """Send or retransmit the stored token. The receiver drops a duplicate by its ``token_seq``."""
@@ -169,7 +156,6 @@ class RingState:
         """Restart the token timeout and the related timers."""
         timers, config = self.timers, self.config
         timers.token = now + config.token
-        timers.overdue = now + config.token * self.roll_call_after
         timers.late = STOPPED
         timers.retransmit = now + config.token_retransmit
         if config.token_warning:

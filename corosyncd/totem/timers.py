@@ -42,22 +42,22 @@ class Timers:
     """Fails the nodes that have not reached consensus."""
     list_retry: float = STOPPED
     """Makes another attempt to form a ring with the nodes that were excluded for a node list mismatch."""
-    overdue: float = STOPPED
-    """Starts a roll call for an overdue token."""
-    beacon: float = STOPPED
-    """Sends the next beacon of a roll call."""
+    late_answer: float = STOPPED
+    """Reports the members that have not responded to a gather."""
+    size_check: float = STOPPED
+    """Probes the candidates of a ring that does not form."""
     quarantine: float = STOPPED
     """Sends quarantine notices and probes, and expires holds."""
 
     def stop_all(self) -> None:
         """Stop every timer."""
-        self.list_retry = self.beacon = self.quarantine = STOPPED
+        self.list_retry = self.late_answer = self.size_check = self.quarantine = STOPPED
         self.stop_ring()
         self.stop_gather()
 
     def stop_ring(self) -> None:
         """Stop the timers that belong to token rotation."""
-        self.token = self.warning = self.retransmit = self.heartbeat = self.overdue = STOPPED
+        self.token = self.warning = self.retransmit = self.heartbeat = STOPPED
         self.late = self.hold = self.forward = self.pace = self.merge = STOPPED
 
     def stop_gather(self) -> None:
@@ -70,5 +70,5 @@ class Timers:
         loss = min(min(self.token, self.warning), min(self.retransmit, self.heartbeat))
         rest = min(min(self.hold, self.forward), min(self.merge, self.late))
         gather = min(min(self.join, self.send_join), min(self.consensus, self.list_retry))
-        health = min(min(self.overdue, self.beacon), self.quarantine)
+        health = min(min(self.late_answer, self.size_check), self.quarantine)
         return min(min(loss, rest), min(gather, min(self.pace, health)))

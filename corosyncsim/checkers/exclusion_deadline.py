@@ -62,6 +62,8 @@ class ExclusionDeadlines:
 
     def __init__(self, parameters: TotemConfig) -> None:
         self.violations: list[Violation] = []
+        self.odd_nodes: set[int] = set()
+        """Nodes with a wrong node list, which neither wait nor are waited for."""
         self._parameters = parameters
         self._rings: dict[Ring, _Members] = {}
         self._nodes: dict[int, _Node] = {}
@@ -96,16 +98,17 @@ class ExclusionDeadlines:
             token = wiretap.token(frame, self._parameters.first_sequence)
             if token.ring_id == node.ring_id and token.token_seq > node.token_seq:
                 node.token_seq = token.token_seq
-                self._renew(node_id, now, clock)
+                self.renew(node_id, now, clock)
         elif kind == wiretap.JOIN:
             self._join(node, wiretap.join(frame), now)
         elif kind in (wiretap.MCAST, wiretap.MERGE_DETECT) and wiretap.ring_of(frame) != node.ring_id:
             node.hears_others = True
             node.ring.corosync_gathers_at = min(node.ring.corosync_gathers_at, now)
 
-    def _renew(self, node_id: int, now: float, clock: float) -> None:
-        node = self._nodes[node_id]
-        if clock < node.token_due:
+    def renew(self, node_id: int, now: float, clock: float) -> None:
+        """Record a fresh token, or a reload, which takes the token's place on every member while the token waits."""
+        node = self._nodes.get(node_id)
+        if node is not None and clock < node.token_due:
             node.ring.token_at[node_id] = now
             node.token_due = clock + self._parameters.token
 
@@ -123,14 +126,14 @@ class ExclusionDeadlines:
     def installed(self, node_id: int, ring: Ring, ring_id: RingId, members: tuple[int, ...], now: float, clock: float) -> None:
         """Check the end of a node's previous ring, and record the new one."""
         node = self._nodes.get(node_id)
-        if node is not None and len(node.ring.nodes) > 1 and not node.withdrawn:
+        if node is not None and len(node.ring.nodes) > 1 and not node.withdrawn and node_id not in self.odd_nodes:
             self._check_not_early(node_id, node.ring, members, now)
             self._check_not_late(node_id, node, now, clock)
         self._nodes[node_id] = _Node(ring_id, self._rings.setdefault(ring, _Members(members)))
-        self._renew(node_id, now, clock)
+        self.renew(node_id, now, clock)
 
     def _check_not_early(self, node_id: int, ring: _Members, members: tuple[int, ...], now: float) -> None:
-        silent = set(ring.nodes).difference(members, ring.responded)
+        silent = set(ring.nodes).difference(members, ring.responded, self.odd_nodes)
         if not silent or len(ring.token_at) < len(ring.nodes):
             return
         timers = self._parameters

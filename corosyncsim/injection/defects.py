@@ -281,7 +281,7 @@ class LosesSubmissions(Mutation):
 
 
 class IgnoresPauses(Mutation):
-    """Ignores pauses of its own process, and so treats the other nodes as failed after a pause."""
+    """Ignores pauses of its own process, so that a queued token renews a timeout that has expired."""
 
     def notices_pauses(self) -> bool:
         return False
@@ -347,6 +347,14 @@ class ForgivesBrokenPairs(Mutation):
     def patch(self, core: RingCore) -> None:
         if isinstance(core, Ring):
             core._state.broken_pairs = BrokenPairs(core.node_id, core._state.quarantine)
+
+
+class SkipsEarlyGatherWait(Mutation):
+    """Fails a silent member after the consensus timeout alone, even if the gather began before the token timeout."""
+
+    def patch(self, core: RingCore) -> None:
+        if isinstance(core, Ring) and core.state is State.GATHER:
+            core._state.early_gather.all_wait = False
 
 
 class HastyRelease(Mutation):
@@ -434,7 +442,8 @@ DEFECTS: Final[dict[str, Defect]] = {
         Defect("suspect at the first refusal", 23, lambda _: TrustsIcmp(1)),
         Defect("suspect again at once", 23, lambda _: TrustsIcmp(1, repeatedly=True)),
         Defect("suspect by refusals while gathering", 23, lambda _: TrustsIcmp(3, State.GATHER)),
-        Defect("take no notice of a pause", 23, lambda _: IgnoresPauses()),
+        Defect("take no notice of a pause", 29, lambda _: IgnoresPauses()),
+        Defect("time out from the start of an early gather", 29, lambda _: SkipsEarlyGatherWait()),
     )
 }
 """The ring's defects by name."""

@@ -30,7 +30,8 @@ class OddNodes:
     def __init__(self, cluster: World, make: Callable[[int, Recorder, Callable[[SimulatedNode, RingCore], Bare]], SimulatedNode]):
         """``make`` builds a node from its host number, its recorder and a factory for its ring user."""
         plan = cluster.plan
-        cluster.recorder.suspicions.odd_nodes.update(mistake.host for mistake in plan.mistakes)
+        for checker in (cluster.recorder.suspicions, cluster.recorder.deadlines):
+            checker.odd_nodes.update(mistake.host for mistake in plan.mistakes)
         self._cluster = cluster
         self._bare: dict[int, Bare] = {}
         self._recorders: dict[int, Recorder] = {}

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Protocol
 
 from corosyncd.engines.cfg.engine import CfgEngine
+from corosyncd.engines.cfg.wire import Function
 from corosyncd.engines.cmap.engine import CmapEngine
 from corosyncd.engines.cpg.engine import CpgEngine
 from corosyncd.engines.engine import Engine
@@ -44,6 +45,7 @@ from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import NO_RING, Configuration, ConfigurationKind, Group, Queue, RingId
 from corosyncd.totem.packing import GROUP_HEADERS
 from corosyncd.totem.ring import Ring
+from corosyncsim.checkers.exclusion_deadline import ExclusionDeadlines
 from corosyncsim.kernel import Kernel
 from corosyncsim.model.knet import salts
 from corosyncsim.model.node import Power, SimulatedNode
@@ -155,6 +157,7 @@ class StackOwner(Protocol):
     journal: Journal
     mechanisms: set[Mechanism]
     rounds: RoundWatch
+    deadlines: ExclusionDeadlines
     addresses: Mapping[int, str]
     engine: Callable[[int, type[Engine]], type[Engine]]
 
@@ -212,6 +215,12 @@ class Stack:
             self.key_change = CryptoKeyChange(node.now, random, core, node.links.knet, self.key_file, self.executive.state.logger)
         self._wait = ReloadWait(node.now, core) if isinstance(core, Ring) else None
         self.executive.router.watchers["cfg"] = [each.delivered for each in (self._wait, self.key_change) if each is not None]
+
+        def record_reload(source: int, function: int, message: bytes) -> None:
+            if function == Function.RELOAD_CONFIG:
+                services.deadlines.renew(node.node_id, services.kernel.now, node.now())
+
+        self.executive.router.watchers["cfg"].append(record_reload)
 
     # Called by the driver: see RingUser.
 

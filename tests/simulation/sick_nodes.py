@@ -24,9 +24,11 @@ from corosyncsim.cluster import Cluster
 from corosyncsim.model.node import Power
 from corosyncsim.sickness import SHORT_TIMERS, Fault, VotingRing
 
-LONGEST_HOLD: Final = 40.0
-"""``totem.quarantine_hold``, in seconds: long enough to grow, and short enough to keep the runs cheap."""
-SETTINGS: Final = {**SHORT_TIMERS, "seqno_unchanged_const": 3, "quarantine_hold": int(LONGEST_HOLD * 1000)}
+HOLD_DOWN: Final = 30.0
+"""``totem.quarantine_hold`` of even seeds, in seconds. Odd seeds have the default, which is none."""
+SETTINGS: Final = {**SHORT_TIMERS, "seqno_unchanged_const": 3}
+SURVIVED: Final = 3.5
+"""Seconds of an outage or a pause that these timers tolerate."""
 SAMPLE: Final = 0.25
 SETTLING: Final = 15.0
 """Seconds after a fault begins or ends in which rings may still be re-forming."""
@@ -105,7 +107,9 @@ class Run:
 
     def __init__(self, scenario: Scenario) -> None:
         self.scenario = scenario
-        self.ring = VotingRing.form(len(scenario.votes), SETTINGS, seed=scenario.seed, votes=scenario.votes)
+        self.hold_down = 0.0 if scenario.seed % 2 else HOLD_DOWN
+        settings = SETTINGS | {"quarantine_hold": int(self.hold_down * 1000)}
+        self.ring = VotingRing.form(len(scenario.votes), settings, seed=scenario.seed, votes=scenario.votes)
         self.cluster = self.ring.cluster
         self.broken: dict[str, str] = {}
         self.ever_held = False
@@ -122,7 +126,7 @@ class Run:
             self.cluster.kernel.at(self._began + begins, fault, self.cluster, node, True)
             self.cluster.kernel.at(self._began + ends, fault, self.cluster, node, False)
         repaired = max(episode.ends for episode in self.scenario.episodes)
-        for sample in range(int((repaired + LONGEST_HOLD + SETTLING) / SAMPLE)):
+        for sample in range(int((repaired + self.hold_down + SETTLING) / SAMPLE)):
             self.cluster.run(SAMPLE)
             if sample % 8 == 0 and (running := self.running()):  # A size limit harms only a ring that has large messages.
                 self.ring.send(running[sample // 8 % len(running)], 1200, Queue.SAFE)
@@ -159,18 +163,30 @@ class Run:
     # The properties. Each returns a description of its current violation, or None.
 
     def only_repeated_harm_is_held(self) -> str | None:
-        """A single interruption, clean restarts and switch reboots cause no hold-down."""
+        """A single interruption, clean restarts and switch reboots cause no hold-down, and by default nothing does."""
         for member in self.quorate():
             for node, status in self.holds(member).items():
                 harm = sum(2 if each.fault in DEGRADING else each.fault in INTERRUPTING for each in self.faults_of(node))
                 self.ever_held = True
-                if status.hold and harm < 2:
+                if status.hold > (self.hold_down if harm >= 2 else 0.0):
                     return f"node {member} has {status}"
         return None
 
-    def hold_downs_are_bounded(self) -> str | None:
-        long = [status for member in self.running() for status in self.holds(member).values() if status.hold > LONGEST_HOLD]
-        return str(long) if long else None
+    def only_the_timeouts_evict(self) -> str | None:
+        """While all faults have been short interruptions of one node, that node is a member."""
+        begun = [each for each in self.scenario.episodes if each.begins <= self.now]
+        short = all(
+            each.fault in (sickness.outage, sickness.pause) and min(each.ends, self.now) - each.begins < SURVIVED
+            for each in begun
+        )
+        if short and len({each.node for each in begun}) == 1:
+            for member in self.running():
+                if begun[0].node not in self.ring.ring(member).members:
+                    return f"node {member} has dropped node {begun[0].node}"
+        return None
+
+    def deadlines_are_kept(self) -> str | None:
+        return next(map(str, self.cluster.recorder.deadlines.violations), None)
 
     def holds_cost_no_quorum(self) -> str | None:
         """If the healthy nodes have a majority, a ring without a majority quarantines none of them."""
@@ -213,7 +229,8 @@ class Run:
 
 PROPERTIES: Final[tuple[Callable[[Run], str | None], ...]] = (
     Run.only_repeated_harm_is_held,
-    Run.hold_downs_are_bounded,
+    Run.only_the_timeouts_evict,
+    Run.deadlines_are_kept,
     Run.holds_cost_no_quorum,
     Run.members_agree,
     Run.readmission_needs_evidence,

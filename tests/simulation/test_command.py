@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from corosyncsim.__main__ import EXIT_INTERRUPTED, main
+from corosyncsim.injection.mutations import FORMER_NAMES, NAMES
 from corosyncsim.plan.faults import Plan, draw
 from corosyncsim.record.history import History
 from corosyncsim.record.mechanisms import Mechanism
@@ -174,3 +175,12 @@ def test_a_wrong_command_line_is_refused(arguments: list[str], capsys: pytest.Ca
     with pytest.raises(SystemExit) as stopped:
         main(arguments)
     assert stopped.value.code == 2
+
+
+def test_a_defect_without_its_mechanism_is_accepted_and_says_so(capsys):
+    assert main(["run", "--seeds", "1", "--nodes", "2", "--minutes", "0.01", "--defect", "report quorum without a lease"]) == 0
+    assert "its mechanism has been removed" in capsys.readouterr().err
+
+
+def test_former_defect_names_lead_to_current_ones():
+    assert set(FORMER_NAMES.values()) - set(NAMES) == {None}

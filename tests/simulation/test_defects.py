@@ -64,7 +64,18 @@ def safe_messages(seed: int) -> Plan:
     )
 
 
-SCENARIOS = {12: safe_messages, 22: links, 23: suspecting, 26: stopped}
+def silent_members(seed: int) -> Plan:
+    """The struck node is cut off during a pause, with a token in its socket. Later it gathers just after node 3 is cut off."""
+    events = (
+        Fault(1.0, faults.PAUSE, 0.3, (STRUCK,)),
+        Fault(1.1, faults.ISOLATE, 1.5, (STRUCK,)),
+        Fault(4.0, faults.ISOLATE, 1.0, (3,)),
+        Fault(4.01, faults.GATHER, 0.0, (STRUCK,)),
+    )
+    return replace(links(seed), faults=events, duration=5.0)
+
+
+SCENARIOS = {12: safe_messages, 22: links, 23: suspecting, 26: stopped, 29: silent_members}
 """Of the properties that the common scenario has no occasion for."""
 
 

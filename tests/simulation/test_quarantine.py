@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import permutations
 
 import pytest
 
-from corosyncd.totem import exclusion, health, quarantine
+from corosyncd.totem import exclusion, health, size_check
 from corosyncd.totem.config import derive
 from corosyncd.totem.events import Queue
 from corosyncd.totem.health_check import HealthCheck
 from corosyncd.totem.health_wire import Cause
 from corosyncd.totem.quarantine import Majority, Quarantine
+from corosyncsim.run import violations_of
 from corosyncsim.sickness import (
     SHORT_TIMERS,
     SICKNESSES,
@@ -24,16 +26,17 @@ from corosyncsim.sickness import (
     outbound_blackhole,
     pause,
     reboot,
+    unreachable_peer,
 )
 from tests.simulation import sick_nodes
+from tests.simulation.failover_scenarios import configurations
 from tests.support.series import series
 
 ALL, HEALTHY = (1, 2, 3, 4, 5), (1, 2, 3, 4)
 ROUND = 4.2
 """Seconds in which a lost node is removed."""
 PROMPTLY = 1.5
-SAME_MOMENT = 0.06
-"""One join interval and a little: the members' joins reach the evicted node one by one."""
+HOLDING = SHORT_TIMERS | {"quarantine_hold": 30_000}
 
 
 def inject(ring, fault, nodes, down=5.0, up=2.0):
@@ -51,22 +54,28 @@ def held(ring, node=1):
     return [status.node for status in ring.ring(node).quarantined(ring.cluster.kernel.now) if status.held]
 
 
+def rings(ring, node=1):
+    """The memberships that a node has had since the ring first formed."""
+    installed = configurations(ring.cluster, node)
+    return installed[installed.index(tuple(ring.cluster.nodes)) :]
+
+
 def holding(nodes=5, fault=outage, **options):
-    """A ring whose highest node has failed twice, and is healthy again."""
-    ring = VotingRing.form(nodes, **options)
+    """A ring with hold-downs whose highest node has failed twice, and is healthy again."""
+    ring = VotingRing.form(nodes, HOLDING, **options)
     inject(ring, fault, [nodes])
     inject(ring, fault, [nodes])
     return ring
 
 
 def the_first_fault_is_free():
-    ring = VotingRing.form(5)
+    ring = VotingRing.form(5, HOLDING)
     inject(ring, outage, [5], up=PROMPTLY)
     assert members(ring) == ALL
 
 
 def clean_restarts_are_no_faults():
-    ring = VotingRing.form(5)
+    ring = VotingRing.form(5, HOLDING)
     for _ in range(3):
         inject(ring, lambda cluster, node, on: (cluster.nodes[node].leave if on else cluster.nodes[node].start)(), [5], 1.0)
         assert members(ring) == ALL
@@ -81,36 +90,43 @@ def a_repeated_fault_is_held_by_all_and_for_its_hold_down():
     assert members(ring) == ALL
 
 
-def the_hold_down_grows_with_each_relapse_up_to_its_limit():
-    ring, holds = holding(), []
-    for _ in range(3):
-        inject(ring, outage, [5], up=3.0)
-        holds += [status.hold for status in ring.ring(1).quarantined(ring.cluster.kernel.now)]
-    assert holds == [60.0, 110.0, 110.0]
+def a_relapse_restarts_the_hold_down():
+    ring = holding(3)
+    inject(ring, outage, [3], up=28.0)
+    assert members(ring) == (1, 2)
+    ring.cluster.run(4.0)
+    assert members(ring) == (1, 2, 3)
 
 
 def faults_are_forgotten():
-    ring = VotingRing.form(5, SHORT_TIMERS | {"quarantine_hold": 20_000})
-    inject(ring, outage, [5], up=22.0)
-    inject(ring, outage, [5], up=PROMPTLY)
-    assert members(ring) == ALL
+    ring = VotingRing.form(3, HOLDING)
+    inject(ring, outage, [3], up=112.0)
+    inject(ring, outage, [3], up=PROMPTLY)
+    assert members(ring) == (1, 2, 3)
 
 
-def a_few_short_outages_evict_nobody():
+def history_keeps_nobody_out_by_default():
     ring = VotingRing.form(3)
-    for _ in range(3):
-        inject(ring, outage, [3], 2.5, 5.0)
+    for fault in (outage, outage, pause, reboot, reboot, crash, crash):
+        inject(ring, fault, [3], up=PROMPTLY)
         assert members(ring) == (1, 2, 3)
+    assert [(each.node, each.faults) for each in ring.ring(1).quarantined(ring.cluster.kernel.now)] == [(3, 7)]
 
 
-def an_evicted_node_has_given_up_its_ring_before_the_others_form_theirs():
-    ring = VotingRing.form(3, {"token": 5600, "token_coefficient": 0})
-    inject(ring, outage, [3], 7.0, 3.0)
-    outage(ring.cluster, 3, True)
-    ring.cluster.kernel.after(7.0, outage, ring.cluster, 3, False)
-    assert ring.cluster.run_until(lambda: members(ring) == (1, 2), 8.0)
-    ring.cluster.run(SAME_MOMENT)
-    assert members(ring, 3) == (3,)
+def a_member_that_stalls_the_ring_is_named_and_stays():
+    ring = VotingRing.form(3, HOLDING)
+    for fault in (outage, pause) * 4:
+        inject(ring, fault, [3], 3.0, 2.0)
+    assert set(rings(ring)) == {(1, 2, 3)}
+    records = [[each[:5] for each in ring.ring(node).quarantined(ring.cluster.kernel.now)] for node in (1, 3)]
+    assert records == [[(3, False, Cause.UNRESPONSIVE, 0, 8)], []]
+
+
+def a_held_node_gives_up_its_ring_on_the_first_notice():
+    ring = VotingRing.form(3, HOLDING)
+    inject(ring, pause, [3])
+    inject(ring, pause, [3], up=0.3)
+    assert (members(ring), members(ring, 3)) == ((1, 2), (3,))
 
 
 def a_node_is_not_readmitted_without_full_size_packets():
@@ -120,12 +136,14 @@ def a_node_is_not_readmitted_without_full_size_packets():
     assert (members(ring), held(ring)) == (HEALTHY, [5])
 
 
-def a_fenced_node_rejoins_promptly_but_a_reboot_loop_does_not():
-    ring = holding()
-    inject(ring, reboot, [5], up=PROMPTLY)
-    assert members(ring) == ALL
-    inject(ring, reboot, [5], up=10.0)
-    assert members(ring) == HEALTHY
+def a_member_that_is_not_heard_does_not_wait_for_a_held_node():
+    for paths in ([(1, 2), (1, 3)], [(1, 2), (1, 3), (2, 1), (3, 1)]):
+        ring = holding(3)
+        for path in paths:
+            ring.cluster.network.cut(*path)
+        assert ring.cluster.run_until(lambda ring=ring: members(ring, 2) == (2, 3), 2 * ROUND)
+        ring.cluster.run(0.2)
+        assert members(ring) == (1,)
 
 
 def a_needed_vote_is_admitted_without_an_inquorate_ring_in_between():
@@ -140,14 +158,20 @@ def a_node_with_half_of_the_votes_is_never_held():
     assert members(holding(2)) == (1, 2)
 
 
-def a_fault_that_hits_everyone_is_nobodys():
-    ring = VotingRing.form(5)
-    for _ in range(3):  # A switch reboots, and the port of node 5 comes up last.
-        outage(ring.cluster, 5, True)
-        inject(ring, outage, HEALTHY, 2.5, 3.0)
-        outage(ring.cluster, 5, False)
+def a_node_that_loses_large_packets_both_ways_is_held_until_repaired():
+    ring = VotingRing.form(3)
+    ring.cluster.network.conditions = replace(ring.cluster.network.conditions, delay=0.005)
+    for fault in (blackhole, outbound_blackhole):
+        fault(ring.cluster, 3, True)
+    for _ in range(10):
+        for node in (1, 2, 3):
+            ring.send(node, 1200)
         ring.cluster.run(2.0)
-        assert members(ring) == ALL
+    assert (members(ring), held(ring)) == ((1, 2), [3])
+    for fault in (blackhole, outbound_blackhole):
+        fault(ring.cluster, 3, False)
+    ring.cluster.run(PROMPTLY)
+    assert members(ring) == (1, 2, 3)
 
 
 def a_restarted_member_adopts_the_hold():
@@ -168,12 +192,12 @@ def any_node_can_release_for_all():
         assert members(ring) == ALL
 
 
-def one_member_without_hold_downs_turns_them_off():
+def one_member_without_the_quarantine_turns_hold_downs_off():
     def prepare(core):
         if core.node_id == 2:
-            core.set_parameters(replace(core.config, quarantine_hold=0.0))
+            core.set_parameters(replace(core.config, quarantine=False))
 
-    ring = VotingRing.form(5, prepare=prepare)
+    ring = VotingRing.form(5, HOLDING, prepare=prepare)
     inject(ring, outage, [5])
     inject(ring, outage, [5], up=0.0)
     assert held(ring) == []
@@ -201,18 +225,14 @@ def _does_nothing(owner, name, result=None):
 def _holds_at_once(fault):
     def defect(self, *args, **options):
         record = fault(self, *args, **options)
-        record.hold = 30.0
+        record.dropped, self.hold_down = True, 30.0
         return record
 
     return defect
 
 
-def _does_not_wait(begin):
-    return lambda state, now: (begin(state, now), state.early_gather.accused.clear())
-
-
-def _blames_despite_a_general_fault(installed):
-    return lambda state, *args: (setattr(state, "general_fault", False), installed(state, *args))
+def _evicts(fault):
+    return lambda self, node, cause, now: (fault(self, node, cause, now), self.confine(node, now))[0]
 
 
 RULES = {
@@ -222,23 +242,22 @@ RULES = {
         "installed",
         lambda real: lambda state, nodes, _, now: real(state, nodes, {} if 5 in nodes else {5: 0}, now),
     ),
-    a_repeated_fault_is_held_by_all_and_for_its_hold_down: _patched(quarantine, "FIRST_HOLD", lambda _: 1.0),
-    the_hold_down_grows_with_each_relapse_up_to_its_limit: _does_nothing(Quarantine, "reported"),
+    a_repeated_fault_is_held_by_all_and_for_its_hold_down: _does_nothing(HealthCheck, "healthy", 30.0),
+    a_relapse_restarts_the_hold_down: _does_nothing(Quarantine, "reported"),
     faults_are_forgotten: _does_nothing(Quarantine, "_expired", False),
-    a_few_short_outages_evict_nobody: _patched(quarantine, "STALL_BUDGET", lambda _: 0.0),
-    an_evicted_node_has_given_up_its_ring_before_the_others_form_theirs: _patched(exclusion, "begin_gather", _does_not_wait),
+    history_keeps_nobody_out_by_default: _patched(Quarantine, "fault", _holds_at_once),
+    a_member_that_stalls_the_ring_is_named_and_stays: _patched(Quarantine, "fault", _evicts),
+    a_held_node_gives_up_its_ring_on_the_first_notice: _does_nothing(health, "_give_up_ring"),
     a_node_is_not_readmitted_without_full_size_packets: _does_nothing(health, "_full_size", 100),
-    a_fenced_node_rejoins_promptly_but_a_reboot_loop_does_not: _patched(
-        Quarantine, "reported", lambda real: lambda self, report, now: real(self, report._replace(uptime=1e6), now)
+    a_member_that_is_not_heard_does_not_wait_for_a_held_node: _patched(
+        Quarantine, "answering", lambda _: lambda self, _since: self.held()
     ),
-    a_needed_vote_is_admitted_without_an_inquorate_ring_in_between: _patched(
-        Quarantine, "review", lambda real: lambda *args: real(*args)[:0]
-    ),
+    a_needed_vote_is_admitted_without_an_inquorate_ring_in_between: _does_nothing(Quarantine, "echoed"),
     a_node_with_half_of_the_votes_is_never_held: _does_nothing(Majority, "held_by", True),
-    a_fault_that_hits_everyone_is_nobodys: _patched(exclusion, "installed", _blames_despite_a_general_fault),
+    a_node_that_loses_large_packets_both_ways_is_held_until_repaired: _patched(size_check, "LEAST_PROBES", lambda _: 10**6),
     a_restarted_member_adopts_the_hold: _does_nothing(Quarantine, "adopt"),
     any_node_can_release_for_all: _does_nothing(HealthCheck, "healthy", 0.0),
-    one_member_without_hold_downs_turns_them_off: _patched(
+    one_member_without_the_quarantine_turns_hold_downs_off: _patched(
         Quarantine, "installed", lambda real: lambda self, nodes, departed, _, now: real(self, nodes, departed, True, now)
     ),
 }
@@ -263,17 +282,9 @@ def test_the_rules_hold_in_a_generated_run(seed):
     assert sick_nodes.played(seed).broken == {}
 
 
-def _ignores_the_limit(reported):
-    def defect(self, report, now):
-        self.longest_hold = 1000.0
-        reported(self, report, now)
-
-    return defect
-
-
 PROPERTIES = {
     "only_repeated_harm_is_held": (2, _patched(Quarantine, "fault", _holds_at_once)),
-    "hold_downs_are_bounded": (2, _patched(Quarantine, "reported", _ignores_the_limit)),
+    "only_the_timeouts_evict": (2, _patched(Quarantine, "fault", _evicts)),
     "holds_cost_no_quorum": (2, _does_nothing(Majority, "held_by", True)),
     "members_agree": (9, _does_nothing(Quarantine, "adopt")),
     "readmission_needs_evidence": (4, _does_nothing(health, "_full_size", 100)),
@@ -292,10 +303,18 @@ def test_a_defect_breaks_the_property(name, monkeypatch):
 
 @pytest.mark.extensive
 @pytest.mark.parametrize("sickness", SICKNESSES, ids=str)
-def test_a_sick_node_stalls_the_ring_at_most_twice_and_is_back_within_two_minutes(sickness):
+def test_a_sick_node_is_back_promptly_after_its_repair(sickness):
     outcome = VotingRing.form(3).suffer(sickness, 3, max(60.0, 3 * (sickness.down + sickness.up)), period=2.0)
-    assert outcome.stalls <= 2
-    assert outcome.back_after < 120.0
+    assert outcome.back_after < ROUND
+    if sickness.fault in (blackhole, deafness, unreachable_peer):
+        assert outcome.stalls <= 2
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize("fault", [outage, pause, reboot])
+def test_a_hold_down_limits_a_flapping_node_to_two_stalls(fault):
+    outcome = VotingRing.form(3, HOLDING).suffer(Sickness(fault, 7, 10), 3, 85.0, period=2.0)
+    assert (outcome.stalls, outcome.back_after) == (2, pytest.approx(30.0, abs=PROMPTLY))
 
 
 def test_a_held_node_names_the_member_whose_large_packets_it_misses():
@@ -308,29 +327,49 @@ def test_a_held_node_names_the_member_whose_large_packets_it_misses():
 
 
 def test_a_node_that_crashed_and_was_then_fenced_rejoins_promptly():
-    ring = VotingRing.form(3)
+    ring = VotingRing.form(3, HOLDING)
     inject(ring, crash, [3], 1.0)
     inject(ring, reboot, [3], up=PROMPTLY)
     assert members(ring) == (1, 2, 3)
 
 
-def test_a_repaired_end_of_a_broken_pair_is_admitted_when_its_vote_is_needed():
+def broken_pair():
     ring = VotingRing.form(3)
-    inject(ring, outage, [3])
-    inject(ring, deafness, [3], 12.0, 3.0)
-    for record in (ring.ring(node)._state.quarantine.records[3] for node in (1, 2)):
-        record.cause = Cause.UNREACHABLE
+    unreachable_peer(ring.cluster, 3, True)
+    ring.cluster.run(15.0)
+    assert (members(ring), held(ring)) == ((1, 2), [3])
+    return ring
+
+
+def test_the_held_end_of_a_broken_pair_replaces_the_other():
+    ring = broken_pair()
     ring.cluster.nodes[1].leave()
     assert ring.cluster.run_until(lambda: members(ring, 2) != (1, 2), ROUND)
     assert members(ring, 2) == (2, 3)
 
 
-def test_a_member_that_is_not_heard_does_not_keep_its_quorum_while_it_waits_for_a_held_node():
-    ring = holding(3)
-    for other in (2, 3):
-        ring.cluster.network.cut(1, other)
-    assert ring.cluster.run_until(lambda: members(ring, 2) == (2, 3), 2 * ROUND)
-    assert ring.cluster.run_until(lambda: members(ring) == (1,), 0.6)
+def test_a_repaired_pair_regains_quorum_without_the_node_between_them():
+    ring = broken_pair()
+    ring.cluster.nodes[2].leave()
+    ring.cluster.run(5.0)
+    unreachable_peer(ring.cluster, 3, False)
+    assert ring.cluster.run_until(lambda: members(ring) == (1, 3), PROMPTLY)
+
+
+@pytest.mark.parametrize(
+    ("fault", "delay", "seconds"),
+    [(sick_nodes.clean_restart, 0.0, 2.0), (crash, 0.0, 3.6), (outage, 0.0, 3.4), (outage, 3.5, 2.0)],
+    ids=["leave", "crash", "cut", "cut, pause at the timeout"],
+)
+@pytest.mark.parametrize("form", [VotingRing.form, holding], ids=["member", "held"])
+def test_a_needed_vote_may_pause_as_long_as_a_member(form, fault, delay, seconds):
+    ring = form(3)
+    fault(ring.cluster, 2, True)
+    ring.cluster.run(delay)
+    inject(ring, pause, [3], seconds, 3.0)
+    assert members(ring) == (1, 3)
+    assert (1,) not in rings(ring)
+    assert violations_of(ring.cluster) == ()
 
 
 def test_a_held_node_that_returns_without_the_quarantine_is_admitted():
@@ -365,28 +404,14 @@ def test_a_node_that_cannot_pass_the_commit_token_is_held(sick, inbound):
     assert (ring.ring(3).ring_id, held(ring, 3)) == (formed, [sick])
 
 
-def test_a_late_commit_token_causes_no_padded_beacons_that_could_congest_a_slow_link():
-    ring = VotingRing.form(5)
-    ring.ring(3).force_gather(ring.cluster.kernel.now)
-    ring.cluster.nodes[3].step()
-    ring.cluster.kernel.run_until(ring.cluster.kernel.now + 0.0005)
-    inject(ring, pause, [5], 0.9, 0.0)
-    roll_call = ring.ring(1)._state.roll_call
-    assert roll_call.until > ring.cluster.kernel.now
-    assert roll_call.beacon(ALL, ring.cluster.kernel.now).token_size == 0
-
-
 @pytest.mark.extensive
-def test_a_node_whose_large_packets_are_lost_in_both_directions_is_held():
-    ring = VotingRing.form(3)
-    ring.cluster.network.conditions = replace(ring.cluster.network.conditions, delay=0.005)
-    blackhole(ring.cluster, 3, True)
-    outbound_blackhole(ring.cluster, 3, True)
-    for _ in range(15):
-        for node in (1, 2, 3):
-            ring.send(node, 1200)
-        ring.cluster.run(2.0)
-    assert (members(ring), held(ring)) == ((1, 2), [3])
+def test_nobody_is_held_if_every_node_loses_large_packets():
+    ring = VotingRing.form(5)
+    for path in permutations(ALL, 2):
+        ring.cluster.network.limit_size(*path, 150)
+    ring.cluster.nodes[3].force_gather()
+    ring.cluster.run(20.0)
+    assert [held(ring, node) for node in ALL] == [[]] * 5
 
 
 @pytest.mark.extensive
@@ -414,14 +439,6 @@ def test_frequent_interruptions_within_the_token_timeout_are_not_taken_for_packe
         assert (members(ring), held(ring)) == ((1, 2, 3), [])
 
 
-def test_a_delayed_report_is_not_taken_for_a_restart():
-    ring = VotingRing.form(3)
-    ring.cluster.network.conditions = replace(ring.cluster.network.conditions, delay=0.08)
-    for _ in range(2):
-        inject(ring, outage, [3], 7.0, 8.0)
-    assert not ring.ring(1)._state.quarantine.records[3].restarted
-
-
 @pytest.mark.extensive
 def test_a_node_whose_loss_the_ring_copes_with_is_not_evicted():
     ring = VotingRing.form(5)
@@ -432,7 +449,12 @@ def test_a_node_whose_loss_the_ring_copes_with_is_not_evicted():
         assert members(ring) == ALL
 
 
-@pytest.mark.extensive
-def test_short_pauses_are_tolerated_only_for_ten_seconds_in_total():
-    ring = VotingRing.form(3)
-    assert ring.suffer(Sickness(pause, 3.0, 3.0), 3, 42.0).stalls == 4
+@pytest.mark.parametrize(("down", "up"), [(0.3, 0.01), (0.75, 0.02)])
+def test_a_starved_node_stays_through_a_membership_change(down, up):
+    ring = VotingRing.form(4)
+    for turn in range(60):
+        if turn == 20:
+            ring.cluster.nodes[2].leave()
+        ring.send(1, 100)
+        inject(ring, pause, [4], down, up)
+    assert set(rings(ring)) == {(1, 2, 3, 4), (1, 3, 4)}

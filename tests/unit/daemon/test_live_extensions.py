@@ -113,7 +113,7 @@ def test_turning_exclusion_off_releases_an_excluded_node(tmp_path):
 @observes("totem", "quarantine_hold")
 @pytest.mark.parametrize(("value", "back"), [("0", True), ("500", True), ("60000", False)])
 def test_a_reload_shortens_or_ends_a_hold_down(tmp_path, value, back):
-    cluster = formed(3, TIMERS)
+    cluster = formed(3, TIMERS | {"quarantine_hold": 110_000})
     for node in cluster.nodes.values():
         node.ring.set_majority({1: 1, 2: 1, 3: 1}, 2, cluster.now)
     for _ in range(2):

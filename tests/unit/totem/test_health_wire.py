@@ -5,11 +5,14 @@ from __future__ import annotations
 import pytest
 
 from corosyncd.totem.events import NO_RING
-from corosyncd.totem.health_wire import FAILING, Beacon, Cause, Notice, Probe, Report, decode, encode, is_health_frame
+from corosyncd.totem.health_wire import FAILING, Cause, Notice, Probe, Report, decode, encode, is_health_frame
 from corosyncd.totem.wire import TOKEN_HOLD_CANCEL, MalformedFrame, decode_token_hold_cancel, ring_id
 
-NOTICE = Notice(1, 1 << 40, 3, True, Cause.UNREACHABLE, 2, 4, False, 30.5, (1, 2))
-FRAMES = [Beacon(2, 1.25, True, 900, (3, 4)), NOTICE, Report(3, 12.5, FAILING), Probe(3, True, 1400)]
+NOTICE = Notice(1, 1 << 40, 3, True, Cause.UNREACHABLE, 2, 4, 30.5, (1, 2))
+RELEASED_NOTICE = (
+    "70c00305000100000000000000000000000000000000000000020000000000010000030000000104020000000400012477000002000100000002000000"
+)
+FRAMES = [NOTICE, Report(3, 12.5, FAILING), Probe(3, True, 1400)]
 
 
 @pytest.mark.parametrize("frame", FRAMES)
@@ -20,7 +23,7 @@ def test_a_frame_is_decoded_as_it_was_and_cancels_no_ring_s_hold(frame):
     assert ring_id(decode_token_hold_cancel(content)) == NO_RING
 
 
-@pytest.mark.parametrize("frame", FRAMES[:3])
+@pytest.mark.parametrize("frame", FRAMES[:2])
 def test_a_truncated_frame_is_refused(frame):
     content = encode(frame)
     for length in range(TOKEN_HOLD_CANCEL.size + 1, len(content)):
@@ -32,3 +35,7 @@ def test_a_truncated_frame_is_refused(frame):
 def test_an_impossible_notice_is_refused(change):
     with pytest.raises(MalformedFrame):
         decode(encode(NOTICE._replace(**change)))
+
+
+def test_a_notice_of_the_first_release_candidate_is_read():
+    assert decode(bytes.fromhex(RELEASED_NOTICE)) == NOTICE

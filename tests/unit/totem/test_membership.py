@@ -73,10 +73,10 @@ def test_a_node_alone_forms_its_ring_by_its_own_join_that_comes_back() -> None:
 def test_the_commit_token_makes_two_rotations_and_the_representative_starts_the_ring() -> None:
     cluster = formed(3)
     sent = [(receiver, token) for node in cluster.nodes.values() for _, receiver, token in frames(node, CommitToken)]
-    commits = sorted(
-        (token.token_seq, token.nodeid, receiver, token.memb_index) for receiver, token in sent if isinstance(token, CommitToken)
-    )
-    assert [divmod(seq, QUARANTINE_COUNT) for seq, *_ in commits] == [(1, 1), (2, 2), (3, 3), (3, 4), (3, 5), (3, 6)]
+    commits = sorted((token.token_seq % QUARANTINE_COUNT, token.nodeid, receiver, token.memb_index) for receiver, token in sent)
+    assert [seq for seq, *_ in commits] == [1, 2, 3, 4, 5, 6]
+    # Counting down keeps a 1.0.0rc1 member, which counts up, from expecting answers to its roll calls.
+    assert sorted(token.token_seq >> 16 for _, token in sent) == [0xFFFD] * 4 + [0xFFFE, 0xFFFF]
     assert [commit[1:] for commit in commits] == [(1, 2, 1), (2, 3, 2), (3, 1, 3), (1, 2, 3), (2, 3, 3), (3, 1, 3)]
     first = frames(cluster[1], OrfToken)[0][2]
     assert isinstance(first, OrfToken)
