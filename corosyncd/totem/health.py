@@ -20,6 +20,8 @@ from corosyncd.totem.wire import Reason
 ANNOUNCERS: Final = 2
 """Number of members (those with the lowest ids) that send the periodic notices. A quarantined node may not hear a single one."""
 SMALL_PROBE: Final = 32
+ONE_PACKET: Final = 1200
+"""A probe size that knet does not fragment on Ethernet."""
 
 
 def hold_cancel(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
@@ -213,4 +215,6 @@ def _send_probe(state: RingState, target: int, size: int) -> None:
 
 
 def _full_size(state: RingState) -> int:
-    return min(state.config.full_frame_size, LARGEST_PROBE)
+    """Return the size of a large probe. Fragments multiply packet loss, so they are used only if the MTU is in doubt."""
+    mtu_in_doubt = state.health_check is None or state.health_check.notice.cause is Cause.STALLED
+    return min(state.config.full_frame_size, LARGEST_PROBE if mtu_in_doubt else ONE_PACKET)

@@ -22,8 +22,6 @@ SMALL_WINDOW: Final = 2.0
 """The check fails if fewer than SMALL_ECHOES small probes are echoed in this many seconds."""
 LARGE_WINDOW: Final = 6.0
 """The check fails if no full-size probe is echoed for this many seconds."""
-LEAST_EXCHANGES: Final = 8
-"""Minimum number of full-size echoes to pass the check, so that a lossy node in a small ring does not pass by luck."""
 LARGEST_PROBE: Final = 9000
 """Maximum probe size in bytes: one jumbo frame. knet fragments its larger frames to at most that size."""
 
@@ -88,6 +86,6 @@ class HealthCheck:
         self._turn += 1
         self._exchanges += 1
         self._large_at = now
-        if self._passed_at == inf and self._exchanges >= max(len(self.notice.members), LEAST_EXCHANGES):
+        if self._passed_at == inf and self._exchanges >= len(self.notice.members):
             self._passed_at = now
         return self._passed_at == inf

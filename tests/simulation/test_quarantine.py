@@ -333,8 +333,8 @@ def test_a_node_that_crashed_and_was_then_fenced_rejoins_promptly():
     assert members(ring) == (1, 2, 3)
 
 
-def broken_pair():
-    ring = VotingRing.form(3)
+def broken_pair(**options):
+    ring = VotingRing.form(3, **options)
     unreachable_peer(ring.cluster, 3, True)
     ring.cluster.run(15.0)
     assert (members(ring), held(ring)) == ((1, 2), [3])
@@ -346,6 +346,13 @@ def test_the_held_end_of_a_broken_pair_replaces_the_other():
     ring.cluster.nodes[1].leave()
     assert ring.cluster.run_until(lambda: members(ring, 2) != (1, 2), ROUND)
     assert members(ring, 2) == (2, 3)
+
+
+def test_packet_loss_does_not_keep_a_repaired_pair_apart():
+    ring = broken_pair(knet=True)
+    ring.cluster.network.host_loss[3] = 0.3
+    unreachable_peer(ring.cluster, 3, False)
+    assert ring.cluster.run_until(lambda: members(ring) == (1, 2, 3), 15.0)
 
 
 def test_a_repaired_pair_regains_quorum_without_the_node_between_them():
