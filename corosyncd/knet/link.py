@@ -51,7 +51,7 @@ class Link:
         self.port_closed = False
         """Whether the last ICMP error was "port unreachable" from the host itself."""
         self.pongs = 0
-        """Pongs received since the link last went down."""
+        """Pongs received since the link last timed out."""
         self.seen_at = self.pinged_at = 0.0
         self.answered_at = 0.0
         """When the peer's last ping arrived."""
@@ -137,18 +137,22 @@ class Link:
         return not self.connected and self.pongs > 0 and self._up()
 
     def silent(self, now: float) -> bool:
-        """Decay the timeout backoff; return whether a connected link has timed out, after silence or an ICMP error."""
+        """Decay the timeout backoff; return whether the link has timed out, after silence or an ICMP error.
+
+        A link that is still counting pongs times out too, or the brief returns of a flapping port would add up.
+        """
         if self._tolerance > 1 and now - self._tolerance_at >= 1.0:
             self._tolerance -= 1
             self._tolerance_at = now
-        return self.connected and (now - self.refused_at >= REFUSED or now - self.seen_at >= self.timeout)
+        return self.pongs > 0 and (now - self.refused_at >= REFUSED or now - self.seen_at >= self.timeout)
 
     def down(self, now: float) -> None:
         """Mark the link as disconnected until it receives enough pongs."""
+        if self.connected:
+            self.lost_at = self.seen_at
+            self.down_count += 1
         self.connected = False
-        self.lost_at = self.seen_at
         self.pongs = 0
-        self.down_count += 1
         self._tolerance = TOLERANCE
         self._tolerance_at = now
 

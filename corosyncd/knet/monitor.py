@@ -266,8 +266,10 @@ class LinkMonitor:
         self._logger.info("link_up", node=link.host, name=self._name(link), link=link.number, address=link.address)
 
     def _down(self, host: KnetHost, link: Link, now: float) -> None:
-        silence = now - link.seen_at
+        silence, was_connected = now - link.seen_at, link.connected
         link.down(now)
+        if not was_connected:
+            return
         host.select_active_links(self.config.mode)
         self._update_limits()
         refusal = "its port is closed" if link.port_closed else "the network reports it unreachable"

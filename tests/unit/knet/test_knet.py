@@ -58,6 +58,22 @@ def test_only_a_host_that_has_just_lost_its_last_link_is_back_after_one_tick(lin
     assert link.connected is quick
 
 
+@pytest.mark.parametrize("links", [1, 2])
+def test_pongs_do_not_add_up_across_outages(links):
+    network = Network(links=links)
+    network.run(15.0)
+    for _ in range(5):
+        network.lose = lambda link, sender, receiver, packet: link == 0
+        network.run(8.0)
+        network.lose = lambda link, sender, receiver, packet: False
+        network.run(0.5)
+    link = network.nodes[1].hosts[2].links[0]
+    assert (link.connected, link.up_count, link.down_count) == (False, 1, 2)
+    assert sum("no response" in text for text in network.notices[1]) == 1
+    network.run(0.8)
+    assert link.connected
+
+
 @pytest.mark.parametrize("phase", [0.0, 0.05, 0.1, 0.15, 0.2])
 @pytest.mark.parametrize("lost", [{PacketType.PING}, {PacketType.PONG}, set(PacketType)], ids=["pings", "pongs", "all"])
 def test_a_node_that_hears_nothing_can_still_send_for_as_long_as_it_expects(phase, lost):
