@@ -93,7 +93,7 @@ def is_on(file: Editor, option: str) -> bool:
 
 
 def add_link(file: Editor, link: int, addresses: Mapping[str, str]) -> None:
-    """Add a link, given each node's address by name. The link gets the timers of ``config new`` if another link has them."""
+    """Add a link, given each node's address by name. The link gets the fast profile's timers if another link has them."""
     timers = {key: str(value) for key, value in LINK_TIMERS.items()}
     sections = file.sections(INTERFACES)
     if any(timers.items() <= each.items() for each in sections) and str(link) not in map(_link_number, sections):

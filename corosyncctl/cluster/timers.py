@@ -1,14 +1,63 @@
-"""The timers that ``config new`` writes and ``doctor`` recommends."""
+"""The timer profiles of ``setup`` and ``config new``. docs/reference/timers.md has their sources and measurements."""
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Mapping
+from typing import Final, NamedTuple
 
-FAILURE_TIMERS: Final = {"token": 1800, "token_coefficient": 0, "token_retransmits_before_loss_const": 10}
-"""Detecting a failed host takes the token timeout plus the consensus timeout (1.2 times as long): 4 s at any cluster size.
+CONSENSUS_FACTOR: Final = 1.2
+"""The default consensus timeout, in token timeouts."""
+PROXMOX_WATCHDOG_SECONDS: Final = 60
 
-More retransmits shorten the token hold time. That matters because an idle ring's timers can start up to one hold time before an
-outage.
-"""
+
+class Profile(NamedTuple):
+    """A choice between failing over quickly and surviving long interruptions."""
+
+    name: str
+    token: int
+    """Milliseconds."""
+    tolerated_seconds: float
+    """The pause or outage that a corosyncd node survives whenever it begins, allowing for ARP after a pulled cable."""
+    link: Mapping[str, int]
+    """The settings of every link; empty if they follow the token timeout."""
+
+    @property
+    def totem(self) -> dict[str, int]:
+        """The settings of the totem section, which give the same timeouts at any cluster size.
+
+        More retransmits shorten the token hold time, by which an idle ring's timers can start before an outage.
+        """
+        return {"token": self.token, "token_coefficient": 0, "token_retransmits_before_loss_const": 10}
+
+    @property
+    def failover_seconds(self) -> float:
+        """The token timeout plus the consensus timeout."""
+        return self.token * (1 + CONSENSUS_FACTOR) / 1000
+
+    @property
+    def summary(self) -> str:
+        """What the profile tolerates and costs, as a clause."""
+        return (
+            f"corosyncd survives a pause or outage of {self.tolerated_seconds:g} s; "
+            f"failover from a lost host takes {self.failover_seconds:.0f} s"
+        )
+
+    def notice(self) -> str:
+        """Return the lines that report the choice."""
+        others = " or ".join(name for name in PROFILES if name != self.name)
+        text = f"Timers: {self.name} (--timers also offers {others}).\n  {self.summary}, plus any fencing."
+        if self.failover_seconds >= PROXMOX_WATCHDOG_SECONDS:
+            text += f"\n  Do not use them with Proxmox HA, whose watchdog resets hosts after {PROXMOX_WATCHDOG_SECONDS} s."
+        return text
+
+
 LINK_TIMERS: Final = {"knet_ping_interval": 200, "knet_ping_timeout": 900, "knet_pong_count": 1}
 """With these timers, Corosync resumes using a link within 0.4 s after an outage, instead of 1.8 s by default."""
+FAST: Final = Profile("fast", 1800, 2.5, LINK_TIMERS)
+STANDARD: Final = Profile("standard", 3650, 6, {})
+"""The timeouts that Corosync's defaults give three nodes."""
+CLOUD: Final = Profile("cloud", 30000, 60, {})
+"""The token timeout that Azure prescribes, because host maintenance pauses virtual machines."""
+PROFILES: Final = {profile.name: profile for profile in (FAST, STANDARD, CLOUD)}
+FAILURE_TIMERS: Final = FAST.totem
+"""The name that earlier releases used."""

@@ -15,6 +15,7 @@ from corosyncctl.change.new_key import write_key
 from corosyncctl.cluster import programs
 from corosyncctl.cluster.timers import FAILURE_TIMERS as FAILURE_TIMERS
 from corosyncctl.cluster.timers import LINK_TIMERS as LINK_TIMERS
+from corosyncctl.cluster.timers import PROFILES, STANDARD, Profile
 from corosyncctl.tool import listed
 from corosyncd.config import conf_file, source, yaml_file
 from corosyncd.config.problems import Problems
@@ -50,6 +51,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("-k", "--key-file", default=KEY_FILE, metavar="FILE", help="default: %(default)s")
     parser.add_argument("--force", action="store_true", help="overwrite the configuration; an existing key is always kept")
+    add_timers_argument(parser)
+
+
+def add_timers_argument(parser: argparse.ArgumentParser) -> None:
+    """Declare ``--timers``, whose value is None if it is not given."""
+    figures = "; ".join(
+        f"{name}, {each.tolerated_seconds:g} and {each.failover_seconds:.0f} s" for name, each in PROFILES.items()
+    )
+    text = f"the interruption that a node survives, and the failover time: {figures} (default: {STANDARD.name})"
+    parser.add_argument("--timers", choices=PROFILES, help=text)
 
 
 def parse_node(text: str) -> NewNode:
@@ -67,7 +78,8 @@ def new(options: argparse.Namespace) -> int:
     output = options.output or (conf_path if tools else yaml_path)
     superseded = [yaml_path] if tools and not options.output and os.path.lexists(yaml_path) else []
     fault = fault_of(options.node, options.name)
-    text = configuration(options.node, options.name, os.path.abspath(options.key_file))
+    timers = PROFILES.get(options.timers, STANDARD)
+    text = configuration(options.node, options.name, os.path.abspath(options.key_file), timers=timers)
     if not fault and source.is_corosync_conf(output):
         problems = Problems()
         text = _HEADER + conf_file.write(yaml_file.parse(output, os.fsencode(text), problems), problems)
@@ -94,6 +106,7 @@ def new(options: argparse.Namespace) -> int:
     other = next((file for file in source.DEFAULT_FILES if file != output and os.path.exists(file)), "")
     if other and output in source.DEFAULT_FILES:
         print(f"Remove {other}: a node does not start with two configurations that differ.")
+    print(timers.notice())
     print("Copy both files to every node, check them there with 'corosyncctl config check', and start the daemons.")
     return 0
 
@@ -126,22 +139,24 @@ def fault_of(nodes: list[NewNode], name: str) -> str:
     return ""
 
 
-def configuration(nodes: list[NewNode], name: str, key_file: str = KEY_FILE, *, two_node: bool = True) -> str:
+def configuration(
+    nodes: list[NewNode], name: str, key_file: str = KEY_FILE, *, two_node: bool = True, timers: Profile = STANDARD
+) -> str:
     """Return the configuration as YAML. ``two_node`` applies only if there are two nodes."""
     entries = "".join(
         f"    - name: {node.name}\n      nodeid: {number}\n"
         + "".join(f"      ring{link}_addr: {_quoted(address)}\n" for link, address in enumerate(node.addresses))
         for number, node in enumerate(nodes, 1)
     )
-    timers = "".join(f"      {key}: {value}\n" for key, value in LINK_TIMERS.items())
-    links = "".join(f"    - linknumber: {link}\n{timers}" for link in range(len(nodes[0].addresses)))
+    link_timers = "".join(f"      {key}: {value}\n" for key, value in timers.link.items())
+    links = "".join(f"    - linknumber: {link}\n{link_timers}" for link in range(len(nodes[0].addresses)))
     return (
         f"{_HEADER}totem:\n  version: 2\n  cluster_name: {name}\n  transport: knet\n"
         "  crypto_cipher: aes256\n  crypto_hash: sha256\n"
         + (f"  keyfile: {_quoted(key_file)}\n" if key_file != KEY_FILE else "")
-        + "  # A node that is silent for 4 s is removed. Raise the token timeout (ms) if pauses or outages can exceed 2.5 s.\n"
-        + "".join(f"  {key}: {value}\n" for key, value in FAILURE_TIMERS.items())
-        + f"  interface:\n{links}"
+        + f"  # With the {timers.name} timers, {timers.summary}.\n"
+        + "".join(f"  {key}: {value}\n" for key, value in timers.totem.items())
+        + (f"  interface:\n{links}" if timers.link else "")
         + f"\nnodelist:\n  node:\n{entries}"
         "\nquorum:\n  provider: corosync_votequorum\n"
         + (

@@ -18,6 +18,7 @@ from corosyncctl.change.options import add_common_arguments
 from corosyncctl.change.quorum_guard import TWO_NODE, LosesQuorum
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster.reload_preview import KEY
+from corosyncctl.cluster.timers import PROFILES, STANDARD, Profile
 from corosyncctl.commands import new_cluster
 from corosyncctl.commands.device import add_algorithm_argument
 from corosyncctl.commands.new_cluster import NewNode
@@ -40,6 +41,7 @@ def add_setup(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--name", default=new_cluster.DEFAULT_NAME, help="the cluster's name (default: %(default)s)")
     parser.add_argument("--force", action="store_true", help=_FORCE)
     parser.add_argument("--two-node", action="store_true", help=_TWO_NODE)
+    new_cluster.add_timers_argument(parser)
     add_common_arguments(parser, skip=False)
     parser.set_defaults(run=_setup)
 
@@ -74,11 +76,7 @@ def _setup(options: argparse.Namespace) -> int:
         ]
         rollout.lock(hosts)
         rollout.inspect(hosts, key_file=KEY_FILE)
-        file = editor(source.DEFAULT_FILES[0], new_cluster.configuration(nodes, options.name))
-        file.put(TOTEM, "config_version", "1")
-        if not (options.two_node or any(_has_settings(state, file.name, file.text) for state in rollout.states.values())):
-            file = editor(file.name, new_cluster.configuration(nodes, options.name, two_node=False))
-            file.put(TOTEM, "config_version", "1")
+        timers, file = _first_configuration(rollout, options)
         for host in hosts:
             _provide(rollout, host, file.name, file.text, options)
         # Reuse the key of an interrupted run, but not that of a joining host, which may belong to another cluster.
@@ -90,9 +88,29 @@ def _setup(options: argparse.Namespace) -> int:
         if not options.dry_run:
             rollout.start(hosts)
             rollout.wait_connected(hosts)
+    print(timers.notice())
     _mention_format(rollout, hosts)
     _mention_two_node(rollout)
     return conclude(options, f"The cluster '{options.name}' is running with {counted(len(hosts), 'node')}, encrypted.")
+
+
+def _first_configuration(rollout: Rollout, options: argparse.Namespace) -> tuple[Profile, Editor]:
+    """Return the timers and the file of a new cluster. Options that are not given keep what an earlier run has written."""
+
+    def generate(timers: Profile, two_node: bool) -> Editor:
+        text = new_cluster.configuration(options.node, options.name, two_node=two_node, timers=timers)
+        file = editor(source.DEFAULT_FILES[0], text)
+        file.put(TOTEM, "config_version", "1")
+        return file
+
+    # If the hosts disagree, the longest timers win.
+    for timers in [PROFILES[options.timers]] if options.timers else reversed(PROFILES.values()):
+        for two_node in (True, options.two_node):
+            file = generate(timers, two_node)
+            if any(_has_settings(state, file.name, file.text) for state in rollout.states.values()):
+                return timers, file
+    timers = PROFILES.get(options.timers, STANDARD)
+    return timers, generate(timers, options.two_node)
 
 
 def _has_settings(state: State, path: str, text: str) -> bool:

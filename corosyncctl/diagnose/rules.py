@@ -6,12 +6,13 @@ check reports what it measured and warns of potential problems.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import re
+from collections.abc import Callable, Collection
 from typing import Final, NamedTuple
 
 from corosyncctl.cluster.quarantine import UNSTABLE_FAULTS
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode
-from corosyncctl.cluster.timers import FAILURE_TIMERS
+from corosyncctl.cluster.timers import CONSENSUS_FACTOR, FAST, PROXMOX_WATCHDOG_SECONDS, STANDARD, Profile
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.facts import Facts
 from corosyncctl.diagnose.faults import UNDISCOVERED_MTU
@@ -21,10 +22,8 @@ from corosyncd.config import source
 from corosyncd.icmap.runtime_keys import RELOAD_REPORTS
 
 TOKEN_AND_CONSENSUS: Final = 20.0
-QUICK_FAILOVER: Final = 4.0
 FENCING_SECONDS: Final = 50.0
 SHORT_TOKEN: Final = 1.0
-CONSENSUS_FACTOR: Final = 1.2
 SLOW_ROUND_TRIP, TOO_SLOW_ROUND_TRIP = 0.005, 0.010
 SMALL_CLUSTER: Final = 3
 DOUBTFUL_BONDS: Final = ("round-robin", "xor", "transmit load balancing", "adaptive load balancing")
@@ -34,11 +33,8 @@ PAUSES_SECONDS: Final = 86400.0
 LOST_SHARE: Final = 0.01
 FEW_RETRANSMITS: Final = 10
 """The number of retransmits that can occur even on a healthy network, for example while nodes join."""
-_NEW_TIMERS: Final = listed(f"totem.{key}: {value}" for key, value in FAILURE_TIMERS.items())
-_QUICK_TIMERS: Final = (
-    f"For 4 s at any cluster size, set {_NEW_TIMERS} on every node, then reload. "
-    "Check that this suits your network outages, VM migration pauses, and sbd or watchdog timeouts."
-)
+_DERIVED_TIMER: Final = re.compile(r"totem\.(consensus|token_retransmit|hold|interface\.\d\.knet_ping_(interval|timeout))")
+"""The settings that follow the token timeout only if the file omits them."""
 _FORMER_TIMERS: Final = {"totem.token": 1700, "totem.token_coefficient": 0}
 """The timers that ``config new`` wrote in version 0.1.0."""
 
@@ -67,6 +63,12 @@ _NO_DAEMON: Final = Result(Severity.SKIP, "no daemon is responding")
 def _links(facts: Facts) -> list[tuple[ObservedNode, ObservedLink]]:
     snapshot = facts.snapshot
     return [(node, link) for node in snapshot.nodes if node.id != snapshot.node for link in node.links] if snapshot else []
+
+
+def _highest(facts: Facts, key: str) -> int:
+    """Return the higher of a setting's values in the file and in force; 0 if it is not set."""
+    values = (str(settings.get(key)) for settings in (facts.written, facts.running))
+    return max((int(value) for value in values if value.isdecimal()), default=0)
 
 
 def cluster(facts: Facts) -> Result:
@@ -143,22 +145,35 @@ def restart(facts: Facts) -> Result:
 def timeouts(facts: Facts) -> Result:
     """A failed host is detected after the token timeout, and removed after a further consensus timeout.
 
-    Until then no message is delivered. Both timeouts grow with the number of nodes. With Proxmox HA, a watchdog resets every host
-    that has no quorum for 60 s, which is the whole cluster if it is still waiting for one failed host.
+    Until then no message is delivered. By default both timeouts grow with the number of nodes, far more than a ring needs. A long
+    totem.token is taken as deliberate, as on cloud hosts. With Proxmox HA, however, a watchdog resets every host that has no
+    quorum for 60 s, which is the whole cluster if it is still waiting for one failed host.
     """
     if facts.unknown and facts.snapshot is None:
         return Result(Severity.SKIP, facts.unknown)
     seconds = facts.token + facts.consensus
     text = f"a failed host stalls the cluster for {seconds:.1f} s"
-    tuned = "totem.token_coefficient" in facts.written
-    advice = "Lower totem.token, or totem.token_coefficient, which adds to it for each node." if tuned else _QUICK_TIMERS
     if seconds >= FENCING_SECONDS and facts.fencing_watchdog:
-        return Result(Severity.FAIL, f"{text}; the HA watchdog resets hosts after 60 s", advice)
-    if seconds >= TOKEN_AND_CONSENSUS:
-        return Result(Severity.WARN, text, advice)
+        text += f"; the HA watchdog resets hosts after {PROXMOX_WATCHDOG_SECONDS} s"
+        return Result(Severity.FAIL, text, _timer_advice(STANDARD, facts.written))
+    without_growth = STANDARD._replace(token=max(STANDARD.token, _highest(facts, "totem.token")))
+    if without_growth.failover_seconds < TOKEN_AND_CONSENSUS <= seconds:
+        return Result(Severity.WARN, text, _timer_advice(without_growth, facts.written))
     if _FORMER_TIMERS.items() <= facts.written.items():
-        return Result(Severity.PASS, text, suggestion=f"To survive a cable that is pulled for 2.5 s, set {_NEW_TIMERS}.")
-    return Result(Severity.PASS, text, suggestion="" if tuned or seconds <= QUICK_FAILOVER else advice)
+        return Result(Severity.PASS, text, suggestion=f"To survive a cable that is pulled for 2.5 s, set {_settings_of(FAST)}.")
+    return Result(Severity.PASS, text)
+
+
+def _settings_of(timers: Profile) -> str:
+    return listed(f"totem.{key}: {value}" for key, value in timers.totem.items())
+
+
+def _timer_advice(timers: Profile, settings: Collection[str]) -> str:
+    removals = "".join(f"remove {key}, " for key in settings if _DERIVED_TIMER.fullmatch(key))
+    return (
+        f"For {timers.failover_seconds:.0f} s at any cluster size, {removals}set {_settings_of(timers)} on every node, then "
+        "reload. Check first that your network outages and VM pauses are shorter."
+    )
 
 
 def token(facts: Facts) -> Result:
@@ -345,7 +360,7 @@ def priority(facts: Facts) -> Result:
 
 
 def pauses(facts: Facts) -> Result:
-    """A daemon that is not scheduled for longer than the token timeout is removed from the ring."""
+    """A daemon that is not scheduled for longer than the token and consensus timeouts is removed from the ring."""
     delays = []
     for key, at in facts.statistics.items():
         if key.startswith("stats.schedmiss.") and key.endswith(".timestamp") and isinstance(at, int):
@@ -409,7 +424,8 @@ RULES: Final = {
     "restart": Rule(restart, "no automatic restart where sbd, Pacemaker or DLM is installed", "corosyncd(8); sbd.service"),
     "timeouts": Rule(
         timeouts,
-        f"warning from {TOKEN_AND_CONSENSUS:.0f} s, failure from {FENCING_SECONDS:.0f} s where Proxmox HA is active",
+        f"warning from {TOKEN_AND_CONSENSUS:.0f} s unless totem.token asks for it, "
+        f"failure from {FENCING_SECONDS:.0f} s where Proxmox HA is active",
         "pve-ha-manager, src/watchdog-mux.c; pve-cluster, debian/changelog 9.1.0",
     ),
     "token": Rule(token, f"warning below {SHORT_TOKEN * 1000:.0f} ms", "https://github.com/corosync/corosync/pull/600"),

@@ -316,7 +316,7 @@ def test_check_knows_what_the_quorum_service_refuses(good: Path, capsys: pytest.
 
 
 def test_show_has_the_values_in_force_and_where_they_come_from(good: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    good.write_text(good.read_text().replace("token: 1800\n  token_coefficient: 0", "token: 2000"))
+    good.write_text(good.read_text().replace("token: 3650\n  token_coefficient: 0", "token: 2000"))
     capsys.readouterr()
     assert run("show", good, "--node", "a") == 0
     lines = [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]
@@ -332,12 +332,12 @@ def test_diff_compares_what_files_say(
     other = tmp_path / "other.conf"
     assert run("convert", good, "-o", other) == 0
     assert run("diff", good, other) == 0
-    other.write_text(other.read_text().replace("127.0.0.3", "127.0.0.4").replace("token: 1800", "token: 5000\n  join: 60"))
+    other.write_text(other.read_text().replace("127.0.0.3", "127.0.0.4").replace("token: 3650", "token: 5000\n  join: 60"))
     capsys.readouterr()
     assert run("diff", good, other) == 1
     assert [line.split() for line in capsys.readouterr().out.splitlines()] == [
         ["good.yaml", "other.conf"],
-        ["totem.token", "1800", "5000"],
+        ["totem.token", "3650", "5000"],
         ["nodelist.node.c.ring0_addr", "127.0.0.3", "127.0.0.4"],
         ["totem.join", "-", "60"],
     ]

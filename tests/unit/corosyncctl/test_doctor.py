@@ -183,12 +183,7 @@ def test_a_rule_gives_its_reasons(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["doctor", "timeouts"]) == 0
     text = capsys.readouterr().out
     assert "a watchdog" in text
-    assert "Limit:   warning from 20 s, failure from 50 s where Proxmox HA is active" in text
-
-
-def test_quicker_timers_are_suggested_only_if_the_coefficient_is_not_set():
-    assert "totem.token_coefficient: 0" in RULES["timeouts"].check(SOUND).suggestion
-    assert not RULES["timeouts"].check(replace(SOUND, written={"totem.token_coefficient": 650})).suggestion
+    assert "Limit:   warning from 20 s unless totem.token asks for it, failure from 50 s where Proxmox HA is active" in text
 
 
 def test_the_timers_of_0_1_0_get_a_suggestion():

@@ -286,7 +286,7 @@ def test_a_rerun_finishes_a_removal(cluster, failing):
 
 
 def test_every_distinct_diff_and_warning_is_shown(cluster, capsys):
-    cluster.files |= {1: FILE.replace("token: 1800", "token: 2600"), 3: FILE + "# Mine.\n"}
+    cluster.files |= {1: FILE.replace("token: 3650", "token: 2600"), 3: FILE + "# Mine.\n"}
     cluster.checked = {2: {"warnings": ["odd"]}}
     assert main(["config", "sync", "--force", "--dry-run"]) == 0
     output = capsys.readouterr().out
@@ -319,6 +319,17 @@ def test_setup_reuses_only_its_own_key(cluster, capsys):
     assert main([*line, "--force"]) == 0
     assert cluster.keys[1] == cluster.keys[2] == first != b"foreign"
     assert "two_node" not in cluster.in_force
+
+
+@pytest.mark.parametrize(("option", "token"), [("", 3650), ("--timers fast", 1800), ("--timers cloud", 30000)])
+def test_a_rerun_of_setup_keeps_the_timers(cluster, capsys, option, token):
+    cluster.files, cluster.members, cluster.in_force, cluster.keys = {}, set(), "", {}
+    line = ["setup", "--name", "test", "n1=192.0.2.1", "n2=192.0.2.2"]
+    for options in (option.split(), []):
+        assert main([*line, *options]) == 0
+        assert f"token: {token}\n" in cluster.files[2]
+        assert f"Timers: {option.removeprefix('--timers ') or 'standard'}" in capsys.readouterr().out
+    assert main([*line, "--timers", "standard" if option else "fast"]) == 1
 
 
 def test_stopping_waits_through_a_handshake_that_the_exit_cuts_short(monkeypatch):

@@ -1,0 +1,72 @@
+"""The timer profiles: what ``config new`` writes and prints, and how ``doctor`` judges them."""
+
+import re
+
+import pytest
+
+from corosyncctl.__main__ import main
+from corosyncctl.change.editor import editor
+from corosyncctl.change.edits import INTERFACES, add_link, settings_of
+from corosyncctl.cluster.timers import PROFILES
+from corosyncctl.commands.new_cluster import NewNode, configuration
+from corosyncctl.diagnose.facts import Facts
+from corosyncctl.diagnose.findings import Severity
+from corosyncctl.diagnose.rules import RULES
+from corosyncd.totem.config import derive
+
+
+def host(totem, size, **more):
+    times = derive(totem, size).published
+    written = {f"totem.{key}": value for key, value in totem.items()}
+    return Facts(written=written, node_count=size, token=times["token"] / 1000, consensus=times["consensus"] / 1000, **more)
+
+
+@pytest.mark.parametrize("name", ["corosync.yaml", "corosync.conf"])
+@pytest.mark.parametrize(
+    ("option", "token", "tolerated", "failover"),
+    [("", "3650", 6, 8), ("--timers fast", "1800", 2.5, 4), ("--timers cloud", "30000", 60, 66)],
+)
+def test_config_new_writes_and_reports_the_timers(tmp_path, capsys, name, option, token, tolerated, failover):
+    file = tmp_path / name
+    assert main(["config", "new", "a=192.0.2.1", "-o", str(file), "-k", f"{tmp_path}/key", *option.split()]) == 0
+    assert settings_of(name, file.read_text())["totem.token"] == token
+    text = capsys.readouterr().out
+    assert f"outage of {tolerated} s; failover from a lost host takes {failover} s" in text
+    assert ("Proxmox HA" in text) == (failover > 60)
+
+
+@pytest.mark.parametrize("size", [2, 3, 64])
+def test_standard_has_the_default_timeouts_of_three_nodes(size):
+    standard, default = host(PROFILES["standard"].totem, size), host({}, 3)
+    assert (standard.token, standard.consensus) == (default.token, default.consensus)
+
+
+@pytest.mark.parametrize(("name", "intervals"), [("fast", ["200", "200"]), ("standard", []), ("cloud", [])])
+def test_a_new_link_follows_the_profile(name, intervals):
+    file = editor("a.yaml", configuration([NewNode("a", ("192.0.2.1",))], "test", timers=PROFILES[name]))
+    add_link(file, 1, {"a": "198.51.100.1"})
+    assert [each["knet_ping_interval"] for each in file.sections(INTERFACES)] == intervals
+
+
+@pytest.mark.parametrize(
+    ("totem", "size"),
+    [(each.totem, size) for each in PROFILES.values() for size in (2, 64)]
+    + [({}, 3), ({"token": 20000}, 3), ({"token": 30000, "consensus": 36000}, 2)],
+)
+def test_doctor_accepts_chosen_timers(totem, size):
+    for name in ("timeouts", "token", "consensus"):
+        result = RULES[name].check(host(totem, size))
+        assert (result.severity, result.next_step, result.suggestion) == (Severity.PASS, "", "")
+
+
+@pytest.mark.parametrize(
+    ("totem", "watchdog", "token"),
+    [({}, False, 3650), ({"token": 5000}, False, 5000), ({"token": 30000, "consensus": 36000}, True, 3650)],
+)
+def test_doctors_advice_gives_the_promised_time(totem, watchdog, token):
+    advice = RULES["timeouts"].check(host(totem, 16, fencing_watchdog=watchdog)).next_step
+    totem = {key: value for key, value in totem.items() if f"remove totem.{key}," not in advice}
+    totem |= {key: int(value) for key, value in re.findall(r"totem\.(\w+): (\d+)", advice)}
+    after = host(totem, 16, fencing_watchdog=watchdog)
+    assert advice.startswith(f"For {after.token + after.consensus:.0f} s")
+    assert (totem["token"], RULES["timeouts"].check(after).severity) == (token, Severity.PASS)
