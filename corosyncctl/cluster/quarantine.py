@@ -83,6 +83,8 @@ class Quarantine(NamedTuple):
         if not self.passing:
             when = f"{self.hold} s after" if self.hold else "as soon as"
             return f"It fails the health check, and returns {when} it is repaired."
+        if not self.left:
+            return "It passes the health check, and is about to return."
         if self.cause in _RETRIED:
             return f"The next attempt to readmit it is in {self.left} s."
         return f"It passes the health check, and returns in {self.left} s if it stays healthy."

@@ -1,8 +1,8 @@
-"""Describes a snapshot's quorum state, and how to regain quorum."""
+"""Describes a snapshot's quorum state, how to regain quorum, and how to take a node out without losing it."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
 
 from corosyncctl.cluster.snapshot import VOTING, ObservedNode, Snapshot, Votes
@@ -47,6 +47,22 @@ def quorum_advice(snapshot: Snapshot, running: Sequence[ObservedNode] | None = (
         f"{voters} Only if you have confirmed that {either} powered off (risk of split brain):\n"
         f"  corosyncctl quorum expect {sum(node.votes or 0 for node in snapshot.nodes if node.member) + votes.device_votes or 1}"
     )
+
+
+def removal_advice(snapshot: Snapshot, node: int, unstable: Collection[int]) -> str:
+    """Describe how to take one of the ``unstable`` nodes out, provided that the others have quorum without all of them."""
+    name, votes = snapshot.name(node), snapshot.votes
+    stable = [each for each in snapshot.nodes if each.member and each.id not in unstable]
+    if votes:
+        device = votes.device_votes if all(each.device in (None, VOTING) for each in stable) else 0
+        if not snapshot.quorate or sum(each.votes or 0 for each in stable) + device < votes.needed:
+            return f"Keep {name} running: its vote may be needed for quorum."
+    advice = f"To take it out until it is repaired, move its services and run on {name}: systemctl stop corosync"
+    # Only a member can be expelled, and corosync-qdevice's unit would restart its daemon.
+    is_peer = node != snapshot.node and any(each.member and each.id == node for each in snapshot.nodes)
+    if is_peer and snapshot.device_host is None:
+        advice += f"\nOr on another member, which triggers any fencing: corosyncctl expel {node}"
+    return advice
 
 
 def _missing_voters(snapshot: Snapshot, votes: Votes) -> str:

@@ -26,7 +26,7 @@ def add_quarantine(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``quarantine`` and its command."""
     parser.add_argument("--json", action="store_true", help="print the list as JSON")
     parser.set_defaults(run=_list)
-    text = "readmit a quarantined node without waiting for its hold-down"
+    text = "readmit a quarantined node without waiting for the health check or a hold-down"
     release = parser.add_subparsers(metavar="COMMAND").add_parser("release", help=text, description=f"{text.capitalize()}.")
     release.add_argument("node", metavar="NODE", help="name or id")
     release.set_defaults(run=_release)

@@ -8,7 +8,7 @@ from itertools import combinations
 from typing import Final
 
 from corosyncctl.cluster.snapshot import VOTING
-from corosyncctl.cluster.verdict import quorum_advice, verdict
+from corosyncctl.cluster.verdict import quorum_advice, removal_advice, verdict
 from corosyncctl.diagnose.case import EXITS, quarantine_history, signs_of_life
 from corosyncctl.diagnose.causes import Explanation, members_changed
 from corosyncctl.diagnose.events import Event
@@ -31,13 +31,16 @@ _DEVICE: Final = {
 
 def quarantines(seen: Vantage, inner: Sequence[Finding] = ()) -> Iterator[Finding]:
     """Report nodes that are quarantined or unstable."""
+    troubled = {node.id for node in seen.view.nodes if node.quarantine and node.quarantine.is_problem}
     for node in seen.view.nodes:
         if (entry := node.quarantine) and entry.is_problem:
             why = entry.why(f"{node.name} (this node)" if node.id == seen.view.node else node.name, seen.view.name)
-            what = (
-                ("quarantined", Severity.FAIL, f"{why} {entry.until()}") if entry.held else ("node-unstable", Severity.WARN, why)
-            )
-            yield seen.finding(*what, entry.advice(node.id), quarantine_history(seen.run, node.id), nodes=(node.id,))
+            advice, history = entry.advice(node.id), quarantine_history(seen.run, node.id)
+            if entry.held:
+                yield seen.finding("quarantined", Severity.FAIL, f"{why} {entry.until()}", advice, history, nodes=(node.id,))
+            else:
+                advice += f"\n{removal_advice(seen.view, node.id, troubled)}"
+                yield seen.finding("node-unstable", Severity.WARN, why, advice, history, nodes=(node.id,))
 
 
 def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
@@ -53,12 +56,15 @@ def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
             departures[(seen.view.node,) if 1 < len(nodes) == len(seen.view.nodes) - 1 else nodes].append(each)
     known = {node for each in inner if each.id in ("crash-loop", "quarantined", "node-unstable") for node in each.nodes}
     explained = any(each.id in ("broken-pair", "duplicate-address") for each in inner)
+    troubled = known.union(*(nodes for nodes, events in departures.items() if len(events) >= REPEATS))
     for nodes, events in departures.items():
         if nodes and len(events) >= REPEATS and not explained and not known.issuperset(nodes):
             who = f"{listed(map(seen.view.name, nodes))} {'have together' if len(nodes) > 1 else 'has'}"
             summary = f"{who} dropped out {len(events)} times since {moment(events[0].time)}."
             causes = ("a daemon crashes", "the network between the nodes fails", "a host pauses")
-            found = seen.finding("node-flapping", Severity.WARN, summary, "Check the logs and the network there.", events, nodes)
+            step = "Check the logs and the network there."
+            step += f"\n{removal_advice(seen.view, nodes[0], troubled)}" if len(nodes) == 1 else ""
+            found = seen.finding("node-flapping", Severity.WARN, summary, step, events, nodes)
             yield found.uncertain(f"corosyncctl explain {seen.view.name(nodes[0])} --ssh", *causes)
 
 

@@ -86,8 +86,29 @@ def cluster(facts: Facts) -> Result:
 
 
 def quarantine(facts: Facts) -> Result:
-    """A node that repeatedly disrupts the ring is kept out until it has proved healthy, which leaves the cluster a node short."""
+    """A node that blocks the ring is kept out until it passes the health check, which leaves the cluster a node short.
+
+    An unstable node is admitted, and each of its faults stalls the others until it is repaired or taken out.
+    """
     return Result(Severity.PASS, "no node is quarantined or unstable") if facts.snapshot else _NO_DAEMON
+
+
+def hold_down(facts: Facts) -> Result:
+    """totem.quarantine_hold delays the return of a node that has dropped out repeatedly, even once it is repaired.
+
+    Meanwhile the node has no quorum. With fencing, a watchdog or another node then resets a host that could have rejoined.
+    """
+    if facts.unknown and facts.snapshot is None:
+        return Result(Severity.SKIP, facts.unknown)
+    hold = _highest(facts, "totem.quarantine_hold")
+    if not hold or all(settings.get("totem.quarantine") == "no" for settings in (facts.written, facts.running) if settings):
+        return Result(Severity.PASS, "a repaired node returns immediately")
+    text = f"totem.quarantine_hold can keep a repaired node out for {hold / 1000:g} s"
+    proxmox = facts.fencing_watchdog or "pmxcfs" in facts.needing_corosync_conf  # HA can be enabled at any time.
+    if fencing := listed([*facts.relying_on_fencing, *["Proxmox HA"] * proxmox], 4):
+        advice = "Remove totem.quarantine_hold on every node, then reload."
+        return Result(Severity.WARN, f"{text}, during which {fencing} may fence it", advice)
+    return Result(Severity.PASS, f"{text}; no fencing software is installed")
 
 
 def configuration(facts: Facts) -> Result:
@@ -418,6 +439,9 @@ RULES: Final = {
     "cluster": Rule(cluster, "quorum; messages are delivered; every node and link is up", "votequorum(5)"),
     "quarantine": Rule(
         quarantine, f"warning from {UNSTABLE_FAULTS} recent faults, failure while quarantined", "corosync.yaml(5)"
+    ),
+    "hold-down": Rule(
+        hold_down, "none where Pacemaker, sbd, DLM or Proxmox VE is installed", "corosync.yaml(5), quarantine_hold"
     ),
     "configuration": Rule(configuration, "no error, no warning, and in effect", "corosync.conf(5)"),
     "format": Rule(file_format, "corosync.conf where pcs, crmsh or pmxcfs is installed", "pcs(8), crm(8), pmxcfs(8)"),

@@ -28,7 +28,7 @@ METRICS: Final[dict[str, tuple[str, Sequence[str]]]] = {
     "votes_largest": ("Votes of the member that has the most.", ()),
     "node_member": ("Whether a configured node is a member of this partition.", ("peer", "peer_id")),
     "node_quarantined": ("Whether a node is kept out of the ring.", ("peer", "peer_id")),
-    "node_recent_faults": ("Recent faults that count towards a node's quarantine.", ("peer", "peer_id")),
+    "node_recent_faults": ("How often a node has disrupted the ring recently.", ("peer", "peer_id")),
     "quarantine_info": ("The cause of a node's quarantine.", ("peer", "peer_id", "cause")),
     "quarantine_remaining_seconds": ("Time until readmission; reported while the node passes the test.", ("peer", "peer_id")),
     "qdevice_configured": ("Whether the configuration has a quorum device.", ()),

@@ -61,7 +61,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.peer }} has disrupted the ring repeatedly. Run corosyncctl quarantine."
+          summary: "{{ $labels.peer }} has disrupted the ring repeatedly. Repair it or take it out: see corosyncctl status."
       - alert: CorosyncQuorumDeviceNotVoting
         expr: corosync_qdevice_votes == 0 and corosync_qdevice_configured == 1
         for: 5m

@@ -47,7 +47,12 @@ NO_QUORUM = Finding("no-quorum", Severity.CRITICAL, "There is no quorum.", "Star
 UDPU = replace(SOUND, transport="udpu", encrypted=False)
 SLOW = (Peer("node2", "192.0.2.2", 0.0002), Peer("node3", "192.0.2.3", 0.012))
 RESTARTS = replace(SOUND, restart=RestartPolicy("Restart=always", "/etc/a.conf"))
+HOLD = {"totem.quarantine_hold": "30000"}
 SICK = [
+    ("hold-down", replace(SOUND, written=HOLD, relying_on_fencing=("Pacemaker",)), Severity.WARN, "30 s, during which Pacemaker"),
+    ("hold-down", replace(SOUND, running=HOLD, relying_on_fencing=("sbd",)), Severity.WARN, "sbd may fence it"),
+    ("hold-down", replace(SOUND, written=HOLD, fencing_watchdog=True), Severity.WARN, "Proxmox HA"),
+    ("hold-down", replace(SOUND, written=HOLD, needing_corosync_conf=("pmxcfs",)), Severity.WARN, "Proxmox HA"),
     ("format", replace(SOUND, needing_corosync_conf=("pcs",)), Severity.WARN, "pcs cannot read /etc/corosync/corosync.yaml"),
     ("restart", replace(RESTARTS, relying_on_fencing=("sbd",)), Severity.FAIL, "Restart=always in /etc/a.conf"),
     ("configuration", replace(SOUND, warnings=("a.yaml:4: totem.tokn: unknown",)), Severity.WARN, "unknown"),
@@ -174,6 +179,14 @@ def test_a_restart_policy_or_fencing_alone_is_no_problem():
         assert RULES["restart"].check(host).severity is Severity.PASS
 
 
+@pytest.mark.parametrize(
+    ("written", "fencing"),
+    [(HOLD, ()), ({"totem.quarantine_hold": "0"}, ("sbd",)), (HOLD | {"totem.quarantine": "no"}, ("sbd",))],
+)
+def test_a_harmless_hold_down_passes(written, fencing):
+    assert RULES["hold-down"].check(Facts(written=written, relying_on_fencing=fencing)).severity is Severity.PASS
+
+
 def test_pcs_with_a_corosync_conf_is_no_problem():
     host = replace(SOUND, needing_corosync_conf=("pcs",), file="/etc/corosync/corosync.conf")
     assert RULES["format"].check(host).severity is Severity.PASS
@@ -194,7 +207,7 @@ def test_the_timers_of_0_1_0_get_a_suggestion():
 def test_a_rule_that_could_not_look_is_shown_as_unknown():
     report = doctor.report(doctor.examine(replace(UDPU, peers=None)))
     assert "UNKNOWN  network " in report
-    assert report.endswith("\n1 warning, 18 passed, 2 unknown")
+    assert report.endswith("\n1 warning, 19 passed, 2 unknown")
 
 
 def test_a_bond_is_read_from_the_kernel() -> None:

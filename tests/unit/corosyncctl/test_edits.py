@@ -121,7 +121,9 @@ def test_a_link_is_added_and_removed_with_its_settings(name):
 
 @pytest.mark.parametrize("name", ["a.yaml", "a.conf"])
 def test_a_link_added_to_a_generated_file_gets_the_generated_timers(name):
-    one, two = (configuration([NewNode("a", addresses)], "c", timers=FAST) for addresses in (("10.0.0.1",), ("10.0.0.1", "10.1.0.1")))
+    one, two = (
+        configuration([NewNode("a", addresses)], "c", timers=FAST) for addresses in (("10.0.0.1",), ("10.0.0.1", "10.1.0.1"))
+    )
     file = editor(name, edits.copy_for("a", "a.yaml", one, name))
     for _ in range(2):
         edits.add_link(file, 1, {"a": "10.1.0.1"})

@@ -9,7 +9,7 @@ import pytest
 from coroipc.errors import NotExist, TryAgain
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.quarantine import Quarantine, read
-from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.cluster.snapshot import Snapshot, Votes
 from corosyncctl.cluster.verdict import quorum_advice
 from corosyncctl.commands import quarantine as command
 from corosyncctl.commands import views
@@ -24,7 +24,7 @@ from corosyncctl.diagnose.findings import Severity
 from corosyncctl.diagnose.observations import Case
 from corosyncctl.monitor import metrics, overview
 from corosyncctl.monitor.readings import Reading
-from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NAMES, record, view
+from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NAMES, changed, record, view
 
 HELD = Quarantine("held", "stalled", 0, 3, 60, 18, 42, True)
 WHY = "is quarantined after 3 recent faults: it stalled the ring"
@@ -96,6 +96,7 @@ def test_json_carries_the_entry_and_older_json_is_still_read():
     [
         ({"passing": False}, "returns 60 s after it is repaired"),
         ({"passing": False, "hold": 0}, "returns as soon as it is repaired"),
+        ({"hold": 0, "left": 0}, "is about to return"),
         ({"cause": "unreachable", "peer": 2}, "it and n2 cannot reach each other. The next attempt to readmit it is in 42 s"),
         ({"cause": "{new}", "faults": 1}, "n3 is quarantined: it disrupted the ring ({new})"),
     ],
@@ -172,6 +173,31 @@ def test_a_watched_node_is_a_warning_from_its_second_fault(ctl, faults, code):
         assert (result, "n3 is unstable (2 recent faults)" in text) == (code, bool(code))
     facts = Facts(snapshot, findings=diagnose(Case(1, NAMES, snapshot)).findings)
     assert examine(facts)["quarantine"].severity == code
+
+
+WITH_DEVICE = view(2, (1, 2), votes=Votes(3, 2, 3, "Qdevice", 1, ()), device_host="arbiter")
+
+
+@pytest.mark.parametrize(
+    ("snapshot", "unstable", "stop", "expel"),
+    [
+        pytest.param(view(), [3], True, True, id="member"),
+        pytest.param(view(), [1], True, False, id="this node"),
+        pytest.param(view(members=(1, 2)), [3], True, False, id="absent"),
+        pytest.param(view(members=(1, 3)), [3], False, False, id="needed"),
+        pytest.param(view(members=(1,)), [3], False, False, id="no quorum"),
+        pytest.param(view(weights=(1, 1, 2)), [3], False, False, id="two votes"),
+        pytest.param(view(), [2, 3], False, False, id="two of three"),
+        pytest.param(changed(WITH_DEVICE, 1, 2, device="voting"), [2], True, False, id="device"),
+        pytest.param(changed(WITH_DEVICE, 2, device="not voting"), [1], False, False, id="device votes only here"),
+    ],
+)
+def test_taking_an_unstable_node_out_is_offered_where_it_works(ctl, snapshot, unstable, stop, expel):
+    snapshot = changed(snapshot, *unstable, quarantine=Quarantine("watched", "unresponsive", faults=2))
+    doctor = examine(Facts(snapshot, findings=diagnose(Case(1, NAMES, snapshot)).findings))["quarantine"].next_step
+    commands = (f"on n{unstable[0]}: systemctl stop corosync", f"corosyncctl expel {unstable[0]}", "may be needed for quorum")
+    for text in (ctl(snapshot, "status")[1], doctor):
+        assert [each in text for each in commands] == [stop, expel, not stop]
 
 
 def test_metrics():
