@@ -151,12 +151,20 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def started(members: Collection[int], upstream: bool, logs: Path, packages: Path = PACKAGES) -> Iterator[Cluster]:
+def booted(members: Collection[int], upstream: bool, logs: Path, packages: Path = PACKAGES) -> Iterator[Cluster]:
+    """Yield a cluster whose hosts run only systemd."""
     lab = Lab(3, namespaces=True, upstream=members if upstream else (), packages=packages, totem=ENCRYPTED_KNET)
     with lab, contextlib.ExitStack() as stack:
         for node in lab:
             stack.callback(shutil.copytree, node.output.parent, logs / node.folder.name)
         cluster = Cluster(lab, [stack.enter_context(Host(lab[number])) for number in members])
         stack.callback(lambda: (logs / "history").write_text("".join(f"{event}\n" for event in history(lab))))
+        yield cluster
+
+
+@contextlib.contextmanager
+def started(members: Collection[int], upstream: bool, logs: Path, packages: Path = PACKAGES) -> Iterator[Cluster]:
+    """Yield a cluster that runs the resource."""
+    with booted(members, upstream, logs, packages) as cluster:
         cluster.start()
         yield cluster

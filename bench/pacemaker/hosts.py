@@ -149,9 +149,12 @@ class Host:
     def systemctl(self, *arguments: str, check: bool = True) -> str:
         return self.node.run("env", "XDG_RUNTIME_DIR=/run", "systemctl", "--user", *arguments, check=check).stdout.strip()
 
+    def wait_booted(self) -> None:
+        wait_until(lambda: self.systemctl("is-active", "basic.target", check=False) == "active", "systemd", self.node.log)
+
     def start(self, unit: str) -> None:
         """Queue the start of a unit."""
-        wait_until(lambda: self.systemctl("is-active", "basic.target", check=False) == "active", "systemd", self.node.log)
+        self.wait_booted()
         self.systemctl("start", "--no-block", unit)
 
     def main_pid(self) -> int:
@@ -170,6 +173,11 @@ class Host:
             with contextlib.suppress(OSError):
                 found[int(pid)] = Path(f"/proc/{pid}/cmdline").read_text().replace("\0", " ").strip()
         return found
+
+    def crash(self) -> None:
+        """End all of the host's processes without notice to its peers. It still has power, so Pacemaker must fence it."""
+        self.node.faults.unplug()
+        (self._cgroup / "cgroup.kill").write_text("1")
 
     def is_fenced(self) -> bool:
         return any(event.host == self.name and event.kind == "off" for event in history(self.node.lab))

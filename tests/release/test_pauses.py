@@ -1,0 +1,82 @@
+"""A Pacemaker cluster with power fencing, exactly as ``corosyncctl setup`` configures it, beside a node that keeps pausing.
+
+Run it on an idle machine. ``-k compiled`` selects the compiled build, which is made if it is out of date.
+"""
+
+import os
+import shutil
+import signal
+import subprocess
+import time
+from pathlib import Path
+
+import pytest
+
+from bench.pacemaker.cluster import CLUSTERS, booted
+from bench.pacemaker.hosts import history
+from corosynclab.node import PACKAGES
+from tests.interop.operated import Operated
+
+pytestmark = pytest.mark.timeout(1800)
+
+PAUSES = 5
+PAUSE_SECONDS = 5.5
+"""With Corosync's defaults, three nodes lose the token after 3.65 s, and drop a silent node after 8 s."""
+
+
+@pytest.fixture(params=["pure", "compiled"])
+def packages(request):
+    if request.param == "pure":
+        return PACKAGES
+    subprocess.run(["make", "build/compiled"], cwd=PACKAGES, check=True)
+    return PACKAGES / "build/compiled"
+
+
+def set_up(cluster):
+    """Replace the lab's configuration and key with those of ``setup``, which also starts the units."""
+    operator = Operated(cluster.lab)
+    operator.stand_in_for_ssh()
+    operator.install("systemctl", f'XDG_RUNTIME_DIR=/run exec {shutil.which("systemctl")} --user "$@"')
+    for host in cluster.hosts:
+        host.node.file.unlink()
+        host.node.key_file.unlink()
+        host.wait_booted()
+    status, output = operator.ctl(1, "setup " + " ".join(f"{host.name}={host.node.address}" for host in cluster.hosts))
+    print(output)
+    assert status == 0
+
+
+def runs_compiled(host):
+    return "/corosyncd/totem/ring." in Path(f"/proc/{host.main_pid()}/maps").read_text()
+
+
+def ring_id(host):
+    (line,) = (line for line in host.output("corosync-quorumtool -s").splitlines() if line.startswith("Ring ID"))
+    return line
+
+
+def pause(host):
+    """Stop the executive, and leave Pacemaker running to act on it."""
+    pid = host.main_pid()
+    os.kill(pid, signal.SIGSTOP)
+    time.sleep(PAUSE_SECONDS)
+    assert not host.is_fenced()
+    os.kill(pid, signal.SIGCONT)
+
+
+def test_pauses_fence_nobody_and_a_crash_moves_the_resource(packages, tmp_path):
+    with booted(CLUSTERS["three"], False, tmp_path, packages) as cluster:
+        set_up(cluster)
+        cluster.start()
+        victim, undisturbed = cluster.victim, history(cluster.lab)
+        assert {runs_compiled(host) for host in cluster.hosts} == {packages != PACKAGES}
+        for number in range(1, PAUSES + 1):
+            ring = ring_id(cluster.controller)
+            pause(victim)
+            cluster.wait(cluster.is_stable, "a healthy cluster")
+            assert history(cluster.lab) == undisturbed, f"pause {number} fenced a node or moved the resource"
+            assert ring_id(cluster.controller) != ring, f"pause {number} did not outlast the token timeout"
+
+        victim.crash()
+        cluster.wait(lambda: cluster.running() - {victim.name}, "the resource on another node")
+        assert [host for host in cluster.hosts if host.is_fenced()] == [victim]
