@@ -19,12 +19,12 @@ from corosyncd.extras import needs
 with needs("daemon"):
     from corosynclab.lab import Lab
     from corosynclab.node import Node
+    from corosynclab.overrides import SHORT_TOKEN
     from corosynclab.waiting import LabError
 
 LARGEST: Final = 9
 """Maximum number of nodes. Each runs about a dozen processes."""
-TOTEM: Final = {"token": 1000, "token_coefficient": 0}
-"""A token timeout below the default of 3000 ms, so that a failed node is detected sooner."""
+TOTEM: Final = SHORT_TOKEN
 HELP: Final = """\
 kill N ...    kill these daemons with SIGKILL
 stop N ...    shut nodes down cleanly

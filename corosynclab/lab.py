@@ -49,8 +49,8 @@ class Lab:
         for the nodes to run.
 
         ``sections`` are merged one level deep into the lab's configuration, as in ``totem={"token": 1000}``. Unless they set
-        ``totem.quarantine_hold``, a node rejoins immediately however often it fails. Unless they set ``totem.transport``, the
-        nodes use encrypted knet, or udpu if the ``knet`` extra is not installed.
+        ``totem.transport``, the nodes use encrypted knet, or udpu if the ``knet`` extra is not installed. Timers and failure
+        handling keep the daemon's defaults.
         """
         self.sections = sections
         self.packages = packages
@@ -104,7 +104,7 @@ class Lab:
     def configuration(self, node: Node, **changes: Mapping[str, Any] | list[Any]) -> dict[str, Any]:
         """Return a node's configuration, with ``changes`` merged in one level deep."""
         usual = {
-            "totem": {"version": 2, "cluster_name": "lab", "quarantine_hold": 0},
+            "totem": {"version": 2, "cluster_name": "lab"},
             "nodelist": {"node": self.nodelist},
             "quorum": {"provider": "corosync_votequorum"},
             "logging": {"to_stderr": "yes", "to_syslog": "no", "timestamp": "hires"},

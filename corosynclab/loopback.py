@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from corosynclab import socket_filter
+from corosynclab.overrides import NO_REAL_TIME
 from corosynclab.waiting import LabError, wait_until
 
 PORTS: Final = range(12_000, 30_000)
@@ -40,7 +41,7 @@ class Loopback:
         """Return the configuration sections that a node needs on loopback."""
         return {
             "totem": {"interface": [{"linknumber": 0, "mcastport": self.port}], "keyfile": str(key_file)},
-            "system": {"instance": self.instance(number), "local_node": str(number), "sched_rr": "no"},
+            "system": {"instance": self.instance(number), "local_node": str(number), **NO_REAL_TIME},
         }
 
     def enter(self, number: int, command: Sequence[str], folder: Path) -> list[str]:

@@ -218,19 +218,9 @@ class Run:
                 if certified and "device" in self.sections(node.number)["quorum"] and not pid_in(node, DEVICE_PID):
                     node.run("corosync-qdevice", check=False)
             views = self.observer.views()
-            self.release_quarantined(views)
             return self.are_rings([self.members]) and all(views[host].quorate for host in self.members if host in views)
 
         wait_until(lambda: joined() or time.sleep(0.5), f"{self.members} to form a quorate ring")
-
-    def release_quarantined(self, views):
-        """Readmit the nodes that repeated faults have put in quarantine, as an operator would after the repair."""
-        for host in self.members:
-            if host in views and views[host].quorate and len(views[host].members) < len(self.members):
-                status, output = self.cluster.ctl(host, "status")
-                for name in set(re.findall(r"corosyncctl quarantine release ([\w-]+)", output)):
-                    status, output = self.cluster.ctl(host, f"quarantine release {name}")
-                    self.say(f"node{host}# corosyncctl quarantine release {name} (exit status {status})\n{output}")
 
     def are_rings(self, groups):
         views = self.observer.views()

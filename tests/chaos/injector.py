@@ -9,6 +9,7 @@ import signal
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -27,6 +28,11 @@ time.
 READY_SECONDS: Final = 20.0
 """For this long after its start, a daemon may die of SIGTERM, because it may not have installed its signal handlers yet."""
 RESTART_AFTER_END_SECONDS: Final = 1.0
+STARVED_WAITS: Final = (1.0, *[0.25] * 12)
+"""The cycle of a starved node's waits for a CPU, as fractions of the longest."""
+STARVED_SLICE_SECONDS: Final = 0.03
+"""How long a starved node runs between two waits."""
+DEVICE_PID: Final = "/run/corosync-qdevice/corosync-qdevice.pid"
 
 
 class Injector:
@@ -215,6 +221,27 @@ class Injector:
         self._later(fault.seconds, lambda: self._resume(number))
         return True
 
+    def _starve_node(self, fault: Fault) -> bool:
+        """Use short pauses, because a real-time daemon would escape a CPU quota."""
+        ends, waits = self.now + fault.seconds, itertools.cycle(STARVED_WAITS)
+
+        def wait() -> None:
+            seconds = min(next(waits) * float(fault.detail), ends - self.now)
+            if seconds > 0 and self._pause_node(replace(fault, seconds=seconds)):
+                # The slice counts from the actual resumption, so that a late step cannot join two waits.
+                self._later(seconds, lambda: self._later(STARVED_SLICE_SECONDS, wait))
+
+        runs = self._runs(fault.nodes[0])
+        wait()
+        return runs
+
+    def _pause_device(self, fault: Fault) -> bool:
+        pid = self._lab[fault.nodes[0]].run("cat", DEVICE_PID, check=False).stdout.strip()
+        if not pid:
+            return False
+        self._later(fault.seconds, lambda: self._continue(int(pid)))
+        return _signal(int(pid), signal.SIGSTOP)
+
     def _process(self, fault: Fault, name: str) -> int | None:
         """Return the pid of the node's process with this name, or None if it is absent or the node is not running."""
         (number,) = fault.nodes
@@ -393,6 +420,8 @@ class Injector:
         Kind.KILL_NODE: _kill_node,
         Kind.RESTART_NODE: _restart_node,
         Kind.PAUSE_NODE: _pause_node,
+        Kind.STARVE_NODE: _starve_node,
+        Kind.PAUSE_DEVICE: _pause_device,
         Kind.KILL_ENGINE: _kill_engine,
         Kind.PAUSE_ENGINE: _pause_engine,
         Kind.KILL_FORK_SERVER: _kill_fork_server,

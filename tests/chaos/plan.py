@@ -42,6 +42,9 @@ class Kind(StrEnum):
     BLACKHOLE = "large packets lost"
     """``detail`` is the largest UDP length that still reaches the node."""
     LOSSY_NODE = "loss in both directions"
+    STARVE_NODE = "node starved"
+    """``detail`` is the longest that the executive waits for a CPU, in seconds."""
+    PAUSE_DEVICE = "corosync-qdevice paused"
 
 
 WEIGHTS: Final = {

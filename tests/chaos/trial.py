@@ -18,6 +18,7 @@ from typing import ClassVar, Final
 from corosyncd.totem.events import RingId
 from corosynclab import Lab, Node
 from corosynclab.node import PACKAGES
+from corosynclab.overrides import NO_REAL_TIME, SHORT_TOKEN
 from corosyncsim.checkers.overlap import longest_overlap
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.checkers.violation import Violation
@@ -27,15 +28,14 @@ from tests.chaos.injector import Injector
 from tests.chaos.knet_cycles import CycleCounter
 from tests.chaos.leaks import Ledger, left_in_shared_memory
 from tests.chaos.plan import ISOLATION_PERIOD, Fault, Kind, draw, isolations
-from tests.chaos.quarantine import QUARANTINE, Releaser
 from tests.chaos.transcripts import Transcript, around, beliefs
 from tests.chaos.workload import KINDS, Member, Workload
 from tests.interop.transcripts import compile_participant
 
 TOTEM: Final[dict[str, dict[str, object]]] = {
-    "udpu": {"transport": "udpu", "token": 1000, "token_coefficient": 0},
-    "udp": {"transport": "udp", "token": 1000, "token_coefficient": 0},
-    "knet": {"transport": "knet", "token": 1000, "token_coefficient": 0, "crypto_cipher": "aes256", "crypto_hash": "sha256"},
+    "udpu": {"transport": "udpu", **SHORT_TOKEN},
+    "udp": {"transport": "udp", **SHORT_TOKEN},
+    "knet": {"transport": "knet", **SHORT_TOKEN, "crypto_cipher": "aes256", "crypto_hash": "sha256"},
 }
 LINKS: Final = {"udpu": 1, "udp": 1, "knet": 2}
 """Links per node, by transport."""
@@ -160,7 +160,7 @@ class Trial:
         """Run the trial. Raises LabError if the lab cannot be built."""
         plan = self._plan
         nodes, links = plan.corosyncd + plan.upstream, LINKS[plan.transport]
-        totem = self._totem() | QUARANTINE
+        totem = self._totem()
         lab = Lab(nodes, namespaces=True, links=links, upstream=self._upstream, packages=plan.packages, totem=totem)
         with ExitStack() as stack:
             stack.callback(lambda: self.outcome.violations.extend(lab.close()))
@@ -194,8 +194,7 @@ class Trial:
         node.run("ip", "link", "set", "eth0", "gso_max_segs", "1")
         (node.state / f"ringid_{node.number}").write_bytes(AGED_RING_SEQUENCE.to_bytes(8, sys.byteorder))
         if node.upstream:
-            # Corosync busy-waits during synchronisation. At real-time priority, a few such nodes would starve the others.
-            lab.configure(node, system={"sched_rr": "no"})
+            lab.configure(node, system=NO_REAL_TIME)
         elif self._plan.packages == PACKAGES:
             command = [sys.executable, "-m", "tests.chaos.aged_daemon", "-c", str(node.file)]
             node.command = lambda *options: [*command, *options]  # type: ignore[method-assign]
@@ -268,13 +267,11 @@ class Trial:
     def _quiet(self, workload: Workload, injector: Injector, watchers: Sequence[Watcher]) -> Quiet:
         """Wait until all nodes are in one ring and all clients in one group view, then until all messages are delivered."""
         began = injector.now
-        releaser = Releaser((watcher.node for watcher in watchers), (*self._corosyncd, *self._upstream))
 
         def wait(probe: Callable[[], bool], sending: bool) -> float | None:
             deadline = injector.now + QUIET_SECONDS
             while injector.now < deadline:
                 injector.step()
-                releaser.step()
                 workload.attend(time.monotonic(), sending)
                 if probe():
                     return injector.now

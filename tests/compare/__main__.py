@@ -38,10 +38,10 @@ def parse() -> argparse.Namespace:
 
 
 def read_results(file: Path) -> dict[int, dict[str, Any]]:
-    """The latest result of each seed, unless the generator has changed its scenario since."""
+    """The latest result of each seed, unless its scenario has changed since or it lacks the excused figures."""
     try:
         results = {result["seed"]: result for result in map(json.loads, file.read_text().splitlines())}
-        return {seed: result for seed, result in results.items() if result["scenario"] == str(draw(seed))}
+        return {seed: result for seed, result in results.items() if result["scenario"] == str(draw(seed)) and "excused" in result}
     except (ValueError, KeyError, TypeError) as error:
         raise LabError(f"{file} is damaged: {error}") from error
 
@@ -62,13 +62,10 @@ def campaign(seeds: list[int], options: argparse.Namespace) -> int:
                 known[result.scenario.seed] = json.loads(result.as_json())
                 print(f"{result}\nReplay: python -m tests.compare --seed {result.scenario.seed}{other_build}\n", flush=True)
     failed = [seed for seed in seeds if known[seed]["findings"]]
-    explained = [seed for seed in seeds if seed not in failed and known[seed].get("explained")]
-    unconfirmed = [seed for seed in seeds if seed not in failed + explained and len(known[seed]["runs"]) > 1]
     print(f"{len(seeds) - len(failed)} of {len(seeds)} scenarios passed. Results and logs are in {options.output}.")
-    if unconfirmed:
-        print(f"Differences that did not repeat: seeds {' '.join(map(str, unconfirmed))}")
-    if explained:
-        print(f"Differences that Corosync matches with the faults further apart: seeds {' '.join(map(str, explained))}")
+    for seed in seeds:
+        for excess in known[seed]["excused"]:
+            print(f"Seed {seed} excused: {excess}")
     if doubtful := [seed for seed in seeds if known[seed]["doubtful"]]:
         print(f"Passed on an overloaded host, and run again by --resume: seeds {' '.join(map(str, doubtful))}")
     for seed in failed:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 import textwrap
-from collections.abc import Generator, Iterable, Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import dataclass
 from pathlib import Path
@@ -33,11 +33,16 @@ class Result:
     def explained(self) -> list[str]:
         return sorted(map(str, verdict.explained(self.runs, self.controls)))
 
+    @property
+    def excused(self) -> list[str]:
+        return list(verdict.excused(self.runs, self.controls))
+
     def as_json(self) -> str:
         """One line of the results file."""
         outcome = {
             "findings": self.findings,
             "explained": self.explained,
+            "excused": self.excused,
             "doubtful": verdict.is_doubtful(self.runs, self.controls),
             "runs": [_summary(run) for run in self.runs],
             "controls": [{"spread": control.spread} | _summary(control.run) for control in self.controls],
@@ -56,7 +61,7 @@ class Result:
                 lines.append(f"{label:7}{name:24}{''.join(cells)}")
             if run.lag > verdict.LAG_LIMIT:
                 lines.append(f"{label:7}the host was overloaded: it delayed a process by {run.lag:.1f} s")
-        lines += [f"Corosync does as badly with the faults further apart: {difference}" for difference in self.explained]
+        lines += [f"excused: {excess}" for excess in self.excused]
         lines += [f"FAILED: {finding}" for finding in self.findings] or ["passed"]
         return "\n".join(line.rstrip() for line in lines)
 
@@ -66,14 +71,18 @@ def _summary(run: Run) -> dict[str, object]:
 
 
 def compare(
-    scenarios: Iterable[Scenario], build: ring.Build, jobs: int, logs: Path, tolerances: Mapping[Metric, Tolerance] = TOLERANCES
+    scenarios: Sequence[Scenario], build: ring.Build, jobs: int, logs: Path, tolerances: Mapping[Metric, Tolerance] = TOLERANCES
 ) -> Generator[Result]:
-    """Run ``jobs`` scenarios at a time, and yield each result. Clean runs keep no logs, except for controls."""
+    """Run ``jobs`` scenarios at a time, and yield each result. Clean runs keep no logs, except for controls.
+
+    Scenarios without overrides run last, one at a time.
+    """
     workers = Workers(build)
     threads = ThreadPoolExecutor(jobs)
     try:
-        for done in as_completed([threads.submit(decide, scenario, workers, logs, tolerances) for scenario in scenarios]):
-            yield done.result()
+        for batch in ([each for each in scenarios if each.overrides], *([each] for each in scenarios if not each.overrides)):
+            for done in as_completed([threads.submit(decide, scenario, workers, logs, tolerances) for scenario in batch]):
+                yield done.result()
     finally:
         threads.shutdown(wait=False, cancel_futures=True)
         workers.stop()

@@ -3,12 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from random import Random
 from typing import Final, TypeVar
 
 from corosynclab.shaping import Cable
 from tests.chaos.plan import ENGINES, Fault, Kind
-from tests.compare.scenario import DEGRADES, ENDS_DAEMON, INTERRUPTS, PROMISED_SECONDS, Cluster, Load, Network, Quorum, Scenario
+from tests.compare import ordeals
+from tests.compare.scenario import (
+    DEGRADES,
+    ENDS_DAEMON,
+    INTERRUPTS,
+    PROMISED_SECONDS,
+    Cluster,
+    Load,
+    Network,
+    Quorum,
+    Scenario,
+    Timers,
+)
 
 T = TypeVar("T")
 
@@ -31,6 +44,7 @@ SIZES: Final = {
     Quorum.FFSPLIT: {2: 4, 4: 1},
     Quorum.LMS: {2: 2, 3: 2},
 }
+TIMERS: Final = {Timers.FAST: 2, Timers.DEFAULT: 1, Timers.STANDARD: 1}
 KINDS: Final = {
     Kind.SPLIT: 6,
     Kind.UNPLUG: 5,
@@ -60,10 +74,20 @@ SICK_SEEDS: Final = range(1000, 2000)
 """The seeds that generate scenarios with one sick node."""
 SICKNESSES: Final = {Kind.UNPLUG: 3, Kind.PAUSE_NODE: 3, Kind.KILL_NODE: 2, Kind.BLACKHOLE: 2, Kind.LOSSY_NODE: 2}
 SICK_SECONDS: Final = 60.0
+ORDEAL_EVERY: Final = 4
+SAMPLE_EVERY: Final = 19
+"""Multiples of this seed run without overrides. It is prime, so that the sample includes ordeals."""
 
 
 def draw(seed: int) -> Scenario:
-    """Generate a scenario. Each part has its own random stream, so a change to one table does not affect the other parts."""
+    """Generate the scenario that ``make compare`` runs for a seed."""
+    is_ordeal = seed % ORDEAL_EVERY == 0 and seed not in SICK_SEEDS
+    scenario = ordeals.draw(seed, seed // ORDEAL_EVERY - 1) if is_ordeal else at_random(seed)
+    return replace(scenario, overrides=seed % SAMPLE_EVERY != 0)
+
+
+def at_random(seed: int) -> Scenario:
+    """Draw every part of a scenario. Each has its own random stream, so a change to one table does not affect the others."""
     if seed in SICK_SEEDS:
         return _sick_scenario(seed)
     cluster = _cluster(Random(f"{seed}/cluster"))
@@ -86,7 +110,7 @@ def _cluster(random: Random) -> Cluster:
     size = _pick(random, SIZES[quorum])
     votes = tuple(random.randint(1, 3) if quorum is Quorum.WEIGHTS else 1 for _ in range(size))
     upstream = _some(random, range(1, size + 1), size - 1)
-    return Cluster(votes, upstream, quorum, links=_pick(random, {1: 2, 2: 1}), new_timers=random.random() < 0.5)
+    return Cluster(votes, upstream, quorum, links=_pick(random, {1: 2, 2: 1}), timers=_pick(random, TIMERS))
 
 
 def _network(random: Random, cluster: Cluster) -> Network:

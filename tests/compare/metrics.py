@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
 from itertools import pairwise, permutations
@@ -26,12 +27,13 @@ class Metric(StrEnum):
     UNDUE_OVERLAP = "undue overlap"
     OLD_QUORUM = "old quorum"
     NO_QUORUM = "no quorum"
+    QUORUM_LOSSES = "quorum losses"
     STALL = "stall"
     BLOCKED_CALL = "blocked call"
     RECOVERY = "recovery"
     EVICTIONS = "evictions"
-    NOT_SICK = "not sick"
-    """Evictions of nodes that quarantine does not account for."""
+    BYSTANDERS = "bystanders"
+    """Evictions of nodes that no fault has struck, which Corosync's eviction of a faulty node must not offset."""
     THROUGHPUT = "throughput"
 
 
@@ -76,17 +78,18 @@ def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
             all(_is_stale(view, faults, now) for view in held) if held else not _overlap(starts, begins, ends)
         )
     nodes = record.nodes.values()
-    evictions = _evictions(scenario, views)
+    evicted = _evictions(scenario, views)
     figures = {
         Metric.TWO_QUORUMS: two,
         Metric.UNDUE_OVERLAP: undue,
         Metric.OLD_QUORUM: old,
         Metric.NO_QUORUM: none,
+        Metric.QUORUM_LOSSES: sum(_quorum_losses(number, node, scenario) for number, node in record.nodes.items()),
         Metric.STALL: max(_longest(record.nodes[number], _stalls(scenario, record, number)) for number in record.nodes),
         Metric.BLOCKED_CALL: max(_longest(node, _calls(node.poll, record.end)) for node in nodes),
         Metric.RECOVERY: max(0.0, record.end - max([scenario.faults_end, *(ends for _begins, ends in starts)])),
-        Metric.EVICTIONS: len({node for node, _view in evictions}),
-        Metric.NOT_SICK: len({node for node, view in evictions if not _may_quarantine(scenario, view, node)}),
+        Metric.EVICTIONS: len(evicted),
+        Metric.BYSTANDERS: len(evicted.difference(*(fault.nodes for fault in scenario.faults))),
         Metric.THROUGHPUT: min(_load_delivered(node.traffic, scenario.faults_begin) for node in nodes),
     }
     return {metric: round(value, 2) for metric, value in figures.items()}
@@ -146,11 +149,11 @@ def _supersedes(winner: View, loser: View, faults: Sequence[Fault], views: Seque
     return loser.node not in winner.members and (winner.node in loser.members or rejoined)
 
 
-def _evictions(scenario: Scenario, views: Sequence[View]) -> set[tuple[int, View]]:
+def _evictions(scenario: Scenario, views: Sequence[View]) -> set[int]:
     """The nodes that a quorate node has dropped, and would fence, although no fault kept the two apart."""
     reasons = [fault for fault in scenario.faults if scenario.justifies_eviction(fault)]
     return {
-        (node, view)
+        node
         for view in views
         for node in scenario.cluster.nodes
         if node not in view.members
@@ -158,8 +161,13 @@ def _evictions(scenario: Scenario, views: Sequence[View]) -> set[tuple[int, View
     }
 
 
-def _may_quarantine(scenario: Scenario, view: View, node: int) -> bool:
-    return node in scenario.sick_nodes(view.begins) and scenario.cluster.has_majority(view.members)
+def _quorum_losses(number: int, node: NodeRecord, scenario: Scenario) -> int:
+    """How often the node reported a loss of quorum before a fault took it away. However short, each one stops its resources."""
+    struck = [fault.at for fault in scenario.faults if number in fault.nodes and scenario.justifies_eviction(fault)]
+    return sum(
+        last.values[:1] == (1,) and event.values[:1] != (1,) and 0 < event.at < min(struck, default=math.inf)
+        for last, event in pairwise(node.quorum)
+    )
 
 
 def _stalls(scenario: Scenario, record: Record, number: int) -> Iterator[tuple[float, float]]:

@@ -16,18 +16,19 @@ from typing import Any, Final, NamedTuple
 
 import yaml
 
+from corosyncctl.cluster.timers import FAILURE_TIMERS, LINK_TIMERS
 from corosynclab import DEADLINE, Lab, LabError, Node
 from corosynclab.namespaces import Namespaces, missing_requirements
+from corosynclab.overrides import FEW_IDLE_ROTATIONS, NO_REAL_TIME
 from corosynclab.shaping import DELAY_LINE, compile_program, shape
 from corosynclab.waiting import execute
 from tests.chaos.injector import Injector
 from tests.chaos.plan import Kind
-from tests.chaos.quarantine import QUARANTINE, Releaser
 from tests.chaos.transcripts import Transcript
 from tests.compare import deliveries
 from tests.compare.metrics import PROBE_SIZE, Figures, measure
 from tests.compare.record import Event, NodeRecord, Record
-from tests.compare.scenario import Ring, Scenario
+from tests.compare.scenario import TOKEN_SECONDS, Ring, Scenario, Timers
 
 STEP_SECONDS: Final = 0.04
 STEPS_PER_LOOK: Final = 5
@@ -37,10 +38,10 @@ WARM_UP_SECONDS: Final = 2.0
 SETTLED_SECONDS: Final = 1.5
 """How long a ring must keep all its members to count as settled."""
 RECOVERY_LIMIT_SECONDS: Final = 30.0
+"""Or three token timeouts, if that is longer."""
 RECONNECT_SECONDS: Final = 9.0
 """Duration of one connection attempt by corosync-qdevice. A random part of it remains when a fault ends."""
-TOTEM: Final = {"seqno_unchanged_const": 3}
-"""The default of 30 idle rotations after each message would take most of the host's CPU time."""
+FAST_TIMERS: Final = FAILURE_TIMERS | {"interface": [LINK_TIMERS]}
 FIXED_MTU: Final = {"knet_mtu": 1400}
 """Otherwise path MTU discovery would repair a blackhole for large packets."""
 RELOADED: Final = {"join": 60}
@@ -84,10 +85,14 @@ class Build:
         observer = compile_program(Path(__file__).with_name("observer.c"), folder, "cpg", "quorum", "votequorum")
         return cls(packages, timers, observer, compile_program(DELAY_LINE, folder))
 
-    def new_timers(self, links: int) -> dict[str, Any]:
-        """Return the timers of ``config new`` for this number of links."""
-        interfaces = [first | {"linknumber": link} for first in self.timers.get("interface", [])[:1] for link in range(links)]
-        return {**self.timers} | ({"interface": interfaces} if interfaces else {})
+    def totem(self, timers: Timers, links: int) -> dict[str, Any]:
+        """Return the ``totem`` settings for these timers and this number of links."""
+        profiles: dict[Timers, Mapping[str, Any]] = {Timers.DEFAULT: {}, Timers.FAST: FAST_TIMERS, Timers.STANDARD: self.timers}
+        if timers not in profiles:
+            return {"token": round(1000 * TOKEN_SECONDS[timers]), "token_coefficient": 0}
+        totem = profiles[timers]
+        interfaces = [first | {"linknumber": link} for first in totem.get("interface", [])[:1] for link in range(links)]
+        return {**totem} | ({"interface": interfaces} if interfaces else {})
 
 
 class Host:
@@ -173,7 +178,6 @@ class Stage:
         self._corosyncd = [number for number in scenario.cluster.nodes if not lab[number].upstream]
         self.injector = Injector(lab, self._corosyncd, None, time.monotonic())
         """Until the scenario starts, the injector only restarts daemons that crash."""
-        self._releaser = Releaser((), ())
         self.lag = 0.0
 
     def start(self, build: Build) -> None:
@@ -210,9 +214,8 @@ class Stage:
             host.start_load()
         while injector.now < self._scenario.faults_end:
             self._wait()
-        if self._ring is Ring.COROSYNCD:  # Any other hold-down is a fault, and must show as a slow recovery.
-            self._releaser = Releaser((self._lab[number] for number in self._hosts), self._scenario.sick_nodes())
-        end = self._settle(RECOVERY_LIMIT_SECONDS, SETTLED_SECONDS) or time.monotonic()
+        limit = max(RECOVERY_LIMIT_SECONDS, 3 * self._scenario.cluster.token_seconds)
+        end = self._settle(limit, SETTLED_SECONDS) or time.monotonic()
         injector.complaints += [f"the fault '{kind}' could not be applied" for kind in injector.left_out]
         return Record({number: host.record(origin, injector) for number, host in self._hosts.items()}, end - origin)
 
@@ -231,7 +234,6 @@ class Stage:
                         return max(delivering, voting - RECONNECT_SECONDS)
             else:
                 whole = delivering = None
-                self._releaser.step()
             self._wait()
         return None
 
@@ -248,7 +250,7 @@ class Stage:
 def run(scenario: Scenario, ring: Ring, build: Build, logs: Path) -> Outcome:
     """Play the scenario on one ring, and copy the logs and transcripts to ``logs``."""
     cluster, upstream = scenario.cluster, scenario.upstream_nodes(ring)
-    timers = build.new_timers(cluster.links) if cluster.new_timers and ring is not Ring.DEFAULTS else {}
+    timers = build.totem(Timers.DEFAULT if ring is Ring.DEFAULTS else cluster.timers, cluster.links)
     mtu = FIXED_MTU if any(fault.kind is Kind.BLACKHOLE for fault in scenario.faults) else {}
     figures, lag = None, 0.0
     errors: list[str] = []
@@ -260,8 +262,8 @@ def run(scenario: Scenario, ring: Ring, build: Build, logs: Path) -> Outcome:
             links=cluster.links,
             upstream=upstream,
             packages=build.packages,
-            totem=TOTEM | QUARANTINE | timers | mtu,
-            system={"sched_rr": "no"},  # Real-time daemons would starve the other rings.
+            totem=timers | mtu | (FEW_IDLE_ROTATIONS if scenario.overrides else {}),
+            system=NO_REAL_TIME if scenario.overrides else {},
         ) as lab:
             stage = Stage(lab, scenario, ring)
             try:

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import math
-from collections import Counter
-from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from itertools import permutations
@@ -14,7 +12,7 @@ from corosynclab.shaping import Cable
 from tests.chaos.plan import Fault, Kind
 
 PROMISED_SECONDS: Final = 2.5
-"""The manual promises that the timers of ``config new`` survive an interruption of this length..."""
+"""The manual promises that the fast timers survive an interruption of this length..."""
 PROMISED_MBIT: Final = 100
 """...and advises against them on slower links."""
 REJOIN_SECONDS: Final = 5.0
@@ -32,9 +30,23 @@ class Ring(StrEnum):
     COROSYNCD = "corosyncd"
     MIXED = "mixed"
     DEFAULTS = "upstream, default timers"
-    """A second reference for evictions, wherever the manual promises that the timers of ``config new`` cause none."""
+    """A second reference for evictions, wherever the manual promises that the fast or standard timers cause none."""
     SPARED = "upstream, no crash"
     """A second reference for engine crashes: upstream with the other faults but without the crash, which corosyncd survives."""
+
+
+class Timers(StrEnum):
+    """The timer settings of a cluster."""
+
+    DEFAULT = "default timers"
+    FAST = "the fast timers"
+    STANDARD = "the standard timers"
+    """Those that ``config new`` writes unless told otherwise."""
+    TOKEN_10 = "a token of 10 s"
+    TOKEN_30 = "a token of 30 s"
+
+
+TOKEN_SECONDS: Final = {Timers.FAST: 1.8, Timers.STANDARD: 3.65, Timers.TOKEN_10: 10.0, Timers.TOKEN_30: 30.0}
 
 
 class Quorum(StrEnum):
@@ -57,7 +69,7 @@ class Cluster:
     upstream: tuple[int, ...]
     quorum: Quorum = Quorum.MAJORITY
     links: int = 1
-    new_timers: bool = False
+    timers: Timers = Timers.DEFAULT
 
     @property
     def nodes(self) -> range:
@@ -70,16 +82,12 @@ class Cluster:
     @property
     def token_seconds(self) -> float:
         """Nominal, so that a seed draws the same scenario for every build."""
-        return 1.8 if self.new_timers else 3 + 0.65 * (len(self.votes) - 2)
+        return TOKEN_SECONDS.get(self.timers, 3 + 0.65 * (len(self.votes) - 2))
 
     @property
     def eviction_seconds(self) -> float:
         """The token timeout plus the consensus timeout."""
         return 2.2 * self.token_seconds
-
-    def has_majority(self, members: Collection[int]) -> bool:
-        """Whether these nodes hold more than half of the nodes' votes."""
-        return 2 * sum(self.votes[member - 1] for member in members) > sum(self.votes)
 
     def quorum_section(self, device_host: str) -> dict[str, Any]:
         """The settings under ``quorum``."""
@@ -97,8 +105,7 @@ class Cluster:
         weights = f" {_listed(self.votes)}" if self.quorum is Quorum.WEIGHTS else ""
         return (
             f"{len(self.votes)} nodes with {self.quorum}{weights}, {'one link' if self.links == 1 else 'two links'} and "
-            f"{'the timers of config new' if self.new_timers else 'default timers'}; "
-            f"in the mixed ring, Corosync runs on {_listed(self.upstream)}."
+            f"{self.timers}; in the mixed ring, Corosync runs on {_listed(self.upstream)}."
         )
 
 
@@ -148,6 +155,8 @@ class Scenario:
     network: Network
     load: Load
     faults: tuple[Fault, ...]
+    overrides: bool = True
+    """Whether the rings save CPU time with ``corosynclab.overrides``. Otherwise each needs the host to itself."""
 
     @property
     def faults_begin(self) -> float:
@@ -161,7 +170,10 @@ class Scenario:
         """The three rings, and the second references that apply."""
         brief = [fault for fault in self.faults if fault.kind in INTERRUPTS and not self.keeps_away(fault)]
         span = max(fault.at + fault.seconds for fault in brief) - min(fault.at for fault in brief) if brief else math.inf
-        promised = self.cluster.new_timers and span <= PROMISED_SECONDS and self.network.cable.mbit >= PROMISED_MBIT
+        promised = {
+            Timers.FAST: span <= PROMISED_SECONDS and self.network.cable.mbit >= PROMISED_MBIT,
+            Timers.STANDARD: bool(brief) and len(self.cluster.nodes) <= 3,
+        }.get(self.cluster.timers, False)
         kinds = {fault.kind for fault in self.faults}
         applies = {Ring.DEFAULTS: promised, Ring.SPARED: Kind.KILL_ENGINE in kinds and len(kinds) > 1}
         return [ring for ring in Ring if applies.get(ring, True)]
@@ -204,17 +216,10 @@ class Scenario:
             if crash.kind is Kind.KILL_NODE
         )
 
-    def sick_nodes(self, at: float = math.inf) -> set[int]:
-        """The nodes that corosyncd may quarantine by that time: those that were struck twice, or are degraded."""
-        strikes: Counter[int] = Counter()
-        for fault in self.faults:
-            if fault.at <= at and fault.kind in ENDS_DAEMON | INTERRUPTS | DEGRADES:
-                strikes.update(dict.fromkeys(fault.nodes, 2 if fault.kind in DEGRADES else 1))
-        return {node for node, count in strikes.items() if count >= 2}
-
     def __str__(self) -> str:
         faults = "; ".join(f"at {fault.at:.2f} s, {fault}" for fault in self.faults)
-        return f"Seed {self.seed}: {self.cluster} {self.network} {self.load} Faults: {faults}."
+        sample = "" if self.overrides else ", without overrides"
+        return f"Seed {self.seed}{sample}: {self.cluster} {self.network} {self.load} Faults: {faults}."
 
 
 def separates(fault: Fault, one: int, other: int) -> bool:

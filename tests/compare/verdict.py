@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from statistics import median
 from typing import Final, NamedTuple
@@ -18,6 +18,8 @@ SPREADS: Final = (1, 2, 3)
 """The seconds that each control run adds between faults."""
 CONTROLLED: Final = frozenset({Metric.NO_QUORUM, Metric.STALL})
 """The metrics that a control run can explain. Never the safety metrics."""
+NOISE_SECONDS: Final = 0.1
+"""Nodes report the same new ring up to this far apart, so a smaller excess of two quorums is not printed."""
 
 
 class Tolerance(NamedTuple):
@@ -34,11 +36,12 @@ class Tolerance(NamedTuple):
 TOLERANCES: Final = {
     Metric.TWO_QUORUMS: Tolerance(1, "s", 10),
     Metric.NO_QUORUM: Tolerance(2, "s", 10),
+    Metric.QUORUM_LOSSES: Tolerance(0, "losses", 0),
     Metric.STALL: Tolerance(1.5, "s", 15),
     Metric.BLOCKED_CALL: Tolerance(1, "s", 10),
     Metric.RECOVERY: Tolerance(3, "s", 25),
     Metric.EVICTIONS: Tolerance(0, "nodes", 0),
-    Metric.NOT_SICK: Tolerance(0, "nodes", 0),
+    Metric.BYSTANDERS: Tolerance(0, "nodes", 0),
     Metric.THROUGHPUT: Tolerance(2, "messages", 30),
 }
 
@@ -54,6 +57,12 @@ class Difference(NamedTuple):
         return f"{self.metric} ({self.ring} against {self.reference})"
 
 
+COMPARED: Final = (
+    *(Difference(ring, metric) for ring in (Ring.COROSYNCD, Ring.MIXED) for metric in Metric),
+    Difference(Ring.COROSYNCD, Metric.EVICTIONS, Ring.DEFAULTS),
+)
+
+
 @dataclass(frozen=True, slots=True)
 class Run:
     """One run of a scenario on all of its rings. ``errors`` need no confirmation: wrong messages, crashes, a ring that failed."""
@@ -65,16 +74,36 @@ class Run:
     lag: float = 0.0
     """The longest that the host has kept a ring's controller waiting for a CPU, in seconds."""
 
-    def shows(self, difference: Difference) -> bool:
-        """Whether both rings ran, and the figure is beyond the tolerance."""
+    def excess(self, difference: Difference) -> float:
+        """By how much the ring did worse than the reference; 0 unless both ran and the metric is compared."""
         ring, metric, reference = difference
         if ring not in self.figures or reference not in self.figures or metric not in self.tolerances:
+            return 0.0
+        ours, theirs = self.figures[ring][metric], self.figures[reference][metric]
+        return theirs - ours if metric is Metric.THROUGHPUT else ours - theirs
+
+    def exceeds(self, difference: Difference) -> bool:
+        """Whether the excess is beyond the tolerance."""
+        excess, metric = self.excess(difference), difference.metric
+        return excess > 0 and excess > self.tolerances[metric].allowance(self.figures[difference.reference][metric])
+
+    def shows(self, difference: Difference) -> bool:
+        """Whether the figure is beyond the tolerance of every reference that applies."""
+        spared = difference.reference is Ring.UPSTREAM and Ring.SPARED in self.figures
+        return self.exceeds(difference) and (not spared or self.exceeds(difference._replace(reference=Ring.SPARED)))
+
+    def reference_was_late(self, difference: Difference) -> bool:
+        """Whether Corosync avoided an excess of two quorums only by having no working quorum for that time.
+
+        The ring's winner must have waited for the timeouts, and its loser must have given up no later than Corosync's.
+        """
+        ring, metric, reference = difference
+        if metric is not Metric.TWO_QUORUMS:
             return False
-        references = (reference, Ring.SPARED) if reference is Ring.UPSTREAM and Ring.SPARED in self.figures else (reference,)
-        return all(
-            _excess(metric, self.figures[ring], theirs) > self.tolerances[metric].allowance(theirs[metric])
-            for theirs in (self.figures[name] for name in references)
-        )
+        ours, theirs = self.figures[ring], self.figures[reference]
+        blame = sum(max(0.0, ours[each] - theirs[each]) for each in (Metric.UNDUE_OVERLAP, Metric.OLD_QUORUM))
+        unexplained = self.excess(difference) - (theirs[Metric.NO_QUORUM] - ours[Metric.NO_QUORUM])
+        return max(blame, unexplained) <= self.tolerances[metric].allowance(theirs[metric])
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,24 +130,9 @@ class Control:
         return theirs - usual > tolerance.allowance(usual) and ours - theirs <= tolerance.allowance(theirs)
 
 
-def _excess(metric: Metric, ours: Figures, theirs: Figures) -> float:
-    if metric is Metric.THROUGHPUT:
-        return theirs[metric] - ours[metric]
-    if metric is Metric.TWO_QUORUMS:
-        # A ring that fails to decide has no overlap, so a loser's old quorum counts only if it outlasts theirs.
-        # Doing better in one part never excuses the other.
-        parts = sum(max(0.0, ours[each] - theirs[each]) for each in (Metric.UNDUE_OVERLAP, Metric.OLD_QUORUM))
-        return min(ours[metric] - theirs[metric], parts)
-    return ours[metric] - theirs[metric]
-
-
 def differences(run: Run) -> set[Difference]:
     """Where this run's corosyncd and mixed rings did worse."""
-    compared = [Difference(ring, metric) for ring in (Ring.COROSYNCD, Ring.MIXED) for metric in Metric]
-    # A ring of corosyncd alone evicts a sick node on purpose, so only its other evictions are compared.
-    compared.remove(Difference(Ring.COROSYNCD, Metric.EVICTIONS))
-    compared.append(Difference(Ring.COROSYNCD, Metric.EVICTIONS, Ring.DEFAULTS))
-    return set(filter(run.shows, compared))
+    return set(filter(run.shows, COMPARED))
 
 
 def persistent(runs: Sequence[Run]) -> set[Difference]:
@@ -132,7 +146,8 @@ def is_decided(runs: Sequence[Run]) -> bool:
 
 
 def _confirmed(runs: Sequence[Run]) -> set[Difference]:
-    return persistent(runs) if len(runs) >= RUNS else set()
+    repeated = persistent(runs) if len(runs) >= RUNS else set()
+    return {difference for difference in repeated if not all(run.reference_was_late(difference) for run in runs)}
 
 
 def explained(runs: Sequence[Run], controls: Sequence[Control]) -> set[Difference]:
@@ -155,6 +170,29 @@ def is_doubtful(runs: Sequence[Run], controls: Sequence[Control] = ()) -> bool:
 def findings(runs: Sequence[Run], controls: Sequence[Control] = ()) -> list[str]:
     """Why the scenario fails; empty if it passes."""
     return [*_errors(runs, controls), *sorted(map(str, _confirmed(runs) - explained(runs, controls)))]
+
+
+def excused(runs: Sequence[Run], controls: Sequence[Control] = ()) -> Iterator[str]:
+    """Describe each excess that does not fail the scenario, with the figures of every run and the reason."""
+    for difference in COMPARED:
+        ring, metric, reference = difference
+        if reason := _excuse(difference, runs, controls):
+            both = (run.figures for run in runs if {ring, reference} <= run.figures.keys())
+            figures = ", ".join(f"{each[ring][metric]:g} against {each[reference][metric]:g}" for each in both)
+            yield f"{difference}: {figures} {TOLERANCES[metric].unit}; {reason}"
+
+
+def _excuse(difference: Difference, runs: Sequence[Run], controls: Sequence[Control]) -> str:
+    if difference in _confirmed(runs):
+        return "Corosync does as badly with the faults further apart" if difference in explained(runs, controls) else ""
+    if difference in persistent(runs):
+        return "Corosync had no working quorum instead" if len(runs) >= RUNS else "an error ended the runs"
+    if any(run.shows(difference) for run in runs):
+        return "not in every run"
+    if any(run.exceeds(difference) for run in runs):
+        return "Corosync does as badly without the crash"
+    noticeable = difference.metric is Metric.TWO_QUORUMS and any(run.excess(difference) > NOISE_SECONDS for run in runs)
+    return "within the tolerance" if noticeable else ""
 
 
 def _errors(runs: Sequence[Run], controls: Sequence[Control]) -> list[str]:

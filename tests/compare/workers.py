@@ -28,12 +28,16 @@ class Workers:
         self._stopped = False
 
     def run(self, scenario: Scenario, logs: Path) -> dict[Ring, Outcome]:
-        """Run all rings of the scenario concurrently."""
+        """Run all rings of the scenario concurrently, or in turn if it has no overrides."""
+        batches = [scenario.rings()] if scenario.overrides else [[name] for name in scenario.rings()]
+        return {name: outcome for rings in batches for name, outcome in self._run(scenario, rings, logs).items()}
+
+    def _run(self, scenario: Scenario, rings: list[Ring], logs: Path) -> dict[Ring, Outcome]:
         started = {}
         with self._lock:
             if self._stopped:
                 raise InterruptedError
-            for name in scenario.rings():
+            for name in rings:
                 receiver, sender = self._context.Pipe(duplex=False)
                 with sender:
                     process = self._context.Process(target=_work, args=(sender, scenario, name, self._build, logs))

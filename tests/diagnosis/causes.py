@@ -101,7 +101,7 @@ NATURES: Final[dict[Kind | Mistake, Nature]] = {
     Mistake.ADDRESS_LOST: Nature(Trace.MEMBERSHIP, "address-missing", "network|address", "network-failed"),
     Mistake.SMALL_MTU: Nature(Trace.PROBES, "path-mtu", "MTU", "ring-stalled"),
     Mistake.POWER_OFF: Nature(Trace.MEMBERSHIP, "host-failed", "host is off|host has failed|power"),
-    Mistake.CRASH_LOOP: Nature(Trace.COMPARISON, "crash-loop node-flapping node-unstable quarantined", "crash"),
+    Mistake.CRASH_LOOP: Nature(Trace.COMPARISON, "crash-loop node-flapping node-unstable", "crash"),
     Mistake.DEVICE_STOPPED: Nature(Trace.LINKS, "device-not-voting", "qdevice"),
     Mistake.ARBITER_STOPPED: Nature(Trace.LINKS, "device-not-voting", "qnetd"),
 }

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from tests.chaos.plan import Fault, Kind
 from tests.compare import generator
-from tests.compare.scenario import Cluster, Network, Quorum, Ring, Scenario
+from tests.compare.scenario import Cluster, Network, Quorum, Ring, Scenario, Timers
 from tests.diagnosis.causes import NATURES, Cause, Mistake, Trace
 
 FOREVER: Final = 1e6
@@ -93,9 +93,9 @@ def incident(seed: int) -> Incident:
     """Generate an incident with one or two causes: the first faults of a ``make compare`` scenario, mistakes, or both."""
     random = Random(f"{seed}/diagnosis")
     sick = generator.SICK_SEEDS
-    scenario = generator.draw(sick[seed // SICK_EVERY % len(sick)] if seed % SICK_EVERY == 0 else sick.stop + seed)
+    scenario = generator.at_random(sick[seed // SICK_EVERY % len(sick)] if seed % SICK_EVERY == 0 else sick.stop + seed)
     while len(scenario.cluster.nodes) > MOST_NODES:
-        scenario = generator.draw(random.choice(sick) if scenario.seed in sick else random.randrange(10**9, 10**10))
+        scenario = generator.at_random(random.choice(sick) if scenario.seed in sick else random.randrange(10**9, 10**10))
     ring = random.choice((Ring.COROSYNCD, Ring.MIXED))
     cluster = replace(scenario.cluster, upstream=scenario.upstream_nodes(ring))
     drawn, mistaken = random.choices(((1, 0), (2, 0), (0, 1), (1, 1), (0, 2)), (6, 5, 5, 3, 1))[0]
@@ -151,7 +151,9 @@ def healthy(seed: int) -> Incident:
     nodes = range(1, len(votes) + 1)
     upstream = odd.pop("upstream", _half(random, nodes) if random.random() < 0.6 else ())
     links = len(odd.get("link_numbers", (0,)))
-    cluster = Cluster(votes, upstream, quorum, links, new_timers="totem" not in odd and random.random() < 0.5)
+    cluster = Cluster(
+        votes, upstream, quorum, links, Timers.FAST if "totem" not in odd and random.random() < 0.5 else Timers.DEFAULT
+    )
     smallest = 1500 if "transport" in odd.get("totem", {}) else 1280  # Only knet discovers the MTU.
     network = Network(replace(Network().cable, mtu=random.choice((smallest, 1500, 1500, 9000))))
     return Incident(f"healthy-{seed}", cluster, network, Layout(conf=_half(random, nodes), **odd))

@@ -19,6 +19,8 @@ Finding = dict[str, Any]
 OF_ONE_NODE: Final = re.compile(r"daemon-|config-|engine-|crash-loop|host-failed|key-not-in-force|no-carrier|address-missing")
 """These finding ids blame the nodes that they list. The others list nodes that the observer cannot reach."""
 OF_REPETITION: Final = ("quarantined", "node-unstable")
+NEVER_HELD: Final = ENDS_DAEMON | {Kind.PAUSE_NODE, Kind.UNPLUG, Kind.SPLIT, Mistake.CRASH_LOOP}
+"""These do not block the ring, so by default they cause no quarantine however often they strike."""
 OF_HISTORY: Final = ("node-flapping", "crash-loop", "packet-loss")
 """These may outlast a fault that has struck more than once."""
 READS_FILES: Final = ("doctor", "metrics", SCRAPE, PAGE)
@@ -152,7 +154,7 @@ class Judge:
             return cause.kind is Mistake.NODE_LIST or (node == 0 and cause.kind is Mistake.TYPO)
         involved = node in cause.nodes or cause.kind is Kind.SPLIT or len(self._nodes) == 2
         if name in OF_REPETITION:
-            return involved and nature.trace is not Trace.FILES
+            return involved and nature.trace is not Trace.FILES and (name != "quarantined" or cause.kind not in NEVER_HELD)
         if cause.healed:
             repeated = sum(fault.kind is not Kind.RELOAD for fault in self._incident.faults) > 1
             if name in OF_HISTORY and repeated and cause.lies_between(observer, node):
@@ -161,7 +163,8 @@ class Judge:
             if whole or finding["certain"]:
                 return False
             # Corosync cannot know that a node is missing because the others have quarantined it.
-            return any(re.search(f"quarantine|{nature.candidate}", each) for each in finding["candidates"])
+            candidate = nature.candidate if cause.kind in NEVER_HELD else f"quarantine|{nature.candidate}"
+            return any(re.search(candidate, each) for each in finding["candidates"])
         if finding["links"] and cause.link is not None and cause.link not in {each["link"] for each in finding["links"]}:
             return False
         if OF_ONE_NODE.match(name) and finding["certain"]:
@@ -183,7 +186,7 @@ class Judge:
                 continue
             if len(self._nodes - self._seen.unreachable) > 2 and each["culprits"] and guilty.isdisjoint(each["culprits"]):
                 yield f"it blames the innocent {each['culprits']} for node {each['node']}: {each['cause']}"
-            elif self._incident.healed and each["cause"] != "quarantined" and not any(_tells(each, it) for it in self._causes):
+            elif self._incident.healed and not any(_tells(each, it) for it in self._causes):
                 yield f"certain, and not why node {each['node']} left: {each['cause']}"
 
     def _alarms(self, view: View) -> Iterator[str]:
@@ -273,4 +276,6 @@ def _explained(view: View) -> list[str]:
 
 
 def _tells(explanation: dict[str, Any], cause: Cause) -> bool:
+    if explanation["cause"] == "quarantined":
+        return cause.kind not in NEVER_HELD
     return explanation["cause"] in DEPARTURES.get(cause.kind, ())

@@ -19,14 +19,14 @@ import yaml
 from coroipc.errors import CorosyncError
 from corosynclab import DEADLINE, Lab, LabError, Node
 from corosynclab.lab import corosync_conf, merged
+from corosynclab.overrides import FEW_IDLE_ROTATIONS, NO_REAL_TIME
 from corosynclab.shaping import shape
 from libquorum import Quorum, QuorumNotification, Track
 from libvotequorum import InfoFlag, Votequorum
 from tests.chaos.injector import Injector
 from tests.chaos.plan import Kind
-from tests.chaos.quarantine import QUARANTINE
 from tests.compare.generator import DEVICE_SECONDS
-from tests.compare.ring import OWN_SESSION, TOTEM, WARM_UP_SECONDS, Build
+from tests.compare.ring import OWN_SESSION, WARM_UP_SECONDS, Build
 from tests.diagnosis import views
 from tests.diagnosis.causes import CUTS_NETWORK, ENDS_DAEMON, Cause, Mistake, Trace
 from tests.diagnosis.incidents import Incident
@@ -134,11 +134,10 @@ class Stage:
 
     def _configure(self, node: Node, **changes: Any) -> None:
         cluster, layout = self._cluster, self.incident.layout
-        totem = TOTEM | QUARANTINE | {"config_version": CONFIG_VERSION} | {"ip_version": "ipv6" if layout.ipv6 else "ipv4"}
-        if cluster.new_timers:
-            totem |= self._build.new_timers(cluster.links)
-            for interface, link in zip(totem.get("interface", []), layout.link_numbers, strict=False):
-                interface["linknumber"] = link
+        totem = FEW_IDLE_ROTATIONS | {"config_version": CONFIG_VERSION, "ip_version": "ipv6" if layout.ipv6 else "ipv4"}
+        totem |= self._build.totem(cluster.timers, cluster.links)
+        for interface, link in zip(totem.get("interface", []), layout.link_numbers, strict=False):
+            interface["linknumber"] = link
         sections = {
             "totem": totem | layout.totem,
             "quorum": cluster.quorum_section(self.lab[len(self.lab.nodes)].address),
@@ -305,7 +304,7 @@ class Stage:
         elif kind is Mistake.MISSING_KEY:
             node.key_file.unlink()
         elif kind is Mistake.PORT:
-            timers = self._build.new_timers(self._cluster.links) if self._cluster.new_timers else {}
+            timers = self._build.totem(self._cluster.timers, self._cluster.links)
             interfaces = timers.get("interface") or [{"linknumber": link} for link in range(self._cluster.links)]
             changes["totem"] = {"interface": [each | {"mcastport": 5500 + each["linknumber"]} for each in interfaces]}
         elif kind is Mistake.NODE_LIST:
@@ -388,9 +387,8 @@ def staged(incident: Incident, build: Build) -> Iterator[Stage]:
     """Yield the stage of an incident, with no daemon started yet."""
     cluster = incident.cluster
     hosts = len(cluster.nodes) + cluster.has_device
-    system = {"sched_rr": "no"}  # Real-time daemons would starve the other labs.
     with (
-        Lab(hosts, namespaces=True, links=cluster.links, upstream=cluster.upstream, system=system) as lab,
+        Lab(hosts, namespaces=True, links=cluster.links, upstream=cluster.upstream, system=NO_REAL_TIME) as lab,
         ExitStack() as cleanup,
     ):
         stage = Stage(lab, incident, build, cleanup)

@@ -38,6 +38,8 @@ VAGUE = finding("node-unresponsive", 3, "the daemon is down", "a firewall")
     [
         ([view(CRASHED), view(CRASHED, name="quorum"), view(CRASHED, name=EXPLAIN)], set()),
         ([view(VAGUE)], set()),
+        ([view(CRASHED, finding("node-unstable", 3))], set()),
+        ([view(CRASHED, finding("quarantined", 3))], {Verdict.WRONG}),
         ([view(finding("firewall", 3))], {Verdict.WRONG}),
         ([view(finding("daemon-crashed", 2))], {Verdict.WRONG}),
         ([view(finding("node-silent", 3, "the host is off"))], {Verdict.WRONG}),

@@ -19,6 +19,7 @@ import pytest
 
 from coroipc.errors import LibraryError, TryAgain
 from corosynclab import DEADLINE, Lab, LabError, Node, wait_until
+from corosynclab.overrides import SHORT_TOKEN
 from libquorum import NodeListNotification, Quorum, QuorumNotification, Track
 from tests.interop.clients import Clients
 from tests.interop.transcripts import MEMBERS, Member, left_of
@@ -29,7 +30,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
 UPSTREAM, COROSYNCD = (1, 2), 3
 ALL = (*UPSTREAM, COROSYNCD)
-TOTEM = {"token": 1000, "token_coefficient": 0}
+TOTEM = SHORT_TOKEN
 COUNT = 400
 SIZES = {1: 20, 2: 700, 3: 4000}
 PROCESS_DOWN = 5

@@ -11,13 +11,14 @@ from types import MappingProxyType
 import pytest
 
 from corosynclab import Lab, Node, wait_until
+from corosynclab.overrides import SHORT_TOKEN
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(240)]
 
 ALL = (1, 2, 3)
 EARLY = "reports that its daemon has exited"
 KNET = {"transport": "knet", "crypto_cipher": "aes256", "crypto_hash": "sha256"}
-SHORT = {"token": 1000, "token_coefficient": 0}
+SHORT = SHORT_TOKEN
 PAUSE_SECONDS = 1.8
 """More than a fifth and less than the whole of the default token timeout of three nodes, 3.65 s."""
 COUNTERS = ("operational_entered", "operational_token_lost", "consensus_timeouts")

@@ -10,11 +10,12 @@ import pytest
 
 from corosyncd.config import helper
 from corosynclab import Lab
+from corosynclab.overrides import SHORT_TOKEN
 from tests.interop.test_mixed_rings import COUNT, group, numbers_of, send, since_all_were_in, wait_all_delivered
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
-TOTEM: dict[str, object] = {"transport": "knet", "token": 1000, "token_coefficient": 0}
+TOTEM: dict[str, object] = {"transport": "knet", **SHORT_TOKEN}
 ENCRYPTED: dict[str, object] = TOTEM | {"crypto_cipher": "aes256", "crypto_hash": "sha256"}
 
 

@@ -7,10 +7,11 @@ from collections.abc import Iterator
 import pytest
 
 from corosynclab import Lab, Node, wait_until
+from corosynclab.overrides import SHORT_TOKEN
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
-TOTEM = {"token": 1000, "token_coefficient": 0}
+TOTEM = SHORT_TOKEN
 STATISTICS = ("corosync-cmapctl", "-m", "stats", "-q")
 PAIR = "stats.totem.broken_pair.1-3"
 NAMED = "Nodes 1 and 3 cannot reach each other"

@@ -9,11 +9,12 @@ from pathlib import Path
 import pytest
 
 from corosynclab import Lab, Node, wait_until
+from corosynclab.overrides import SHORT_TOKEN
 from tests.interop.transcripts import MESSAGE, Member, joined_of, left_of
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
-TOTEM = {"token": 1000, "token_coefficient": 0}
+TOTEM = SHORT_TOKEN
 COUNT = 400
 """Messages that each of two programs a node sends."""
 SIZES = (20, 700, 4000)

@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from corosynclab import Lab, wait_until
+from corosynclab.overrides import NO_REAL_TIME
 from tests.interop.browser import chromium
 from tests.interop.operated import operated
 
@@ -112,7 +113,7 @@ def test_a_quarantine_and_the_last_incident_are_shown(tmp_path):
 def test_32_nodes_fit_one_screen_and_names_stay_text(tmp_path):
     """Upstream daemons are the other members, since they need far less CPU time."""
     name = "<img src=x onerror=alert(1)>"
-    with Lab(32, namespaces=True, links=2, upstream=range(2, 33), system={"sched_rr": "no"}) as lab:
+    with Lab(32, namespaces=True, links=2, upstream=range(2, 33), system=NO_REAL_TIME) as lab:
         lab.nodelist[31]["name"] = name
         for node in lab:
             lab.configure(node)

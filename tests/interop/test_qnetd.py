@@ -11,12 +11,13 @@ from collections.abc import Iterator
 import pytest
 
 from corosynclab import DEADLINE, Lab, Node
+from corosynclab.overrides import SHORT_TOKEN
 from libquorum import QuorumNotification
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(240)]
 
 PROGRAMS = ("corosync-qdevice", "corosync-qnetd", "certutil")
-TOTEM = {"transport": "knet", "crypto_cipher": "aes256", "crypto_hash": "sha256", "token": 1000, "token_coefficient": 0}
+TOTEM = {"transport": "knet", "crypto_cipher": "aes256", "crypto_hash": "sha256", **SHORT_TOKEN}
 CLUSTER = (1, 2)
 STATUS = ("corosync-quorumtool", "-s")
 DEVICES: dict[int, subprocess.Popen[str]] = {}

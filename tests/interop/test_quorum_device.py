@@ -14,6 +14,7 @@ import pytest
 from coroipc.errors import Exist, InvalidParameter, MessageError, NotExist, TryAgain
 from coroipc.library import BlockingLibrary
 from corosynclab import DEADLINE, Lab, wait_until
+from corosynclab.overrides import SHORT_TOKEN
 from libcmap import Cmap, Map
 from libquorum import Model, Quorum, QuorumNotificationV0
 from libquorum import NodeListNotification as QuorumNodeList
@@ -33,7 +34,7 @@ from tests.interop.conftest import DAEMONS
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
 NAME, OTHER = "Disk", "Tape"
-TOTEM = {"token": 1000, "token_coefficient": 0, "consensus": 3000}
+TOTEM = {**SHORT_TOKEN, "consensus": 3000}
 """A ring that has lost a node without a word stays stuck for as long as a test needs; one that leaves does not."""
 DEVICE = {"model": "net", "votes": 1}
 REGISTERED = InfoFlag.QDEVICE_REGISTERED

@@ -3,6 +3,7 @@
 import pytest
 
 from corosynclab import DEADLINE, Lab, wait_until
+from corosynclab.overrides import SHORT_TOKEN
 from libcmap import Cmap, Map
 from libcpg import ConfigurationChange, Cpg, Deliver, Guarantee, TotemConfiguration, TransitionalConfiguration
 from tests.support.groups import join_when_synchronised
@@ -29,7 +30,7 @@ def has_members(count):
 
 
 def test_a_safe_message_waits_for_an_upstream_member_and_is_transitional_if_that_fails():
-    with Lab(3, namespaces=True, upstream=(3,), totem={"token": 1000, "token_coefficient": 0}) as lab:
+    with Lab(3, namespaces=True, upstream=(3,), totem=SHORT_TOKEN) as lab:
         lab.start()
         with lab[1].connect(Cpg) as sender, lab[2].connect(Cpg) as peer, lab[3].connect(Cpg) as upstream:
             clients = (sender, peer, upstream)

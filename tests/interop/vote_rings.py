@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 
 from coroipc.errors import CorosyncError, NotExist
 from corosynclab import Lab, Node, wait_until
+from corosynclab.overrides import SHORT_TOKEN
 from libcfg import Cfg
 from libcmap import Cmap
 from libvotequorum import Info, InfoFlag, NodeState, Votequorum
@@ -24,7 +25,7 @@ SIZE = 4
 """Number of nodes in the largest scenario."""
 KINDS: dict[str, tuple[int, ...]] = {"upstream": tuple(range(1, SIZE + 1)), "corosyncd": (), "mixed": (2, 3)}
 """Which nodes of a ring run upstream's daemon."""
-TOTEM = {"token": 1000, "token_coefficient": 0}
+TOTEM = SHORT_TOKEN
 KEYS = "runtime.votequorum."
 WAITING_KEY = KEYS + "wait_for_all_status"
 TIE_BREAKER_KEY = KEYS + "atb_type"

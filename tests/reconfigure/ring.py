@@ -9,6 +9,7 @@ from contextlib import ExitStack, contextmanager, suppress
 
 from coroipc.errors import InvalidParameter, TryAgain
 from corosynclab import Lab, wait_until
+from corosynclab.overrides import FEW_IDLE_ROTATIONS
 from libcfg import Cfg
 from libcmap import Cmap
 from libcpg import ConfigurationChange, Cpg, Deliver
@@ -134,8 +135,7 @@ def write(lab, configuration):
 @contextmanager
 def started(upstream, configuration):
     """Yield a running Ring in which these nodes are upstream's."""
-    totem = {"seqno_unchanged_const": 3}  # Idle rotations would cost three rings most of their CPU time.
-    with Lab(OPTIONAL, namespaces=True, links=NETWORKS, upstream=upstream, totem=totem) as lab, ExitStack() as stack:
+    with Lab(OPTIONAL, namespaces=True, links=NETWORKS, upstream=upstream, totem=FEW_IDLE_ROTATIONS) as lab, ExitStack() as stack:
         # Without link 0, upstream finds the local node only by name, and the nodes of a lab share one host name.
         hosts = lab.folder / "hosts"
         hosts.write_text("".join(f"{node.address} node{node.number}\n" for node in lab))

@@ -49,7 +49,7 @@ def test_a_figure_that_corosync_reaches_with_other_spacing_passes_and_is_reporte
     assert not passed.findings
     assert [control.spread for control in passed.controls] == [1, 2]
     assert json.loads(passed.as_json())["explained"] == [f"{metric} (corosyncd against upstream)"]
-    assert f"Corosync does as badly with the faults further apart: {metric}" in str(passed)
+    assert "20 against 10 s; Corosync does as badly with the faults further apart" in str(passed)
 
 
 def test_a_figure_that_corosync_never_reaches_fails(result):
@@ -74,7 +74,7 @@ def stalls(theirs, ours, others=None):
 @pytest.mark.parametrize(
     ("runs", "control"),
     [
-        ([stalls(10, 20)] * 3, stalls(22, 22, {Metric.NOT_SICK: 11})),
+        ([stalls(10, 20)] * 3, stalls(22, 22, {Metric.EVICTIONS: 11})),
         ([stalls(10, 13.1)] * 3, stalls(11.2, 14.3)),
         ([stalls(10, 40), stalls(10, 40), stalls(10, 15)], stalls(16, 16)),
         ([stalls(10, 20)] * 3, Run({**stalls(25, 40).figures, Ring.SPARED: EVEN | {Metric.STALL: 40}})),
@@ -90,7 +90,9 @@ def test_a_scenario_without_a_quorum_device_gets_no_control(result):
     assert (failed.findings, failed.controls) == (WORSE, [])
 
 
-@pytest.mark.parametrize("metric", [Metric.NOT_SICK, Metric.BLOCKED_CALL, Metric.RECOVERY])
+@pytest.mark.parametrize(
+    "metric", [Metric.EVICTIONS, Metric.TWO_QUORUMS, Metric.QUORUM_LOSSES, Metric.BLOCKED_CALL, Metric.RECOVERY]
+)
 def test_other_metrics_get_no_control(result, metric):
     failed = result({1: (30, 30)}, metric)
     assert failed.findings == [f"{metric} (corosyncd against upstream)"]

@@ -7,7 +7,7 @@ from tests.compare.deliveries import violations
 from tests.compare.metrics import Metric, measure
 from tests.compare.record import Event, NodeRecord, Record
 from tests.compare.scenario import Cluster, Load, Network, Ring, Scenario
-from tests.compare.verdict import Difference, Run, differences
+from tests.compare.verdict import Difference, Run, differences, excused, findings
 
 RELOAD = Fault(1, Kind.RELOAD, (1,), 0)
 CUT = Fault(1, Kind.SPLIT, (3,), 15)
@@ -66,7 +66,10 @@ def test_a_longer_overlap_is_excused_only_if_our_winner_is_on_time_and_our_loser
         for ring, (decides, loser) in {Ring.COROSYNCD: ours, Ring.UPSTREAM: theirs}.items()
     }
     assert figures[Ring.COROSYNCD][Metric.TWO_QUORUMS] > figures[Ring.UPSTREAM][Metric.TWO_QUORUMS] + 2
-    assert Run(figures).shows(Difference(Ring.COROSYNCD, Metric.TWO_QUORUMS)) == counts
+    runs, overlap = [Run(figures)] * 3, Difference(Ring.COROSYNCD, Metric.TWO_QUORUMS)
+    assert overlap in differences(runs[0])
+    assert (str(overlap) in findings(runs)) == counts
+    assert any(line.startswith(str(overlap)) for line in excused(runs)) != counts
 
 
 def test_an_overlap_that_no_fault_justifies_is_undue():
@@ -150,16 +153,16 @@ def blips(*moments, kind=Kind.UNPLUG):
     return tuple(Fault(at, kind, (3,), 0.5) for at in moments)
 
 
-def worse_evictions(faults, ours, theirs=(), ring=Ring.COROSYNCD, votes=(1, 1, 1)):
+def worse_evictions(faults, ours, theirs=(), ring=Ring.COROSYNCD):
     """Whether the verdict objects when ``ring`` and Corosync have dropped these nodes at 5 s."""
-    scenario = Scenario(1, Cluster(votes, (1,)), Network(), Load(), faults)
+    scenario = Scenario(1, Cluster((1, 1, 1), (1,)), Network(), Load(), faults)
 
     def figures(name, dropped):
         view = " ".join(str(number) for number in (1, 2, 3) if number not in dropped)
         return measure(scenario, name, record(*(node("5 lost" if each in dropped else f"5 view 1 {view}") for each in (1, 2, 3))))
 
     run = Run({ring: figures(ring, ours), Ring.UPSTREAM: figures(Ring.UPSTREAM, theirs)})
-    return any(difference.metric in (Metric.EVICTIONS, Metric.NOT_SICK) for difference in differences(run))
+    return any(difference.metric in (Metric.EVICTIONS, Metric.BYSTANDERS) for difference in differences(run))
 
 
 @pytest.mark.parametrize(
@@ -169,19 +172,25 @@ def worse_evictions(faults, ours, theirs=(), ring=Ring.COROSYNCD, votes=(1, 1, 1
         blips(1, 3, kind=Kind.PAUSE_NODE),
         (Fault(1, Kind.BLACKHOLE, (3,), 15, 1000),),
         (Fault(1, Kind.LOSSY_NODE, (3,), 15, 600),),
+        (Fault(1, Kind.STARVE_NODE, (3,), 15, 1.5),),
+        (Fault(1, Kind.PAUSE_DEVICE, (3,), 15),),
     ],
 )
-def test_only_a_majority_of_corosyncd_alone_may_evict_a_sick_node_and_no_other(faults):
-    assert not worse_evictions(faults, ours=[3])
+def test_a_sick_node_may_be_evicted_only_if_corosync_evicts_it(faults):
+    assert worse_evictions(faults, ours=[3])
     assert worse_evictions(faults, ours=[3], ring=Ring.MIXED)
-    assert worse_evictions(faults, ours=[3], votes=(1, 1, 2))
-    assert worse_evictions(faults, ours=[2])
+    assert not worse_evictions(faults, ours=[3], theirs=[3])
     assert worse_evictions(faults, ours=[2], theirs=[3])
 
 
-@pytest.mark.parametrize("faults", [blips(1), blips(1, 6), blips(1, 3, kind=Kind.CUT_LINK), blips(1, 3, kind=Kind.RELOAD)])
-def test_a_node_is_not_sick_before_its_second_outage(faults):
-    assert worse_evictions(faults, ours=[3])
+@pytest.mark.parametrize("loss", ["view 0 1", "lost"])
+def test_a_short_loss_of_quorum_on_a_healthy_node_fails(loss):
+    scenario = Scenario(1, Cluster((1, 1, 1), (1,)), Network(), Load(), (CUT,))
+    first, second = majority(9)
+    firsts = {Ring.UPSTREAM: first, Ring.COROSYNCD: node(f"9 {loss}; 9.01 view 1 1 2; 17 view 1 1 2 3")}
+    figures = {ring: measure(scenario, ring, record(each, second, node("9 view 0 3"))) for ring, each in firsts.items()}
+    assert figures[Ring.UPSTREAM][Metric.QUORUM_LOSSES] == 0
+    assert findings([Run(figures)] * 3) == ["quorum losses (corosyncd against upstream)"]
 
 
 @pytest.mark.parametrize(

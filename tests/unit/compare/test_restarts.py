@@ -1,4 +1,4 @@
-"""An orderly restart has the same timeline on every ring, although Corosync stops more slowly."""
+"""The timelines of a starved node, and of an orderly restart, in which Corosync stops more slowly."""
 
 from itertools import pairwise
 from types import SimpleNamespace
@@ -51,10 +51,26 @@ def test_downtime_counts_from_the_request_but_includes_the_whole_stop(monkeypatc
     assert not faults.complaints
 
 
+@pytest.mark.parametrize("step", [0.01, 0.1])
+def test_a_starved_node_runs_between_its_waits(monkeypatch, step):
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+    monkeypatch.setattr(injector, "time", clock)
+    faults = injector.Injector(OneNodeLab({1: SlowToExit(clock, 99)}), [], None, 0.0)
+    faults.schedule([Fault(1, Kind.STARVE_NODE, (1,), 20, 1.5)])
+    while clock.now < 21.5:
+        clock.now += step
+        faults.step()
+    waits = [continued - stopped for _, stopped, continued in faults.pauses]
+    assert max(waits) == pytest.approx(1.5, abs=1.1 * step)
+    assert sum(waits) > 16
+    assert all(earlier[2] < later[1] for earlier, later in pairwise(faults.pauses))
+    assert faults.is_idle()
+
+
 def test_no_fault_races_with_a_leave():
     gaps = [
         later.at - earlier.at
-        for scenario in map(generator.draw, range(1000))
+        for scenario in map(generator.at_random, range(1000))
         for earlier, later in pairwise(scenario.faults)
         if earlier.kind is Kind.RESTART_NODE
     ]

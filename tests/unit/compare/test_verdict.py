@@ -9,11 +9,11 @@ import pytest
 from corosynclab import LabError
 from corosynclab.shaping import Cable
 from tests.chaos.plan import Fault, Kind
-from tests.compare import generator
+from tests.compare import generator, ordeals
 from tests.compare.__main__ import read_results
 from tests.compare.campaign import Result
 from tests.compare.metrics import Metric
-from tests.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario
+from tests.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario, Timers
 from tests.compare.verdict import TOLERANCES, Difference, Run, differences, findings, is_decided, is_doubtful
 
 EVEN = dict.fromkeys(Metric, 10.0)
@@ -60,6 +60,25 @@ def test_a_difference_that_does_not_repeat_passes(other):
         assert not findings(runs)
 
 
+def test_the_plain_time_with_two_quorums_fails():
+    assert findings([run(Metric.TWO_QUORUMS, 12.2)] * 3) == ["two quorums (corosyncd against upstream)"]
+
+
+@pytest.mark.parametrize(
+    ("runs", "text"),
+    [
+        ([run(Metric.TWO_QUORUMS, 10.5)], "10.5 against 10 s; within the tolerance"),
+        ([run(Metric.QUORUM_LOSSES, 11), run()], "11 against 10, 10 against 10 losses; not in every run"),
+        ([Run(run(value=20).figures | {Ring.SPARED: EVEN | {Metric.STALL: 20}})], "20 against 10 s; Corosync does as badly"),
+    ],
+)
+def test_an_excused_excess_is_printed_with_its_figures(runs, text):
+    result = Result(generator.draw(1), runs)
+    (excess,) = json.loads(result.as_json())["excused"]
+    assert text in excess
+    assert str(result).endswith(f"excused: {excess}\npassed")
+
+
 def test_an_error_fails_at_once():
     runs = [Run(run(value=20).figures, ["damaged"])]
     assert is_decided(runs)
@@ -81,20 +100,22 @@ def test_the_manual_states_every_tolerance():
 
 
 @pytest.mark.parametrize(
-    ("new_timers", "mbit", "outages", "expected"),
+    ("timers", "mbit", "outages", "expected"),
     [
-        (True, 100, [(1, 2.5)], True),
-        (True, 100, [(1, 2), (1, 9)], True),
-        (True, 100, [(1, 2.6)], False),
-        (True, 100, [(1, 2), (4, 2)], False),
-        (True, 100, [(1, 9)], False),
-        (True, 20, [(1, 2)], False),
-        (False, 100, [(1, 2)], False),
+        (Timers.FAST, 100, [(1, 2.5)], True),
+        (Timers.FAST, 100, [(1, 2), (1, 9)], True),
+        (Timers.FAST, 100, [(1, 2.6)], False),
+        (Timers.FAST, 100, [(1, 2), (4, 2)], False),
+        (Timers.FAST, 100, [(1, 9)], False),
+        (Timers.FAST, 20, [(1, 2)], False),
+        (Timers.DEFAULT, 100, [(1, 2)], False),
+        (Timers.STANDARD, 20, [(1, 7), (20, 7)], True),
+        (Timers.STANDARD, 100, [(1, 9)], False),
     ],
 )
-def test_the_default_timers_run_where_the_manual_promises_no_eviction(new_timers, mbit, outages, expected):
+def test_the_default_timers_run_where_the_manual_promises_no_eviction(timers, mbit, outages, expected):
     faults = tuple(Fault(at, Kind.UNPLUG, (1,), seconds) for at, seconds in outages)
-    scenario = Scenario(1, Cluster((1, 1, 1), (1,), new_timers=new_timers), Network(Cable(mbit)), Load(), faults)
+    scenario = Scenario(1, Cluster((1, 1, 1), (1,), timers=timers), Network(Cable(mbit)), Load(), faults)
     assert (Ring.DEFAULTS in scenario.rings()) == expected
 
 
@@ -103,14 +124,22 @@ def test_two_hundred_seeds_cover_every_dimension():
     assert scenarios[6] == generator.draw(7)
     assert {len(each.cluster.nodes) for each in scenarios} == set(range(2, 8))
     assert {each.cluster.quorum for each in scenarios} == set(Quorum)
-    assert len({(each.cluster.links, each.cluster.new_timers) for each in scenarios}) == 4
-    assert {fault.kind for each in scenarios for fault in each.faults} == set(generator.KINDS)
+    assert len({(each.cluster.links, each.cluster.timers) for each in scenarios}) == 8
+    assert {fault.kind for each in scenarios for fault in each.faults} == {*generator.KINDS, Kind.STARVE_NODE, Kind.PAUSE_DEVICE}
     for name in Cable.__slots__:
         assert len({getattr(each.network.cable, name) for each in scenarios}) >= 3, name
 
 
+def test_sixty_seeds_cover_the_ordeals_and_a_sample_without_overrides():
+    scenarios = list(map(generator.draw, range(1, 61)))
+    assert len(ordeals.ORDEALS) * generator.ORDEAL_EVERY <= len(scenarios)
+    assert {each.cluster.timers for each in scenarios} == set(Timers)
+    assert {fault.kind for each in scenarios for fault in each.faults} >= {Kind.STARVE_NODE, Kind.PAUSE_DEVICE}
+    assert [each.seed for each in scenarios if not each.overrides] == [19, 38, 57]
+
+
 def test_every_drawn_scenario_can_run_on_every_ring():
-    for scenario in map(generator.draw, range(3000)):
+    for scenario in map(generator.at_random, range(3000)):
         assert set() < set(scenario.cluster.upstream) < set(scenario.cluster.nodes)
         struck = [fault.nodes for fault in scenario.faults if fault.kind not in generator.REPEATABLE | generator.FLAPPING]
         assert len(struck) == len(set(struck)) or scenario.seed in generator.SICK_SEEDS
@@ -123,7 +152,7 @@ def test_sick_node_scenarios_cover_every_sickness_and_strike_only_nodes_that_are
     assert {each.faults[0].kind for each in scenarios[:40]} == set(generator.SICKNESSES)
     assert {len({fault.nodes for fault in each.faults}) for each in scenarios[:40]} == {1, 2}
     for scenario in scenarios:
-        (sick,) = scenario.sick_nodes()
+        (sick,) = scenario.faults[0].nodes
         own = [fault for fault in scenario.faults if fault.nodes == (sick,)]
         assert all(earlier.at + earlier.seconds + 1 < later.at for earlier, later in pairwise(own))
         if own[0].kind is Kind.BLACKHOLE:
