@@ -86,8 +86,8 @@ def _options() -> argparse.Namespace:
     parser.add_argument(
         "--sched-rr",
         choices=("yes", "no", "auto"),
-        default="no",
-        help="system.sched_rr of both daemons; auto leaves each at its default (no)",
+        default="auto",
+        help="system.sched_rr of both daemons; auto leaves each at its default (auto)",
     )
     parser.add_argument("--json", type=_writable, metavar="FILE", help="write all samples there as well")
     parser.add_argument(

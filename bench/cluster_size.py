@@ -1,6 +1,6 @@
 """Compares corosyncd with upstream in large clusters of real daemons: ``python -m bench.cluster_size``.
 
-Measures formation, a join, a paused host, a lost host and idle CPU time, with the timers of ``corosyncctl config new`` on both
+Measures formation, a join, a paused host, a lost host and idle CPU time, with the fast timers on both
 daemons; then the idle CPU time of one node with many clients.
 """
 
@@ -22,7 +22,7 @@ from bench.figures import COMPILED, PURE, UPSTREAM
 from bench.report import median_and_range
 from bench.trial import scheduling
 from bench.usage import processor_share
-from corosyncctl.commands.new_cluster import FAILURE_TIMERS, LINK_TIMERS
+from corosyncctl.cluster.timers import FAILURE_TIMERS, LINK_TIMERS
 from corosynclab import DEADLINE, Lab, LabError
 from corosynclab.namespaces import missing_requirements
 from corosynclab.node import PACKAGES
@@ -121,7 +121,9 @@ def main() -> int:
     )
     parser.add_argument("--sizes", type=int, nargs="*", default=[3, 16, 32], metavar="NODES", help="(3 16 32)")
     parser.add_argument("--repeats", type=command_line.count, default=5, help="runs of each daemon at each size (5)")
-    parser.add_argument("--sched-rr", choices=("yes", "no", "auto"), default="no", help="auto leaves each at its default (no)")
+    parser.add_argument(
+        "--sched-rr", choices=("yes", "no", "auto"), default="auto", help="auto leaves each at its default (auto)"
+    )
     options = parser.parse_args()
     if not all(size in SIZES for size in options.sizes):
         parser.error(f"--sizes: expected {SIZES[0]} to {SIZES[-1]} nodes, got {options.sizes}")

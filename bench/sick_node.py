@@ -24,22 +24,17 @@ from typing import Any, Final, NamedTuple
 from bench import conditions
 from bench.sick_node_faults import LARGEST_DATAGRAM, SICKNESSES, Sickness
 from coroipc.errors import CorosyncError, TimedOut
-from corosyncctl.commands.new_cluster import FAILURE_TIMERS, LINK_TIMERS
-from corosyncd.totem.config import DEFAULTS
+from corosyncctl.cluster.timers import FAILURE_TIMERS, LINK_TIMERS
 from corosynclab import DEADLINE, Lab, LabError, Node
 from corosynclab.namespaces import missing_requirements
 from corosynclab.node import PACKAGES
+from corosynclab.overrides import FEW_IDLE_ROTATIONS, NO_REAL_TIME
 from libcpg import Cpg, Deliver, Guarantee, SafeDeliveryWarning, TotemConfiguration
 
 DAEMONS: Final = ("corosyncd", "upstream")
-TIMERS: Final[dict[str, dict[str, Any]]] = {
-    "new": {**FAILURE_TIMERS, "interface": [{"linknumber": 0, **LINK_TIMERS}]},
-    "default": {},
-}
-TOTEM: Final = {"seqno_unchanged_const": 3}
-"""With the default of 30 idle rotations after each message, a few clusters would saturate the host."""
-QUARANTINE: Final = {"quarantine_hold": DEFAULTS["quarantine_hold"]}
-"""Restores the default, because labs disable quarantine."""
+FAST: Final = {**FAILURE_TIMERS, "interface": [{"linknumber": 0, **LINK_TIMERS}]}
+TIMERS: Final[dict[str, dict[str, Any]]] = {"default": {}, "fast": FAST, "new": FAST}
+"""``new`` is the former name of ``fast``."""
 FIXED_MTU: Final = {"knet_mtu": 1400}
 SEND_SECONDS: Final = 0.2
 LARGE_SECONDS: Final = 10.0
@@ -47,23 +42,28 @@ STALL_SECONDS: Final = 1.0
 WARM_UP_SECONDS: Final = 5.0
 REJOIN_LIMIT_SECONDS: Final = 150.0
 HEADER: Final = (
-    "| Nodes | Sickness | Daemon | Stalls | Longest, s | Delivering | Healthy nodes dropped | Back after, s |\n"
-    "|--:|---|---|--:|--:|--:|--:|--:|"
+    "| Nodes | Sickness | Daemon | Stalls | Longest, s | Delivering | Healthy nodes dropped | Sick node evicted "
+    "| Back after, s |\n|--:|---|---|--:|--:|--:|--:|--:|--:|"
 )
 
 
 class Figures(NamedTuple):
-    """``dropped`` counts the times that a healthy node left node 1's ring. ``back`` is None if the sick node did not return."""
+    """``dropped`` and ``evicted`` count the times that a healthy node and the sick one left node 1's ring.
+
+    ``back`` is None if the sick node did not return.
+    """
 
     stalls: Sequence[float]
     seconds: float
     dropped: int
+    evicted: int
     back: float | None
 
     def __str__(self) -> str:
         back = f"> {REJOIN_LIMIT_SECONDS:.0f}" if self.back is None else f"{self.back:.1f}"
         delivering = 100 * (1 - sum(self.stalls) / self.seconds)
-        return f"{len(self.stalls)} | {max(self.stalls, default=0):.1f} | {delivering:.1f} % | {self.dropped} | {back}"
+        longest = max(self.stalls, default=0)
+        return f"{len(self.stalls)} | {longest:.1f} | {delivering:.1f} % | {self.dropped} | {self.evicted} | {back}"
 
 
 def stalls(deliveries: Sequence[float], begins: float, ends: float) -> list[float]:
@@ -79,9 +79,16 @@ class Probe:
         self._cpg, self._nodes = cpg, nodes
         self._members = set(range(1, nodes + 1))
         self.deliveries: list[float] = []
-        self.dropped = 0
+        self.dropped = self.evicted = 0
         self.sends_large = False
         self.done = threading.Event()
+
+    def ring_changed(self, members: Sequence[int]) -> None:
+        """Count the nodes that have left."""
+        left = self._members.difference(members)
+        self.dropped += len(left - {self._nodes})
+        self.evicted += self._nodes in left
+        self._members = set(members)
 
     def run(self) -> None:
         """Send and receive until ``done`` is set. Raises CorosyncError."""
@@ -96,8 +103,7 @@ class Probe:
             while (left := due - time.monotonic()) > 0:
                 event = self._cpg.next_event(left)
                 if isinstance(event, TotemConfiguration):
-                    self.dropped += len(self._members - {*event.members, self._nodes})
-                    self._members = set(event.members)
+                    self.ring_changed(event.members)
                 elif isinstance(event, Deliver) and 2 * len(self._members) > self._nodes:
                     self.deliveries.append(time.monotonic())
 
@@ -115,7 +121,7 @@ class Benchmark:
         """Measure one cluster. A failure is reported on standard error."""
         sickness, options = SICKNESSES[name], self._options
         label = f"| {options.nodes} | {sickness} | {daemon} |"
-        result = f"{label} failed | | | | |"
+        result = f"{label} failed | | | | | |"
         try:
             with contextlib.ExitStack() as stack:
                 with self._starting:
@@ -134,14 +140,14 @@ class Benchmark:
 
     def _lab(self, sickness: Sickness, daemon: str) -> Lab:
         options = self._options
-        totem = TOTEM | TIMERS[options.timers] | (FIXED_MTU if sickness.large_messages else {})
+        totem = TIMERS[options.timers] | (FIXED_MTU if sickness.large_messages else {})
         return Lab(
             options.nodes,
             namespaces=True,
             upstream=range(1, options.nodes + 1) if daemon == "upstream" else (),
             packages=options.build.resolve(),
-            totem=totem if daemon == "upstream" else totem | QUARANTINE,
-            system={"sched_rr": "no"},
+            totem=totem | (FEW_IDLE_ROTATIONS if options.jobs > 1 else {}),
+            system=NO_REAL_TIME if options.jobs > 1 else {},
         )
 
     def _measure(self, lab: Lab, sickness: Sickness) -> Figures:
@@ -165,7 +171,7 @@ class Benchmark:
             finally:
                 probe.done.set()
             running.result()
-        return Figures(stalls(probe.deliveries, began, began + seconds), seconds, dropped, back)
+        return Figures(stalls(probe.deliveries, began, began + seconds), seconds, dropped, probe.evicted, back)
 
     def _rejoin(self, witnesses: Sequence[Node], probe: Probe, repaired: float) -> float | None:
         """Return the seconds from the repair until the witnesses are in a ring of all nodes, or None on timeout.
@@ -202,8 +208,8 @@ def _parse() -> argparse.Namespace:
         "--sicknesses", nargs="+", choices=SICKNESSES, default=list(SICKNESSES), metavar="NAME", help="%(choices)s (all)"
     )
     parser.add_argument("--minutes", type=float, default=10.0, help="how long the node is sick (10)")
-    parser.add_argument("--jobs", type=int, default=3, help="clusters at a time (3)")
-    parser.add_argument("--timers", choices=TIMERS, default="new", help="those of 'config new', or Corosync's defaults (new)")
+    parser.add_argument("--jobs", type=int, default=1, help="clusters at a time; several use corosynclab.overrides (1)")
+    parser.add_argument("--timers", choices=TIMERS, default="default", help="Corosync's defaults, or the fast profile (default)")
     parser.add_argument("--build", type=Path, default=PACKAGES, metavar="FOLDER", help="the build to run (this checkout)")
     parser.add_argument("--logs", type=Path, metavar="FOLDER", help="keep the daemons' logs there")
     options = parser.parse_args()

@@ -39,7 +39,8 @@ def test_a_quick_run_prints_every_row_for_both_sides_and_leaves_nothing(tmp_path
     output = tmp_path / "bench.json"
     scratch = tmp_path / "scratch"
     scratch.mkdir()
-    done = bench("--quick", "--seconds", "0.5", "--rings", "udpu", "encrypted", "--json", str(output), TMPDIR=str(scratch))
+    quick = ("--quick", "--seconds", "0.5", "--sched-rr", "no")  # With auto, each ring first waits for a minute.
+    done = bench(*quick, "--rings", "udpu", "encrypted", "--json", str(output), TMPDIR=str(scratch))
     assert done.returncode == 0, done.stdout + done.stderr
     assert list(scratch.iterdir()) == []
 
@@ -120,7 +121,7 @@ def test_without_py_spy_a_profile_is_refused_with_the_command_that_installs_it(
 
 
 def test_a_run_that_is_told_to_end_removes_everything(tmp_path: Path) -> None:
-    command = [sys.executable, "-m", "bench", "--quick", "--only", "upstream"]
+    command = [sys.executable, "-m", "bench", "--quick", "--only", "upstream", "--sched-rr", "no"]
     environment = os.environ | {"TMPDIR": str(tmp_path)}
     with subprocess.Popen(command, cwd=PACKAGES, stderr=subprocess.DEVNULL, env=environment) as process:
         try:

@@ -1,6 +1,6 @@
 """The schedule and the arithmetic of ``bench.sick_node``."""
 
-from bench.sick_node import Figures, stalls
+from bench.sick_node import Figures, Probe, stalls
 from bench.sick_node_faults import SICKNESSES
 
 
@@ -15,4 +15,11 @@ def test_the_last_outage_ends_with_the_run():
 
 
 def test_a_row_tells_when_the_node_did_not_return():
-    assert str(Figures([4, 8], 600, 0, None)) == "2 | 8.0 | 98.0 % | 0 | > 150"
+    assert str(Figures([4, 8], 600, 0, 3, None)) == "2 | 8.0 | 98.0 % | 0 | 3 | > 150"
+
+
+def test_evictions_of_the_sick_node_are_counted_apart():
+    probe = Probe(None, 3)
+    for members in ((1, 2), (1,), (1, 2, 3), (1, 2, 3), (1, 2)):
+        probe.ring_changed(members)
+    assert (probe.dropped, probe.evicted) == (1, 2)
