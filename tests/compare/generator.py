@@ -75,7 +75,7 @@ SICK_SEEDS: Final = range(1000, 2000)
 SICKNESSES: Final = {Kind.UNPLUG: 3, Kind.PAUSE_NODE: 3, Kind.KILL_NODE: 2, Kind.BLACKHOLE: 2, Kind.LOSSY_NODE: 2}
 SICK_SECONDS: Final = 60.0
 ORDEAL_EVERY: Final = 4
-SAMPLE_EVERY: Final = 19
+SAMPLE_EVERY: Final = 23
 """Multiples of this seed run without overrides. It is prime, so that the sample includes ordeals."""
 
 

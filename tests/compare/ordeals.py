@@ -22,7 +22,8 @@ SYNC_TIMEOUT_SECONDS: Final = 30.0
 def repeated_pauses(random: Random, cluster: Cluster, sick: int, _other: int) -> Iterator[Fault]:
     """Each pause loses the token, but ends well before the consensus timeout."""
     seconds = cluster.token_seconds + random.uniform(0.8, 1.2)
-    period = seconds + random.uniform(6, 8)
+    # Corosync needs half a token timeout to use its links again. With a shorter gap, it would see one long pause.
+    period = seconds + max(6, 0.6 * cluster.token_seconds) + random.uniform(0, 2)
     for turn in range(2 if seconds > 10 else 4):
         yield Fault(BEGINS + turn * period, Kind.PAUSE_NODE, (sick,), seconds)
 

@@ -135,7 +135,7 @@ def test_sixty_seeds_cover_the_ordeals_and_a_sample_without_overrides():
     assert len(ordeals.ORDEALS) * generator.ORDEAL_EVERY <= len(scenarios)
     assert {each.cluster.timers for each in scenarios} == set(Timers)
     assert {fault.kind for each in scenarios for fault in each.faults} >= {Kind.STARVE_NODE, Kind.PAUSE_DEVICE}
-    assert [each.seed for each in scenarios if not each.overrides] == [19, 38, 57]
+    assert [each.seed for each in scenarios if not each.overrides] == [23, 46]
 
 
 def test_every_drawn_scenario_can_run_on_every_ring():
