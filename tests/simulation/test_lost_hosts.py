@@ -1,10 +1,10 @@
-"""The timers that ``corosyncctl config new`` writes: the failover time for a lost host, and the pauses that they tolerate."""
+"""The timer profiles: the failover time for a lost host, and the pauses that they tolerate."""
 
 from dataclasses import replace
 
 import pytest
 
-from corosyncctl.commands.new_cluster import FAILURE_TIMERS
+from corosyncctl.cluster.timers import FAST, PROFILES
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.plan.options import KnetOptions
 from corosyncsim.record.history import Installed
@@ -12,9 +12,11 @@ from corosyncsim.run import violations_of
 from tests.simulation.failover_scenarios import configurations, formed, plan
 from tests.support.series import series
 
+each_profile = pytest.mark.parametrize("profile", PROFILES.values(), ids=list(PROFILES))
 
-def ring(size, seed=1):
-    return formed(replace(plan(nodes=tuple(range(1, size + 1)), seed=seed, **FAILURE_TIMERS), knet=KnetOptions(links=1)))
+
+def ring(size, seed=1, profile=FAST):
+    return formed(replace(plan(nodes=tuple(range(1, size + 1)), seed=seed, **profile.totem), knet=KnetOptions(links=1)))
 
 
 def last_change(cluster, node):
@@ -23,21 +25,23 @@ def last_change(cluster, node):
 
 
 @pytest.mark.parametrize("size", series((3, 16)))
-def test_a_lost_host_costs_at_most_four_seconds(size):
-    cluster = ring(size)
+@each_profile
+def test_a_lost_host_costs_the_failover_time(size, profile):
+    cluster = ring(size, profile=profile)
     cluster.nodes[2].host_down()
-    assert cluster.run_until(lambda: not cluster.still_apart(), 4.0)
+    assert cluster.run_until(lambda: not cluster.still_apart(), profile.failover_seconds + 0.04)
     assert violations_of(cluster) == ()
 
 
 @pytest.mark.parametrize("seed", series(range(1, 13), 2))
-def test_a_pause_of_two_and_a_half_seconds_evicts_nobody(seed):
-    cluster = ring(3, seed)
+@each_profile
+def test_a_tolerated_pause_evicts_nobody(seed, profile):
+    cluster = ring(3, seed, profile)
     cluster.run(12.0)  # New links tolerate longer silences.
     before = {node: len(configurations(cluster, node)) for node in cluster.nodes}
     paused = cluster.nodes[seed % 3 + 1]
     paused.pause()
-    cluster.run(2.5)
+    cluster.run(profile.tolerated_seconds)
     paused.resume()
     cluster.run(6.0)
     assert not cluster.still_apart()

@@ -1,17 +1,17 @@
-"""The timers of ``corosyncctl config new`` survive a 2.5 s network outage, whenever it begins."""
+"""Each timer profile survives the network outage that it promises, whenever it begins."""
 
 from dataclasses import replace
 
 import pytest
 
-from corosyncctl.commands.new_cluster import FAILURE_TIMERS, LINK_TIMERS
+from corosyncctl.cluster.timers import CLOUD, FAST, LINK_TIMERS, STANDARD
 from corosyncd.knet.config import LinkConfig
 from corosyncsim.network import Conditions
 from corosyncsim.plan.options import KnetOptions
 from tests.simulation.failover_scenarios import BUSY, IDLE, configurations, formed, plan
 from tests.support.series import series
 
-OUTAGE = 2.5
+OUTAGE = FAST.tolerated_seconds
 MARGIN = 0.9
 """After a loss of carrier, ARP may keep the path closed for up to a second longer."""
 FORMER_TIMERS = {"token": 1700, "token_coefficient": 0}
@@ -29,7 +29,7 @@ CLUSTERS = {
 }
 
 
-def evictions(seed, outage, *, phases, timers=FAILURE_TIMERS, link=GENERATED, links=1, size=3, delay=0.0002, load=IDLE):
+def evictions(seed, outage, *, phases, timers=FAST.totem, link=GENERATED, links=1, size=3, delay=0.0002, load=IDLE):
     """Cut one node off once per phase of a second. Return the memberships that lacked a node."""
     nodes = tuple(range(1, size + 1))
     scenario = plan(nodes=nodes, seed=seed, load=load, conditions=Conditions(delay=delay), **timers)
@@ -52,6 +52,12 @@ def evictions(seed, outage, *, phases, timers=FAILURE_TIMERS, link=GENERATED, li
 @pytest.mark.parametrize("name", CLUSTERS)
 def test_an_outage_evicts_nobody(name, seed):
     assert evictions(seed, phases=10, **CLUSTERS[name]) == []
+
+
+@pytest.mark.parametrize("size", series((2, 3, 5), in_ci=1))
+@pytest.mark.parametrize("profile", [STANDARD, CLOUD], ids=lambda each: each.name)
+def test_the_longer_profiles_survive_their_outage(profile, size):
+    assert evictions(1, profile.tolerated_seconds + MARGIN, phases=2, timers=profile.totem, link=None, size=size) == []
 
 
 @pytest.mark.extensive
