@@ -39,8 +39,14 @@ def quarantines(seen: Vantage, inner: Sequence[Finding] = ()) -> Iterator[Findin
             if entry.held:
                 yield seen.finding("quarantined", Severity.FAIL, f"{why} {entry.until()}", advice, history, nodes=(node.id,))
             else:
-                advice += f"\n{removal_advice(seen.view, node.id, troubled)}"
+                advice += _removal(seen, inner, node.id, troubled)
                 yield seen.finding("node-unstable", Severity.WARN, why, advice, history, nodes=(node.id,))
+
+
+def _removal(seen: Vantage, inner: Sequence[Finding], node: int, troubled: Collection[int]) -> str:
+    """Return the lines on taking a node out, unless that has been done."""
+    done = any(each.id in ("daemon-stopped", "daemon-killed") and node in each.nodes for each in inner)
+    return "" if done else f"\n{removal_advice(seen.view, node, troubled)}"
 
 
 def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
@@ -63,7 +69,7 @@ def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
             summary = f"{who} dropped out {len(events)} times since {moment(events[0].time)}."
             causes = ("a daemon crashes", "the network between the nodes fails", "a host pauses")
             step = "Check the logs and the network there."
-            step += f"\n{removal_advice(seen.view, nodes[0], troubled)}" if len(nodes) == 1 else ""
+            step += _removal(seen, inner, nodes[0], troubled) if len(nodes) == 1 else ""
             found = seen.finding("node-flapping", Severity.WARN, summary, step, events, nodes)
             yield found.uncertain(f"corosyncctl explain {seen.view.name(nodes[0])} --ssh", *causes)
 

@@ -13,14 +13,14 @@ from corosyncctl.cluster.snapshot import Snapshot, Votes
 from corosyncctl.cluster.verdict import quorum_advice
 from corosyncctl.commands import quarantine as command
 from corosyncctl.commands import views
-from corosyncctl.diagnose import observe
+from corosyncctl.diagnose import observe, ring
 from corosyncctl.diagnose.case import why
 from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.doctor import examine
 from corosyncctl.diagnose.events import event
 from corosyncctl.diagnose.facts import Facts
-from corosyncctl.diagnose.findings import Severity
+from corosyncctl.diagnose.findings import Finding, Severity
 from corosyncctl.diagnose.observations import Case
 from corosyncctl.monitor import metrics, overview
 from corosyncctl.monitor.readings import Reading
@@ -198,6 +198,12 @@ def test_taking_an_unstable_node_out_is_offered_where_it_works(ctl, snapshot, un
     commands = (f"on n{unstable[0]}: systemctl stop corosync", f"corosyncctl expel {unstable[0]}", "may be needed for quorum")
     for text in (ctl(snapshot, "status")[1], doctor):
         assert [each in text for each in commands] == [stop, expel, not stop]
+
+
+def test_a_node_that_was_taken_out_is_not_offered_again():
+    seen = Case(1, NAMES, having(Quarantine("watched", "departed", faults=3))).vantages[1]
+    (found,) = ring.quarantines(seen, [Finding("daemon-killed", Severity.FAIL, "", "", (3,))])
+    assert "systemctl stop" not in found.next_step
 
 
 def test_metrics():
