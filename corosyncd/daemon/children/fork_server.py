@@ -14,7 +14,6 @@ import select
 import signal
 import socket
 import sys
-import traceback
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import asdict
@@ -26,10 +25,11 @@ from msgpack import packb, unpackb
 from coroipc.liveness import is_dead
 from coroipc.server import files
 from coroipc.syscalls import memfd_create, pidfd_open
-from corosyncd.confinement.policy import Policy, Result, confine
+from corosyncd.confinement.policy import Policy, Result
 from corosyncd.daemon.children.socket_copies import SocketCopies
 from corosyncd.daemon.system.engine_options import EngineOptions
-from corosyncd.daemon.system.process import die_with_parent, ignore_stop_signals, outlive_parent, set_realtime, set_title
+from corosyncd.daemon.system.life_cycle import crash, set_up
+from corosyncd.daemon.system.process import die_with_parent, ignore_stop_signals, outlive_parent, set_realtime
 
 EXIT_ENGINE_FAILED: Final = 70
 """The exit status of an engine process after it has logged an internal error (EX_SOFTWARE)."""
@@ -135,16 +135,13 @@ class ForkServer:
         parent = os.getpid()
         pid = os.fork()
         if pid == 0:
-            status = EXIT_ENGINE_FAILED
             try:
                 own.close()
                 socket_channel.close()
                 _Server(other, SocketCopies(inbox), parent, private, sweeper_policy).run(engines_gone, policy)
-                status = 0
-            except BaseException:
-                traceback.print_exc()
-            finally:
-                os._exit(status)
+            except BaseException as error:
+                crash(EXIT_ENGINE_FAILED, error)
+            os._exit(0)
         other.close()
         inbox.close()
         own.setblocking(False)
@@ -259,8 +256,7 @@ class _Server:
         """Serve until the executive closes the control socket."""
         ignore_stop_signals()
         die_with_parent(self._parent)
-        set_title("fork server")
-        self._confine(["fork server"], policy)
+        self._set_up("fork server", ["fork server"], policy)
         _keep_pages_shared()
         self._poll.register(self._control, select.POLLIN)
         self._poll.register(self._clients, select.POLLIN)
@@ -338,16 +334,14 @@ class _Server:
         self, kind: int, names: list[str], detail: Any, server: int, descriptors: list[int], policy: Policy | None
     ) -> None:
         """Run the engines or the helper in the forked child. Never returns."""
-        status = EXIT_ENGINE_FAILED
         try:
             for descriptor in (*self._children, *self._private):
                 os.close(descriptor)
             self._clients.close()
             if kind == _ENGINE:
                 die_with_parent(server)
-            self._confine([engine_label(name) for name in names] if kind == _ENGINE else names, policy)
+            self._set_up(", ".join(names), [engine_label(name) for name in names] if kind == _ENGINE else names, policy)
             self._control.close()
-            set_title(", ".join(names))
             gc.enable()
             if kind == _ENGINE:
                 status = _run_engines(descriptors)
@@ -355,14 +349,13 @@ class _Server:
                 module, _, function = detail.partition(":")
                 getattr(importlib.import_module(module), function)(*descriptors)
                 status = 0
-        except BaseException:
-            traceback.print_exc()
-        finally:
-            os._exit(status)
+        except BaseException as error:
+            crash(EXIT_ENGINE_FAILED, error)
+        os._exit(status)
 
-    def _confine(self, names: list[str], policy: Policy | None) -> None:
-        if policy is not None:
-            result = confine(policy)
+    def _set_up(self, role: str, names: list[str], policy: Policy | None) -> None:
+        # The executive has the same memory limit, and logs a failure to lock once for all processes.
+        if (result := set_up(role, policy).confinement) is not None:
             self._report(_Confined(names, list(result.active), result.missing))
 
     def _reap(self, descriptor: int) -> None:

@@ -107,21 +107,21 @@ class HelperProcess:
         except OSError:
             return ""
 
-    def close(self) -> None:
-        """Let the helper finish its pending work, and wait for it to exit."""
-        self._drain()
+    def close(self, timeout: float | None = None) -> None:
+        """Let the helper finish its pending work, and wait for it to exit, for at most ``timeout`` seconds per process."""
+        self._drain(timeout)
         if self._waiting is not None:
             try:
                 self._start()
             except OSError:
                 self._waiting.close()
-            self._drain()
+            self._drain(timeout)
         self._running.close()
         self.socket.close()
 
-    def _drain(self) -> None:
+    def _drain(self, timeout: float | None) -> None:
         with suppress(OSError):  # The helper may already have exited.
             self._running.shutdown(socket.SHUT_WR)
-            self._running.setblocking(True)
+            self._running.settimeout(timeout)
             while self._running.recv(_REASON_LIMIT):
                 pass

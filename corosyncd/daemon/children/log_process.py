@@ -39,6 +39,6 @@ class LogProcess(Channel):
         """Reopen the log files, preserving the order of records."""
         self._process.replace(self._policy(self.settings))
 
-    def close(self) -> None:
-        """Wait until everything is written."""
-        self._process.close()
+    def close(self, timeout: float | None = None) -> None:
+        """Wait until everything is written, or ``timeout`` seconds have passed."""
+        self._process.close(timeout)

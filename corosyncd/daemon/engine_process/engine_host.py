@@ -10,7 +10,6 @@ import asyncio
 import importlib
 import socket
 import time
-import traceback
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -19,6 +18,7 @@ from corosyncd.daemon.engine_process.ipc_clients import IpcClients
 from corosyncd.daemon.engine_process.machine import LocalMachine
 from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.daemon.system.event_loop import new_event_loop
+from corosyncd.daemon.system.life_cycle import crash, describe
 from corosyncd.daemon.system.process import ignore_stop_signals
 from corosyncd.engines.clients import Clients
 from corosyncd.engines.engine import Engine
@@ -61,7 +61,6 @@ class EngineDriver:
         socket_channel: socket.socket | None = None,
     ) -> None:
         """Attach to the engine link and create the engine. Raises OSError, or any exception from the engine's constructor."""
-        self.status = 0
         self._loop = loop
         self._log = LogWriter(log)
         self._turn_due = False
@@ -114,12 +113,11 @@ class EngineDriver:
         self._link.flush()
 
     def close(self) -> None:
-        """Close the engine link and, unless the engine has failed, remove the connections' socket paths and shared memory.
+        """Close the engine link, and remove the connections' socket paths and shared memory.
 
         The executive or the fork server ends any remaining connections, together with the clients' other connections.
         """
-        if not self.status:
-            self._clients.abandon()
+        self._clients.abandon()
         self._link.close()
         self._end.close()
 
@@ -143,10 +141,10 @@ class EngineDriver:
         In a shared process the last engine logs the error for all of them, and the traceback identifies the culprit.
         """
         error = context.get("exception")
-        text = "".join(traceback.format_exception(error)) if error is not None else context.get("message", "")
-        self.host.logger.crit("engine_crashed", exception=text)
-        self.status = EXIT_ENGINE_FAILED
-        loop.stop()
+        crash(EXIT_ENGINE_FAILED, RuntimeError(context.get("message")) if error is None else error, self._log_crash)
+
+    def _log_crash(self, error: BaseException) -> None:
+        self.host.logger.crit("engine_crashed", exception=describe(error))
 
 
 def run_engines(engines: Sequence[tuple[EngineOptions, Sequence[socket.socket]]]) -> int:
@@ -172,7 +170,7 @@ def run_engines(engines: Sequence[tuple[EngineOptions, Sequence[socket.socket]]]
         loop.run_forever()
         for driver in drivers:
             driver.close()
-        return max(driver.status for driver in drivers)
+        return 0
     finally:
         loop.close()
 

@@ -1,11 +1,10 @@
-"""Confines the executive, and reports each process's confinement in the statistics map and, once, in the log."""
+"""Reports each process's confinement in the statistics map and, once, in the log."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
-from corosyncd.confinement import core_dumps
-from corosyncd.confinement.policy import Policy, Result, confine
+from corosyncd.confinement.policy import Result
 from corosyncd.icmap.values import Value, text
 from corosyncd.log.api import Logger
 
@@ -18,14 +17,13 @@ class Confinement:
         self._log = log
         self._logged: set[str] = set()
 
-    def confine_executive(self, policy: Policy | None) -> None:
-        """Confine this process, before the key is loaded. A policy of None means that confinement is turned off."""
-        if policy is None:
+    def record_executive(self, result: Result | None) -> None:
+        """Record this process's confinement. None means that confinement is turned off."""
+        if result is None:
             self._log.notice("confinement_off")
             self.expect(["executive"])
         else:
-            core_dumps.forbid()
-            self.record(["executive"], confine(policy))
+            self.record(["executive"], result)
 
     def expect(self, names: Iterable[str]) -> None:
         """List these processes as unconfined until they report otherwise."""

@@ -20,6 +20,7 @@ from corosyncd.daemon.runtime.network_monitor import NetworkMonitor
 from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.daemon.runtime.statistics_keys import Delays
 from corosyncd.daemon.system import process
+from corosyncd.daemon.system.life_cycle import crash
 from corosyncd.daemon.system.notify import notify
 from corosyncd.daemon.system.priority import Priority
 from corosyncd.executive import actions
@@ -62,6 +63,7 @@ class Parts:
     log: Logger
     reload: Reload
     reopen_logs: Callable[[], None]
+    log_crash: Callable[[BaseException], None]
     delays: Delays
     """Records the periods in which this process was not scheduled."""
     exit_notice: ExitNotice
@@ -319,15 +321,13 @@ class NodeRuntime:
         self._loop.call_soon(self._finish)
 
     def _failed(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """Stop immediately if an internal error has interrupted a step, as this node's state may now differ from its peers'."""
+        """Exit immediately if an internal error has interrupted a step, as this node's state may now differ from its peers'."""
         error = context.get("exception")
         if error is None:
             # This is only a warning from the event loop; no step was interrupted.
             self._parts.log.error("event_loop_error", reason=str(context.get("message")))
             return
-        self._parts.log.crit("daemon_crashed", status=EXIT_FAILED, exc_info=error)
-        self._status = EXIT_FAILED
-        loop.stop()
+        crash(EXIT_FAILED, error, self._parts.log_crash)
 
     def _finish(self) -> None:
         with contextlib.suppress(OSError):

@@ -10,7 +10,8 @@ import asyncio
 import os
 import signal
 import time
-from collections.abc import Mapping
+import traceback
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -22,6 +23,7 @@ from corosyncd import UPSTREAM_RELEASE
 from corosyncd.config.helper import run_beside
 from corosyncd.config.key_pipe import KeyPipe
 from corosyncd.config.problems import Outcome
+from corosyncd.confinement import core_dumps
 from corosyncd.daemon.children import persistent_counter
 from corosyncd.daemon.children.engine_links import EngineLinks
 from corosyncd.daemon.children.engine_specs import UPSTREAM_ENGINES, engine_specs, uses_votequorum
@@ -31,15 +33,16 @@ from corosyncd.daemon.children.persistent_counter import PersistentCounter
 from corosyncd.daemon.children.policies import Policies
 from corosyncd.daemon.runtime.confinement import Confinement
 from corosyncd.daemon.runtime.late_names import LateNames
-from corosyncd.daemon.runtime.node import NodeRuntime, Parts
+from corosyncd.daemon.runtime.node import EXIT_FAILED, NodeRuntime, Parts
 from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, quarantine_keys, ring_keys, transport_keys
 from corosyncd.daemon.runtime.transports import NAMES, TransportControl, open_transport
 from corosyncd.daemon.startup import background, start_steps
 from corosyncd.daemon.system import outdated_unit, pacemaker, process
 from corosyncd.daemon.system.event_loop import new_event_loop
+from corosyncd.daemon.system.life_cycle import crash, describe, set_up
 from corosyncd.daemon.system.pid_lock import EXIT_NO_LOCK, PidLock
-from corosyncd.daemon.system.priority import Priority, lock_memory
+from corosyncd.daemon.system.priority import Priority
 from corosyncd.daemon.system.start_error import StartError
 from corosyncd.daemon.system.watchdog_marker import WatchdogMarker
 from corosyncd.executive.engine_state import EngineState
@@ -59,6 +62,8 @@ from corosyncd.transport.exit_notice import SUFFIX, ExitNotice
 
 FILE_LIMIT: Final = 65_536
 """The descriptor limit of a node's processes, enough for hundreds of clients with three rings and a socket each."""
+CRASH_LOG_SECONDS: Final = 0.25
+"""How long a crashed executive waits for the log. In a container, its exit kills the log process."""
 
 
 class Boot:
@@ -114,28 +119,49 @@ class Boot:
                     reason, status = start_steps.start_failed(error)
                     self._log.logger.error("daemon_exiting", status=status, reason=reason)
                 raise
+            except BaseException as error:
+                crash(EXIT_FAILED, error, self._log_crash)
+
+    def _log_crash(self, error: BaseException) -> None:
+        if self._log is None:
+            traceback.print_exception(error)
+        else:
+            self._log.logger.crit("daemon_crashed", status=EXIT_FAILED, exception=describe(error))
+            self._log.close(CRASH_LOG_SECONDS)
+
+    def _on_exit(self, close: Callable[..., object], *arguments: object) -> None:
+        """Register a teardown step. Its failure is a crash, because a later step could wait forever for what it left open."""
+
+        def step() -> None:
+            try:
+                close(*arguments)
+            except BaseException as error:
+                crash(EXIT_FAILED, error)
+
+        self._stack.callback(step)
 
     def _lock(self) -> PidLock:
         start_steps.check_system_calls()
         start_steps.prepare_folders(self._settings)
         lock = PidLock(self._pid_file)
-        self._stack.callback(lock.release)
+        self._on_exit(lock.release)
         return lock
 
     def _make(self, lock: PidLock) -> NodeRuntime:
         settings = self._settings
         process.raise_descriptor_limit(FILE_LIMIT)
+        process.lift_memory_lock_limit()
         process.keep_heap()
         start_steps.sweep_leftovers()
         exit_notice = self._open_exit_notice()
         marker = WatchdogMarker(settings["run_dir"])
-        self._stack.callback(marker.remove_if_clear)
+        self._on_exit(marker.remove_if_clear)
         specs = engine_specs(settings)
         policies = Policies(self._outcome, specs)
-        # Fork before acquiring the key, the loop, sockets, real-time priority or locked memory, which children must not inherit.
+        # Fork before acquiring the key, the loop, sockets or real-time priority, which children must not inherit.
         private = (lock.fileno(), exit_notice.fileno(), self._key_pipe.reader)
         fork_server = ForkServer.start(exit_notice.send, private, policies.fork_server(), policies.sweeper())
-        self._stack.callback(fork_server.close)
+        self._on_exit(fork_server.close)
         # Preload before the first fork, so that children share the modules. Loadable engines are imported later, once their
         # errors can be logged.
         fork_server.load(["corosyncd.log.sink", *[spec.module for spec in UPSTREAM_ENGINES]])
@@ -153,18 +179,18 @@ class Boot:
         marker.wait_for_reset(logger)
         confinement = Confinement(logger)
         fork_server.on_confined = confinement.record
-        confinement.confine_executive(policies.executive())
+        _set_up_executive(policies, confinement, logger)
         self._outcome.knet_key = self._key_pipe.take()
         ring_store = PersistentCounter(
             persistent_counter.ring_sequence(Path.cwd(), self._node_id), fork_server, policies.state_writer()
         )
-        self._stack.callback(ring_store.close)
+        self._on_exit(ring_store.close)
         votes_store = None
         if start_steps.tracks_expected_votes(self._outcome):
             votes_store = PersistentCounter(
                 persistent_counter.highest_expected_votes(Path.cwd()), fork_server, policies.state_writer()
             )
-            self._stack.callback(votes_store.close)
+            self._on_exit(votes_store.close)
         confinement.expect(["fork server", "log", ring_store.title, *([votes_store.title] if votes_store else [])])
         confinement.expect(engine_label(spec.name) for spec in specs)
         fork_server.load([spec.module for spec in specs])
@@ -173,7 +199,7 @@ class Boot:
         for spec in specs:
             if spec.serves_clients:
                 listeners[spec.name] = start_steps.listen(spec.name, settings)
-                self._stack.callback(close_listener, listeners[spec.name])
+                self._on_exit(close_listener, listeners[spec.name])
         start_steps.check_shared_memory(specs, settings)
         addresses = self._outcome.addresses
         parameters = derive(settings["totem"], settings["node_count"])
@@ -182,15 +208,13 @@ class Boot:
         link_delay = pacemaker.link_delay(parameters, settings["instance"]) if still_a_member else None
         control = open_transport(self._outcome, link_delay=link_delay)
         transport = control.transport
-        self._stack.callback(transport.close)
-        process.set_title("executive", "corosync")  # Scripts and ``pcs cluster kill`` look for this name.
+        self._on_exit(transport.close)
         priority = Priority(settings["sched_rr"], settings["priority"], settings["move_to_root_cgroup"], parameters.token, logger)
-        lock_memory(logger)
         loop = new_event_loop()
-        self._stack.callback(_close_loop, loop)
+        self._on_exit(_close_loop, loop)
         log.watch(loop)
         links = EngineLinks(loop, fork_server, specs, listeners, self._node_id, settings, logger, policies.engines())
-        self._stack.callback(links.close)
+        self._on_exit(links.close)
         priority.engine_pids = lambda: links.pids(ESSENTIAL_ENGINES)
         priority.polled_pids = lambda: links.pids(("votequorum",))
         ring = Ring(self._node_id, parameters, ring_store.number, loop.time(), fragmenting=settings["transport"] == "knet")
@@ -231,13 +255,14 @@ class Boot:
             log=logger,
             reload=Reload(self._outcome, self._read_configuration, addresses, ring, control, executive, wait, change, log),
             reopen_logs=log.reopen,
+            log_crash=self._log_crash,
             delays=delays,
             exit_notice=exit_notice,
             key_change=change,
         )
         parts.reload.publish()
         if self._outcome.unresolved:
-            self._stack.callback(LateNames(parts.reload, logger).start(loop).cancel)
+            self._on_exit(LateNames(parts.reload, logger).start(loop).cancel)
         return NodeRuntime(loop, parts)
 
     def _open_exit_notice(self) -> ExitNotice:
@@ -246,13 +271,13 @@ class Boot:
             exit_notice = ExitNotice(path)
         except OSError as error:
             raise StartError(f"cannot create {path}: {error.strerror}", EXIT_NO_LOCK) from error
-        self._stack.callback(exit_notice.close)
+        self._on_exit(exit_notice.close)
         return exit_notice
 
     def _open_log(self, fork_server: ForkServer, policies: Policies) -> LogProcess:
         settings, complaints = from_keys(self._outcome.keys, self._settings["log_dir"], self._settings["state_dir"])
         log = LogProcess(fork_server, settings, policies.log)
-        self._stack.callback(log.close)
+        self._on_exit(log.close)
         for complaint in complaints:
             log.logger.warning("config_warning", reason=complaint)
         return log
@@ -271,6 +296,17 @@ class Boot:
         for name, value in [*self._outcome.keys, *runtime_keys.triggers()]:
             config_map.set(name, value, client=False)
         return config_map
+
+
+def _set_up_executive(policies: Policies, confinement: Confinement, logger: Logger) -> None:
+    """Protect this process. Call this before loading the key."""
+    policy = policies.executive()
+    if policy is not None:
+        core_dumps.forbid()
+    protection = set_up("executive", policy, "corosync")  # Scripts and ``pcs cluster kill`` look for this name.
+    confinement.record_executive(protection.confinement)
+    if protection.lock_error:
+        logger.warning("memory_lock_denied", reason=protection.lock_error)
 
 
 def _own_statistics(ring: Ring, control: TransportControl, delays: Delays, now: float) -> dict[str, Value]:

@@ -148,11 +148,3 @@ def _set_ordinary(pid: int) -> None:
     # Keep SCHED_RESET_ON_FORK, which set_realtime has set, because clearing it would need CAP_SYS_NICE.
     with contextlib.suppress(OSError):
         os.sched_setscheduler(pid, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK, os.sched_param(0))
-
-
-def lock_memory(log: Logger) -> None:
-    """Keep the executive out of swap, or log a warning if that is not permitted (containers, unprivileged users)."""
-    try:
-        process.lock_memory()
-    except OSError as error:
-        log.warning("memory_lock_denied", reason=error.strerror)

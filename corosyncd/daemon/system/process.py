@@ -9,6 +9,7 @@ import ctypes
 import os
 import resource
 import signal
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -112,12 +113,21 @@ def keep_heap() -> None:
         _libc.mallopt(option, size)
 
 
-def lock_memory() -> None:
-    """Lock this process's pages in memory as they are first touched. Raises OSError.
+def lift_memory_lock_limit() -> None:
+    """Remove the limit on the locked memory of this process and its children, if that is permitted."""
+    with suppress(OSError, ValueError):
+        resource.setrlimit(resource.RLIMIT_MEMLOCK, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
 
-    Locking them up front would make all of each engine link resident, although little of it is ever used.
+
+def lock_memory() -> str:
+    """Lock this process's pages in memory as they are first touched. Return the reason if they are not locked.
+
+    Under a finite limit nothing is locked, as in upstream's ``corosync_mlockall``, because allocations beyond it would fail.
+    Locking up front would copy the pages that the processes share, and make all of each engine link resident.
     """
-    check(_libc.mlockall(_MCL_CURRENT | _MCL_FUTURE | _MCL_ONFAULT))
+    if resource.getrlimit(resource.RLIMIT_MEMLOCK)[0] != resource.RLIM_INFINITY:
+        return "RLIMIT_MEMLOCK cannot be raised to unlimited"
+    return os.strerror(ctypes.get_errno()) if _libc.mlockall(_MCL_CURRENT | _MCL_FUTURE | _MCL_ONFAULT) else ""
 
 
 def raise_descriptor_limit(wanted: int) -> None:

@@ -47,8 +47,10 @@ class FailingExecutive:
         raise RuntimeError("the executive has lost a step")
 
 
-def test_a_step_that_fails_ends_the_node_with_the_reason_in_the_log() -> None:
+def test_a_step_that_fails_ends_the_node_with_the_reason_in_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
     loop = asyncio.new_event_loop()
+    ending: list[object] = []
+    monkeypatch.setattr("os._exit", lambda status: (ending.append(status), loop.stop()))
     quiet, other_end = socket.socketpair()
     executive, lines = FailingExecutive(), []
     silent = SimpleNamespace(
@@ -75,11 +77,12 @@ def test_a_step_that_fails_ends_the_node_with_the_reason_in_the_log() -> None:
         links=silent,
         priority=silent,
         log=make_logger(lambda event: lines.append(event[:3])),
+        log_crash=lambda error: ending.append(str(error)),
     )
     loop.call_later(2, loop.stop)
     loop.call_soon(loop.call_exception_handler, {"message": "a task was destroyed"})
     try:
-        assert NodeRuntime(loop, parts).run() == EXIT_FAILED  # type: ignore[arg-type]
+        NodeRuntime(loop, parts).run()  # type: ignore[arg-type]
     finally:
         gc.unfreeze()
         gc.enable()
@@ -87,10 +90,8 @@ def test_a_step_that_fails_ends_the_node_with_the_reason_in_the_log() -> None:
         quiet.close()
         other_end.close()
     assert executive.failures == 1
-    complaint, (subsystem, level, text) = lines
-    assert complaint == ("MAIN", "error", "a task was destroyed")
-    assert (subsystem, level) == ("MAIN", "crit")
-    assert "the executive has lost a step" in text
+    assert lines == [("MAIN", "error", "a task was destroyed")]
+    assert ending == ["the executive has lost a step", EXIT_FAILED]
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,100 @@
+"""After an internal error a process exits, whichever step of its crash handler fails too."""
+
+import os
+import signal
+
+import pytest
+
+from corosynclab import Lab, wait_until
+
+INJECT = """
+import asyncio, os, pkgutil, signal
+def fail(*arguments, **named):
+    raise {error}
+def inject(number, frame):
+    if {broken!r}:
+        owner, _, name = {broken!r}.rpartition(".")
+        setattr(pkgutil.resolve_name(owner), name, fail)
+    {action}
+signal.signal(signal.SIGRTMIN, inject)
+"""
+IN_CALLBACK = "soon = asyncio.get_running_loop().call_soon_threadsafe; soon(fail); soon(os.write, 2, b'carried on')"
+FORMAT = "traceback.TracebackException.format"
+LOG_STEPS = ["corosyncd.log.api.Logger.crit", "corosyncd.log.records.packb", "socket.socket.send"]
+CLOSE_LOG = "corosyncd.daemon.children.log_process.LogProcess.close"
+
+
+def extensive(*steps):
+    return [pytest.param(step, marks=pytest.mark.extensive) for step in steps]
+
+
+@pytest.fixture
+def start(tmp_path, monkeypatch):
+    """Start a node whose processes, on SIGRTMIN, break a function and then run an action."""
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
+    lab = Lab(1)
+
+    def start(broken, action=IN_CALLBACK, error="MemoryError"):
+        (tmp_path / "sitecustomize.py").write_text(INJECT.format(broken=broken, action=action, error=error))
+        lab.start()
+        return lab[1]
+
+    yield start
+    assert [each for each in lab.close() if not each.startswith("an exception in the log")] == []
+
+
+@pytest.mark.parametrize("broken", [FORMAT, *extensive("", *LOG_STEPS, CLOSE_LOG)])
+def test_executive(start, broken):
+    node = start(broken)
+    node.signal(signal.SIGRTMIN)
+    assert node.wait_end() == 15
+    assert not node.logged("carried on")
+    if broken not in LOG_STEPS:
+        assert node.logged("has failed and exits with status 15")
+        assert node.logged("MemoryError")
+
+
+@pytest.mark.extensive
+def test_error_that_escapes_the_event_loop(start):
+    node = start("", error="SystemExit")
+    node.signal(signal.SIGRTMIN)
+    assert node.wait_end() == 15
+
+
+@pytest.mark.extensive
+def test_stuck_log_does_not_keep_the_executive(start):
+    node = start("")
+    log = node.pid_of("log")
+    os.kill(log, signal.SIGSTOP)
+    try:
+        node.signal(signal.SIGRTMIN)
+        wait_until(lambda: node.process.poll() and "votequorum" not in node.processes().values(), "the exit", node.log)
+    finally:
+        os.kill(log, signal.SIGCONT)
+    assert node.wait_end() == 15
+
+
+@pytest.mark.extensive
+def test_failed_teardown(start):
+    node = start("corosyncd.daemon.children.helper_process.HelperProcess.close", "os.kill(os.getpid(), signal.SIGTERM)")
+    node.signal(signal.SIGRTMIN)
+    assert node.wait_end() == 15
+
+
+@pytest.mark.parametrize("broken", [FORMAT, *extensive(*LOG_STEPS)])
+def test_engine(start, broken):
+    node = start(broken)
+    first = node.pid_of("cfg")
+    os.kill(first, signal.SIGRTMIN)
+    wait_until(lambda: node.pid_of("cfg") != first, "another engine", node.log)
+    node.wait_logged("status 70")
+    assert not node.logged("carried on")
+
+
+@pytest.mark.extensive
+def test_helper_and_fork_server(start):
+    node = start(FORMAT, "fail()")
+    os.kill(node.pid_of("ring id"), signal.SIGRTMIN)
+    node.wait_logged("The helper process 'ring id' was killed and has been restarted")
+    os.kill(node.pid_of("fork server"), signal.SIGRTMIN)
+    assert node.wait_end() == 15
