@@ -12,6 +12,7 @@ from typing import Final
 
 from corosyncd.config.document import Document
 from corosyncd.extras import how_to_install
+from corosyncd.knet import compression, crypto
 from corosyncd.knet.key import KEY_FILE, LARGEST_KEY, SMALLEST_KEY
 
 NODE_ID_LIMIT: Final = 1 << 16
@@ -51,16 +52,30 @@ def check(document: Document) -> None:
     elif find_spec("cryptography") is None:
         message = f"cipher and hash need the Python package cryptography; {how_to_install('knet')}"
         document.error("totem.crypto_hash", message, "none", found=digest)
+    else:
+        _try_encryption(document, cipher, digest)
     model = document.text("totem.knet_compression_model", "none")
     if model == "lzo2":
         document.error("totem.knet_compression_model", "lzo2 is not supported; choose another model", "zlib, lz4, zstd …")
     elif model in _LIBRARIES and find_spec(_LIBRARIES[model]) is None:
         message = f"{model} needs the Python package {_LIBRARIES[model]}; {how_to_install('compression')}"
         document.error("totem.knet_compression_model", message, "zlib, lzma, bzip2")
+    elif reason := compression.why_unusable(model):
+        message = f"{model} does not work on this host ({reason}); choose another model"
+        document.error("totem.knet_compression_model", message, "none, zlib", found=model)
     for link in document.links:
         key = f"totem.interface.{link}.knet_transport"
         if document.text(key, "udp") != "udp":
             document.error(key, "SCTP links are not supported; remove this key, on every node", "udp")
+
+
+def _try_encryption(document: Document, cipher: str, digest: str) -> None:
+    if reason := crypto.why_unusable("none", digest):
+        message = f"{digest} does not work on this host ({reason}); choose a hash that its OpenSSL allows"
+        document.error("totem.crypto_hash", message, "sha256, sha384, sha512", found=digest)
+    elif reason := crypto.why_unusable(cipher, digest):
+        message = f"{cipher} does not work on this host ({reason}); choose a cipher that its OpenSSL allows"
+        document.error("totem.crypto_cipher", message, "aes256, aes192, aes128", found=cipher)
 
 
 def read_key(document: Document) -> bytes:

@@ -17,11 +17,12 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable
 from math import inf
+from typing import NamedTuple
 
 from coroipc.layouts import encode
 from corosyncd.engines import wire
 from corosyncd.engines.cfg.wire import CryptoPhase, Function
-from corosyncd.knet.crypto import Encryption
+from corosyncd.knet.crypto import Crypto, Encryption
 from corosyncd.knet.knet import Knet
 from corosyncd.log.api import Logger
 from corosyncd.totem.events import Group, RingId
@@ -29,6 +30,13 @@ from corosyncd.totem.ring import Ring
 
 USE, FORGET = 1, 2
 """The phases that a node announces. USE: it can decrypt with the new key. FORGET: it no longer needs the old key."""
+
+
+class NewKey(NamedTuple):
+    """A key that is ready to be loaded."""
+
+    mark: bytes
+    crypto: Crypto | None
 
 
 class CryptoKeyChange:
@@ -69,15 +77,24 @@ class CryptoKeyChange:
 
     # Reading the key file.
 
+    def prepare(self, encryption: Encryption | None) -> NewKey | None:
+        """Build the file's key, changing nothing; None if it is not new. Raises if OpenSSL refuses the cipher or hash."""
+        if encryption is None or encryption.mark() == self._marks[max(self._marks)]:
+            return None
+        return NewKey(encryption.mark(), encryption.crypto(self._random))
+
+    def load(self, key: NewKey) -> None:
+        """Accept a key for decryption and announce it."""
+        self._marks[self._knet.add_key(key.crypto)] = key.mark
+        self._knet.catch_up(self._clock())
+        if self._announced is None:
+            self._check_at = self._clock() + self._ring.config.token
+        self._announce(CryptoPhase(USE, key.mark))
+
     def file_read(self, encryption: Encryption | None) -> None:
-        """Accept the file's key for decryption and announce it. ``encryption`` is None if the file was rejected."""
-        if encryption is not None and encryption.mark() != self._marks[max(self._marks)]:
-            mark = encryption.mark()
-            self._marks[self._knet.add_key(encryption.crypto(self._random))] = mark
-            self._knet.catch_up(self._clock())
-            if self._announced is None:
-                self._check_at = self._clock() + self._ring.config.token
-            self._announce(CryptoPhase(USE, mark))
+        """Prepare and load the file's key, for a caller that has nothing else to apply."""
+        if key := self.prepare(encryption):
+            self.load(key)
 
     # Ring messages.
 

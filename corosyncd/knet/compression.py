@@ -49,13 +49,15 @@ class Compression:
         return (self._number, packed) if len(packed) < len(message) else (0, message)
 
 
-def is_available(model: str) -> bool:
-    """Return whether the model exists and its library is installed."""
+def why_unusable(model: str, level: int = 0) -> str:
+    """Compress a trial message, and return the reason if that fails."""
+    if model not in NUMBERS:
+        return "unknown model"
     try:
-        _packer(model, 0)
-    except ImportError:
-        return False
-    return model in NUMBERS
+        _packer(model, level)(bytes(DEFAULT_THRESHOLD))
+    except Exception as error:  # Each library has its own exception types, and may be missing or broken.
+        return str(error) or type(error).__name__
+    return ""
 
 
 def _packer(model: str, level: int) -> Callable[[bytes], bytes]:

@@ -129,6 +129,16 @@ class Crypto:
         return digest
 
 
+def why_unusable(cipher: str, hash_name: str) -> str:
+    """Seal and open a trial packet, and return the reason if that fails, as it does for MD5 in FIPS mode."""
+    try:
+        crypto = Crypto(cipher, hash_name, bytes(SMALLEST_KEY), bytes)
+        crypto.open(crypto.seal([bytes(BLOCK)]))
+    except Exception as error:  # The type depends on the versions of cryptography and OpenSSL.
+        return str(error) or type(error).__name__
+    return ""
+
+
 def _hmacs(key: Any, hash_name: str) -> Callable[[], Any]:
     """Return a factory for keyed HMAC contexts. ``key`` is Any: older cryptography stubs do not declare bytearray."""
     # Imported late, so that unencrypted nodes do not load the library.

@@ -86,6 +86,7 @@ class UdpuTransport:
             for peer in members:
                 if peer != self._node_id and peer not in self._peers:
                     fresh[peer] = self._open(self._source_port, shared=True)
+                    self._watch_errors(fresh[peer])
         except BindError:
             for sock in fresh.values():
                 sock.close()
@@ -99,7 +100,7 @@ class UdpuTransport:
         for peer, sock in fresh.items():
             self._peers[peer] = sock
             self._unconnected[sock] = members[peer]
-            self._watch_errors(peer, sock)
+            self._by_descriptor[sock.fileno()] = peer
         self._list(members)
         self._connect()
 
@@ -137,13 +138,15 @@ class UdpuTransport:
             raise BindError(f"cannot bind UDP {self._own} port {port}: {error.strerror}") from error
         return sock
 
-    def _watch_errors(self, peer: int, sock: socket.socket) -> None:
+    def _watch_errors(self, sock: socket.socket) -> None:
         level, option = (
             (socket.IPPROTO_IPV6, IPV6_RECVERR) if self._family == socket.AF_INET6 else (socket.IPPROTO_IP, IP_RECVERR)
         )
-        sock.setsockopt(level, option, 1)
-        self._errors.register(sock, 0)  # Mask 0: epoll always reports errors.
-        self._by_descriptor[sock.fileno()] = peer
+        try:
+            sock.setsockopt(level, option, 1)
+            self._errors.register(sock, 0)  # Mask 0: epoll always reports errors.
+        except OSError as error:
+            raise BindError(f"cannot set up a socket for UDP {self._own}: {error.strerror}") from error
 
     def _connect(self) -> None:
         for sock, address in list(self._unconnected.items()):

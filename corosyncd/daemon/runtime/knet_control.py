@@ -15,7 +15,7 @@ from corosyncd.daemon.runtime.knet_keys import knet_keys, settings_keys
 from corosyncd.executive.key_change import CryptoKeyChange
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, text_of
-from corosyncd.knet.compression import is_available
+from corosyncd.knet.compression import why_unusable
 from corosyncd.knet.config import KnetConfig, LinkConfig, LinkMode
 from corosyncd.knet.crypto import Encryption
 from corosyncd.log.api import Logger
@@ -44,13 +44,13 @@ class KnetControl:
     def reliable_until(self, nodes: Iterable[int]) -> float:
         return self.transport.knet.reliable_until(frozenset(nodes))
 
+    def check_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
+        config = _live_config(outcome, keys, ring_settings)
+        if reason := why_unusable(config.compression, config.compression_level):
+            raise ValueError(f"The compression model {config.compression!r} is not available ({reason}).")
+
     def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
-        addresses, ports = _own_links(outcome)
-        knet = knet_settings.derive(keys, ports, ring_settings["token"])
-        if not is_available(knet["compression"]):
-            raise ValueError(f"The compression model {knet['compression']!r} is not available.")
-        block_unlisted = text_of(keys.get("totem.block_unlisted_ips")) != "no"
-        self.transport.configure(replace(_config(outcome, knet), block_unlisted=block_unlisted), addresses, ports)
+        self.transport.configure(_live_config(outcome, keys, ring_settings), *_own_links(outcome))
 
     def settings_in_force(self, ring_settings: Mapping[str, int]) -> dict[str, Value]:
         config = self.transport.knet.config
@@ -72,6 +72,12 @@ def _own_links(outcome: Outcome) -> tuple[dict[int, str], dict[int, int]]:
     """This node's address and port on each link."""
     assert outcome.local is not None
     return outcome.local.links, {number: link["mcastport"] for number, link in outcome.knet["links"].items()}
+
+
+def _live_config(outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> KnetConfig:
+    """Return the configuration that the map's keys give the links of ``outcome``."""
+    knet = knet_settings.derive(keys, _own_links(outcome)[1], ring_settings["token"])
+    return replace(_config(outcome, knet), block_unlisted=text_of(keys.get("totem.block_unlisted_ips")) != "no")
 
 
 def _config(outcome: Outcome, knet: KnetSettings) -> KnetConfig:

@@ -98,12 +98,22 @@ class LateNames:
         if late not in self._reload.outcome.unresolved:
             return
         try:
-            self._reload.add_addresses(with_address(self._reload.outcome, late, address))
-        except (ValueError, BindError) as error:
-            now = asyncio.get_running_loop().time()
-            self._log.throttled(now, late.host).error("name_rejected", name=late.host, reason=str(error))
+            outcome = with_address(self._reload.outcome, late, address)
+        except ValueError as error:
+            self._reject(late, error)
+            return
+        try:
+            self._reload.add_addresses(outcome)
+        except BindError as error:
+            self._reject(late, error)
+        except OSError as error:  # The callers would take it for a failed lookup, and continue.
+            raise RuntimeError(f"the address of {late.host} was applied only in part") from error
         else:
             self._log.notice("name_resolved", name=late.host, address=address, link=late.link, node=late.node_id)
+
+    def _reject(self, late: UnresolvedLink, error: Exception) -> None:
+        now = asyncio.get_running_loop().time()
+        self._log.throttled(now, late.host).error("name_rejected", name=late.host, reason=str(error))
 
     def _report(self) -> None:
         names = [f"{each.host} (node {each.node_id}, link {each.link})" for each in self._reload.outcome.unresolved]

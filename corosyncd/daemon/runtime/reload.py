@@ -1,31 +1,36 @@
-"""Reloads the configuration of a running node."""
+"""Reloads the configuration of a running node.
+
+Every change is first prepared, which modifies nothing, so any error merely rejects it. All nodes reload together, and would
+otherwise all crash together. Sockets are opened next, and closed again on a BindError. What follows only updates state: an error
+there is a bug that leaves the change half applied, and crashes the node.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from coroipc.errors import Status
 from corosyncd.config.problems import Outcome
 from corosyncd.config.schema import setting_of
 from corosyncd.daemon.runtime.member_removal import POLL_SECONDS, remove_members
 from corosyncd.daemon.runtime.transports import TransportControl, set_socket_options
-from corosyncd.executive.executive import Executive
-from corosyncd.executive.reload_plan import refusals
+from corosyncd.executive.executive import SETTINGS, Executive
+from corosyncd.executive.reload_plan import plan, refusals
 from corosyncd.executive.reload_wait import ReloadWait
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, text, text_of
 from corosyncd.knet.key import erase
 from corosyncd.log.producer import Channel
-from corosyncd.log.settings import from_keys, without_foreign_files
-from corosyncd.totem.config import DEFAULTS, DEVICE_KEY, derive
+from corosyncd.log.settings import Settings, from_keys, without_foreign_files
+from corosyncd.totem.config import DEFAULTS, DEVICE_KEY, TotemConfig, derive
 from corosyncd.totem.ring import Ring
 from corosyncd.transport.datagrams import BindError
 
 if TYPE_CHECKING:
-    from corosyncd.executive.key_change import CryptoKeyChange
+    from corosyncd.executive.key_change import CryptoKeyChange, NewKey
 
 _TOTEM_SETTINGS: Final = frozenset((*DEFAULTS, "token_retransmit", "hold", "consensus"))
 _FLAGS: Final = {"yes": 1, "no": 0}
@@ -64,6 +69,26 @@ def totem_settings(keys: Iterable[tuple[str, Value]]) -> dict[str, int]:
     return settings
 
 
+def _reason(error: Exception) -> str:
+    return str(error) if isinstance(error, ValueError) else f"{type(error).__name__}: {error}".removesuffix(": ")
+
+
+class _Logging(NamedTuple):
+    settings: Settings
+    complaints: list[str]
+
+
+class _Prepared(NamedTuple):
+    """Everything that a reload builds before it changes anything."""
+
+    outcome: Outcome
+    keys: dict[str, Value]
+    """The map's SETTINGS after the reload."""
+    logging: _Logging
+    parameters: TotemConfig
+    new_key: NewKey | None
+
+
 @dataclass(slots=True)
 class Reload:
     """Applies a new configuration atomically."""
@@ -82,6 +107,8 @@ class Reload:
     """This node's state in a key rotation; None unless the transport is knet."""
     log: Channel
     _reading: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _prepared: _Prepared | None = None
+    """The latest reload, until the executive asks for its settings to be applied."""
     _removal: asyncio.Task[None] | None = None
     _admission: asyncio.TimerHandle | None = None
     _tasks: set[asyncio.Task[None]] = field(default_factory=set)
@@ -95,28 +122,54 @@ class Reload:
     def apply_settings(self, keys: Sequence[tuple[str, Value]]) -> None:
         """Apply this process's settings after a reload, or after a client has changed a key.
 
-        If a client has set invalid ring parameters, an error is logged and the current parameters are kept.
+        If a client has set unusable logging or ring parameters, an error is logged and the current ones are kept.
         """
-        self._apply_logging(keys)
-        try:
-            parameters = derive(totem_settings(keys), self.outcome.settings["node_count"])
-            self.control.apply_settings(self.outcome, dict(keys), parameters.published)
-        except ValueError as error:
-            self.log.logger.error("config_invalid", reason=str(error))
+        wanted = dict(keys)
+        prepared, self._prepared = self._prepared, None
+        if prepared is not None and prepared.keys == wanted:
+            self._set_logging(prepared.logging)
+            self._set_parameters(prepared.parameters, wanted)
             return
-        set_socket_options(self.control.transport, dict(keys))
+        try:
+            logging = self._prepare_logging(self.outcome, keys)
+        except Exception as error:
+            self.log.logger.error("config_invalid", reason=_reason(error))
+        else:
+            self._set_logging(logging)
+        try:
+            parameters = self._prepare_parameters(self.outcome, wanted)
+        except Exception as error:
+            self.log.logger.error("config_invalid", reason=_reason(error))
+        else:
+            self._set_parameters(parameters, wanted)
+
+    def _prepare_parameters(self, outcome: Outcome, keys: dict[str, Value]) -> TotemConfig:
+        parameters = derive(totem_settings(keys.items()), outcome.settings["node_count"])
+        self.control.check_settings(outcome, keys, parameters.published)
+        return parameters
+
+    def _set_parameters(self, parameters: TotemConfig, keys: dict[str, Value]) -> None:
+        self.control.apply_settings(self.outcome, keys, parameters.published)
+        try:
+            set_socket_options(self.control.transport, keys)
+        except OSError as error:  # This cannot be tried out beforehand, and the ring works without it.
+            self.log.logger.warning("config_warning", reason=f"totem.ip_dscp cannot be applied: {error.strerror}")
         self.ring.set_parameters(parameters)
         self.executive.flow_control.throttle_delay = parameters.token_retransmit / 4
         self.publish()
 
-    def _apply_logging(self, keys: Sequence[tuple[str, Value]]) -> None:
-        daemon = self.outcome.settings
+    @staticmethod
+    def _prepare_logging(outcome: Outcome, keys: Sequence[tuple[str, Value]]) -> _Logging:
+        daemon = outcome.settings
         refused: list[str] = []
         if daemon["confinement"]:
-            keys, refused = without_foreign_files(keys, self.outcome.keys, daemon["log_dir"])
+            keys, refused = without_foreign_files(keys, outcome.keys, daemon["log_dir"])
         settings, complaints = from_keys(keys, daemon["log_dir"], daemon["state_dir"])
-        self.log.apply(settings)
-        for complaint in (*refused, *complaints):
+        return _Logging(settings, refused + complaints)
+
+    def _set_logging(self, logging: _Logging) -> None:
+        self.log.apply(logging.settings)
+        for complaint in logging.complaints:
             self.log.logger.warning("config_warning", reason=complaint)
 
     def add_addresses(self, outcome: Outcome) -> None:
@@ -140,36 +193,55 @@ class Reload:
 
     async def _reload(self, answer: Callable[[int], None]) -> None:
         async with self._reading:  # Serialise the reads, or an older version of the file could be applied last.
-            self.wait.reading_begins()
-            outcome = await self.read()
-            problems = self._apply(outcome)
-            if self.key_change is not None:
-                self.key_change.file_read(None if problems else self.control.encryption(outcome))
+            problems = await self._read_and_apply()
             self.wait.reading_ends()
-            erase(outcome.knet_key)
             for problem in problems:
                 self.log.logger.error("reload_failed", reason=problem)
             if problems:
                 self.executive.reloads.refuse(problems)
             answer(Status.INVALID_PARAM if problems else Status.OK)
 
-    def _apply(self, outcome: Outcome) -> list[str]:
-        """Apply a configuration, or return the reasons for rejecting it."""
-        if problems := refusals(outcome, dict(self.executive.keys.config_map.items()), self.outcome.links, self.ring.members):
-            return problems
+    async def _read_and_apply(self) -> list[str]:
+        """Apply the file, or return the reasons for rejecting it."""
         try:
+            self.wait.reading_begins()
+            outcome = await self.read()
+            try:
+                current = dict(self.executive.keys.config_map.items())
+                if problems := refusals(outcome, current, self.outcome.links, self.ring.members):
+                    return problems
+                prepared = self._prepare(outcome, current)
+            finally:
+                erase(outcome.knet_key)
+        except Exception as error:
+            return [_reason(error)]
+        try:
+            # A transport opens sockets in only one of these steps: knet for links, udpu for nodes.
             self.control.set_links(outcome)
             self._apply_node_list(outcome.addresses)
         except BindError as error:
             return [str(error)]
-        for warning in outcome.warnings:
-            self.log.logger.warning("config_warning", subsystem="CFG", reason=str(warning))
+        self._commit(prepared)
+        return []
+
+    def _prepare(self, outcome: Outcome, current: dict[str, Value]) -> _Prepared:
         # Take only the settings below from the new file. The others need a restart.
         new, settings = outcome.settings, self.outcome.settings.copy()
         settings.update({"totem": new["totem"], "knet": new["knet"], "node_count": new["node_count"], "ip_dscp": new["ip_dscp"]})
-        self.outcome = replace(outcome, settings=settings)
-        self.executive.apply_configuration(outcome.keys, asyncio.get_running_loop().time())
-        return []
+        outcome = replace(outcome, settings=settings)
+        after = plan(current, dict(outcome.keys)).applied_to(current)
+        keys = {name: after[name] for name in sorted(after) if name.startswith(SETTINGS)}
+        logging, parameters = self._prepare_logging(outcome, list(keys.items())), self._prepare_parameters(outcome, keys)
+        new_key = self.key_change.prepare(self.control.encryption(outcome)) if self.key_change else None
+        return _Prepared(outcome, keys, logging, parameters, new_key)
+
+    def _commit(self, prepared: _Prepared) -> None:
+        for warning in prepared.outcome.warnings:
+            self.log.logger.warning("config_warning", subsystem="CFG", reason=str(warning))
+        self.outcome, self._prepared = prepared.outcome, prepared
+        self.executive.apply_configuration(self.outcome.keys, asyncio.get_running_loop().time())
+        if self.key_change and prepared.new_key:
+            self.key_change.load(prepared.new_key)
 
     def _admit(self, wanted: dict[int, str], deadline: float) -> None:
         """Add new nodes to the ring once their links are up. A ring formed earlier would lose its token and stall."""

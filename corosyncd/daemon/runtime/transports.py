@@ -35,11 +35,14 @@ class TransportControl(Protocol):
     def reliable_until(self, nodes: Iterable[int]) -> float:
         """Return the time after which missing heartbeats may stop the traffic to all of these nodes."""
 
-    def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
-        """Apply the map's runtime-changeable ``totem.`` keys to the links of ``outcome``.
+    def check_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
+        """Try out the arguments of ``apply_settings``, changing nothing.
 
-        Raises ValueError, without changing anything, if a client has stored an unavailable link mode or compression model.
+        Raises ValueError for an unavailable link mode or compression model.
         """
+
+    def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
+        """Apply the map's runtime-changeable ``totem.`` keys, which have been checked, to the links of ``outcome``."""
 
     def settings_in_force(self, ring_settings: Mapping[str, int]) -> dict[str, Value]:
         """Return the ``runtime.config.totem.`` keys of the running ring and transport."""
@@ -70,6 +73,6 @@ def open_transport(outcome: Outcome, *, link_delay: float | None = None) -> Tran
 
 
 def set_socket_options(transport: Transport, keys: Mapping[str, Value]) -> None:
-    """Apply the settings that all transports share."""
-    transport.set_dscp(integer_of(keys.get("totem.ip_dscp"), 0))
+    """Apply the settings that all transports share. Raises OSError if the packets cannot be marked."""
     transport.offload.enabled = text_of(keys.get("totem.segment_offload")) != "no"
+    transport.set_dscp(integer_of(keys.get("totem.ip_dscp"), 0))

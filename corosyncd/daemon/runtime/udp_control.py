@@ -42,6 +42,9 @@ class UdpControl:
     def reliable_until(self, nodes: Iterable[int]) -> float:
         return inf
 
+    def check_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
+        """Do nothing, because every value is usable."""
+
     def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
         self.transport.block_unlisted = text_of(keys.get("totem.block_unlisted_ips")) != "no"
         if isinstance(self.transport, UdpTransport):

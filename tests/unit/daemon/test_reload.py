@@ -1,103 +1,260 @@
-"""Applying a reloaded configuration."""
+"""Live changes: each is applied completely, is rejected without any effect, or crashes the node."""
 
 from __future__ import annotations
 
 import asyncio
+import errno
+import os
+import socket
+import sys
+import time
+from contextlib import closing, contextmanager
+from inspect import CO_COROUTINE, CO_GENERATOR
+from itertools import count
 from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
 
 from coroipc.errors import Status
-from corosyncd.config.problems import Outcome, RingNode
-from corosyncd.daemon.runtime.reload import Reload
-from corosyncd.icmap.values import Value, text
+from corosyncd.config.problems import UnresolvedLink
+from corosyncd.daemon.runtime import reload as module
+from corosyncd.daemon.runtime.late_names import LateNames
+from corosyncd.daemon.runtime.transports import open_transport
+from corosyncd.executive.actions import SettingsChanged
+from corosyncd.executive.executive import Executive
+from corosyncd.icmap.config_map import ConfigMap
+from corosyncd.icmap.values import text, uint32
 from corosyncd.log.api import make_logger
+from corosyncd.totem.config import derive
+from corosyncd.totem.ring import Ring
+from tests.support.config_files import QUORUM, errors, load_text
+
+ADDRESS = f"127.83.{os.getpid() % 250}"
+PORT = 20_000 + os.getpid() % 10_000
+KNET = f"crypto_cipher: aes256, key: {'k' * 128}"
+OLD = {"knet": f"{KNET}, crypto_hash: sha256", "udpu": "transport: udpu"}
+NEW = {"knet": f"{KNET}, crypto_hash: sha512, knet_compression_model: zlib", "udpu": "transport: udpu"}
 
 
-def test_of_two_reloads_the_later_one_stands() -> None:
-    """The file was changed between the two, and the first reader is the slower one."""
-    node = RingNode(0, 1, "", {0: "127.0.0.1"})
+@pytest.fixture
+def file(tmp_path):
+    def load(totem, hosts=(1, 2), token=3000, debug="off"):
+        nodes = ", ".join(f"{{ring0_addr: {ADDRESS}.{host}, name: node{n}, nodeid: {n}}}" for n, host in enumerate(hosts, 1))
+        totem = f"totem: {{version: 2, token: {token}, interface: {{mcastport: {PORT}}}, {totem}}}\n"
+        return load_text(tmp_path, f"{totem}nodelist: {{node: [{nodes}]}}\nlogging: {{debug: {debug}}}\n{QUORUM}")
 
-    def outcome(version: str) -> Outcome:
-        return Outcome(
-            keys=[("totem.comment", text(version))],
-            local=node,
-            nodes=[node],
-            settings={"knet": None, "transport": "udpu", "totem": {}, "node_count": 1, "ip_dscp": 0},
-        )
+    return load
 
-    taken: list[str] = []
-    answers: list[int] = []
-    loop = asyncio.new_event_loop()
-    first_may_end = loop.create_future()
-    readers = iter((first_may_end, None))
-    contents = iter(("before", "after"))
 
-    async def read() -> Outcome:
-        content, wait = next(contents), next(readers)
-        if wait is not None:
-            await wait
-        return outcome(content)
+class Node:
+    """A real ring, executive and transport, which are never started."""
 
-    def take(keys: list[tuple[str, Value]], now: float) -> None:
-        taken.append(str(keys[0][1].python()))
+    def __init__(self, outcome):
+        assert not errors(outcome)
+        self.events = []
+        self.log = SimpleNamespace(logger=make_logger(self.events.append), settings=None)
+        self.log.apply = lambda settings: setattr(self.log, "settings", settings)
+        self.ring = Ring(1, derive(outcome.settings["totem"], 2), 0, 0.0)
+        self.control = open_transport(outcome)
+        self.close = self.control.transport.close
+        self.map, self.wait = ConfigMap(()), Mock()
+        self.executive = Executive(1, self.ring, self.map, [], outcome.addresses, dict, 0.1, 3.0)
+        self.executive.keys.publish(outcome.keys)
+        self.change = self.control.key_change(outcome, time.monotonic, self.ring, self.log.logger)
+        parts = (self.ring, self.control, self.executive, self.wait, self.change, self.log)
+        self.reload = module.Reload(outcome, None, outcome.addresses, *parts)
+        self.step()
 
-    executive = SimpleNamespace(apply_configuration=take, keys=SimpleNamespace(config_map={"totem.transport": text("udpu")}))
-    transport = Mock()
-    ring = SimpleNamespace(set_nodes=lambda nodes, now: None, members=(1,))
-    reload = Reload(outcome("start"), read, {1: "127.0.0.1"}, ring, transport, executive, Mock(), None, None)  # type: ignore[arg-type]
+    def step(self):
+        for action in self.executive.actions():
+            if isinstance(action, SettingsChanged):
+                self.reload.apply_settings(action.keys)
 
-    def answer(status: int) -> None:
-        answers.append(status)
-        if len(answers) == 2:
-            loop.stop()
+    def parameters(self):
+        return self.ring.config, self.control.settings_in_force(self.ring.config.published)
 
+    def state(self):
+        keys = {name: value for name, value in self.map.items() if not name.startswith("config.")}
+        nodes = (dict(self.reload.addresses), self.control.transport.node_ids)
+        return keys, nodes, self.parameters(), self.log.settings, self.reload.outcome, self.change and self.change.complete
+
+    def load(self, outcome):
+        """Reload, and return the status, or None if the error reaches the crash handler."""
+
+        async def run():
+            loop = asyncio.get_running_loop()
+            result = loop.create_future()
+            loop.set_exception_handler(lambda *_: result.set_result(None))
+            self.reload.read = lambda: asyncio.sleep(0, outcome)
+            self.reload.start(lambda status: (self.step(), result.set_result(status)))
+            return await asyncio.wait_for(result, 30)
+
+        return asyncio.run(run())
+
+
+@contextmanager
+def failing(step, error):
+    """Raise ``error`` in call number ``step`` of the reload module. Yield a list that receives the callee's name."""
+    calls, struck = count(), []
+
+    def trace(frame, *_):
+        code, caller = frame.f_code, frame.f_back.f_code
+        resumable = code.co_flags & (CO_COROUTINE | CO_GENERATOR)
+        if caller.co_filename == module.__file__ and caller.co_name != "start" and not resumable and next(calls) == step:
+            struck.append(code.co_name)
+            raise error
+
+    previous = sys.gettrace()
+    sys.settrace(trace)
     try:
-        for _ in range(2):
-            loop.call_soon(reload.start, answer)
-        loop.call_later(0.05, first_may_end.set_result, None)
-        loop.call_later(5, loop.stop)
-        loop.run_forever()
+        yield struck
     finally:
-        loop.close()
-    assert taken == ["before", "after"]
-    assert answers == [Status.OK, Status.OK]
+        sys.settrace(previous)
+
+
+@pytest.mark.pure
+@pytest.mark.parametrize(("transport", "error"), [("knet", MemoryError), ("udpu", ValueError)])
+def test_reload_fails_at_each_step(file, transport, error):
+    old, new = file(OLD[transport]), file(NEW[transport], hosts=(1, 2, 3), token=5000, debug="on")
+    refused, crashed = set(), set()
+    for step in range(1000):
+        with closing(Node(old)) as node:
+            before = node.state()
+            with failing(step, error) as struck:
+                status = node.load(new)
+            if not struck:
+                break
+            if status is None:
+                crashed.update(struck)
+            else:
+                assert (status, node.state(), crashed) == (Status.INVALID_PARAM, before, set()), struck
+                node.wait.reading_ends.assert_called_once()
+                refused.update(struck)
+    assert (status, node.ring.config.token, len(node.control.transport.node_ids)) == (Status.OK, 5.65, 3)
+    assert {"refusals", "plan", "derive", "from_keys", "check_settings"} <= refused - crashed
+    assert ("prepare" in refused) == (transport == "knet")
+
+
+@pytest.mark.pure
+def test_client_change_fails_at_each_step(file):
+    old, refused = file(OLD["knet"]), set()
+    for step in range(1000):
+        with closing(Node(old)) as node:
+            logging, parameters = node.log.settings, node.parameters()
+            node.executive.keys.publish([("totem.token", uint32(5000)), ("logging.debug", text("on"))])
+            try:
+                with failing(step, MemoryError) as struck:
+                    node.step()
+            except MemoryError:
+                continue
+            if not struck:
+                break
+            assert [event.name for event in node.events] == ["config_invalid"]
+            assert (node.log.settings == logging) != (node.parameters() == parameters), struck
+            refused.update(struck)
+    assert node.ring.config.token == 5
+    assert {"derive", "from_keys", "check_settings"} <= refused
+
+
+@pytest.mark.pure
+@pytest.mark.parametrize("error", [OSError, ValueError])
+def test_late_address_fails_at_each_step(file, error):
+    old = file(OLD["udpu"])
+    old.unresolved = [late := UnresolvedLink(position=2, node_id=3, name="node3", link=0, host="late")]
+
+    async def add(node):
+        LateNames(node.reload, node.log.logger)._add(late, f"{ADDRESS}.3")
+
+    for step in range(1000):
+        with closing(Node(old)) as node:
+            try:
+                with failing(step, error) as struck:
+                    asyncio.run(add(node))
+            except (RuntimeError, ValueError):  # An OSError would not reach the crash handler.
+                continue
+            assert (node.events[-1].name, node.control.transport.node_ids) == ("name_resolved", {1, 2, 3}), struck
+            if not struck:
+                break
+    assert step
+    assert not struck
+
+
+LIBRARIES = {
+    "cryptography.hazmat.primitives.hmac.HMAC": "totem.crypto_hash: sha512",
+    "cryptography.hazmat.primitives.ciphers.Cipher": "totem.crypto_cipher: aes256",
+    "zlib.compress": "totem.knet_compression_model: zlib",
+}
+
+
+@pytest.mark.pure
+@pytest.mark.parametrize("function", LIBRARIES)
+def test_broken_library_is_refused(file, monkeypatch, function):
+    """The executive may have loaded an older library than the helper that checks the file, so both try it."""
+    new = file(NEW["knet"], token=5000)
+    with closing(Node(file(OLD["knet"]))) as node:
+        before = node.state()
+        monkeypatch.setattr(function, Mock(side_effect=RuntimeError("disabled")))
+        assert (node.load(new), node.state()) == (Status.INVALID_PARAM, before)
+        assert "disabled" in node.events[-1].text
+    (error,) = errors(file(NEW["knet"]))
+    assert f"{LIBRARIES[function]} does not work on this host (disabled)" in error
+
+
+def test_socket_option_fails_for_a_new_node(file, monkeypatch):
+    old, new = file(OLD["udpu"]), file(OLD["udpu"], hosts=(1, 2, 3, 4))
+    real = socket.socket.setsockopt
+
+    def setsockopt(*arguments):
+        if next(calls) == step:
+            raise OSError(errno.ENOMEM, "Cannot allocate memory")
+        real(*arguments)
+
+    for step in range(100):
+        with closing(Node(old)) as node, monkeypatch.context() as patch:
+            before, calls = node.state(), count()
+            patch.setattr(socket.socket, "setsockopt", setsockopt)
+            status = node.load(new)
+            if next(calls) <= step:
+                break
+            if status == Status.OK:
+                assert "totem.ip_dscp cannot be applied" in node.events[-1].text
+            else:
+                assert (status, node.state()) == (Status.INVALID_PARAM, before)
+    assert step
+    assert status == Status.OK
+
+
+def test_of_two_reloads_the_later_one_stands(file):
+    """The file was changed between the two, and the first reader is the slower one."""
+    reads = iter([(0.05, file(OLD["udpu"], token=4000)), (0, file(OLD["udpu"], token=5000))])
+
+    async def run():
+        answers = [asyncio.get_running_loop().create_future() for _ in range(2)]
+        for answer in answers:
+            node.reload.start(answer.set_result)
+        return await asyncio.wait_for(asyncio.gather(*answers), 30)
+
+    with closing(Node(file(OLD["udpu"]))) as node:
+        node.reload.read = lambda: asyncio.sleep(*next(reads))
+        assert asyncio.run(run()) == [Status.OK, Status.OK]
+        node.step()
+        assert node.ring.config.token == 5
 
 
 @pytest.mark.parametrize(
-    ("transport", "address", "complaint"),
+    ("totem", "hosts", "complaint"),
     [
-        ("udpu", "127.0.0.1", "cannot change its transport from knet to udpu"),
-        ("udp", "127.0.0.1", "cannot change its transport from knet to udp"),
-        ("knet", "127.0.0.9", "new config has different address for link 0"),
+        ("transport: udpu", (1, 2), "cannot change its transport from knet to udpu"),
+        ("transport: udp, cluster_name: a", (1, 2), "cannot change its transport from knet to udp;"),
+        (NEW["knet"], (9, 2), "new config has different address for link 0"),
     ],
+    ids=["udpu", "udp", "address"],
 )
-def test_a_refused_file_changes_nothing_not_even_the_key(transport: str, address: str, complaint: str) -> None:
-    written: list[str] = []
-    log = SimpleNamespace(logger=make_logger(lambda event: written.append(event.text)))
-
-    def outcome(transport: str, address: str, key: bytes) -> Outcome:
-        node = RingNode(0, 1, "", {0: address})
-        knet = {"cipher": "aes256", "hash": "sha256"} if transport == "knet" else None
-        return Outcome(local=node, nodes=[node], settings={"transport": transport, "knet": knet}, knet_key=key)
-
-    async def read() -> Outcome:
-        return outcome(transport, address, b"another")
-
-    for_key: list[object] = []
-    key_change = SimpleNamespace(file_read=for_key.append)
-    ring, wait = SimpleNamespace(members=(1,)), Mock()
-    executive = Mock(keys=SimpleNamespace(config_map={}))
-    reload = Reload(outcome("knet", "127.0.0.1", b""), read, {1: "127.0.0.1"}, ring, None, executive, wait, key_change, log)
-
-    async def answer() -> int:
-        status = asyncio.get_running_loop().create_future()
-        reload.start(status.set_result)
-        return int(await asyncio.wait_for(status, 5))
-
-    assert asyncio.run(answer()) == Status.INVALID_PARAM
-    assert for_key == [None]
-    wait.reading_ends.assert_called_once()
-    (line,) = written
-    assert complaint in line
+def test_a_refused_file_changes_nothing_not_even_the_key(file, totem, hosts, complaint):
+    with closing(Node(file(OLD["knet"]))) as node:
+        before = node.state()
+        assert (node.load(file(totem, hosts)), node.state()) == (Status.INVALID_PARAM, before)
+    node.wait.reading_ends.assert_called_once()
+    (event,) = node.events
+    assert complaint in event.text
