@@ -61,22 +61,29 @@ def add_explain(parser: argparse.ArgumentParser) -> None:
 
 
 def explain(options: argparse.Namespace) -> int:
-    """Print the requested explanation. Return 1 if the reason for a departure is unknown."""
+    """Print the requested explanation. Raises Failed if there is neither a daemon nor a record.
+
+    Without ``--json``, return 1 if the reason for a departure is unknown.
+    """
     if options.what.endswith(".tar.gz"):
         options.report, options.what = options.what, ""
     case, what = gather(options), options.what
     found, explanations = answer(case, what)
     if options.json:
         print(json.dumps(as_json(case, explanations) | findings.as_json(each for each in found if each.severity)))
-        return 0
+    else:
+        print(printable_lines(_as_text(case, what, found)))
+    if not case.records and case.snapshot is None and not case.hung:
+        raise Failed(f"there is no flight record; specify a daemon log: --record {case.name(case.here)}=FILE")
+    return int(not options.json and any(each.cause is Cause.UNKNOWN for each in explanations))
+
+
+def _as_text(case: Case, what: str, found: list[Finding]) -> str:
     parts = [in_words(case, each) for each in found]
     if what == "quorum" and case.snapshot and case.snapshot.quorate:
         parts.insert(0, f"{case.snapshot.cluster} is {verdict(case.snapshot)}.")
     nothing = {"": "No node is missing, and none has left", "links": "All members reach each other"}
-    print(printable_lines("\n\n".join(parts) or f"{nothing.get(what, f'{what}: no departure is recorded')}{since(case)}."))
-    if not case.records and case.snapshot is None and not case.hung:
-        raise Failed(f"there is no flight record; specify a daemon log: --record {case.name(case.here)}=FILE")
-    return int(any(each.cause is Cause.UNKNOWN for each in explanations))
+    return "\n\n".join(parts) or f"{nothing.get(what, f'{what}: no departure is recorded')}{since(case)}."
 
 
 def answer(case: Case, what: str) -> tuple[list[Finding], list[Explanation]]:
