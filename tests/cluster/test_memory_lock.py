@@ -3,6 +3,7 @@
 import os
 import re
 import signal
+from pathlib import Path
 
 import pytest
 
@@ -48,6 +49,7 @@ def test_every_process_locks_even_after_a_restart(node):
         wait_until(lambda role=role, first=first: node.pid_of(role) != first, f"another {role}", node.log)
     pids = {node.pid_of(role) for role in roles}
     assert pids <= set(map(int, re.findall(r"mlockall\(7\) in (\d+): 0", node.written())))
+    assert all("THP_enabled:\t0" in Path(f"/proc/{pid}/status").read_text() for pid in pids)
     assert not node.logged("Could not lock memory")
 
 

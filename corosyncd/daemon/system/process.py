@@ -16,6 +16,7 @@ from typing import Final
 CGROUPS: Final = Path("/sys/fs/cgroup")
 
 _PR_SET_PDEATHSIG: Final = 1
+_PR_SET_THP_DISABLE: Final = 41
 _MCL_CURRENT: Final = 1
 _MCL_FUTURE: Final = 2
 _MCL_ONFAULT: Final = 4
@@ -127,6 +128,7 @@ def lock_memory() -> str:
     """
     if resource.getrlimit(resource.RLIMIT_MEMLOCK)[0] != resource.RLIM_INFINITY:
         return "RLIMIT_MEMLOCK cannot be raised to unlimited"
+    _libc.prctl(_PR_SET_THP_DISABLE, 1, 0, 0, 0)  # A transparent huge page would pin 2 MiB of a barely used heap.
     return os.strerror(ctypes.get_errno()) if _libc.mlockall(_MCL_CURRENT | _MCL_FUTURE | _MCL_ONFAULT) else ""
 
 
