@@ -85,7 +85,7 @@ OFFLINE = {
     "explain --record node1=empty [--json]": 1,
     "explain --report missing [--json]": 1,
     "doctor token": 0,
-    "wait": 1,
+    "wait --timeout 0.1": 1,
 }
 
 
