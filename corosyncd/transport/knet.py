@@ -153,10 +153,10 @@ class KnetTransport:
         try:
             for link in added:
                 self._open(link, addresses[link])
-        except BindError:
+        except Exception as error:
             for link in added & self._sockets.keys():
                 self._close_link(link)
-            raise
+            raise BindError(str(error) if isinstance(error, BindError) else f"cannot set up a new link: {error!r}") from error
         for link in self._sockets.keys() - addresses.keys():
             self._close_link(link)
         self._known |= config.hosts

@@ -201,8 +201,13 @@ def test_broken_library_is_refused(file, monkeypatch, function):
     assert f"{LIBRARIES[function]} does not work on this host (disabled)" in error
 
 
-def test_socket_option_fails_for_a_new_node(file, monkeypatch):
-    old, new = file(OLD["udpu"]), file(OLD["udpu"], hosts=(1, 2, 3, 4))
+@pytest.mark.parametrize(
+    ("transport", "hosts"),
+    [("udpu", (1, 2, 3, 4)), ("knet", [f"{n}, ring1_addr: {ADDRESS}.1{n}" for n in (1, 2)])],
+    ids=["new nodes", "new link"],
+)
+def test_socket_option_fails(file, monkeypatch, transport, hosts):
+    old, new = file(OLD[transport]), file(OLD[transport], hosts)
     real = socket.socket.setsockopt
 
     def setsockopt(*arguments):
@@ -218,7 +223,7 @@ def test_socket_option_fails_for_a_new_node(file, monkeypatch):
             if next(calls) <= step:
                 break
             if status == Status.OK:
-                assert "totem.ip_dscp cannot be applied" in node.events[-1].text
+                assert node.reload.outcome.links == new.links
             else:
                 assert (status, node.state()) == (Status.INVALID_PARAM, before)
     assert step
