@@ -169,7 +169,7 @@ def test_who_was_away_for_longer_than_the_token_timeout_suspects_nobody_and_come
     ],
     ids=["long link", "long hold", "single node"],
 )
-def test_an_idle_ring_survives_a_shared_pause(nodes, delay, settings):
+def test_a_shared_pause_re_forms_the_ring_once_with_all_members(nodes, delay, settings):
     cluster = formed(plan(nodes=nodes, load=IDLE, conditions=Conditions(delay=delay), **settings))
     token = core(cluster, 1).config.token
     cluster.run(6.0)
@@ -180,7 +180,7 @@ def test_an_idle_ring_survives_a_shared_pause(nodes, delay, settings):
     for node in cluster.nodes.values():
         node.resume()
     cluster.run(2 * token)
-    assert configurations(cluster, 1) == before
+    assert configurations(cluster, 1) == [*before, nodes]
 
 
 @pytest.mark.parametrize("node_id", NODES)

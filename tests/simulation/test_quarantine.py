@@ -286,8 +286,8 @@ PROPERTIES = {
     "only_repeated_harm_is_held": (2, _patched(Quarantine, "fault", _holds_at_once)),
     "only_the_timeouts_evict": (2, _patched(Quarantine, "fault", _evicts)),
     "holds_cost_no_quorum": (2, _does_nothing(Majority, "held_by", True)),
-    "members_agree": (9, _does_nothing(Quarantine, "adopt")),
-    "readmission_needs_evidence": (4, _does_nothing(health, "_full_size", 100)),
+    "members_agree": (20, _does_nothing(Quarantine, "adopt")),
+    "readmission_needs_evidence": (4, _does_nothing(Quarantine, "_tests", False)),
     "repaired_nodes_return": (4, _does_nothing(Quarantine, "reported")),
 }
 """For each property, a seed on which a defect breaks it."""

@@ -18,8 +18,8 @@ from tests.simulation.quorum_scenarios import outage
 from tests.support.series import series
 
 SEEDS = {
-    "hand messages over before the round is complete": 3,
-    "keep the sync data of an aborted round": 42,
+    "hand messages over before the round is complete": 6,
+    "keep the sync data of an aborted round": 2,
     "forget a leave": 7,
     "swap two messages of a group": 2,
     "claim quorum always": 1,
