@@ -19,7 +19,7 @@ _CAUSES: Final = {
         "Check its network and its load with corosyncctl doctor there.",
     ),
     "stalled": (
-        "it stalled the ring (frames to or from it were lost, or it did not finish synchronising)",
+        "it stalled the ring (frames to or from it were lost)",
         "Check its MTU and its log; run corosyncctl doctor there.",
     ),
     "unreachable": ("it and {peer} cannot reach each other", "Check firewall rules, VLANs and switch ports between these two."),

@@ -135,13 +135,13 @@ def apply_size_check(state: RingState, now: float) -> None:
 
 
 def blame(state: RingState, nodes: Collection[int], now: float) -> None:
-    """Count a fault for members that stall the ring, and require the health check of those with an earlier fault."""
+    """Quarantine members that stall the ring, if their votes can be spared."""
     quarantine, members = state.quarantine, set(state.membership.members)
     culprits = members.intersection(nodes) - {state.node_id}
     if quarantine.can_exclude(culprits.union(state.membership.failed), members):
         for node in sorted(culprits):
-            if quarantine.fault(node, Cause.STALLED, now).faults > 1:
-                quarantine.confine(node, now)
+            quarantine.fault(node, Cause.STALLED, now)
+            quarantine.confine(node, now)
 
 
 def installed(state: RingState, members: tuple[int, ...], departed: Mapping[int, bool], now: float) -> None:

@@ -21,10 +21,12 @@ def resume(state: RingState, gap: float, now: float) -> None:
     """
     timers, config = state.timers, state.config
     state.standstill_since = state.blocked_since = state.lagging_since = now
-    state.drop_joins = gap > STALE_FRACTION * config.token
+    gathering = state.memb_state is State.GATHER
+    # In a gather, the others wait a consensus timeout for this node. Until then, their joins are the answers that it waits for.
+    state.drop_joins = gap > (config.consensus if gathering else STALE_FRACTION * config.token)
     state.statistics.pauses += 1
     # Always log a pause that exceeds the token timeout: it is the only evidence that the network was not at fault.
     logger = state.effects.logger if gap > config.token else state.effects.logger.throttled(now)
     logger.warning("process_paused", pause_ms=int(gap * 1000), token_ms=int(config.token * 1000))
-    if state.memb_state is not State.GATHER and min(timers.token, timers.heartbeat) <= now:
+    if not gathering and min(timers.token, timers.heartbeat) <= now:
         lose_token(state, now)  # A queued token would otherwise renew the expired timeout.

@@ -333,6 +333,18 @@ def test_a_node_that_crashed_and_was_then_fenced_rejoins_promptly():
     assert members(ring) == (1, 2, 3)
 
 
+@pytest.mark.parametrize("fault", [blackhole, outbound_blackhole])
+def test_a_node_with_a_wrong_mtu_is_evicted_only_once(fault):
+    """If it rejoined, its synchronisation would hang before its clients had learned of the lost quorum."""
+    ring = VotingRing.form(3)
+    ring.cluster.network.conditions = replace(ring.cluster.network.conditions, delay=0.005)
+    fault(ring.cluster, 3, True)
+    for node in (1, 3):
+        ring.send(node, 1200, Queue.SAFE)
+    ring.cluster.run(3 * ROUND)
+    assert rings(ring) == [(1, 2, 3), (1, 2)]
+
+
 def broken_pair(**options):
     ring = VotingRing.form(3, **options)
     unreachable_peer(ring.cluster, 3, True)
@@ -465,3 +477,13 @@ def test_a_starved_node_stays_through_a_membership_change(down, up):
         ring.send(1, 100)
         inject(ring, pause, [4], down, up)
     assert set(rings(ring)) == {(1, 2, 3, 4), (1, 3, 4)}
+
+
+@pytest.mark.parametrize("paused", [[1], [2], [1, 2]], ids=str)
+def test_an_answer_that_arrives_during_a_short_pause_counts(paused):
+    ring = VotingRing.form(3)
+    pause(ring.cluster, 3, True)
+    ring.cluster.kernel.after(2.7, pause, ring.cluster, 3, False)
+    ring.cluster.run(2.5)
+    inject(ring, pause, paused, 1.7, ROUND)
+    assert {each for node in (1, 2, 3) for each in rings(ring, node)} == {(1, 2, 3)}
