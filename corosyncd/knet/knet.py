@@ -17,7 +17,7 @@ from corosyncd.knet.config import KnetConfig, LinkMode
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.host import KnetHost
 from corosyncd.knet.link import Link
-from corosyncd.knet.monitor import Datagrams, LinkMonitor
+from corosyncd.knet.monitor import RECONNECT_PINGS, Datagrams, LinkMonitor
 from corosyncd.knet.packets import (
     NUMBER_AT,
     PAYLOAD_AT,
@@ -265,9 +265,9 @@ class Knet(LinkMonitor):
         if not exiting:
             link.refused_at = inf  # The peer's port is evidently open.
         if not host.active_links and not exiting:
-            # Bring the link up early only if the peer is unreachable. Otherwise a lossy link would come back up with the next
-            # message and take the traffic from a good link.
-            if not link.fast_up():
+            # Bring the link up early, as libknet 1.27 does, but only if the peer is unreachable. Otherwise a lossy link would
+            # come back up with the next message and take the traffic from a good link.
+            if not link.fast_up(RECONNECT_PINGS if self._reconnects(host, link, now) else 1):
                 return None
             self._up(host, link, now)
         if not sequence or channel:

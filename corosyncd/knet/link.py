@@ -132,9 +132,9 @@ class Link:
         self.pongs += 1
         return not self.connected and self.pongs > self.config.pong_count and self._up()
 
-    def fast_up(self) -> bool:
-        """Bring the link up after a single pong, as libknet 1.27 does when data arrives; return whether the link came up."""
-        return not self.connected and self.pongs > 0 and self._up()
+    def fast_up(self, pongs: int) -> bool:
+        """Bring the link up after this many pongs, whatever the configured count; return whether the link came up."""
+        return not self.connected and self.pongs >= pongs and self._up()
 
     def silent(self, now: float) -> bool:
         """Decay the timeout backoff; return whether the link has timed out, after silence or an ICMP error.

@@ -35,6 +35,11 @@ from corosyncd.log.event import LogEvent
 
 TICK: Final = 0.2
 """Seconds between heartbeat ticks, at which pings are sent and link timeouts are checked."""
+RECONNECT_PINGS: Final = 3
+"""Pings per tick to a host that has just become unreachable, all of which must be answered.
+
+A single reply would keep bringing up a link that loses most packets, over which no ring can form.
+"""
 MANAGER_RECONNECT: Final = 2.25
 """Seconds that Pacemaker's controller needs to rejoin its group after a restart of the daemon: two retries of 1 s each."""
 LINKS: Final = 8
@@ -140,7 +145,9 @@ class LinkMonitor:
             link.count("rx_pong", [packet])
             if seconds < 0:
                 link.quality.unanswered -= int(seconds == self._survey.stamp and link.quality.unanswered > 0)
-            elif link.pong(seconds + nanoseconds / 1e9, now) or (self._reconnects(host, link, now) and link.fast_up()):
+            elif link.pong(seconds + nanoseconds / 1e9, now) or (
+                self._reconnects(host, link, now) and link.fast_up(RECONNECT_PINGS)
+            ):
                 self._up(host, link, now)
         elif kind == PacketType.PMTUD and len(packet) >= PMTUD.size:
             link.count("rx_pmtu", [packet])
@@ -193,7 +200,12 @@ class LinkMonitor:
                     link.seen_at = min(now, link.seen_at + late)
                 if link.silent(now):
                     self._down(host, link, now)
-                if now >= link.ping_at or (self.config.fast_ping and link.in_doubt) or self._reconnects(host, link, now):
+                if self._reconnects(host, link, now):
+                    link.pongs = 0
+                    link.ping(now)
+                    for _ in range(RECONNECT_PINGS):
+                        self._ping(link, now, timed=True)
+                elif now >= link.ping_at or (self.config.fast_ping and link.in_doubt):
                     link.ping(now)
                     self._ping(link, now, timed=True)
 

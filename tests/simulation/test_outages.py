@@ -64,3 +64,14 @@ def test_the_longer_profiles_survive_their_outage(profile, size):
 @pytest.mark.parametrize("cluster", [{"load": BUSY}, {"size": 16}], ids=["busy", "16 nodes"])
 def test_an_outage_evicts_nobody_from_a_busy_or_large_ring(cluster):
     assert evictions(1, OUTAGE + MARGIN, phases=1, **cluster) == []
+
+
+@pytest.mark.parametrize("seed", series(range(1, 5)))
+def test_fast_pings_do_not_keep_a_link_that_loses_most_packets(seed):
+    """No ring can form over it, so the healthy nodes would stall for as long as it stayed up."""
+    cluster = formed(replace(plan(seed=seed), knet=KnetOptions()))
+    cluster.run(12.0)
+    before = len(configurations(cluster, 1))
+    cluster.network.host_loss[3] = 0.7
+    cluster.run(15.0)
+    assert configurations(cluster, 1)[before:] == [(1, 2)]

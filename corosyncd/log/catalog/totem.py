@@ -36,7 +36,7 @@ TOTEM: Final[Templates] = {
     "peer_exited": "A processor failed, forming new configuration: node {node} reports that its daemon has exited.",
     "process_paused": (
         "Process pause detected for {pause_ms} ms, flushing membership messages: this node was not scheduled for more "
-        "than a fifth of the token timeout ({token_ms} ms), after which the other nodes continue without it. Give it more "
+        "than a fifth of the token timeout ({token_ms} ms), and a longer pause can get it evicted. Give it more "
         "CPU time (set system.sched_rr: yes, reduce the host's load, do not suspend the virtual machine), or raise "
         "totem.token."
     ),

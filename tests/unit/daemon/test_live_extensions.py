@@ -128,8 +128,8 @@ def test_a_reload_shortens_or_ends_a_hold_down(tmp_path, value, back):
 
 
 @observes("totem", "knet_fast_ping")
-@pytest.mark.parametrize(("value", "pings", "pongs"), [("yes", range(6, 12), 1), ("no", range(1, 4), 3)])
-def test_knet_fast_ping(tmp_path, value, pings, pongs):
+@pytest.mark.parametrize(("value", "pings"), [("yes", range(6, 12)), ("no", range(1, 4))])
+def test_knet_fast_ping(tmp_path, value, pings):
     network = knet_network.Network(2, links=2)
     network.run(12)
     reload_knet(File(tmp_path), network, {"knet_fast_ping": value})
@@ -138,11 +138,10 @@ def test_knet_fast_ping(tmp_path, value, pings, pongs):
     assert link(network).counters["tx_ping_packets"] in pings
     network.run(1.0)
     network.lose = lambda number, *_: number != 0
-    link(network).clear()
-    for _ in range(500):
-        if not link(network).connected:
-            network.run(0.01)
-    assert (link(network).connected, link(network).counters["rx_pong_packets"]) == (True, pongs)
+    network.run(0.25)
+    assert link(network).connected == (value == "yes")
+    network.run(5.0)
+    assert link(network).connected
 
 
 def reload_executive(node, folder, section, setting, value):

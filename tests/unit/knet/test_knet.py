@@ -360,7 +360,7 @@ def test_heartbeats_that_arrived_before_their_key_are_handled_once_it_is_loaded(
 def test_heartbeats_older_than_the_ping_timeout_are_not_answered():
     early, _ = switched_early("old", "new", 5.0)
     assert early["tx_ping_packets"] > 10
-    assert early["rx_pong_packets"] == 3  # One per tick of the last 0.5 s.
+    assert early["rx_pong_packets"] == 9  # Three per tick of the last 0.5 s.
 
 
 def test_early_heartbeats_do_not_make_a_node_switch_keys():
