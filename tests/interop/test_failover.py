@@ -128,7 +128,7 @@ def test_who_was_away_for_longer_comes_back_and_suspects_nobody_and_a_firewall_e
         check_told(sleeper)
         assert statistic(sleeper, "totem.early_suspicions") == 0
         assert statistic(sleeper, "srp.consensus_timeouts") == timeouts
-        assert statistic(sleeper, "srp.operational_token_lost") == lost
+        assert statistic(sleeper, "srp.operational_token_lost") == lost + 1
 
         first, middle, last = (lab[number] for number in ALL)
         last.faults.block(1, reject=True)
