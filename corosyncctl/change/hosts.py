@@ -4,88 +4,20 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
-from corosyncctl.change.editor import Editor, editor
-from corosyncctl.change.edits import NODES, addresses_of, name_of
+from corosyncctl import ssh
+from corosyncctl.change.codec import Malformed, decode, encode
 from corosyncctl.change.lock import ClusterLock
-from corosyncctl.change.protocol import PROTOCOL, Json
-from corosyncctl.cluster.snapshot import Snapshot
-from corosyncctl.ssh import Reply, Ssh
+from corosyncctl.change.operations import INSPECT, Inspect
+from corosyncctl.change.protocol import PROTOCOL, Envelope, HostFailure, Operation, Reply, Request
+from corosyncctl.change.state import State as State
+from corosyncctl.change.state import known_hosts as known_hosts
 from corosyncctl.ssh import TargetHost as TargetHost
 from corosyncctl.tool import Failed, printable
 
-SECONDS: Final = {"reload": 240.0, "start": 120.0, "retire": 200.0, "report": 120.0, "device-stop": 120.0}
-"""Time limits of the operations that wait for a daemon or an init system."""
-DEFAULT_SECONDS: Final = 60.0
 THIS_HOST: Final = TargetHost("this host", local=True)
-
-
-@dataclass(frozen=True, slots=True)
-class State:
-    """A host's state, as the agent's ``inspect`` operation reports it."""
-
-    version: str
-    daemon: str
-    """The daemon's state: "running", "stopped" or "hung"."""
-    snapshot: Snapshot | None
-    node: int | None
-    files: dict[str, str]
-    """The text of each configuration file, by path. There are two files if the host has both formats."""
-    default_file: str
-    errors: list[str]
-    pending: list[str]
-    """The settings that a reload would change, or the reasons why it would be refused."""
-    needs_restart: list[str]
-    key_file: str
-    key_digest: str | None
-    proxmox: bool
-    needing_corosync_conf: Sequence[str] = ()
-    """The installed programs that need corosync.conf, such as pcs. Version 0.1.0 does not report them."""
-    voting: dict[str, int | str] | None = None
-    """votequorum's keys in force. This field and the next two are reported on request, and not before version 0.3.0."""
-    previous_files: dict[str, str] = field(default_factory=dict)
-    """The content of each FILE.bak, by FILE."""
-    users: dict[str, str] = field(default_factory=dict)
-    """The files in uidgid.d, by name."""
-
-    @classmethod
-    def from_json(cls, data: Json) -> State:
-        """Parse a reply."""
-        fields = {name: data[name] for name in cls.__dataclass_fields__ if name in data}
-        fields["snapshot"] = data["snapshot"] and Snapshot.from_json(data["snapshot"])
-        return cls(**fields)
-
-    def file(self) -> Editor:
-        """Return the file that the daemon reads. Raises Failed."""
-        for path, text in self.files.items():
-            return editor(path, text)
-        raise Failed(f"{self.default_file} does not exist; 'corosyncctl setup' creates a cluster")
-
-    def hosts(self) -> list[TargetHost]:
-        """Return the nodes in the file, with this state's node marked as local. Raises Failed."""
-        found = []
-        for node in self.file().sections(NODES):
-            if not node.get("nodeid", "").isdecimal():
-                raise Failed(
-                    f"{name_of(node)} has no nodeid in {self.file().name}; add the one that corosyncctl status --json shows"
-                )
-            address = next(iter(addresses_of(node).values()), "")
-            found.append(TargetHost(name_of(node), int(node["nodeid"]), address, int(node["nodeid"]) == self.node))
-        return found
-
-
-def known_hosts(state: State) -> list[TargetHost]:
-    """Return the nodes in a host's configuration file, plus any that only its running daemon still lists."""
-    hosts = []
-    with suppress(Failed):  # The host has no usable configuration file.
-        hosts = state.hosts()
-    ids = {host.id for host in hosts}
-    running = (node for node in (state.snapshot.nodes if state.snapshot else ()) if node.id not in ids)
-    return hosts + [TargetHost(node.name, node.id, node.links[0].address if node.links else "") for node in running]
 
 
 class Agents:
@@ -94,33 +26,36 @@ class Agents:
     def __init__(self, config: str = "") -> None:
         """Set the path of the configuration on every host. By default, each host uses its own."""
         self._options = [f"--config={config}"] if config else []
-        self.ssh = Ssh()
+        self.ssh = ssh.Ssh()
         self.lock = ClusterLock(self.ssh, config)
 
     def ask(
-        self, operation: str, requests: Mapping[TargetHost, Json], done: Callable[[TargetHost, Json], None] | None = None
-    ) -> dict[TargetHost, Json]:
-        """Run an operation on these hosts in parallel. A failed host's reply has the keys ``failure`` and ``unreachable``."""
-        replies: dict[TargetHost, Json] = {}
+        self,
+        operation: Operation[Request, Reply],
+        requests: Mapping[TargetHost, Request],
+        done: Callable[[TargetHost, Reply | HostFailure], None] | None = None,
+    ) -> dict[TargetHost, Reply | HostFailure]:
+        """Run an operation on these hosts in parallel, and call ``done`` as each finishes."""
+        replies: dict[TargetHost, Reply | HostFailure] = {}
 
-        def finished(host: TargetHost, reply: Reply) -> None:
-            replies[host] = _parse(reply)
+        def finished(host: TargetHost, reply: ssh.Reply) -> None:
+            replies[host] = _parse(operation.reply, reply)
             if done:
                 done(host, replies[host])
 
-        words = ["corosyncctl", "agent", operation, *self._options]
+        words = ["corosyncctl", "agent", operation.name, *self._options]
         commands = {host: [sys.executable, "-P", "-m", *words] if host.local else words for host in requests}
         inputs = {
-            host: json.dumps({"protocol": PROTOCOL, "lock": self.lock.proof(host), **request}).encode()
+            host: json.dumps(encode(Envelope(PROTOCOL, self.lock.proof(host))) | encode(request)).encode()
             for host, request in requests.items()
         }
-        self.ssh.run(commands, inputs, SECONDS.get(operation, DEFAULT_SECONDS), finished)
+        self.ssh.run(commands, inputs, operation.seconds, finished)
         return {host: replies[host] for host in requests}
 
-    def states(self, hosts: Iterable[TargetHost], **request: Any) -> dict[TargetHost, State | str]:
-        """Return each host's state, or why it is not known."""
-        replies = self.ask("inspect", dict.fromkeys(hosts, request))
-        return {host: reply.get("failure") or State.from_json(reply) for host, reply in replies.items()}
+    def states(self, hosts: Iterable[TargetHost], **options: Any) -> dict[TargetHost, State | str]:
+        """Return each host's state, or why it is not known. ``options`` are the fields of ``Inspect``."""
+        replies = self.ask(INSPECT, dict.fromkeys(hosts, Inspect(**options)))
+        return {host: reply.reason if isinstance(reply, HostFailure) else reply for host, reply in replies.items()}
 
     def local_state(self) -> State:
         """Return this host's state, without comparing its file with its daemon. Raises Failed."""
@@ -130,10 +65,12 @@ class Agents:
         return state
 
 
-def _parse(reply: Reply) -> Json:
+def _parse(kind: type[Reply], reply: ssh.Reply) -> Reply | HostFailure:
     if reply.error:
-        return {"failure": reply.error.removeprefix("corosyncctl: "), "unreachable": reply.unreachable}
+        return HostFailure(reply.error.removeprefix("corosyncctl: "), reply.unreachable)
     try:
-        return dict(json.loads(reply.output))
-    except (ValueError, TypeError):
-        return {"failure": f"unexpected reply {printable(reply.output[-80:])!r}"}
+        return decode(kind, json.loads(reply.output))
+    except Malformed as error:
+        return HostFailure(printable(f"unexpected reply: {error}"))
+    except (ValueError, RecursionError):
+        return HostFailure(f"unexpected reply {printable(reply.output[-80:])!r}")

@@ -20,6 +20,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+from corosyncctl.change.protocol import Proof
 from corosyncctl.ssh import Reply, Session, Ssh, TargetHost
 from corosyncctl.tool import Failed, listed, printable
 from corosyncd.config import source
@@ -128,10 +129,10 @@ class ClusterLock:
             if self._lost:
                 raise Failed(f"the cluster lock was lost on {listed(host.name for host in sorted(self._lost))}")
 
-    def proof(self, host: TargetHost) -> dict[str, str] | None:
-        """Return the arguments of ``fenced`` for a host, or None if it is not locked."""
+    def proof(self, host: TargetHost) -> Proof | None:
+        """Return what a host's agent passes to ``fenced``, or None if the host is not locked."""
         locked = any(host.name == each.name for each in self._sessions)
-        return {"folder": self._folder, "token": self._token} if locked else None
+        return Proof(self._folder, self._token) if locked else None
 
     def release(self) -> None:
         """Unlock all hosts."""

@@ -6,7 +6,8 @@ from collections.abc import Collection, Mapping
 from ipaddress import ip_address
 
 from corosyncctl.change.hosts import State, TargetHost
-from corosyncctl.change.protocol import PROXMOX_FILE, Json
+from corosyncctl.change.operations import Checked
+from corosyncctl.change.protocol import PROXMOX_FILE
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.tool import Failed
 
@@ -20,13 +21,13 @@ def refuse_proxmox(state: State, name: str) -> None:
         )
 
 
-def refuse_loopback(replies: Mapping[TargetHost, Json]) -> None:
+def refuse_loopback(replies: Mapping[TargetHost, Checked]) -> None:
     """Refuse loopback addresses, unless all nodes use them and share one network stack."""
-    one_host = len({reply.get("network") for reply in replies.values()}) == 1
+    one_host = len({reply.network for reply in replies.values()}) == 1
     for host, reply in replies.items():
-        addresses = [address for node in reply.get("addresses", {}).values() for address in node]
+        addresses = [address for node in reply.addresses.values() for address in node]
         loopback = [address for address in addresses if ip_address(address.partition("%")[0]).is_loopback]
-        if loopback and len(reply["addresses"]) > 1 and (loopback != addresses or not one_host):
+        if loopback and len(reply.addresses) > 1 and (loopback != addresses or not one_host):
             raise Failed(
                 f"on {host.name}, a node's address is or resolves to {loopback[0]}, a loopback address that other hosts "
                 "cannot reach; give the node's real address as NAME=ADDRESS, or correct /etc/hosts there"
@@ -35,7 +36,7 @@ def refuse_loopback(replies: Mapping[TargetHost, Json]) -> None:
 
 def refuse_bystanders(
     views: Mapping[TargetHost, Snapshot],
-    replies: Mapping[TargetHost, Json],
+    replies: Mapping[TargetHost, Checked],
     assumed_down: Collection[str],
     leaver: TargetHost | None,
     leaver_failure: str,
@@ -43,7 +44,7 @@ def refuse_bystanders(
     """Refuse a change that leaves out a running node, or that removes the last working link between two members."""
     taking_part = {host.id for host in replies}
     for host, view in views.items():
-        links = {int(node): numbers for node, numbers in replies[host]["links"].items()}
+        links = replies[host].links
         for node in (node for node in view.nodes if node.id != view.node):
             if node.name in assumed_down and (node.member or node.reachable):
                 raise Failed(f"{node.name} is not down: it answers {host.name}")

@@ -10,7 +10,7 @@ from typing import Final
 from corosyncctl import terminal
 from corosyncctl.change.edits import redacted, settings_of, shared_settings
 from corosyncctl.change.hosts import State, TargetHost
-from corosyncctl.change.protocol import Json
+from corosyncctl.change.operations import Checked
 from corosyncctl.tool import listed, printable
 from corosyncd.config.load import USERS_DIRECTORY
 
@@ -37,18 +37,14 @@ def show_diffs(states: Mapping[TargetHost, State], files: Mapping[TargetHost, Ma
             screen.print(terminal.text(line.expandtabs(4), {"+": "green", "-": "red"}.get(line[0], "dim")), soft_wrap=True)
 
 
-def show_effects(users: Mapping[TargetHost, Collection[str]], replies: Mapping[TargetHost, Json]) -> None:
+def show_effects(users: Mapping[TargetHost, Collection[str]], replies: Mapping[TargetHost, Checked]) -> None:
     """Print the new files in uidgid.d, and the consequences and warnings in the replies to ``check``."""
     for host, names in users.items():
         print(printable(f"{USERS_DIRECTORY} on {host.name} gets {listed(names, len(names))}"))
-    running = {host: reply for host, reply in replies.items() if "consequences" in reply}
-    effects = {
-        host: [f"{name}: {old} → {new}" for name, (old, new) in each["consequences"].items()] for host, each in running.items()
-    }
-    _show_grouped("", effects)
-    restart = {host: each.get("needs_restart", []) for host, each in running.items()}
-    _show_grouped("Takes effect only after a restart of every node: ", restart)
-    _show_grouped("Warning: ", {host: reply.get("warnings", []) for host, reply in replies.items()})
+    running = {host: reply.consequences for host, reply in replies.items() if reply.consequences is not None}
+    _show_grouped("", {host: [f"{name}: {' → '.join(values)}" for name, values in running[host].items()] for host in running})
+    _show_grouped("Takes effect only after a restart of every node: ", {host: replies[host].needs_restart for host in running})
+    _show_grouped("Warning: ", {host: reply.warnings for host, reply in replies.items()})
     print(flush=True)
 
 

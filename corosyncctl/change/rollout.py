@@ -15,11 +15,11 @@ from dataclasses import replace
 from typing import Final
 
 from corosyncctl import terminal
-from corosyncctl.change import quorum_guard, review
+from corosyncctl.change import operations, quorum_guard, review
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import TOTEM, settings_of, shared_settings, version_of
 from corosyncctl.change.hosts import Agents, State, TargetHost, known_hosts
-from corosyncctl.change.protocol import Json
+from corosyncctl.change.protocol import HostFailure, Message, Operation, Reply, Request
 from corosyncctl.change.quorum_guard import Participant, Plan, keys_of
 from corosyncctl.change.refusals import refuse_bystanders, refuse_loopback, refuse_proxmox
 from corosyncctl.change.uploads import uploads
@@ -131,31 +131,36 @@ class Rollout:
         return next(state for host, state in self.states.items() if host.local)
 
     def step(
-        self, title: str, operation: str, requests: Mapping[TargetHost, Json], result: Callable[[Json], str]
-    ) -> dict[TargetHost, Json]:
-        """Run an operation and print a line per node. It fails if any reply has a ``failure`` or ``errors``."""
+        self,
+        title: str,
+        operation: Operation[Request, Reply],
+        requests: Mapping[TargetHost, Request],
+        result: str | Callable[[Reply], str],
+    ) -> dict[TargetHost, Reply]:
+        """Run an operation and print a line per node. It fails if any host fails or reports a problem."""
         self.agents.lock.verify()
         with terminal.progress(title, (host.name for host in requests)) as finished:
 
-            def done(host: TargetHost, reply: Json) -> None:
-                problem = _problem(operation, reply)
-                finished(host.name, problem or result(reply), not problem)
+            def done(host: TargetHost, reply: Reply | HostFailure) -> None:
+                if isinstance(reply, HostFailure):
+                    finished(host.name, reply.reason, False)
+                elif reply.problems:
+                    finished(host.name, "; ".join(reply.problems[:3]), False)
+                else:
+                    finished(host.name, result if isinstance(result, str) else result(reply), True)
 
             replies = self.agents.ask(operation, requests, done)
-        if failed := [host.name for host, reply in replies.items() if _problem(operation, reply)]:
-            down = [host for host, reply in replies.items() if reply.get("unreachable") and not self.states]
-            raise Failed(f"the step '{title}' failed on {listed(failed)}{_skip_hint(down) if self._may_skip else ''}")
-        return replies
+        good = {host: reply for host, reply in replies.items() if not isinstance(reply, HostFailure) and not reply.problems}
+        if failed := [host.name for host in replies if host not in good]:
+            down = [host for host, reply in replies.items() if isinstance(reply, HostFailure) and reply.unreachable]
+            hint = _skip_hint(down) if self._may_skip and not self.states else ""
+            raise Failed(f"the step '{title}' failed on {listed(failed)}{hint}")
+        return good
 
-    def inspect(self, hosts: Iterable[TargetHost], **request: object) -> None:
+    def inspect(self, hosts: Iterable[TargetHost], *, key_file: str = "") -> None:
         """Read the state of hosts that must take part."""
-        replies = self.step(
-            "inspect",
-            "inspect",
-            dict.fromkeys(hosts, request | {"details": True}),
-            lambda each: f"{each['version']}, {each['daemon']}",
-        )
-        self.states |= {host: State.from_json(reply) for host, reply in replies.items()}
+        requests = dict.fromkeys(hosts, operations.Inspect(details=True, key_file=key_file))
+        self.states |= self.step("inspect", operations.INSPECT, requests, lambda each: f"{each.version}, {each.daemon}")
         for host, state in self.states.items():
             refuse_proxmox(state, host.name)
             if state.daemon == "hung":
@@ -242,10 +247,10 @@ class Rollout:
         until after the reload.
         """
         requests = {
-            host: {"files": files, "node": host.id, "new_key": host in self.keys, "users": self.users.get(host, {})}
+            host: operations.Check(files, host.id, host in self.keys, self.users.get(host, {}))
             for host, files in self.files.items()
         }
-        replies = self.step("validate", "check", requests, lambda _: "valid")
+        replies = self.step("validate", operations.CHECK, requests, "valid")
         review.show_diffs(self.states, self.files)
         review.show_effects(self.users, replies)
         refuse_loopback(replies)
@@ -300,13 +305,13 @@ class Rollout:
         self.begun = True
         alone = list(self.views) if self._stand_alone else []
         if alone:
-            self.step("prepare", "stand-alone", {host: {"on": True} for host in alone}, lambda _: "may continue alone")
+            self.step("prepare", operations.STAND_ALONE, dict.fromkeys(alone, operations.StandAlone(True)), "may continue alone")
             self.wait("prepare", alone, "needs one vote", _needs_partner)
         try:
-            self.step("stop", "retire", {leaver: {}}, lambda _: "stopped and disabled; its file is now FILE.removed")
+            self.step("stop", operations.RETIRE, {leaver: Message()}, "stopped and disabled; its file is now FILE.removed")
         except Failed:
             if not any(isinstance(each, str) or not obstacle(each) for each in self.agents.states(alone, compare=False).values()):
-                self.agents.ask("stand-alone", {host: {"on": False} for host in alone})
+                self.agents.ask(operations.STAND_ALONE, dict.fromkeys(alone, operations.StandAlone(False)))
             raise
         self.wait("leave", self.views, f"continues without {leaver.name}", obstacle)
 
@@ -315,14 +320,14 @@ class Rollout:
 
         The node with the lowest id is written first. Older versions take no lock, so a concurrent command fails on that node.
         """
-        requests: dict[TargetHost, Json] = {}
+        requests = {}
         for host in sorted(hosts):
             if files := uploads(self.states[host], self.files[host], self.keys.get(host), self.users.get(host, {})):
-                requests[host] = {"files": files, "superseded": self.superseded.get(host, []), "backup": self._backup}
+                requests[host] = operations.Write(files, self.superseded.get(host, []), self._backup)
         self.begun |= bool(requests)
         order = sorted(requests, key=lambda host: host.id)
         for batch in filter(None, (order[:1], order[1:])):
-            self.step("write", "write", {host: requests[host] for host in batch}, lambda _: "written")
+            self.step("write", operations.WRITE, {host: requests[host] for host in batch}, "written")
 
     def _reload(self) -> None:
         """Reload each partition once, unless everything is in force, and verify the result on every running node."""
@@ -331,7 +336,7 @@ class Rollout:
             return
         self.begun = True
         partitions = {tuple(node.id for node in view.nodes if node.member): host for host, view in reversed(views.items())}
-        self.step("reload", "reload", {host: {} for host in partitions.values()}, lambda _: "reloaded its partition")
+        self.step("reload", operations.RELOAD, dict.fromkeys(partitions.values(), Message()), "reloaded its partition")
         self.wait(
             "verify", views, "in force", lambda state: state.pending and f"not in force: {listed(state.pending)}", compare=True
         )
@@ -339,7 +344,7 @@ class Rollout:
     def start(self, hosts: Iterable[TargetHost]) -> None:
         """Start and enable the daemons."""
         self.begun = True
-        self.step("start", "start", {host: {} for host in hosts}, lambda reply: str(reply["how"]))
+        self.step("start", operations.START, dict.fromkeys(hosts, Message()), lambda reply: reply.how)
 
     def wait(
         self, title: str, hosts: Iterable[TargetHost], result: str, obstacle: Callable[[State], object], *, compare: bool = False
@@ -384,15 +389,10 @@ class Rollout:
 
     def fetch_key(self, host: TargetHost) -> bytes:
         """Return a host's key file."""
-        reply = self.agents.ask("key", {host: {"key_file": self.states[host].key_file}})[host]
-        if "failure" in reply:
-            raise Failed(f"{host.name}: {reply['failure']}")
-        return base64.b64decode(reply["data"])
-
-
-def _problem(operation: str, reply: Json) -> str:
-    problems = reply.get("errors" if operation == "check" else "failed", [])
-    return str(reply.get("failure") or "; ".join(problems[:3]))
+        reply = self.agents.ask(operations.KEY, {host: operations.KeyFile(self.states[host].key_file)})[host]
+        if isinstance(reply, HostFailure):
+            raise Failed(f"{host.name}: {reply.reason}")
+        return base64.b64decode(reply.data)
 
 
 def _skip_hint(hosts: Iterable[TargetHost]) -> str:

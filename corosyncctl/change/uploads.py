@@ -9,23 +9,22 @@ from collections.abc import Mapping
 
 from corosyncctl.change.edits import redacted
 from corosyncctl.change.hosts import State
-from corosyncctl.change.protocol import Json
+from corosyncctl.change.operations import Upload
 from corosyncd.config.load import USERS_DIRECTORY
 
 
-def uploads(state: State, planned: Mapping[str, str], key: bytes | None, users: Mapping[str, str]) -> Json:
+def uploads(state: State, planned: Mapping[str, str], key: bytes | None, users: Mapping[str, str]) -> dict[str, Upload]:
     """Return the files that a host needs, by path, in installation order: uidgid.d, the key, then the changed configuration."""
     files = {}
     for name, text in users.items():
         path = os.path.join(os.path.dirname(next(iter(planned))), USERS_DIRECTORY, name)
         files[path] = _upload(text.encode(errors="surrogateescape"), _digest(state.users.get(name)))
     if key is not None:
-        files[state.key_file] = _upload(key, state.key_digest) | {"mode": 0o400}
+        files[state.key_file] = _upload(key, state.key_digest, 0o400)
     for path, text in planned.items():
         if text != (old := state.files.get(path)):
-            files[path] = _upload(text.encode(errors="surrogateescape"), _digest(old))
-            if old is None and redacted(path, text) != text:
-                files[path]["mode"] = 0o600
+            is_secret = old is None and redacted(path, text) != text
+            files[path] = _upload(text.encode(errors="surrogateescape"), _digest(old), 0o600 if is_secret else None)
     return files
 
 
@@ -33,5 +32,5 @@ def _digest(text: str | None) -> str | None:
     return None if text is None else hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()
 
 
-def _upload(data: bytes, previous: str | None) -> Json:
-    return {"data": base64.b64encode(data).decode(), "previous": previous}
+def _upload(data: bytes, previous: str | None, mode: int | None = None) -> Upload:
+    return Upload(base64.b64encode(data).decode(), previous, mode)

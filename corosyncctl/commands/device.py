@@ -112,7 +112,7 @@ def _refuse_unsuitable(rollout: Rollout, host: TargetHost) -> None:
 def _refuse_namesake(rollout: Rollout, nodes: Clients, server: ServerState, host: TargetHost) -> None:
     """Refuse a server that already serves another cluster of this name. qnetd would treat both as partitions of one cluster."""
     absent = {each.id for each in rollout.local.hosts()} - {each.id for each in nodes.reports}
-    ours = {each.id for each, report in nodes.reports.items() if report["running"]}
+    ours = {each.id for each, report in nodes.reports.items() if report.running}
     certified = nodes.holders(server.authority)
     if server.clients - ours - (absent if certified else set()):
         raise Failed(

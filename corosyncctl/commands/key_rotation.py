@@ -18,6 +18,8 @@ from typing import Final, NoReturn
 from coroipc.errors import CorosyncError, TryAgain
 from corosyncctl.change.hosts import TargetHost
 from corosyncctl.change.key_files import KeyFiles, Unfinished, checksum
+from corosyncctl.change.operations import RELOAD, Reloaded
+from corosyncctl.change.protocol import Message
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster.encryption import fingerprint_in_force, fingerprint_of
 from corosyncctl.cluster.reload import reload_cluster, table
@@ -63,8 +65,10 @@ def rotate(rollout: Rollout, hosts: list[TargetHost], path: str, loaded: Outcome
 def _reload_others(rollout: Rollout, hosts: list[TargetHost]) -> None:
     """Reload each of the other partitions once, because they could not rejoin with the old key."""
     rings = {host: tuple(node.id for node in view.nodes if node.member) for host, view in rollout.views.items() if host in hosts}
-    replies = rollout.agents.ask("reload", {host: {} for host in {ring: host for host, ring in rings.items()}.values()})
-    reloaded = {node for host, reply in replies.items() if reply.get("failed") == [] for node in rings[host]}
+    replies = rollout.agents.ask(RELOAD, dict.fromkeys({ring: host for host, ring in rings.items()}.values(), Message()))
+    reloaded = {
+        node for host, reply in replies.items() if isinstance(reply, Reloaded) and not reply.failed for node in rings[host]
+    }
     for host in hosts:
         if host.id in reloaded:
             _say(f"{host.name} is in another partition, which was reloaded too.")

@@ -9,7 +9,9 @@ import re
 import time
 
 from corosyncctl import terminal
-from corosyncctl.change.hosts import Agents
+from corosyncctl.change.hosts import Agents, TargetHost
+from corosyncctl.change.operations import REPORT, Report
+from corosyncctl.change.protocol import HostFailure, Message
 from corosyncctl.cluster.snapshot import SCHEMA
 from corosyncctl.diagnose.bundle import case_of, collect, write_bundle
 from corosyncctl.diagnose.remote import other_hosts
@@ -33,16 +35,15 @@ def _report(options: argparse.Namespace) -> int:
     nodes, failures = {case.here: own}, {}
     hosts = other_hosts(case) if options.ssh else []
     with terminal.progress("collect", (host.name for host in hosts)) as finished:
-        replies = Agents(options.config).ask(
-            "report",
-            {host: {} for host in hosts},
-            lambda host, reply: finished(host.name, reply.get("failure", "done"), "files" in reply),
-        )
-    for host, reply in replies.items():
-        if "files" in reply:
-            nodes[host.id] = reply["files"]
-        else:
-            failures[host.name] = reply["failure"]
+
+        def done(host: TargetHost, reply: Report | HostFailure) -> None:
+            if isinstance(reply, HostFailure):
+                failures[host.name] = reply.reason
+            else:
+                nodes[host.id] = dict(reply.files)
+            finished(host.name, failures.get(host.name, "done"), host.name not in failures)
+
+        Agents(options.config).ask(REPORT, dict.fromkeys(hosts, Message()), done)
     # Directories are named by node id, and file names are sanitised, to prevent path traversal.
     members = {
         f"node-{node}/{re.sub(r'[^A-Za-z0-9.-]', '_', name)}": text for node in nodes for name, text in nodes[node].items()

@@ -13,10 +13,10 @@ from typing import Final
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import DEVICE, NET, NODES, TOTEM
 from corosyncctl.change.hosts import State, TargetHost
-from corosyncctl.change.protocol import Json
+from corosyncctl.change.protocol import Message
 from corosyncctl.change.quorum_guard import keys_of
 from corosyncctl.change.rollout import Rollout
-from corosyncctl.device import settings
+from corosyncctl.device import operations, settings
 from corosyncctl.device.server import Server
 from corosyncctl.tool import Failed, counted, listed, printable
 
@@ -31,8 +31,7 @@ class Clients:
         self.address = address
         self.port = port
         self.cluster = rollout.local.file().get(TOTEM, "cluster_name") or ""
-        self.reports: dict[TargetHost, Json] = {}
-        """The replies to ``device-inspect``."""
+        self.reports: dict[TargetHost, operations.Client] = {}
         self._rollout = rollout
 
     @classmethod
@@ -44,12 +43,12 @@ class Clients:
 
     def inspect(self, hosts: Iterable[TargetHost]) -> None:
         """Record the state of corosync-qdevice on these hosts, and verify that it is installed."""
-        requests = {host: {"host": self.address, "port": self.port} for host in hosts}
+        requests = dict.fromkeys(hosts, operations.Endpoint(self.address, self.port))
         self.reports |= self._rollout.step(
-            "qdevice", "device-inspect", requests, lambda each: "running" if each["running"] else "not running"
+            "qdevice", operations.INSPECT, requests, lambda each: "running" if each.running else "not running"
         )
         for host in requests:
-            if missing := self.reports[host]["missing"]:
+            if missing := self.reports[host].missing:
                 raise Failed(f"{host.name} lacks {listed(missing)}; install the package corosync-qdevice there")
 
     def require_name(self) -> None:
@@ -70,19 +69,19 @@ class Clients:
         """
         for host in hosts:
             report = self.reports[host]
-            if report["unreachable_because"] and (listening or not report["refused"]):
+            if report.unreachable_because and (listening or not report.refused):
                 raise Failed(
-                    f"{host.name} cannot reach {self.address} on TCP port {self.port}: {report['unreachable_because']}; "
+                    f"{host.name} cannot reach {self.address} on TCP port {self.port}: {report.unreachable_because}; "
                     "check the address, the firewalls, and that corosync-qnetd is running"
                 )
 
     def _reach_server(self, hosts: Iterable[TargetHost]) -> bool:
-        return not any(self.reports[host]["unreachable_because"] for host in hosts)
+        return not any(self.reports[host].unreachable_because for host in hosts)
 
     def holders(self, authority: str | None = None) -> list[TargetHost]:
         """Return the hosts that have a valid certificate for the cluster, issued by ``authority`` if that is given."""
-        certified = {host: each for host, each in self.reports.items() if each["subject"] and each["subject"] == self.cluster}
-        return [host for host, each in certified.items() if authority in (None, each["authority"])]
+        certified = {host: each for host, each in self.reports.items() if each.subject and each.subject == self.cluster}
+        return [host for host, each in certified.items() if authority in (None, each.authority)]
 
     def must_restart(self, authority: str | None = None) -> bool:
         """Return whether corosync-qdevice must be stopped to apply the planned files or a certificate from ``authority``."""
@@ -92,9 +91,9 @@ class Clients:
             in_force = {key: value for key, value in (state.voting or {}).items() if key.startswith(_PREFIX)}
             if state.snapshot and _essential(planned) != _essential(in_force):
                 return True
-            if report["running"] and report["algorithm"] != settings.algorithm_of(_file(files)):
+            if report.running and report.algorithm != settings.algorithm_of(_file(files)):
                 return True
-            if report["running"] and authority is not None and host not in self.holders(authority):
+            if report.running and authority is not None and host not in self.holders(authority):
                 return True
         return False
 
@@ -107,17 +106,17 @@ class Clients:
         if not (lacking := [host for host in hosts if host not in holders]):
             return
         self._rollout.begun = True
+        step = self._rollout.step
         if holders:
-            credentials = self._ask("export", holders[0], {}, "exported the certificate")
+            credentials = step("certify", operations.EXPORT, {holders[0]: Message()}, "exported the certificate")[holders[0]]
         else:
             assert server is not None
             first = lacking.pop(0)
-            request = self._ask("request", first, {"authority": authority, "cluster": self.cluster}, "generated a key")
-            credentials = self._ask("accept", first, {"certificate": server.sign(request["request"])}, "has the certificate")
-        self._rollout.step("certify", "device-import", dict.fromkeys(lacking, credentials), lambda _: "has the certificate")
-
-    def _ask(self, operation: str, host: TargetHost, request: Json, result: str) -> Json:
-        return self._rollout.step("certify", f"device-{operation}", {host: request}, lambda _: result)[host]
+            new_key = operations.NewKey(authority, self.cluster)
+            request = step("certify", operations.REQUEST, {first: new_key}, "generated a key")[first]
+            signed = operations.Signed(server.sign(request.request))
+            credentials = step("certify", operations.ACCEPT, {first: signed}, "has the certificate")[first]
+        step("certify", operations.IMPORT, dict.fromkeys(lacking, credentials), "has the certificate")
 
     def start(self, hosts: Collection[TargetHost], outdated: Collection[str] = ()) -> None:
         """Enable corosync-qdevice, start it where the daemon runs, and wait for its vote there.
@@ -127,7 +126,7 @@ class Clients:
         rollout = self._rollout
         rollout.begun = True
         running = [host for host in hosts if host in rollout.views]
-        rollout.step("start", "device-start", {host: {"now": host in running} for host in hosts}, lambda _: "corosync-qdevice")
+        rollout.step("start", operations.START, {host: operations.Enable(host in running) for host in hosts}, "corosync-qdevice")
         if not self._reach_server(hosts):
             print(printable(f"Warning: the quorum device {self.address} is unreachable, so its vote was not verified."))
             return
@@ -160,7 +159,7 @@ class Clients:
         rollout.plan_again(hosts)
         self.inspect(hosts)
         if donor := next(iter(self.holders()), None):  # If no node has a certificate, the cluster does not use certificates.
-            self.certify(hosts, self.reports[donor]["authority"])
+            self.certify(hosts, self.reports[donor].authority)
         obstacle = "some nodes are left out" if outdated or len(hosts) < count else self._retune(hosts, wanted)
         if obstacle and wanted != current:
             print(printable(f"The quorum device keeps {current}, since {obstacle}."))
@@ -193,7 +192,7 @@ def stop(rollout: Rollout, hosts: Collection[TargetHost], *, forget: bool = Fals
     """Stop and disable corosync-qdevice, and wait until its vote is gone. ``forget`` also deletes the certificate."""
     rollout.begun = True
     result = "corosync-qdevice" + ", and deleted its certificate" * forget
-    rollout.step("stop", "device-stop", {host: {"forget": forget} for host in hosts}, lambda _: result)
+    rollout.step("stop", operations.STOP, dict.fromkeys(hosts, operations.Disable(forget)), result)
     voters = [host for host in hosts if host in rollout.views and _has_vote(rollout.states[host])]
     rollout.wait("stop", voters, "no longer has the device's vote", lambda state: _has_vote(state) and "the device still votes")
 
@@ -206,7 +205,7 @@ def _has_vote(state: State) -> bool:
     return bool(state.snapshot and state.snapshot.votes and state.snapshot.votes.device_votes)
 
 
-def _essential(values: Json) -> dict[str, str]:
+def _essential(values: Mapping[str, object]) -> dict[str, str]:
     """Return the device settings that these commands can change."""
     names = ("model", "votes", "net.host", "net.port", "net.tls", "net.algorithm")
     return {name: str(values[_PREFIX + name]) for name in names if _PREFIX + name in values}

@@ -13,13 +13,13 @@ import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from corosyncctl.change.protocol import Json
-from corosyncctl.device import services
+from corosyncctl.change.protocol import Message
+from corosyncctl.device import operations, services
 from corosyncctl.tool import Failed
 
 SERVICE: Final = "corosync-qdevice"
@@ -75,18 +75,24 @@ def _status() -> str:
     return _output("corosync-qdevice-tool", "-s")
 
 
-def _inspect(_config: str, request: Json) -> Json:
-    """Report the installation, certificate and service state, and test the connection to the server's ``host`` and ``port``."""
-    reply: Json = {"missing": [name for name in PROGRAMS if not shutil.which(name)], "unreachable_because": "", "refused": False}
+def _inspect(_config: str, request: operations.Endpoint) -> operations.Client:
+    unreachable_because, refused = "", False
     try:
-        socket.create_connection((request["host"], request["port"]), CONNECT_SECONDS).close()
+        socket.create_connection((request.host, request.port), CONNECT_SECONDS).close()
     except (OSError, UnicodeError) as error:
-        reply["unreachable_because"] = getattr(error, "strerror", None) or str(error)
-        reply["refused"] = isinstance(error, ConnectionRefusedError)
+        unreachable_because = getattr(error, "strerror", None) or str(error)
+        refused = isinstance(error, ConnectionRefusedError)
     status = _status()
     found = re.search(r"^Algorithm:\s*(.*)", status, re.MULTILINE)
-    algorithm = found[1].lower().replace("fifty-fifty split", "ffsplit") if found else ""
-    return reply | {"authority": _authority(), "subject": _subject(), "running": bool(status), "algorithm": algorithm}
+    return operations.Client(
+        missing=[name for name in PROGRAMS if not shutil.which(name)],
+        unreachable_because=unreachable_because,
+        refused=refused,
+        authority=_authority(),
+        subject=_subject(),
+        running=bool(status),
+        algorithm=found[1].lower().replace("fifty-fifty split", "ffsplit") if found else "",
+    )
 
 
 @contextmanager
@@ -112,49 +118,44 @@ def _new_database(authority: str) -> None:
         _run(CERTUTIL, "-i", "-c", file)
 
 
-def _request(_config: str, request: Json) -> Json:
-    """Generate a key in a new database that trusts the ``authority``, and return a signing request for the ``cluster``."""
-    _new_database(request["authority"])
-    _run(CERTUTIL, "-r", "-n", request["cluster"])
-    return {"request": _encoded(DATABASE / "qdevice-net-node.crq")}
+def _request(_config: str, request: operations.NewKey) -> operations.SigningRequest:
+    _new_database(request.authority)
+    _run(CERTUTIL, "-r", "-n", request.cluster)
+    return operations.SigningRequest(_encoded(DATABASE / "qdevice-net-node.crq"))
 
 
-def _accept(_config: str, request: Json) -> Json:
-    """Install the signed ``certificate``. Return it with its key, like ``_export``."""
-    with _private_file(request["certificate"]) as file:
+def _accept(_config: str, request: operations.Signed) -> operations.Credentials:
+    with _private_file(request.certificate) as file:
         _run(CERTUTIL, "-M", "-c", file)
     exported = DATABASE / "qdevice-net-node.p12"
     bundle = _encoded(exported)
     exported.unlink()
-    return {"bundle": bundle, "authority": _authority()}
+    return operations.Credentials(bundle, _authority())
 
 
-def _export(_config: str, _request: Json) -> Json:
-    """Return the certificate and its key as a PKCS #12 ``bundle``, and the authority."""
+def _export(_config: str, _request: Message) -> operations.Credentials:
     with _private_file() as file:
         _run("pk12util", "-d", DATABASE, "-o", file, "-W", "", "-n", CERTIFICATE)
-        return {"bundle": _encoded(file), "authority": _authority()}
+        return operations.Credentials(_encoded(file), _authority())
 
 
-def _import(_config: str, request: Json) -> Json:
-    """Install the certificate and key that another node has exported."""
-    _new_database(request["authority"])
-    with _private_file(request["bundle"]) as file:
+def _import(_config: str, request: operations.Credentials) -> Message:
+    _new_database(request.authority)
+    with _private_file(request.bundle) as file:
         _run(CERTUTIL, "-m", "-c", file)
-    return {}
+    return Message()
 
 
-def _start(_config: str, request: Json) -> Json:
-    """Enable the service, and start it only if ``now`` is set, since its unit would also start a stopped daemon."""
+def _start(_config: str, request: operations.Enable) -> Message:
     _run("sh", "-c", services.enable(SERVICE))
-    if request["now"]:
+    if request.now:
         _run("sh", "-c", services.start(SERVICE))
-    return {}
+    return Message()
 
 
-def _stop(_config: str, request: Json) -> Json:
-    stop(forget=request["forget"])
-    return {}
+def _stop(_config: str, request: operations.Disable) -> Message:
+    stop(forget=request.forget)
+    return Message()
 
 
 def stop(*, forget: bool) -> None:
@@ -170,12 +171,12 @@ def stop(*, forget: bool) -> None:
         shutil.rmtree(DATABASE, ignore_errors=True)
 
 
-OPERATIONS: Final[dict[str, Callable[[str, Json], Json]]] = {
-    "device-inspect": _inspect,
-    "device-request": _request,
-    "device-accept": _accept,
-    "device-export": _export,
-    "device-import": _import,
-    "device-start": _start,
-    "device-stop": _stop,
-}
+HANDLERS: Final = (
+    operations.INSPECT.served_by(_inspect),
+    operations.REQUEST.served_by(_request),
+    operations.ACCEPT.served_by(_accept),
+    operations.EXPORT.served_by(_export),
+    operations.IMPORT.served_by(_import),
+    operations.START.served_by(_start),
+    operations.STOP.served_by(_stop),
+)

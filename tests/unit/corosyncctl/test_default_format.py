@@ -6,6 +6,7 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.change import hosts
+from corosyncctl.change.codec import decode
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster import programs
 from corosyncctl.commands import agent
@@ -61,12 +62,13 @@ def setup(monkeypatch, tools, *options, files=None):
     written = {}
 
     def ask(_self, operation, requests, done=None):
-        if operation == "write":
+        if operation.name == "write":
             written.update({host.name: request for host, request in requests.items()})
         state = {"version": "", "daemon": "stopped", "snapshot": None, "node": None, "files": files or {}, "proxmox": False}
         state |= {"default_file": source.DEFAULT_FILES[0], "key_file": "key", "key_digest": None}
         state |= {name: [] for name in ("errors", "pending", "needs_restart")}
-        return {host: state | ({"needing_corosync_conf": tools} if host.id == 2 else {}) for host in requests}
+        state |= {"how": "started"}
+        return {host: decode(operation.reply, state | {"needing_corosync_conf": tools * (host.id == 2)}) for host in requests}
 
     monkeypatch.setattr(hosts.Agents, "ask", ask)
     monkeypatch.setattr(Rollout, "lock", lambda *_: None)
@@ -86,14 +88,14 @@ def setup(monkeypatch, tools, *options, files=None):
 )
 def test_setup_considers_every_node(etc, monkeypatch, capsys, tools, chosen, name, notice):
     written = setup(monkeypatch, tools, *(["-c", f"{etc}/corosync.yaml"] if chosen else []))
-    assert [list(request["files"]) for request in written.values()] == [["key", f"{etc}/{name}"]] * 2
+    assert [list(request.files) for request in written.values()] == [["key", f"{etc}/{name}"]] * 2
     assert notice in capsys.readouterr().out
 
 
 def test_setup_with_force_moves_another_cluster_s_yaml_aside(etc, monkeypatch):
     (etc / "corosync.yaml").write_text(old := "totem: {cluster_name: old}\n")
     request = setup(monkeypatch, ["pcs"], "--force", files={f"{etc}/corosync.yaml": old})["n1"]
-    del request["files"]["key"]
+    del request.files["key"]
     agent._write("", request)
     assert sorted(os.listdir(etc)) == ["corosync.conf", "corosync.yaml.bak"]
 

@@ -51,7 +51,7 @@ class DeviceCluster(Cluster):
     def reload(self, node, request):
         super().reload(node, request)
         assert not self.algorithm() or set(self.running.values()) <= {self.algorithm()}
-        return {}
+        return {"failed": []}
 
     def retire(self, node, request):
         return super().retire(node, request) | self.device_stop(node, {"forget": True})

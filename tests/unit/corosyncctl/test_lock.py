@@ -118,10 +118,10 @@ def test_a_step_that_arrives_after_the_lock_has_passed_on_is_refused(new_lock, m
     first = new_lock()
     first.acquire([A])
     proof = first.proof(A)
-    with fenced(**proof):
+    with fenced(proof.folder, proof.token):
         first.release()
     new_lock().acquire([A])
-    with pytest.raises(Failed, match="no longer holds"), fenced(**proof):
+    with pytest.raises(Failed, match="no longer holds"), fenced(proof.folder, proof.token):
         pass
 
 

@@ -2,14 +2,18 @@
 
 import base64
 import hashlib
+import json
 
 import pytest
 
 from coroipc.errors import LibraryError, NotExist
 from corosyncctl.__main__ import main
 from corosyncctl.change import hosts, lock, service
+from corosyncctl.change.codec import decode, encode
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import NODES, addresses_of
+from corosyncctl.change.operations import Upload, Write
+from corosyncctl.change.protocol import HostFailure
 from corosyncctl.change.quorum_guard import keys_of
 from corosyncctl.cluster.prediction import weights
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot, Votes
@@ -50,12 +54,12 @@ class Cluster:
         replies = {}
         for host, request in requests.items():
             node = host.id or 1
-            self.calls.append((operation, node))
-            replies[host] = (
-                {"failure": "No route"}
-                if (operation, node) in self.failing
-                else getattr(self, operation.replace("-", "_"))(node, request)
-            )
+            self.calls.append((operation.name, node))
+            if (operation.name, node) in self.failing:
+                replies[host] = HostFailure("No route")
+            else:
+                reply = getattr(self, operation.name.replace("-", "_"))(node, encode(request))
+                replies[host] = decode(operation.reply, json.loads(json.dumps(reply)))
             if done:
                 done(host, replies[host])
         return replies
@@ -100,7 +104,7 @@ class Cluster:
 
     def reload(self, node, _request):
         self.in_force = self.files[node]
-        return {}
+        return {"failed": []}
 
     def start(self, node, _request):
         self.members.add(node)
@@ -116,7 +120,7 @@ class Cluster:
         return {}
 
     def changes(self):
-        return [call for call in self.calls if call[0] not in ("lock", *agent.READ_ONLY)]
+        return [call for call in self.calls if call[0] != "lock" and agent.HANDLERS[call[0]].operation.needs_lock]
 
 
 @pytest.fixture
@@ -353,7 +357,7 @@ def test_a_late_write_does_not_overwrite_a_newer_file(tmp_path):
     file = tmp_path / "corosync.yaml"
     file.write_text("old")
     file.chmod(0o640)
-    request = {"files": {str(file): {"data": base64.b64encode(b"new").decode(), "previous": hashlib.sha256(b"old").hexdigest()}}}
+    request = Write({str(file): Upload(base64.b64encode(b"new").decode(), hashlib.sha256(b"old").hexdigest())})
     for _ in range(2):
         agent._write("", request)
     assert (file.read_text(), file.with_suffix(".yaml.bak").read_text(), file.stat().st_mode & 0o777) == ("new", "old", 0o640)

@@ -1,0 +1,71 @@
+"""A host's state: the reply to the agent's ``inspect`` operation."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from corosyncctl.change.editor import Editor, editor
+from corosyncctl.change.edits import NODES, addresses_of, name_of
+from corosyncctl.change.protocol import Message
+from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.ssh import TargetHost
+from corosyncctl.tool import Failed
+
+
+@dataclass(frozen=True)
+class State(Message):
+    """A host's daemon and files."""
+
+    version: str
+    daemon: str
+    """The daemon's state: "running", "stopped" or "hung"."""
+    snapshot: Snapshot | None
+    node: int | None
+    files: dict[str, str]
+    """The text of each configuration file, by path. There are two files if the host has both formats."""
+    default_file: str
+    errors: list[str]
+    pending: list[str]
+    """The settings that a reload would change, or the reasons why it would be refused."""
+    needs_restart: list[str]
+    key_file: str
+    key_digest: str | None
+    proxmox: bool
+    needing_corosync_conf: Sequence[str] = ()
+    """The installed programs that need corosync.conf, such as pcs. Version 0.1.0 does not report them."""
+    voting: dict[str, int | str] | None = None
+    """votequorum's keys in force. This field and the next two are reported on request, and not before version 0.3.0."""
+    previous_files: dict[str, str] = field(default_factory=dict)
+    """The content of each FILE.bak, by FILE."""
+    users: dict[str, str] = field(default_factory=dict)
+    """The files in uidgid.d, by name."""
+
+    def file(self) -> Editor:
+        """Return the file that the daemon reads. Raises Failed."""
+        for path, text in self.files.items():
+            return editor(path, text)
+        raise Failed(f"{self.default_file} does not exist; 'corosyncctl setup' creates a cluster")
+
+    def hosts(self) -> list[TargetHost]:
+        """Return the nodes in the file, with this state's node marked as local. Raises Failed."""
+        found = []
+        for node in self.file().sections(NODES):
+            if not node.get("nodeid", "").isdecimal():
+                raise Failed(
+                    f"{name_of(node)} has no nodeid in {self.file().name}; add the one that corosyncctl status --json shows"
+                )
+            address = next(iter(addresses_of(node).values()), "")
+            found.append(TargetHost(name_of(node), int(node["nodeid"]), address, int(node["nodeid"]) == self.node))
+        return found
+
+
+def known_hosts(state: State) -> list[TargetHost]:
+    """Return the nodes in a host's configuration file, plus any that only its running daemon still lists."""
+    hosts = []
+    with suppress(Failed):  # The host has no usable configuration file.
+        hosts = state.hosts()
+    ids = {host.id for host in hosts}
+    running = (node for node in (state.snapshot.nodes if state.snapshot else ()) if node.id not in ids)
+    return hosts + [TargetHost(node.name, node.id, node.links[0].address if node.links else "") for node in running]
