@@ -3,39 +3,24 @@
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
 from contextlib import suppress
-from importlib.util import find_spec
 from typing import Final
 
 from coroipc.errors import Busy, LibraryError, NotExist, TryAgain
-from corosyncctl.cluster.snapshot import Snapshot, time_limit
+from corosyncctl.cluster.snapshot import time_limit
+from corosyncctl.cluster.versions import has_corosyncd
 from corosyncctl.tool import Failed
-from corosyncd import VERSION
 from libcfg import Cfg, ShutdownFlag
 from libcmap import Cmap
 
 SERVICE_SECONDS: Final = 90.0
 _ALREADY_RUNNING: Final = 18
 """The exit status with which corosyncd and Corosync report that a daemon is already running."""
-
-
-def has_corosyncd() -> bool:
-    """Return whether corosyncd's daemon is installed, and not only its commands."""
-    return find_spec("posix_ipc") is not None
-
-
-def version(snapshot: Snapshot | None) -> str:
-    """Return the name and installed version of the daemon that is running or would be started."""
-    if snapshot.corosyncd if snapshot else has_corosyncd():
-        return f"corosyncd {VERSION}"
-    found = re.search(r"version '([^']+)'", _run("/usr/sbin/corosync", "-v")[1])
-    return f"Corosync {found[1]}" if found else "Corosync"
 
 
 def start(config: str, *, running: bool) -> str:

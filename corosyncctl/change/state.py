@@ -10,6 +10,7 @@ from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import NODES, addresses_of, name_of
 from corosyncctl.change.protocol import Message
 from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.cluster.versions import restart_pending
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed
 
@@ -19,6 +20,7 @@ class State(Message):
     """A host's daemon and files."""
 
     version: str
+    """The running daemon, or else the installed one. Before 1.0.0rc4, the agent reports its own version instead."""
     daemon: str
     """The daemon's state: "running", "stopped" or "hung"."""
     snapshot: Snapshot | None
@@ -41,6 +43,13 @@ class State(Message):
     """The content of each FILE.bak, by FILE."""
     users: dict[str, str] = field(default_factory=dict)
     """The files in uidgid.d, by name."""
+    installed: str | None = None
+    """The daemon that a restart would start. It is reported on request, and not before version 1.0.0rc4."""
+
+    @property
+    def outdated(self) -> bool:
+        """Whether another daemon has been installed since the running one started."""
+        return self.snapshot is not None and restart_pending(self.version, self.installed)
 
     def file(self) -> Editor:
         """Return the file that the daemon reads. Raises Failed."""

@@ -19,6 +19,7 @@ from corosyncctl.cluster.quarantine import HELD_COUNT, Quarantine
 from corosyncctl.cluster.quarantine import read as read_quarantine
 from corosyncctl.tool import UNREACHABLE, Failed, printable
 from corosyncd.config.addresses import default_ip_version
+from corosyncd.icmap.runtime_keys import VERSION_KEY
 from libcfg import Cfg
 from libcmap import Cmap, Map
 from libquorum import Provider, Quorum, QuorumNotification, Track
@@ -122,6 +123,8 @@ class Snapshot(NamedTuple):
     """The local interfaces of the links that could be inspected."""
     device_host: str | None = None
     """The server of the configured quorum device; empty if it has none, and None without a device."""
+    version: str | None = None
+    """The running daemon's version; None for Corosync, and before 1.0.0rc4."""
 
     @property
     def missing(self) -> list[ObservedNode]:
@@ -203,6 +206,7 @@ class Snapshot(NamedTuple):
             "corosyncd": self.corosyncd,
             "interfaces": [each._asdict() for each in self.interfaces],
             "device_host": self.device_host,
+            "version": self.version,
             "problems": self.problems(),
         }
 
@@ -321,6 +325,7 @@ class Reader:
             self._knet = transport not in ("udp", "udpu")
             self._quarantines = number(self.statistics, HELD_COUNT) is not None
             self._ip_version = str(setting(self.cmap, "totem.ip_version") or default_ip_version(str(transport)))
+            self._version = printable(str(setting(self.cmap, VERSION_KEY) or "")) or None
             self.close = stack.pop_all().close
 
     def snapshot(self, nodelist: Iterable[ConfiguredNode] | None = None) -> Snapshot:
@@ -351,6 +356,7 @@ class Reader:
             ip_version=self._ip_version,
             interfaces=inspect(self._own_addresses(configured.get(self._local))),
             device_host=printable(str(setting(self.cmap, "quorum.device.net.host") or "")) if device else None,
+            version=self._version,
         )
 
     def _own_addresses(self, node: ConfiguredNode | None) -> dict[int, str]:

@@ -29,7 +29,7 @@ from corosyncctl.change.files import digest, read_text, replace_file
 from corosyncctl.change.lock import fenced, lock_folder
 from corosyncctl.change.protocol import PROTOCOL, PROXMOX_FILE, Envelope, Message, Proof
 from corosyncctl.change.state import State
-from corosyncctl.cluster import programs
+from corosyncctl.cluster import programs, versions
 from corosyncctl.cluster.in_force import quorum_contradiction
 from corosyncctl.cluster.prediction import voting_values, weights
 from corosyncctl.cluster.reload import reload_cluster
@@ -99,7 +99,7 @@ def _key_file(config: str) -> str:
 def _default_file(config: str) -> str:
     """Return the path at which to create a configuration on this host."""
     path = source.choose(config)[0]
-    if config or (service.has_corosyncd() and not (path in source.DEFAULT_FILES and programs.needing_corosync_conf())):
+    if config or (versions.has_corosyncd() and not (path in source.DEFAULT_FILES and programs.needing_corosync_conf())):
         return path
     return source.DEFAULT_FILES[1]
 
@@ -113,8 +113,10 @@ def _inspect(config: str, request: operations.Inspect) -> State:
         with time_limit(PREDICT_SECONDS):
             pending = predict(loaded, try_ports=False)
     key_file = request.key_file or _key_file(config)
+    installed = versions.installed(snapshot) if request.installed or snapshot is None else None
     state = State(
-        version=service.version(snapshot),
+        version=versions.running(snapshot) if snapshot else installed or "no daemon installed",
+        installed=installed,
         daemon=daemon,
         snapshot=snapshot,
         node=snapshot.node if snapshot else loaded.local.node_id if loaded.local else None,

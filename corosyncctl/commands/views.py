@@ -145,7 +145,7 @@ def _cluster(config: str) -> Screen:
     for row, state in zip(rows, states.values(), strict=True):
         agreement = text(row["configuration"], "" if row["configuration"].startswith("same") else "red")
         result.add_row(text(row["name"]), text(row["version"] or "-"), *_ring_cells(state, row["id"] in split), agreement)
-    notes = [text(f"{host.name}: {state}", "yellow") for host, state in states.items() if isinstance(state, str)]
+    notes = [text(f"{host.name}: {note}", "yellow") for host, state in states.items() if (note := _note(state))]
     head = f"{own.cluster} · {'SPLIT BRAIN · ' * bool(split)}{verdict(own)}" if own else "the local daemon is not responding"
     links = _links(state.snapshot for state in known.values() if state.snapshot)
     content = Group(text(head, "bold"), text(""), result, *notes, text(""), links, *_lines(found))
@@ -154,6 +154,12 @@ def _cluster(config: str) -> Screen:
     return Screen(
         content, data, int(status), ([(row["problems"], row["configuration"], row["version"]) for row in rows], _signature(found))
     )
+
+
+def _note(state: State | str) -> str:
+    if isinstance(state, str):
+        return state
+    return f"{state.installed} is installed, and starts with the next restart" if state.outdated else ""
 
 
 def _ring_cells(state: State | str, split: bool) -> list[Text]:
@@ -169,7 +175,7 @@ def _ring_cells(state: State | str, split: bool) -> list[Text]:
 
 
 def _row(host: TargetHost, state: State | str, known: dict[TargetHost, State]) -> dict[str, Any]:
-    row: dict[str, Any] = {"name": host.name, "id": host.id, "version": None, "daemon": None, "snapshot": None}
+    row: dict[str, Any] = {"name": host.name, "id": host.id, "version": None, "installed": None, "daemon": None, "snapshot": None}
     if isinstance(state, str):
         return row | {"configuration": "unknown", "problems": [state]}
     troubles = _disagreements(state, known)
@@ -178,6 +184,7 @@ def _row(host: TargetHost, state: State | str, known: dict[TargetHost, State]) -
     same = "same" + (f" (version {own.config_version})" if own and own.config_version else "")
     return row | {
         "version": state.version,
+        "installed": state.installed,
         "daemon": state.daemon,
         "snapshot": view and view.as_json(),
         "configuration": ", ".join(troubles) or same,
@@ -191,9 +198,11 @@ def _disagreements(state: State, known: dict[TargetHost, State]) -> dict[str, st
     def settings(each: State) -> tuple[tuple[str, str], ...]:
         return tuple(sorted(next((shared_settings(*file, version=True) for file in each.files.items()), {}).items()))
 
-    if state.errors:
-        return {"invalid": state.errors[0]}
     found = {}
+    if state.outdated:
+        found["restart pending"] = f"{state.installed} is installed, but not yet running; see corosyncctl restart"
+    if state.errors:
+        return {"invalid": state.errors[0]} | found
     usual = Counter(settings(each) for each in known.values() if not each.errors).most_common(1)[0][0]
     if rows := differences(dict(usual), dict(settings(state))):
         found["differs"] = f"its file differs in {listed(row.key for row in rows)}; see corosyncctl config sync"

@@ -66,10 +66,10 @@ def survey(config: str, *, probe: bool = False) -> dict[TargetHost, State | str]
     agents = Agents(config)
     local = agents.local_state()
     if local.snapshot is None:
-        return agents.states(local.hosts(), probe=probe)
+        return agents.states(local.hosts(), probe=probe, installed=True)
     nodes = local.snapshot.nodes
     hosts = [TargetHost(node.name, node.id, node.links[0].address if node.links else "", node.id == local.node) for node in nodes]
-    return agents.states(hosts, probe=probe)
+    return agents.states(hosts, probe=probe, installed=True)
 
 
 def with_states(case: Case, states: Mapping[TargetHost, State | str]) -> Case:

@@ -153,6 +153,8 @@ class Snapshot(Versioned):
     """The local interfaces, except loopback."""
     device_host: str | None
     """The server of the quorum device; null without a device."""
+    version: str | None
+    """The version of the running corosyncd; null for Corosync, and before 1.0.0rc4."""
     problems: list[str]
     """Short descriptions of the symptoms. The findings give the causes."""
 

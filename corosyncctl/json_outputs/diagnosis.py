@@ -84,7 +84,9 @@ class View(TypedDict):
     name: str
     """The node's name."""
     version: str | None
-    """The node's software version; null if it was not reached."""
+    """The name and version of the running daemon, or else of the installed one; null if the node was not reached."""
+    installed: str | None
+    """The daemon that a restart would start; null if that is not known."""
     daemon: str | None
     """The state of the node's daemon, such as `stopped` or `hung`; null if the node was not reached."""
     snapshot: Snapshot | None

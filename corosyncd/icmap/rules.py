@@ -20,6 +20,7 @@ EXPECTED_VOTES_TRACKING_KEYS = ("quorum.expected_votes_tracking", "quorum.allow_
 READ_ONLY_PREFIXES = (
     "internal_configuration.",
     "runtime.services.",
+    "runtime.daemon.",
     "runtime.engines.",
     "runtime.config.",
     "runtime.reload.",

@@ -14,6 +14,9 @@ from corosyncd.icmap.values import Value, int32, text, uint8, uint32
 RELEASE_KEY = "runtime.release_quarantine"
 """Writing a node id releases that node from quarantine."""
 
+VERSION_KEY = "runtime.daemon.version"
+"""The version of the running daemon, which an upgrade of its files does not change."""
+
 Keys = list[tuple[str, Value]]
 
 RELOAD_ERROR = "config.reload_error_message"

@@ -19,7 +19,7 @@ from types import FunctionType
 from typing import Final
 
 from coroipc.server.listener import close_listener
-from corosyncd import UPSTREAM_RELEASE
+from corosyncd import UPSTREAM_RELEASE, VERSION
 from corosyncd.config.helper import run_beside
 from corosyncd.config.key_pipe import KeyPipe
 from corosyncd.config.problems import Outcome
@@ -52,7 +52,7 @@ from corosyncd.executive.supervision import ESSENTIAL_ENGINES
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, VOTEQUORUM_READ_ONLY_KEYS
-from corosyncd.icmap.values import Value, uint32
+from corosyncd.icmap.values import Value, text, uint32
 from corosyncd.knet.key import erase
 from corosyncd.log.api import Logger
 from corosyncd.log.settings import from_keys
@@ -293,7 +293,7 @@ class Boot:
 
     def _config_map(self) -> ConfigMap:
         config_map = ConfigMap(VOTEQUORUM_READ_ONLY_KEYS if uses_votequorum(self._settings) else ())
-        for name, value in [*self._outcome.keys, *runtime_keys.triggers()]:
+        for name, value in [*self._outcome.keys, *runtime_keys.triggers(), (runtime_keys.VERSION_KEY, text(VERSION))]:
             config_map.set(name, value, client=False)
         return config_map
 
