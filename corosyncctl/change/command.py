@@ -23,6 +23,8 @@ def rolling_out(options: argparse.Namespace) -> Iterator[Rollout]:
     before = {number: signal.signal(number, interrupt) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
         yield rollout
+        if rollout.needs_restart and not rollout.dry_run:
+            print(printable(f"To apply {listed(rollout.needs_restart)}, run corosyncctl restart --all."))
     except Failed as error:
         outcome = "The change is incomplete. Rerun the same command to finish it." if rollout.begun else "Nothing was changed."
         raise Failed(f"{error}.\n{outcome}") from None
@@ -36,7 +38,7 @@ def conclude(options: argparse.Namespace, message: str) -> int:
     """Print the outcome of a command, and return its exit status."""
     print(printable("Dry run: nothing was changed." if options.dry_run else message))
     if getattr(options, "skip", None) and not options.dry_run:
-        print(printable(f"Run corosyncctl config sync before {listed(options.skip)} starts again."))
+        print(printable(f"Before {listed(options.skip)} starts again, run corosyncctl config sync on this node."))
     if getattr(options, "assume_down", None) and not options.dry_run:
         print(
             printable(f"{listed(options.assume_down)} must never start with the old configuration: replace or delete it first.")

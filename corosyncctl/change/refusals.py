@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from ipaddress import ip_address
 
+from corosyncctl.change.edits import settings_of
 from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.change.operations import Checked
 from corosyncctl.change.protocol import PROXMOX_FILE
+from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.cluster.snapshot import Snapshot
-from corosyncctl.tool import Failed
+from corosyncctl.tool import Failed, listed
 
 
 def refuse_proxmox(state: State, name: str) -> None:
@@ -31,6 +33,17 @@ def refuse_loopback(replies: Mapping[TargetHost, Checked]) -> None:
             raise Failed(
                 f"on {host.name}, a node's address is or resolves to {loopback[0]}, a loopback address that other hosts "
                 "cannot reach; give the node's real address as NAME=ADDRESS, or correct /etc/hosts there"
+            )
+
+
+def refuse_isolation(files: Mapping[TargetHost, Mapping[str, str]], replies: Mapping[TargetHost, Checked]) -> None:
+    """Refuse files with which a running node could not rejoin the others after a restart."""
+    for host, reply in replies.items():
+        if names := needing_all_stopped(reply.needs_restart, settings_of(*next(iter(files[host].items())))):
+            ports = ", or move to a new link with that port" if any(name.endswith(".mcastport") for name in names) else ""
+            raise Failed(
+                f"{listed(names)} can change only while all nodes are stopped: {host.name} is running, and could not rejoin "
+                f"after a restart. Run corosyncctl stop --all first{ports}. Otherwise, undo any such edit to the files"
             )
 
 

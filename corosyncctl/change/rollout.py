@@ -21,7 +21,7 @@ from corosyncctl.change.edits import TOTEM, settings_of, shared_settings, versio
 from corosyncctl.change.hosts import Agents, State, TargetHost, known_hosts
 from corosyncctl.change.protocol import HostFailure, Message, Operation, Reply, Request
 from corosyncctl.change.quorum_guard import Participant, Plan, keys_of
-from corosyncctl.change.refusals import refuse_bystanders, refuse_loopback, refuse_proxmox
+from corosyncctl.change.refusals import refuse_bystanders, refuse_isolation, refuse_loopback, refuse_proxmox
 from corosyncctl.change.uploads import uploads
 from corosyncctl.cluster.prediction import keys_from
 from corosyncctl.cluster.snapshot import Snapshot
@@ -67,6 +67,8 @@ class Rollout:
         """The node that is being removed."""
         self.leaver_failure = ""
         """Why the leaving node cannot be stopped; empty if it can."""
+        self.needs_restart: list[str] = []
+        """The settings of the validated files that a reload does not apply."""
         self.begun = False
         self._may_skip = hasattr(options, "skip")
         self._edited: set[TargetHost] = set()
@@ -252,7 +254,9 @@ class Rollout:
         }
         replies = self.step("validate", operations.CHECK, requests, "valid")
         review.show_diffs(self.states, self.files)
+        refuse_isolation(self.files, replies)
         review.show_effects(self.users, replies)
+        self.needs_restart = [name for reply in replies.values() for name in reply.needs_restart]
         refuse_loopback(replies)
         refuse_bystanders(self.views, replies, self._assumed_down, self.leaver, self.leaver_failure)
         self.check_quorum(device_stopped=device_stopped)
@@ -337,9 +341,8 @@ class Rollout:
         self.begun = True
         partitions = {tuple(node.id for node in view.nodes if node.member): host for host, view in reversed(views.items())}
         self.step("reload", operations.RELOAD, dict.fromkeys(partitions.values(), Message()), "reloaded its partition")
-        self.wait(
-            "verify", views, "in force", lambda state: state.pending and f"not in force: {listed(state.pending)}", compare=True
-        )
+        result = "in force, except for what needs a restart" if self.needs_restart else "in force"
+        self.wait("verify", views, result, lambda state: state.pending and f"not in force: {listed(state.pending)}", compare=True)
 
     def start(self, hosts: Iterable[TargetHost]) -> None:
         """Start and enable the daemons."""

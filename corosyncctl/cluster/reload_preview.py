@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 from ipaddress import ip_address
 from typing import Any, Final, NamedTuple
@@ -13,6 +13,7 @@ from coroipc.map_values import ValueType
 from corosyncctl.cluster.encryption import fingerprint_in_force, fingerprint_of
 from corosyncctl.cluster.node_list import ConfiguredNode, configured_nodes
 from corosyncctl.cluster.prediction import Partition
+from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.cluster.snapshot import Reader
 from corosyncctl.tool import printable
 from corosyncd.config.problems import Outcome
@@ -70,21 +71,27 @@ class DryRun(NamedTuple):
     consequences: tuple[Change, ...] = ()
     warnings: tuple[str, ...] = ()
     """Changed settings without effect, and changes that endanger the membership."""
+    all_stopped: tuple[str, ...] = ()
+    """The names of the changes in ``after_restart`` that need all nodes stopped."""
 
     def as_json(self) -> dict[str, Any]:
         """Return the JSON form."""
         changes = {
             name: [change._asdict() for change in getattr(self, name)] for name in ("at_once", "after_restart", "consequences")
         }
-        return {"schema": 1, "refused": list(self.refused), **changes, "warnings": list(self.warnings)}
+        lists = {"warnings": list(self.warnings), "all_stopped": list(self.all_stopped)}
+        return {"schema": 1, "refused": list(self.refused), **changes, **lists}
 
     def report(self) -> str:
         """Return the human-readable form."""
         if self.refused:
             return "\n".join((*map(printable, self.refused), "A reload would be refused: this node would keep its settings."))
-        titles = {
+        titles: dict[str, Sequence[Change]] = {
             "Takes effect immediately": self.at_once,
-            "Needs a restart of every node": self.after_restart,
+            "Needs a restart of every node": [each for each in self.after_restart if each.name not in self.all_stopped],
+            "Needs all nodes stopped: a node that restarts alone would be isolated": [
+                each for each in self.after_restart if each.name in self.all_stopped
+            ],
             "Consequences": self.consequences,
         }
         width = max((len(change.label) for changes in titles.values() for change in changes), default=0)
@@ -120,12 +127,13 @@ def predict(loaded: Outcome, *, try_ports: bool = True) -> DryRun:
     after = changes.applied_to(current)
     now, then = ({key: text for key, text in _texts(keys).items() if key in changes.after_restart} for keys in (current, wanted))
     warnings = [each for each in loaded.warnings if each.key in wanted and wanted[each.key] != current.get(each.key)]
-    live = [change for change in differences(_texts(current), _texts(after)) if _has_effect(change.name, transport_of(current))]
+    live = [change for change in differences(_texts(current), _texts(after)) if has_effect(change.name, transport_of(current))]
     return DryRun(
         at_once=(*live, *_key_change(loaded)),
         after_restart=tuple(_compare("", now, then)),
         consequences=(*_timeouts(current, loaded), *_votes(current, after, nodes, loaded)),
         warnings=(*map(str, warnings), *hazards),
+        all_stopped=tuple(needing_all_stopped(changes.after_restart, _texts(wanted))),
     )
 
 
@@ -168,7 +176,8 @@ def _hazards(cfg: Cfg, loaded: Outcome, members: Collection[int]) -> Iterator[st
                 yield f"every connected link to node {member} is removed; add the new link first, and wait until it is up"
 
 
-def _has_effect(key: str, transport: str) -> bool:
+def has_effect(key: str, transport: str) -> bool:
+    """Return whether a key of the file affects a daemon that uses this transport."""
     setting = setting_of(key)
     if setting is None:
         return key != votes.CANCEL_WAITING_KEY

@@ -47,6 +47,8 @@ class DryRun(Versioned):
     """Changes that take effect immediately."""
     after_restart: list[Change]
     """Changes that need a restart of every node."""
+    all_stopped: list[str]
+    """The names of those changes that a rolling restart cannot apply, because they need all nodes stopped."""
     consequences: list[Change]
     """Derived values that change, such as the failure detection time."""
     warnings: list[str]
