@@ -9,6 +9,7 @@ from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.edits import copy_for, settings_of, version_of
 from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.change.rollout import Rollout
+from corosyncctl.change.staleness import refuse_stale
 from corosyncctl.tool import Failed, listed
 from corosyncd.config import source
 
@@ -23,17 +24,7 @@ def sync(options: argparse.Namespace) -> int:
         file = local.file()
         for host in hosts:
             rollout.files[host] = _files(host, rollout.states[host], file.name, file.text)
-        version = version_of(file.name, file.text)
-        newest = _versions(rollout)
-        newer = [host for host in hosts if newest[host] > version]
-        if edited := [host.name for host in newer if _content(rollout.files[host]) != _content(rollout.states[host].files)]:
-            if not options.force:
-                raise Failed(f"{listed(edited)} has a newer config_version; sync from there, or add --force to overrule it")
-            version = max(newest.values()) + 1
-        elif newer:  # An interrupted run has already raised the version.
-            version = max(newest.values())
-        elif version and version == rollout.running_version and rollout.states[hosts[0]].pending:
-            version += 1  # The file was edited without raising config_version.
+        version = _next_version(rollout, version_of(file.name, file.text))
         rollout.set_version(version, bool(version))
         if local.key_digest and (odd := [host.name for host in hosts if rollout.states[host].key_digest != local.key_digest]):
             raise Failed(f"the key file on {listed(odd)} is missing or differs from this node's; copy the one in force first")
@@ -42,11 +33,28 @@ def sync(options: argparse.Namespace) -> int:
         is_done = all(rollout.files[host] == state.files and not state.pending for host, state in rollout.states.items())
         rollout.refuse_unknown(but=options.assume_down if is_done and len(hosts) == 1 else ())
         rollout.validate()
+        if not options.force:
+            refuse_stale(rollout.states)
         rollout.apply()
     if is_done and options.assume_down:
         print("Nothing was left to do.")
     names = listed(host.name for host in hosts)
     return conclude(options, f"{names} have the same configuration." if hosts[1:] else f"{names} has the configuration.")
+
+
+def _next_version(rollout: Rollout, version: int) -> int:
+    """Return the config_version to distribute, given that of this node's file. Raises Failed if another node's is newer."""
+    newest = _versions(rollout)
+    newer = [host for host in rollout.files if newest[host] > version]
+    if edited := [host.name for host in newer if _content(rollout.files[host]) != _content(rollout.states[host].files)]:
+        if not rollout.force:
+            raise Failed(f"{listed(edited)} has a newer config_version; sync from there, or add --force to overrule it")
+        return max(newest.values()) + 1
+    if newer:  # An interrupted run has already raised the version.
+        return max(newest.values())
+    if version and version == rollout.running_version and rollout.local.pending:
+        return version + 1  # The file was edited without raising config_version.
+    return version
 
 
 def _files(host: TargetHost, state: State, path: str, text: str) -> dict[str, str]:
