@@ -32,7 +32,7 @@ COMMANDS: Final = {
     "leave": ("commands.administration", "stop this node's daemon, unless the other nodes would lose quorum"),
     "expel": ("commands.administration", "kill the daemon on another node"),
     "reopen-logs": ("commands.administration", "reopen this node's log files after rotation"),
-    "config": ("commands.config", "create, check, show, convert, compare or distribute configuration files"),
+    "config": ("commands.config", "create, check, show, convert, compare, change or distribute configuration files"),
     "key": ("commands.key", "generate or rotate the cluster's encryption key"),
     "install": ("commands.install", "install the service unit, commands and man pages on this host"),
     "wait": ("commands.administration", "wait until the cluster is quorate or the given nodes are members"),

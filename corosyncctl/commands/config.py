@@ -1,4 +1,4 @@
-"""``corosyncctl config``: creates, checks, shows, converts and compares configuration files."""
+"""``corosyncctl config``: creates, checks, shows, converts, compares and changes configuration files."""
 
 from __future__ import annotations
 
@@ -42,8 +42,16 @@ def add_config(parser: argparse.ArgumentParser) -> None:
     sync = add("sync", _sync, "copy this node's configuration to all nodes over ssh, and reload")
     add_common_arguments(sync)
     sync.add_argument(
-        "--force", action="store_true", help="overrule a newer config_version, and discard other nodes' own content"
+        "--force", action="store_true", help="overrule newer settings on other nodes, and discard their own content"
     )
+    assign = add("set", _set, "change settings in every node's file over ssh, and reload")
+    assign.add_argument(
+        "setting",
+        nargs="+",
+        metavar="KEY=VALUE",
+        help="such as totem.token=5000 or nodelist.node.NAME.quorum_votes=2; an empty value removes the setting",
+    )
+    add_common_arguments(assign)
     new_cluster.add_arguments(new)
     for command in (check, show):
         command.add_argument("file", nargs="?", default="", help=f"the configuration (default: {default})")
@@ -104,6 +112,12 @@ def _sync(options: argparse.Namespace) -> int:
     from corosyncctl.commands.sync import sync
 
     return sync(options)
+
+
+def _set(options: argparse.Namespace) -> int:
+    from corosyncctl.commands.set_setting import set_settings
+
+    return set_settings(options)
 
 
 def _diff(options: argparse.Namespace) -> int:

@@ -1,0 +1,130 @@
+"""``corosyncctl config set``: change settings in every node's file, and bring them into force."""
+
+from __future__ import annotations
+
+import argparse
+import difflib
+import re
+from typing import Final, NamedTuple
+
+from corosyncctl.change.command import conclude, rolling_out
+from corosyncctl.change.editor import Editor, Path
+from corosyncctl.change.edits import INTERFACES, NODES, addresses_of, name_of
+from corosyncctl.change.quorum_guard import TWO_NODE
+from corosyncctl.tool import Failed, listed, printable
+from corosyncd.config import schema
+
+_SUBSYSTEMS: Final = ("logging", "logger_subsys")
+_SELECTORS: Final[dict[Path, str]] = {NODES: "name", INTERFACES: "linknumber", _SUBSYSTEMS: "subsys"}
+"""The repeated sections that a key can address, and the setting that identifies an occurrence."""
+_DEVICE: Final = "quorum.device."
+_ELSEWHERE: Final = {
+    r"totem\.key": "other users can see a command line; use a key file and corosyncctl key rotate",
+    r"totem\.config_version": "it is raised automatically; to introduce it, edit the file and run corosyncctl config sync",
+    r"totem\.interface\.\d+\.linknumber": "use corosyncctl link add and link remove",
+    r"nodelist\.node\..+\.ring\d_addr": "use corosyncctl node set, link add or link remove",
+    r"nodelist\.node\..+\.(nodeid|name)": "it identifies the node; use corosyncctl node remove and node add",
+    r"quorum\.device\.(model|votes|net\.(host|port|tls|algorithm))": "use corosyncctl device add and device remove",
+    r"system\.local_node": "it differs between the nodes",
+}
+
+
+class Assignment(NamedTuple):
+    """A setting and its new value."""
+
+    key: str
+    section: Path
+    occurrence: str | None
+    """The node, link or subsystem, if the section is repeated."""
+    name: str
+    value: str | None
+    """None removes the setting."""
+
+
+def set_settings(options: argparse.Namespace) -> int:
+    """Edit each node's own file, reload, and verify the result. Raises Failed."""
+    with rolling_out(options) as rollout:
+        assignments = [parse(text) for text in options.setting]
+        rollout.two_node = any(each.key == TWO_NODE for each in assignments)
+        hosts = rollout.begin()
+
+        def assign_all(file: Editor) -> None:
+            for each in assignments:
+                assign(file, each)
+
+        rollout.edit(hosts, assign_all)
+        rollout.validate()
+        rollout.apply()
+    if rollout.views and not options.dry_run and (device := [each.key for each in assignments if each.key.startswith(_DEVICE)]):
+        print(printable(f"corosync-qdevice reads {listed(device)} only at startup: run corosyncctl restart --all."))
+    return conclude(options, f"{listed(host.name for host in hosts)} {'have' if hosts[1:] else 'has'} the new configuration.")
+
+
+def parse(text: str) -> Assignment:
+    """Parse ``KEY=VALUE``. Raises Failed."""
+    key, equals, value = text.partition("=")
+    if not equals or not re.fullmatch(r"[\w:-]+(\.[\w:-]+)+", key, re.ASCII):
+        raise Failed(f"expected KEY=VALUE, such as totem.token=5000, got {key!r}")
+    for pattern, reason in _ELSEWHERE.items():
+        if re.fullmatch(pattern, key):
+            raise Failed(f"cannot set {key}: {reason}")
+    if not value.isprintable():
+        raise Failed(f"{key}: expected a value without control characters, got {value!r}")
+    *parents, name = key.split(".")
+    section, occurrence = tuple(parents), None
+    if selector := _SELECTORS.get(section[:2]):
+        section, occurrence = section[:2], ".".join(section[2:])
+        if not occurrence:
+            raise Failed(f"expected {'.'.join(section)}.{selector.upper()}.{name}, got {key}")
+    if value:
+        _require_known(".".join(section), name)
+    return Assignment(key, section, occurrence, name, value or None)
+
+
+def _require_known(section: str, name: str) -> None:
+    if section.startswith(_DEVICE):
+        return  # Only corosync-qdevice knows its settings.
+    if section in schema.LISTS and tuple(section.split(".")) not in _SELECTORS:
+        raise Failed(f"cannot address one entry of {section}; edit the file and run corosyncctl config sync")
+    known = [f"{path}.{each}" for path, model in schema.SECTIONS.items() for each in model.settings()]
+    if (key := f"{section}.{name}") not in known:
+        similar = "".join(f"; did you mean {each}?" for each in difflib.get_close_matches(key, known, 1))
+        raise Failed(f"unknown setting {key}{similar or '; see corosync.yaml(5)'}")
+
+
+def assign(file: Editor, assignment: Assignment) -> None:
+    """Apply an assignment to a file, adding the sections that it lacks. Raises Failed."""
+    _, section, occurrence, name, value = assignment
+    if occurrence is None:
+        if file.sections(section):
+            file.put(section, name, value)
+        elif value is not None:
+            _add_section(file, section, {name: value})
+    elif indexes := _occurrences(file, section, occurrence):
+        holders = [index for index in indexes if name in file.sections(section)[index]]
+        file.update(section, name, dict.fromkeys(holders or (indexes[:1] if value else []), value))
+    elif value is not None:
+        _add_section(file, section, {_SELECTORS[section]: occurrence, name: value})
+
+
+def _occurrences(file: Editor, section: Path, wanted: str) -> list[int]:
+    nodes = file.sections(NODES)
+    if section == NODES:
+        labels = known = [name_of(node) for node in nodes]
+    elif section == INTERFACES:
+        labels = [each.get("linknumber", each.get("ringnumber", "0")) for each in file.sections(section)]
+        known = sorted({str(link) for node in nodes for link in addresses_of(node)})
+    else:
+        labels, known = [each.get("subsys", "") for each in file.sections(section)], [wanted]
+    if wanted not in known:
+        kind = "node" if section == NODES else "link"
+        raise Failed(f"unknown {kind} {wanted}; the {kind}s are {listed(known, len(known))}")
+    return [index for index, label in enumerate(labels) if label == wanted]
+
+
+def _add_section(file: Editor, section: Path, values: dict[str, str]) -> None:
+    if len(section) > 1 and not file.sections(section[:-1]):
+        if section[:2] == ("quorum", "device"):
+            raise Failed(f"there is no section {'.'.join(section[:-1])}; see corosyncctl device add")
+        _add_section(file, section[:-1], {})
+    file.append(section, values)
