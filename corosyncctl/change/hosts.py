@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import os
 import sys
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Any, Final
 
 from corosyncctl import ssh
+from corosyncctl.change import portable
 from corosyncctl.change.codec import Malformed, decode, encode
 from corosyncctl.change.lock import ClusterLock
 from corosyncctl.change.operations import INSPECT, Inspect
@@ -28,6 +30,13 @@ class Agents:
         self._options = [f"--config={config}"] if config else []
         self.ssh = ssh.Ssh()
         self.lock = ClusterLock(self.ssh, config)
+        self._copies: dict[TargetHost, list[str]] | None = None
+
+    def use_own_copy(self) -> None:
+        """From now on, run a copy of this corosyncctl on the hosts instead of the installed one. Raises Failed."""
+        if os.environ.get("COROSYNC_INSTANCE"):
+            raise Failed("this command controls the hosts' services, so it cannot be used with a named instance")
+        self._copies = self._copies or {}
 
     def ask(
         self,
@@ -38,28 +47,40 @@ class Agents:
         """Run an operation on these hosts in parallel, and call ``done`` as each finishes."""
         replies: dict[TargetHost, Reply | HostFailure] = {}
 
-        def finished(host: TargetHost, reply: ssh.Reply) -> None:
-            replies[host] = _parse(operation.reply, reply)
+        def finished(host: TargetHost, reply: Reply | HostFailure) -> None:
+            replies[host] = reply
             if done:
-                done(host, replies[host])
+                done(host, reply)
 
-        words = ["corosyncctl", "agent", operation.name, *self._options]
-        commands = {host: [sys.executable, "-P", "-m", *words] if host.local else words for host in requests}
+        commands = {}
+        for host, program in self._programs(requests).items():
+            if isinstance(program, HostFailure):
+                finished(host, program)
+            else:
+                commands[host] = [*program, "agent", operation.name, *self._options]
         inputs = {
             host: json.dumps(encode(Envelope(PROTOCOL, self.lock.proof(host))) | encode(request)).encode()
             for host, request in requests.items()
         }
-        self.ssh.run(commands, inputs, operation.seconds, finished)
+        self.ssh.run(commands, inputs, operation.seconds, lambda host, reply: finished(host, _parse(operation.reply, reply)))
         return {host: replies[host] for host in requests}
+
+    def _programs(self, hosts: Collection[TargetHost]) -> Mapping[TargetHost, list[str] | HostFailure]:
+        """Return the command that runs corosyncctl on each host."""
+        if self._copies is None:
+            return {host: [sys.executable, "-P", "-m", "corosyncctl"] if host.local else ["corosyncctl"] for host in hosts}
+        deployed = portable.deploy(self.ssh, [host for host in hosts if host not in self._copies])
+        self._copies |= {host: words for host, words in deployed.items() if not isinstance(words, HostFailure)}
+        return {host: deployed.get(host) or self._copies[host] for host in hosts}
 
     def states(self, hosts: Iterable[TargetHost], **options: Any) -> dict[TargetHost, State | str]:
         """Return each host's state, or why it is not known. ``options`` are the fields of ``Inspect``."""
         replies = self.ask(INSPECT, dict.fromkeys(hosts, Inspect(**options)))
         return {host: reply.reason if isinstance(reply, HostFailure) else reply for host, reply in replies.items()}
 
-    def local_state(self) -> State:
+    def local_state(self, *, details: bool = False) -> State:
         """Return this host's state, without comparing its file with its daemon. Raises Failed."""
-        state = self.states([THIS_HOST], compare=False)[THIS_HOST]
+        state = self.states([THIS_HOST], compare=False, details=details)[THIS_HOST]
         if isinstance(state, str):
             raise Failed(state)
         return state

@@ -25,12 +25,13 @@ from corosyncctl.change.refusals import refuse_bystanders, refuse_isolation, ref
 from corosyncctl.change.uploads import uploads
 from corosyncctl.cluster.prediction import keys_from
 from corosyncctl.cluster.snapshot import Snapshot
-from corosyncctl.tool import Failed, listed
+from corosyncctl.tool import Failed, listed, printable
 from corosyncd.config.differences import differences
 
 SETTLE_SECONDS: Final = 90.0
 """How long nodes may take to join, links to come up, or a reload to take effect."""
 POLL_SECONDS: Final = 0.5
+EXPLAIN_SECONDS: Final = 30.0
 
 
 class Rollout:
@@ -75,15 +76,20 @@ class Rollout:
         self._validated = False
         self._stand_alone = False
         self._backup = True
+        self._edits_files = True
 
-    def begin(self, *, joiner: TargetHost | None = None, leaver: str = "", check_names: bool = True) -> list[TargetHost]:
+    def begin(
+        self, *, joiner: TargetHost | None = None, leaver: str = "", check_names: bool = True, edits_files: bool = True
+    ) -> list[TargetHost]:
         """Lock and inspect this node's cluster. Return the nodes that stay in it and are not skipped, this node first.
 
         A ``joiner``, and the ``leaver`` with this name or id, are locked as well, but are not returned. Without ``check_names``,
-        the caller must call ``refuse_unknown`` itself.
+        the caller must call ``refuse_unknown`` itself. Without ``edits_files``, it may run on Proxmox VE.
         """
+        self._edits_files = edits_files
         before = self.agents.local_state()
-        refuse_proxmox(before, "this host")
+        if edits_files:
+            refuse_proxmox(before, "this host")
         configured = before.hosts()
         if not any(host.local for host in configured):
             raise Failed(before.errors[0] if before.errors else "this host is not in its own nodelist; run the command on a node")
@@ -164,7 +170,8 @@ class Rollout:
         requests = dict.fromkeys(hosts, operations.Inspect(details=True, key_file=key_file))
         self.states |= self.step("inspect", operations.INSPECT, requests, lambda each: f"{each.version}, {each.daemon}")
         for host, state in self.states.items():
-            refuse_proxmox(state, host.name)
+            if self._edits_files:
+                refuse_proxmox(state, host.name)
             if state.daemon == "hung":
                 raise Failed(f"the daemon on {host.name} does not respond; see corosyncctl explain --ssh")
 
@@ -353,26 +360,42 @@ class Rollout:
         self, title: str, hosts: Iterable[TargetHost], result: str, obstacle: Callable[[State], object], *, compare: bool = False
     ) -> None:
         """Poll each host until ``obstacle`` reports no reason to keep waiting for it."""
-        waiting = list(hosts)
-        deadline = time.monotonic() + SETTLE_SECONDS
+
+        def problem(state: State | str) -> str:
+            if isinstance(state, str):
+                return state
+            return str(obstacle(state) or "") if state.snapshot else f"the daemon is {state.daemon}"
+
+        def look(waiting: Collection[TargetHost]) -> dict[TargetHost, str]:
+            return {host: problem(state) for host, state in self.agents.states(waiting, compare=compare).items()}
+
+        self.poll(title, hosts, result, look)
+
+    def poll(
+        self,
+        title: str,
+        hosts: Iterable[TargetHost],
+        result: str,
+        look: Callable[[Collection[TargetHost]], Mapping[TargetHost, str]],
+        seconds: float = 0,
+    ) -> None:
+        """Call ``look`` with the remaining hosts until it has reported no problem for each. Long waits print their reason."""
+        waiting, seconds = list(hosts), seconds or SETTLE_SECONDS
+        began = explained = time.monotonic()
         with terminal.progress(title, (host.name for host in waiting)) as finished:
             while waiting:
                 self.agents.lock.verify()
-                late = time.monotonic() > deadline
-                problems = {
-                    host: state
-                    if isinstance(state, str)
-                    else obstacle(state)
-                    if state.snapshot
-                    else f"the daemon is {state.daemon}"
-                    for host, state in self.agents.states(waiting, compare=compare).items()
-                }
+                late = time.monotonic() > began + seconds
+                problems = look(waiting)
                 for host, problem in problems.items():
                     if late or not problem:
-                        finished(host.name, str(problem or result), not problem)
+                        finished(host.name, problem or result, not problem)
                 waiting = [host for host, problem in problems.items() if problem]
                 if waiting and late:
-                    raise Failed(f"the step '{title}' did not finish within {SETTLE_SECONDS:g} s; see corosyncctl explain --ssh")
+                    raise Failed(f"the step '{title}' did not finish within {seconds:g} s; see corosyncctl explain --ssh")
+                if waiting and time.monotonic() > explained + EXPLAIN_SECONDS:
+                    explained = time.monotonic()
+                    print(printable(f"{'waiting':9} {waiting[0].name}  {problems[waiting[0]]}"), flush=True)
                 time.sleep(POLL_SECONDS if waiting else 0)
 
     def wait_connected(self, hosts: Collection[TargetHost]) -> None:

@@ -19,6 +19,8 @@ from libcfg import Cfg, ShutdownFlag
 from libcmap import Cmap
 
 SERVICE_SECONDS: Final = 90.0
+OUTPUT_BYTES: Final = 1 << 14
+"""How much of the end of a command's output is kept."""
 _ALREADY_RUNNING: Final = 18
 """The exit status with which corosyncd and Corosync report that a daemon is already running."""
 
@@ -26,25 +28,25 @@ _ALREADY_RUNNING: Final = 18
 def start(config: str, *, running: bool) -> str:
     """Start the daemon and enable it at boot. Return a description of what was done. Raises Failed."""
     if shutil.which("systemctl"):
-        status, output = _run("systemctl", "enable", "--now", "corosync")
+        status, output = run("systemctl", "enable", "--now", "corosync")
         if status == 0:
             return "started and enabled"
         if os.path.isdir("/run/systemd/system"):
-            raise Failed(f"systemctl could not start corosync; see journalctl -u corosync: {output}")
+            raise Failed(f"systemctl could not start corosync; see journalctl -u corosync: {_brief(output)}")
     if shutil.which("rc-service"):
-        status, output = _run("sh", "-c", "rc-update add corosync && rc-service corosync start")
+        status, output = run("sh", "-c", "rc-update add corosync && rc-service corosync start")
         how = "started and enabled"
     else:
         daemon = (sys.executable, "-P", "-m", "corosyncd.daemon") if has_corosyncd() else ("corosync",)
-        status, output = (0, "") if running else _run(*daemon, *(("-c", config) if config else ()))
+        status, output = (0, "") if running else run(*daemon, *(("-c", config) if config else ()))
         how = "started; without an init system it will not start at boot"
     if status not in (0, _ALREADY_RUNNING):
-        raise Failed(f"the daemon did not start (status {status}): {output}")
+        raise Failed(f"the daemon did not start (status {status}): {_brief(output)}")
     return how
 
 
-def stop() -> None:
-    """Shut the daemon down unless a client objects, and disable it at boot. Raises Failed."""
+def shut_down() -> None:
+    """Shut the daemon down unless a client objects, and wait for its exit. Raises Failed."""
     try:
         with time_limit(SERVICE_SECONDS):
             with suppress(LibraryError), Cfg() as cfg:
@@ -53,10 +55,15 @@ def stop() -> None:
                 time.sleep(0.1)
     except Busy:
         raise Failed("a client objects to the shutdown, for example Pacemaker; stop it on this node first") from None
+
+
+def stop() -> None:
+    """Shut the daemon down unless a client objects, and disable it at boot. Raises Failed."""
+    shut_down()
     if shutil.which("systemctl"):
-        _run("systemctl", "disable", "--now", "corosync")
+        run("systemctl", "disable", "--now", "corosync")
     if shutil.which("rc-service"):
-        _run("sh", "-c", "rc-service corosync stop; rc-update del corosync")
+        run("sh", "-c", "rc-service corosync stop; rc-update del corosync")
 
 
 def _is_listening() -> bool:
@@ -68,14 +75,18 @@ def _is_listening() -> bool:
     return True
 
 
-def _run(*command: str) -> tuple[int, str]:
+def run(*command: str, seconds: float = SERVICE_SECONDS) -> tuple[int, str]:
     """Return a command's exit status and last output. The output goes to a file, because a daemon would keep a pipe open."""
     with tempfile.TemporaryFile() as output:
         try:
             status = subprocess.call(
-                command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True, timeout=SERVICE_SECONDS
+                command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True, timeout=seconds
             )
         except (OSError, subprocess.TimeoutExpired) as error:
             return -1, str(error)
-        output.seek(0)
-        return status, " ".join(output.read(1 << 16).decode(errors="replace").split())[-400:]
+        output.seek(max(os.fstat(output.fileno()).st_size - OUTPUT_BYTES, 0))
+        return status, output.read(OUTPUT_BYTES).decode(errors="replace")
+
+
+def _brief(output: str) -> str:
+    return " ".join(output.split())[-400:]

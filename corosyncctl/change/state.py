@@ -43,6 +43,8 @@ class State(Message):
     """The content of each FILE.bak, by FILE."""
     users: dict[str, str] = field(default_factory=dict)
     """The files in uidgid.d, by name."""
+    has_pacemaker: bool = False
+    """Whether Pacemaker has a configuration here. It is reported with the details, and not before version 1.0.0rc4."""
     installed: str | None = None
     """The daemon that a restart would start. It is reported on request, and not before version 1.0.0rc4."""
 

@@ -10,6 +10,7 @@ from typing import Final
 
 SYSTEM_DIRECTORIES: Final = ("/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin")
 """Searched in addition to PATH, which lacks some of them under su, cron and ssh."""
+PACEMAKER_CIB: Final = "/var/lib/pacemaker/cib/cib.xml"
 _FENCING: Final = {"sbd": "sbd", "pacemakerd": "Pacemaker", "dlm_controld": "DLM"}
 _COROSYNC_CONF: Final = {"pcs": "pcs", "crm": "crmsh", "pmxcfs": "pmxcfs"}
 
@@ -22,6 +23,11 @@ def relying_on_fencing() -> tuple[str, ...]:
 def needing_corosync_conf() -> tuple[str, ...]:
     """Return the installed software that reads corosync.conf and cannot use YAML."""
     return _installed(_COROSYNC_CONF)
+
+
+def has_pacemaker_cluster() -> bool:
+    """Return whether Pacemaker is installed and has been used here. It does not connect to a named instance of the daemon."""
+    return not os.environ.get("COROSYNC_INSTANCE") and os.path.exists(PACEMAKER_CIB) and "Pacemaker" in relying_on_fencing()
 
 
 def output_of(command: Sequence[str], seconds: float = 5.0, *, check: bool = True) -> str | None:

@@ -20,28 +20,25 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from coroipc.errors import LibraryError, TimedOut
-from corosyncctl.change import operations, service
+from corosyncctl.change import inspection, operations, service
 from corosyncctl.change.codec import Malformed, decode, encode
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import TOTEM, settings_of
 from corosyncctl.change.files import digest, read_text, replace_file
 from corosyncctl.change.lock import fenced, lock_folder
-from corosyncctl.change.protocol import PROTOCOL, PROXMOX_FILE, Envelope, Message, Proof
-from corosyncctl.change.state import State
-from corosyncctl.cluster import programs, versions
+from corosyncctl.change.protocol import PROTOCOL, Envelope, Message, Proof
 from corosyncctl.cluster.in_force import quorum_contradiction
-from corosyncctl.cluster.prediction import voting_values, weights
+from corosyncctl.cluster.prediction import weights
 from corosyncctl.cluster.reload import reload_cluster
-from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, DryRun, predict
-from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Hung, Snapshot, take, take_probed, time_limit
+from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, predict
+from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
 from corosyncctl.device import node as device
+from corosyncctl.stack import node as stack
 from corosyncctl.tool import Failed, retry_while_busy
 from corosyncd.config import source
 from corosyncd.config.addresses import is_elsewhere
 from corosyncd.config.load import USERS_DIRECTORY, load
 from corosyncd.config.problems import Outcome
-from corosyncd.knet.key import KEY_FILE
 from libcmap import Cmap, ValueType
 
 LARGEST_REQUEST: Final = 64 << 20
@@ -80,76 +77,8 @@ def agent(options: argparse.Namespace) -> int:
     return 0
 
 
-def _daemon(probe: bool = False) -> tuple[str, Snapshot | None]:
-    try:
-        return "running", take_probed() if probe else take()
-    except LibraryError:
-        return "stopped", None
-    except (Hung, TimedOut):
-        return "hung", None
-
-
-def _key_file(config: str) -> str:
-    path = source.choose(config)[0]
-    with suppress(Failed):
-        return editor(path, read_text(path) or "").get(TOTEM, "keyfile") or KEY_FILE
-    return KEY_FILE
-
-
-def _default_file(config: str) -> str:
-    """Return the path at which to create a configuration on this host."""
-    path = source.choose(config)[0]
-    if config or (versions.has_corosyncd() and not (path in source.DEFAULT_FILES and programs.needing_corosync_conf())):
-        return path
-    return source.DEFAULT_FILES[1]
-
-
-def _inspect(config: str, request: operations.Inspect) -> State:
-    daemon, snapshot = _daemon(request.probe)
-    paths = [path for path in source.choose(config) if path]
-    loaded = load(config, hint=str(snapshot.node) if snapshot else "")
-    pending = DryRun()
-    if snapshot and request.compare:
-        with time_limit(PREDICT_SECONDS):
-            pending = predict(loaded, try_ports=False)
-    key_file = request.key_file or _key_file(config)
-    installed = versions.installed(snapshot) if request.installed or snapshot is None else None
-    state = State(
-        version=versions.running(snapshot) if snapshot else installed or "no daemon installed",
-        installed=installed,
-        daemon=daemon,
-        snapshot=snapshot,
-        node=snapshot.node if snapshot else loaded.local.node_id if loaded.local else None,
-        files={path: text for path in paths if (text := read_text(path)) is not None},
-        default_file=_default_file(config),
-        errors=[str(each) for each in loaded.errors],
-        pending=[*pending.refused, *(each.name for each in pending.at_once)],
-        needs_restart=[each.name for each in pending.after_restart],
-        key_file=key_file,
-        key_digest=digest(key_file),
-        proxmox=os.path.exists(PROXMOX_FILE),
-        needing_corosync_conf=programs.needing_corosync_conf(),
-    )
-    return _with_details(state, paths) if request.details else state
-
-
-def _with_details(state: State, paths: list[str]) -> State:
-    """Add what a cluster change needs."""
-    voting = None
-    if state.snapshot:
-        with time_limit(PREDICT_SECONDS), Cmap() as cmap:
-            voting = voting_values(cmap)
-    previous = {path: text for path in paths if (text := read_text(f"{os.path.realpath(path)}.bak")) is not None}
-    return replace(state, voting=voting, previous_files=previous, users=_users(paths[0]))
-
-
-def _users(path: str) -> dict[str, str]:
-    files = Path(path).absolute().parent.glob(f"{USERS_DIRECTORY}/*")
-    return {file.name: read_text(str(file)) or "" for file in files if file.is_file() and os.access(file, os.R_OK)}
-
-
 def _check(config: str, request: operations.Check) -> operations.Checked:
-    _, snapshot = _daemon()
+    _, snapshot = inspection.daemon()
     loaded, errors, warnings = _load_planned(request, str(snapshot.node) if snapshot else "")
     if errors or loaded.local is None:
         return operations.Checked(errors)
@@ -181,7 +110,7 @@ def _load_planned(request: operations.Check, hint: str) -> tuple[Outcome, list[s
     """Load the planned file from a temporary directory. Also return its errors and warnings, with the real path."""
     path, text = next(iter(request.files.items()))
     with tempfile.TemporaryDirectory() as folder:
-        for name, content in {**_users(path), **request.users}.items():
+        for name, content in {**inspection.users(path), **request.users}.items():
             replace_file(f"{folder}/{USERS_DIRECTORY}/{Path(name).name}", content.encode(errors="surrogateescape"), backup=False)
         if request.new_key:
             replace_file(f"{folder}/key", os.urandom(256), 0o400)
@@ -226,7 +155,7 @@ def _reload(_config: str, _request: Message) -> operations.Reloaded:
 
 
 def _start(config: str, _request: Message) -> operations.Done:
-    return operations.Done(service.start(config, running=_daemon()[0] != "stopped"))
+    return operations.Done(service.start(config, running=inspection.daemon()[0] != "stopped"))
 
 
 def _retire(config: str, _request: Message) -> Message:
@@ -248,7 +177,7 @@ def _report(config: str, _request: Message) -> operations.Report:
 HANDLERS: Final = {
     handler.operation.name: handler
     for handler in (
-        operations.INSPECT.served_by(_inspect),
+        operations.INSPECT.served_by(inspection.inspect),
         operations.CHECK.served_by(_check),
         operations.WRITE.served_by(_write),
         operations.KEY.served_by(_key),
@@ -258,5 +187,6 @@ HANDLERS: Final = {
         operations.RETIRE.served_by(_retire),
         operations.REPORT.served_by(_report),
         *device.HANDLERS,
+        *stack.HANDLERS,
     )
 }

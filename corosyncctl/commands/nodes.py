@@ -1,4 +1,4 @@
-"""``corosyncctl setup`` and ``corosyncctl node``: create a cluster, and add or remove its nodes."""
+"""``corosyncctl setup`` and ``corosyncctl node``: create a cluster, and add, remove or readdress its nodes."""
 
 from __future__ import annotations
 
@@ -22,8 +22,10 @@ from corosyncctl.cluster.timers import PROFILES, STANDARD, Profile
 from corosyncctl.commands import new_cluster
 from corosyncctl.commands.device import add_algorithm_argument
 from corosyncctl.commands.new_cluster import NewNode
+from corosyncctl.commands.readdress import readdress
 from corosyncctl.compat.conventions import LARGEST_U32
 from corosyncctl.device.clients import Clients
+from corosyncctl.stack.removal import Removal
 from corosyncctl.tool import Failed, counted, listed, printable
 from corosyncd.config import source
 from corosyncd.config.addresses import interface_addresses
@@ -55,14 +57,19 @@ def add_node(parser: argparse.ArgumentParser) -> None:
     add.add_argument("--id", type=int, metavar="N", help="its node id (default: one above the highest)")
     add.add_argument("--force", action="store_true", help=_FORCE)
     add.set_defaults(run=_add)
-    text = "stop another node, disable it, and remove it from every node's configuration"
-    remove = commands.add_parser("remove", help=text, description=f"{text.capitalize()}.")
+    text = "stop another node, disable it, and remove it from every node's configuration and from Pacemaker"
+    remove = commands.add_parser("remove", help=text, description=f"{text[0].upper()}{text[1:]}.")
     remove.add_argument("node", help="name or id")
     remove.set_defaults(run=_remove)
     for command in (add, remove):
         command.add_argument("--two-node", action="store_true", help=_TWO_NODE)
         add_algorithm_argument(command)
         add_common_arguments(command)
+    text = "restart a node with new addresses, keeping its id, its votes and its attributes in Pacemaker"
+    change = commands.add_parser("set", help=text, description=f"{text[0].upper()}{text[1:]}.")
+    change.add_argument("node", type=new_cluster.parse_node, metavar=_NODE, help="the node and its new address on each link")
+    add_common_arguments(change)
+    change.set_defaults(run=readdress)
 
 
 def _setup(options: argparse.Namespace) -> int:
@@ -275,7 +282,7 @@ def _identify(rollout: Rollout, local: State, new: NewNode, wanted_id: int | Non
     own = next((node for node, name in ids.items() if name == new.name), None)
     node_id = wanted_id if wanted_id is not None else own or max(ids) + 1
     if own not in (None, node_id) or any(name_of(node) == new.name and addresses_of(node) != addresses for node in known):
-        raise Failed(f"{new.name} is already configured with a different id or address; remove it first")
+        raise Failed(f"{new.name} is already configured with a different id or address; see corosyncctl node set")
     if not 0 < node_id <= LARGEST_U32 or ids.get(node_id, new.name) != new.name:
         raise Failed(f"the node id {node_id} is in use or out of range; choose another with --id")
     return TargetHost(new.name, node_id, new.addresses[0]), addresses
@@ -290,6 +297,9 @@ def _remove(options: argparse.Namespace) -> int:
             rollout.leaver, rollout.leaver_failure = _find(options.node, rollout.states.values()), "this node no longer lists it"
         if (leaver := rollout.leaver) is None:
             if former := _find(options.node, (replace(each, files=each.previous_files) for each in rollout.states.values())):
+                pacemaker = Removal(rollout, hosts, former)
+                pacemaker.require_stopped(assumed_down=former.name in options.assume_down)
+                pacemaker.finish()
                 if device:
                     rollout.recall_leaver(former)
                     device.follow(hosts, options.algorithm)
@@ -297,8 +307,11 @@ def _remove(options: argparse.Namespace) -> int:
             names = [host.name for host in rollout.local.hosts()]
             raise Failed(f"unknown node {options.node}; the nodes are {listed(names, len(names))}")
         rollout.edit(hosts, lambda file: edits.remove_node(file, leaver.name, two_node=options.two_node))
+        pacemaker = Removal(rollout, hosts, leaver)
+        pacemaker.require_stopped(assumed_down=leaver.name in options.assume_down)
         rollout.validate()
         rollout.apply()
+        pacemaker.finish()
         _mention_two_node(rollout)
         if device:
             device.follow(hosts, options.algorithm)

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.change import hosts
+from corosyncctl.change import hosts, inspection
 from corosyncctl.change.codec import decode
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster import programs
@@ -101,6 +101,6 @@ def test_setup_with_force_moves_another_cluster_s_yaml_aside(etc, monkeypatch):
 
 
 def test_config_sync_gives_a_host_with_pcs_a_corosync_conf(etc):
-    assert agent._default_file("") == f"{etc}/corosync.yaml"
+    assert inspection._default_file("") == f"{etc}/corosync.yaml"
     install(etc, "pcs")
-    assert (agent._default_file(""), agent._default_file("chosen.yaml")) == (f"{etc}/corosync.conf", "chosen.yaml")
+    assert (inspection._default_file(""), inspection._default_file("chosen.yaml")) == (f"{etc}/corosync.conf", "chosen.yaml")

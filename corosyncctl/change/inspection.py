@@ -1,0 +1,98 @@
+"""The agent's ``inspect`` operation: reads this host's daemon and files."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from coroipc.errors import LibraryError, TimedOut
+from corosyncctl.change import operations
+from corosyncctl.change.editor import editor
+from corosyncctl.change.edits import TOTEM
+from corosyncctl.change.files import digest, read_text
+from corosyncctl.change.protocol import PROXMOX_FILE
+from corosyncctl.change.state import State
+from corosyncctl.cluster import programs, versions
+from corosyncctl.cluster.prediction import voting_values
+from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, DryRun, predict
+from corosyncctl.cluster.snapshot import Hung, Snapshot, take, take_probed, time_limit
+from corosyncctl.tool import Failed
+from corosyncd.config import source
+from corosyncd.config.load import USERS_DIRECTORY, load
+from corosyncd.knet.key import KEY_FILE
+from libcmap import Cmap
+
+
+def daemon(probe: bool = False) -> tuple[str, Snapshot | None]:
+    """Return whether the daemon is "running", "stopped" or "hung", and its snapshot if it is running."""
+    try:
+        return "running", take_probed() if probe else take()
+    except LibraryError:
+        return "stopped", None
+    except (Hung, TimedOut):
+        return "hung", None
+
+
+def _key_file(config: str) -> str:
+    path = source.choose(config)[0]
+    with suppress(Failed):
+        return editor(path, read_text(path) or "").get(TOTEM, "keyfile") or KEY_FILE
+    return KEY_FILE
+
+
+def _default_file(config: str) -> str:
+    """Return the path at which to create a configuration on this host."""
+    path = source.choose(config)[0]
+    if config or (versions.has_corosyncd() and not (path in source.DEFAULT_FILES and programs.needing_corosync_conf())):
+        return path
+    return source.DEFAULT_FILES[1]
+
+
+def inspect(config: str, request: operations.Inspect) -> State:
+    """Return this host's state."""
+    status, snapshot = daemon(request.probe)
+    paths = [path for path in source.choose(config) if path]
+    loaded = load(config, hint=str(snapshot.node) if snapshot else "")
+    pending = DryRun()
+    if snapshot and request.compare:
+        with time_limit(PREDICT_SECONDS):
+            pending = predict(loaded, try_ports=False)
+    key_file = request.key_file or _key_file(config)
+    installed = versions.installed(snapshot) if request.installed or snapshot is None else None
+    state = State(
+        version=versions.running(snapshot) if snapshot else installed or "no daemon installed",
+        installed=installed,
+        daemon=status,
+        snapshot=snapshot,
+        node=snapshot.node if snapshot else loaded.local.node_id if loaded.local else None,
+        files={path: text for path in paths if (text := read_text(path)) is not None},
+        default_file=_default_file(config),
+        errors=[str(each) for each in loaded.errors],
+        pending=[*pending.refused, *(each.name for each in pending.at_once)],
+        needs_restart=[each.name for each in pending.after_restart],
+        key_file=key_file,
+        key_digest=digest(key_file),
+        proxmox=os.path.exists(PROXMOX_FILE),
+        needing_corosync_conf=programs.needing_corosync_conf(),
+    )
+    return _with_details(state, paths) if request.details else state
+
+
+def _with_details(state: State, paths: list[str]) -> State:
+    """Add what a cluster change needs."""
+    voting = None
+    if state.snapshot:
+        with time_limit(PREDICT_SECONDS), Cmap() as cmap:
+            voting = voting_values(cmap)
+    previous = {path: text for path in paths if (text := read_text(f"{os.path.realpath(path)}.bak")) is not None}
+    return replace(
+        state, voting=voting, previous_files=previous, users=users(paths[0]), has_pacemaker=programs.has_pacemaker_cluster()
+    )
+
+
+def users(path: str) -> dict[str, str]:
+    """Return the files in the uidgid.d beside a configuration file, by name."""
+    files = Path(path).absolute().parent.glob(f"{USERS_DIRECTORY}/*")
+    return {file.name: read_text(str(file)) or "" for file in files if file.is_file() and os.access(file, os.R_OK)}

@@ -1,0 +1,189 @@
+"""``corosyncctl start``, ``stop`` and ``restart``: control the daemon and the services above it on any nodes, over ssh."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import Final
+
+from corosyncctl.change import portable
+from corosyncctl.change.command import rolling_out
+from corosyncctl.ssh import TargetHost
+from corosyncctl.stack import attributes, cycle, guards
+from corosyncctl.stack.cluster import Cluster
+from corosyncctl.stack.operations import Stack, Stage
+from corosyncctl.tool import Failed, listed, printable
+
+RESUME_SECONDS: Final = 86400
+"""How long a rerun skips the nodes that an interrupted run has already restarted."""
+
+
+def add_start(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``start``."""
+    _add_arguments(parser, "start a node even if its file or key differs from the others'")
+    parser.set_defaults(run=_start)
+
+
+def add_stop(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``stop``."""
+    _add_arguments(parser, "stop even if the other nodes lose quorum, unless a watchdog could then reset them")
+    parser.set_defaults(run=_stop)
+
+
+def add_restart(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``restart``."""
+    _add_arguments(parser, "restart even if quorum is lost or a node might not rejoin, unless a watchdog could reset a node")
+    text = "run this shell command on each node while it is stopped, for example to upgrade it; it must be safe to repeat"
+    parser.add_argument("--run", dest="command", default="", metavar="COMMAND", help=text)
+    text = "leave resources running: put Pacemaker into maintenance mode meanwhile, in which it recovers nothing"
+    parser.add_argument("--maintenance", action="store_true", help=text)
+    parser.set_defaults(run=_restart)
+
+
+def _add_arguments(parser: argparse.ArgumentParser, force: str) -> None:
+    parser.add_argument("node", nargs="*", metavar="NODE", help="name or id")
+    parser.add_argument("--all", action="store_true", help="all nodes")
+    parser.add_argument("--dry-run", action="store_true", help="check all nodes and show the plan, but change nothing")
+    parser.add_argument("--force", action="store_true", help=force)
+    parser.add_argument(
+        "--skip", action="append", default=[], metavar="NODE", help="leave out a node that is down (may be repeated)"
+    )
+    parser.add_argument("-c", "--config", default="", metavar="FILE", help="configuration file on every node (default: its own)")
+    parser.set_defaults(usage_error=parser.error)
+
+
+@contextmanager
+def _controlling(options: argparse.Namespace) -> Iterator[tuple[Cluster, list[TargetHost]]]:
+    """Lock and inspect the cluster. Yield it with the chosen hosts, and show every node's state after a failure."""
+    if options.all == bool(options.node):
+        options.usage_error("expected either the names of nodes or --all")
+    with rolling_out(options) as rollout:
+        rollout.agents.use_own_copy()
+        cluster = Cluster(rollout, rollout.begin(edits_files=False))
+        hosts = cluster.select(options.node)
+        guards.require_accounted(cluster.stacks)
+        guards.require_control(cluster.stacks, hosts)
+        with cluster.shown_on_failure():
+            yield cluster, hosts
+
+
+def _names(hosts: list[TargetHost]) -> str:
+    return listed((host.name for host in hosts), len(hosts))
+
+
+def _conclude(options: argparse.Namespace, verb: str, done: str, hosts: list[TargetHost]) -> int:
+    if not hosts:
+        print("There is nothing to do.")
+    elif options.dry_run:
+        print(printable(f"Dry run: this would {verb} {_names(hosts)}. Nothing was changed."))
+    else:
+        print(printable(f"{done} {_names(hosts)}."))
+    return 0
+
+
+def _stop(options: argparse.Namespace) -> int:
+    with _controlling(options) as (cluster, hosts):
+        guards.require_safe_stop(cluster.stacks, hosts)
+        guards.require_quorum(cluster.stacks, hosts, force=options.force)
+        if not options.dry_run:
+            cycle.stop(cluster, hosts)
+    return _conclude(options, "stop", "Stopped", hosts)
+
+
+def _start(options: argparse.Namespace) -> int:
+    with _controlling(options) as (cluster, hosts):
+        cycle.require_startable(cluster, [host for host in hosts if host not in cluster.running])
+        if not options.dry_run:
+            cycle.bring_up(cluster, hosts)
+            if unfinished := [host for host in hosts if cluster.stacks[host].unfinished]:
+                cycle.store(cluster, dict.fromkeys(unfinished))
+            _end_maintenance(cluster, unaccounted=bool(options.skip))
+            views = (cluster.stacks[host].state.snapshot for host in hosts)
+            if view := next((view for view in views if view and not view.quorate), None):
+                print(printable(f"There is no quorum yet without {listed(node.name for node in view.missing)}."))
+    return _conclude(options, "start", "Started", hosts)
+
+
+def _end_maintenance(cluster: Cluster, *, unaccounted: bool) -> None:
+    """End a restart's maintenance mode, unless resources may be running on a node whose Pacemaker it has stopped."""
+    cluster.reinspect()
+    if not unaccounted and not any(stack.unfinished for stack in cluster.stacks.values()):
+        attributes.end_maintenance(cluster)
+    elif attributes.owns_maintenance(cluster):
+        print("Maintenance mode stays on until corosyncctl start finds every node back.")
+
+
+def _restart(options: argparse.Namespace) -> int:
+    purpose = json.dumps(["restart", sorted(options.node), options.command])
+    with _controlling(options) as (cluster, chosen):
+        hosts = _restartable(cluster, chosen, named=bool(options.node))
+        todo = _ordered(cluster, [host for host in hosts if not _has_reached(Stage.DONE, cluster.stacks[host], purpose)], options)
+        if done := [host for host in hosts if host not in todo]:
+            print(printable(f"An interrupted run has already restarted {_names(done)}."))
+        _check(cluster, todo, options.maintenance)
+        if not options.dry_run:
+            if options.command:
+                print(f"If the command removes corosyncctl, python3 {portable.LATEST} can take its place for a rerun.")
+            inherited = attributes.owns_maintenance(cluster)
+            if options.maintenance and todo:
+                attributes.begin_maintenance(cluster)
+            for host in todo:
+                _restart_node(cluster, host, purpose, options)
+            _end_maintenance(cluster, unaccounted=inherited and bool(options.skip))
+            cycle.store(cluster, dict.fromkeys(hosts))
+    if stopped := [host for host in chosen if host not in hosts]:
+        print(printable(f"{_names(stopped)} was stopped and stays so{', without the command' if options.command else ''}."))
+    return _conclude(options, "restart, in this order,", "Restarted", todo if options.dry_run else done + todo)
+
+
+def _restartable(cluster: Cluster, chosen: list[TargetHost], *, named: bool) -> list[TargetHost]:
+    """Return the chosen hosts, except for those that the administrator has stopped."""
+    guards.require_finished(cluster.stacks, but=chosen)
+    hosts = [host for host in chosen if host in cluster.running or cluster.stacks[host].unfinished]
+    if named and (stopped := [host for host in chosen if host not in hosts]):
+        raise Failed(f"{_names(stopped)} is not running; use corosyncctl start")
+    return hosts
+
+
+def _has_reached(stage: Stage, stack: Stack, purpose: str) -> bool:
+    """Return whether an earlier run of this command has brought a node to this stage, and that still holds."""
+    is_current = stack.record_seconds < RESUME_SECONDS and not (stack.state.outdated or stack.state.needs_restart)
+    return is_current and stack.record is not None and (stack.record.purpose, stack.record.stage) == (purpose, stage)
+
+
+def _ordered(cluster: Cluster, hosts: list[TargetHost], options: argparse.Namespace) -> list[TargetHost]:
+    """Put a node that is already down first, and Pacemaker's DC last, so that there is one election.
+
+    A command may remove corosyncctl, which a rerun needs, so with one this node comes after the DC.
+    """
+    controllers = [host for host, view in cluster.pacemakers.items() if view.nodes[host.id].name == view.dc]
+    return sorted(
+        hosts, key=lambda host: (not cluster.stacks[host].unfinished, host.local and bool(options.command), host in controllers)
+    )
+
+
+def _check(cluster: Cluster, hosts: list[TargetHost], maintenance: bool) -> None:
+    """Refuse in advance what would fail at a later node."""
+    guards.require_safe_stop(cluster.stacks, hosts, maintenance=maintenance)
+    untouched = [host for host in hosts if not cluster.stacks[host].unfinished]
+    cycle.require_startable(cluster, untouched)
+    if untouched == hosts:  # Otherwise a vote is missing until the first node is back.
+        for host in hosts:
+            cycle.require_stoppable(cluster, host)
+
+
+def _restart_node(cluster: Cluster, host: TargetHost, purpose: str, options: argparse.Namespace) -> None:
+    print(flush=True)
+    if not (host in cluster.ring() and _has_reached(Stage.STARTING, cluster.stacks[host], purpose)):
+        record = cycle.take_down(cluster, host, purpose, maintenance=options.maintenance)
+        if options.command:
+            cycle.run(cluster, host, options.command, record)
+            cycle.require_startable(cluster, [host])
+        cycle.store(cluster, {host: replace(record, stage=Stage.STARTING)})
+    cycle.bring_up(cluster, [host])
+    unfinished = cluster.stacks[host].unfinished
+    assert unfinished is not None
+    cycle.store(cluster, {host: replace(unfinished, stage=Stage.DONE)})

@@ -1,0 +1,126 @@
+"""The stacks of all nodes, as a command sees them: it inspects them, waits for them, and describes them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Final
+
+from corosyncctl import terminal
+from corosyncctl.change.operations import Inspect
+from corosyncctl.change.protocol import HostFailure
+from corosyncctl.change.rollout import Rollout
+from corosyncctl.ssh import TargetHost
+from corosyncctl.stack import operations
+from corosyncctl.stack.operations import PACEMAKER, Pacemaker, Stack
+from corosyncctl.tool import Failed, listed, printable
+
+THOROUGH: Final = Inspect(details=True, installed=True)
+QUICK: Final = Inspect(compare=False)
+
+
+class Cluster:
+    """The nodes that a command has locked. Methods that contact them raise Failed."""
+
+    def __init__(self, rollout: Rollout, hosts: Iterable[TargetHost]) -> None:
+        """Inspect the hosts of a rollout that has begun."""
+        self.rollout = rollout
+        self.stacks = rollout.step("stack", operations.INSPECT, dict.fromkeys(hosts, THOROUGH), _services)
+
+    def select(self, names: Collection[str]) -> list[TargetHost]:
+        """Return the hosts with these names or ids, or all hosts if there are none."""
+        for name in names:
+            if not any(name in (host.name, str(host.id)) for host in self.stacks):
+                known = sorted(host.name for host in self.stacks)
+                raise Failed(f"unknown or skipped node {name}; the nodes are {listed(known, len(known))}")
+        return [host for host in sorted(self.stacks) if not names or host.name in names or str(host.id) in names]
+
+    @property
+    def running(self) -> list[TargetHost]:
+        """The hosts whose daemon is running."""
+        return [host for host, stack in self.stacks.items() if stack.state.snapshot]
+
+    def ring(self, *, without: Collection[TargetHost] = ()) -> list[TargetHost]:
+        """Return the hosts of the main partition, as the other hosts see it: a quorate one, or else the largest."""
+        views = [view for host in self.stacks if host not in without and (view := self.stacks[host].state.snapshot)]
+        best = max(views, key=lambda view: (view.quorate, -len(view.missing)), default=None)
+        members = {node.id for node in best.nodes if node.member} if best else set()
+        return [host for host in self.running if host.id in members and host not in without]
+
+    @property
+    def pacemakers(self) -> dict[TargetHost, Pacemaker]:
+        """The views of the hosts that are online in Pacemaker, those of the main partition first."""
+        views = {host: view for host in (*self.ring(), *self.stacks) if (view := self.stacks[host].pacemaker)}
+        return {host: view for host, view in views.items() if host.id in view.nodes and view.nodes[host.id].online}
+
+    def refresh(self, hosts: Iterable[TargetHost], request: Inspect = THOROUGH) -> dict[TargetHost, str]:
+        """Inspect hosts again. Return why some could not be inspected."""
+        failures = {}
+        for host, reply in self.rollout.agents.ask(operations.INSPECT, dict.fromkeys(hosts, request)).items():
+            if isinstance(reply, HostFailure):
+                failures[host] = reply.reason
+            else:
+                self.stacks[host] = reply
+        return failures
+
+    def reinspect(self) -> None:
+        """Inspect all hosts again, all of which must reply."""
+        for host, reason in self.refresh(self.stacks).items():
+            raise Failed(f"{host.name}: {reason}")
+
+    def wait(
+        self,
+        title: str,
+        hosts: Collection[TargetHost],
+        result: str,
+        obstacle: Callable[[TargetHost], str],
+        *,
+        seconds: float = 0,
+        watched: Collection[TargetHost] = (),
+        request: Inspect = QUICK,
+    ) -> None:
+        """Poll the hosts, and also the ``watched`` ones, until ``obstacle`` reports no reason to wait."""
+
+        def look(waiting: Collection[TargetHost]) -> Mapping[TargetHost, str]:
+            failures = self.refresh({*waiting, *watched}, request)
+            unknown = "; ".join(f"{host.name}: {reason}" for host, reason in failures.items())
+            return {host: unknown or obstacle(host) for host in waiting}
+
+        self.rollout.poll(title, hosts, result, look, seconds)
+
+    @contextmanager
+    def shown_on_failure(self) -> Iterator[None]:
+        """Print each node's state if the block fails after it has changed anything."""
+        try:
+            yield
+        except Failed:
+            if self.rollout.begun:
+                self._show()
+            raise
+
+    def _show(self) -> None:
+        failures = self.refresh(self.stacks)
+        table = terminal.table("NODE", "PROGRESS", "DAEMON", "SERVICES")
+        for host in sorted(self.stacks):
+            stack = self.stacks[host]
+            progress = "unfinished" if stack.unfinished else "done" if stack.record else "not begun"
+            cells = (progress, "unknown", failures[host]) if host in failures else (progress, _daemon(stack), _services(stack))
+            table.add_row(*map(terminal.text, (host.name, *cells)))
+        print()
+        terminal.console().print(table)
+        if down := [host.name for host in sorted(self.stacks) if self.stacks[host].unfinished]:
+            print(printable(f"To give up instead of rerunning the command, run corosyncctl start {' '.join(down)}"))
+        print(flush=True)
+
+
+def _daemon(stack: Stack) -> str:
+    view = stack.state.snapshot
+    state = stack.state.daemon if view is None else "quorate" if view.quorate else "no quorum"
+    return f"{stack.state.version}, {state}"
+
+
+def _services(stack: Stack) -> str:
+    names = [*stack.services, *["sbd"] * stack.sbd, *["pmxcfs"] * stack.pmxcfs]
+    if stack.pacemaker and stack.pacemaker.maintenance:
+        names = [f"{name} (in maintenance mode)" if name == PACEMAKER else name for name in names]
+    return ", ".join(names) or "no other service"

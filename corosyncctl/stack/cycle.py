@@ -1,0 +1,190 @@
+"""The steps that take nodes down and bring them back. Each is derived from what runs, so it can be repeated."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+
+from corosyncctl import terminal
+from corosyncctl.change.protocol import HostFailure, Message
+from corosyncctl.cluster.snapshot import VOTING, Snapshot
+from corosyncctl.ssh import TargetHost
+from corosyncctl.stack import attributes, guards, operations
+from corosyncctl.stack.cluster import THOROUGH, Cluster
+from corosyncctl.stack.operations import DAEMON, DEVICE, DLM, PACEMAKER, PACEMAKER_SECONDS, Record, Services, Stack, Stage
+from corosyncctl.tool import Failed, listed, printable
+
+ONLINE_SECONDS: Final = 300.0
+"""How long Pacemaker may take to come online on a node. The first nodes wait for dc-deadtime."""
+
+
+def store(cluster: Cluster, records: Mapping[TargetHost, Record | None]) -> None:
+    """Store or delete the hosts' records."""
+    cluster.rollout.agents.lock.verify()
+    cluster.rollout.begun = True
+    requests = {host: operations.Store(record) for host, record in records.items()}
+    for host, reply in cluster.rollout.agents.ask(operations.STORE, requests).items():
+        if isinstance(reply, HostFailure):
+            raise Failed(f"{host.name}: {reply.reason}")
+        cluster.stacks[host] = replace(cluster.stacks[host], record=records[host], record_seconds=0)
+
+
+def require_stoppable(cluster: Cluster, host: TargetHost, *, maintenance: bool = False) -> None:
+    """Raise Failed unless a node may stop for a restart."""
+    guards.require_safe_stop(cluster.stacks, [host], maintenance=maintenance)
+    guards.require_quorum(cluster.stacks, [host], force=cluster.rollout.force)
+    if not cluster.rollout.force:
+        guards.require_company(cluster.stacks, host)
+
+
+def require_startable(cluster: Cluster, hosts: Collection[TargetHost]) -> None:
+    """Raise Failed unless the installed daemons accept their files, and could join the ring with them."""
+    cluster.rollout.step("check", operations.TEST, dict.fromkeys(hosts, Message()), lambda reply: reply.how)
+    for host in () if cluster.rollout.force else hosts:
+        guards.require_rejoin(cluster.stacks, host, cluster.ring(without=[host]) or hosts)
+
+
+def take_down(cluster: Cluster, host: TargetHost, purpose: str, *, maintenance: bool = False) -> Record:
+    """Wait until Pacemaker is idle, check that the node may stop, record its state, and stop it. Return the record."""
+
+    def obstacle(_host: TargetHost) -> str:
+        busy = next(filter(None, (_pacemaker_busy(cluster, each) for each in cluster.stacks)), "")
+        if not busy:
+            require_stoppable(cluster, host)
+            if maintenance and not all(view.maintenance for view in cluster.pacemakers.values()):
+                raise Failed("Pacemaker is not in maintenance mode: something else has turned it off")
+        return busy
+
+    cluster.wait("guard", [host], "may stop", obstacle, seconds=PACEMAKER_SECONDS, watched=cluster.stacks, request=THOROUGH)
+    record = attributes.noted(cluster, host, _record(cluster.stacks[host], purpose))
+    store(cluster, {host: record})
+    attributes.pin(cluster, host, record)
+    stop(cluster, [host])
+    return record
+
+
+def _record(stack: Stack, purpose: str) -> Record:
+    """Describe a node that is about to stop. What an interrupted run found takes precedence over what it has left."""
+    view = stack.state.snapshot
+    has_device = bool(view and view.votes and view.votes.device is not None)
+    services = [*[DEVICE] * has_device, *stack.services]
+    if earlier := stack.unfinished:
+        return replace(earlier, purpose=purpose, stage=Stage.STOPPING, services=_in_order([*earlier.services, *services]))
+    return Record(purpose, Stage.STOPPING, _in_order(services), stack.enabled, _faults(view) if view else [])
+
+
+def _in_order(services: Sequence[str]) -> list[str]:
+    return list(dict.fromkeys([*(name for name in (DEVICE, DLM, PACEMAKER) if name in services), *services]))
+
+
+def stop(cluster: Cluster, hosts: Collection[TargetHost]) -> None:
+    """Stop Pacemaker on all of these hosts while they still have quorum, and then the other services and the daemon."""
+    cluster.rollout.begun = True
+    managers = [host for host in hosts if PACEMAKER in cluster.stacks[host].services]
+    cluster.rollout.step("stop", operations.STOP, dict.fromkeys(managers, Services([PACEMAKER])), lambda reply: reply.how)
+    if managers and len(hosts) < len(cluster.running):  # Moving the resources may have taken minutes.
+        cluster.reinspect()
+        guards.require_quorum(cluster.stacks, hosts, force=cluster.rollout.force)
+    cluster.rollout.step("stop", operations.STOP, dict.fromkeys(hosts, Services([DLM, DEVICE, DAEMON])), lambda reply: reply.how)
+
+
+def run(cluster: Cluster, host: TargetHost, command: str, record: Record) -> None:
+    """Run the administrator's command on a stopped node, and adapt the node to the daemon that is installed afterwards."""
+    cluster.rollout.agents.lock.verify()
+    with terminal.progress("run", [host.name]) as finished:
+        ran = cluster.rollout.agents.ask(operations.RUN, {host: operations.Command(command)})[host]
+        problem = ran.reason if isinstance(ran, HostFailure) else f"exit status {ran.status}" if ran.status else ""
+        finished(host.name, problem or "the command has succeeded", not problem)
+    if problem:
+        for line in () if isinstance(ran, HostFailure) else ran.output:
+            print(printable(f"    {line}"))
+        raise Failed(f"the step 'run' failed on {host.name}")
+    adapted = cluster.rollout.agents.ask(operations.ADAPT, {host: operations.Adapt(record.enabled)})[host]
+    if isinstance(adapted, HostFailure):
+        raise Failed(f"{host.name}: {adapted.reason}")
+    if adapted.how:
+        with terminal.progress("adapt", [host.name]) as finished:
+            finished(host.name, adapted.how, True)
+    cluster.reinspect()
+    state = cluster.stacks[host].state
+    if state.snapshot and (state.outdated or state.pending or state.needs_restart):
+        stop(cluster, [host])  # A package script has started the daemon too early, for example with the package's own file.
+
+
+def bring_up(cluster: Cluster, hosts: Collection[TargetHost]) -> None:
+    """Start the daemons and, once they are in the ring, the other services. Wait until all are ready."""
+    rollout, stacks = cluster.rollout, cluster.stacks
+    rollout.begun = True
+    rollout.step("start", operations.START, dict.fromkeys(hosts, Services([DAEMON])), lambda reply: reply.how)
+    cluster.wait("join", hosts, "is a member", lambda host: _not_joined(cluster, host, hosts), watched=stacks)
+    records = {host: record for host in hosts if (record := stacks[host].unfinished)}
+    # The administrator may have changed a node's standby state while it was down.
+    later = {host: attributes.noted(cluster, host, each) for host, each in records.items() if not stacks[host].pacemaker}
+    if changed := {host: record for host, record in later.items() if record != records[host]}:
+        store(cluster, changed)
+        records |= changed
+    services = {host: records[host].services if host in records else stacks[host].configured for host in hosts}
+    requests = {host: Services(names) for host, names in services.items() if names}
+    rollout.step("start", operations.START, requests, lambda reply: reply.how)
+    managers = [host for host in hosts if PACEMAKER in services[host]]
+    cluster.wait("online", managers, "is online in Pacemaker", lambda host: _offline(cluster, host), seconds=ONLINE_SECONDS)
+    cluster.wait("settle", managers, "Pacemaker is idle", lambda host: _transition(cluster, host), seconds=PACEMAKER_SECONDS)
+    for host in records.keys() & managers:
+        attributes.restore(cluster, host, records[host])
+    cluster.wait("ready", hosts, "is ready", lambda host: _not_ready(cluster, host, records.get(host)))
+
+
+def _not_joined(cluster: Cluster, host: TargetHost, starting: Collection[TargetHost]) -> str:
+    view = cluster.stacks[host].state.snapshot
+    if view is None:
+        return f"the daemon is {cluster.stacks[host].state.daemon}"
+    members = {node.id for node in view.nodes if node.member}
+    absent = sorted(each.name for each in {*cluster.ring(without=starting), *starting} if each.id not in members)
+    return f"not in a ring with {listed(absent)}" if absent else ""
+
+
+def _offline(cluster: Cluster, host: TargetHost) -> str:
+    if PACEMAKER not in cluster.stacks[host].services:
+        raise Failed(f"Pacemaker has exited on {host.name}; see its log there")
+    return "" if host in cluster.pacemakers else f"{host.name} is not online in Pacemaker"
+
+
+def _transition(cluster: Cluster, host: TargetHost) -> str:
+    return _offline(cluster, host) or ("" if cluster.pacemakers[host].idle else "Pacemaker is busy; see crm_mon -1")
+
+
+def _pacemaker_busy(cluster: Cluster, host: TargetHost) -> str:
+    """Return why no node should stop yet. Pacemaker can fence a node that stops while it is still joining."""
+    if PACEMAKER not in cluster.stacks[host].services:
+        return ""
+    if busy := _transition(cluster, host):
+        return busy
+    unclean = [node.name for node in cluster.pacemakers[host].nodes.values() if node.unclean]
+    if unclean and not cluster.rollout.force:
+        raise Failed(f"{listed(unclean)} is unclean in Pacemaker, which moves no resource until it is fenced")
+    return ""
+
+
+def _not_ready(cluster: Cluster, host: TargetHost, record: Record | None) -> str:
+    view = cluster.stacks[host].state.snapshot
+    if view is None:
+        return f"the daemon is {cluster.stacks[host].state.daemon}"
+    if record:
+        faults = [fault for fault in _faults(view) if fault not in record.faults]
+    else:  # A partition that lacks nodes may have to wait for them before the device votes.
+        faults = _faults(view, devices=[view.node] if view.quorate or not view.missing else [])
+    others = (cluster.stacks[each].state.snapshot for each in cluster.ring(without=[host]))
+    if not view.quorate and any(each and each.quorate for each in others):
+        faults.append("it has no quorum")
+    return "; ".join(faults[:3])
+
+
+def _faults(view: Snapshot, devices: Collection[int] | None = None) -> list[str]:
+    """Return a node's links to members that are down, and the members (among ``devices``) whose device does not vote."""
+    members = [node for node in view.nodes if node.member]
+    voters = [node for node in members if devices is None or node.id in devices]
+    return [
+        *(f"link {link.number} to {node.name} is down" for node in members for link in node.links if not link.connected),
+        *(f"the quorum device does not vote on {node.name}" for node in voters if node.device not in (None, VOTING)),
+    ]

@@ -1,0 +1,75 @@
+"""Queries and controls this host's services, under systemd or OpenRC."""
+
+from __future__ import annotations
+
+import re
+import shutil
+from collections.abc import Iterable
+from functools import cache
+
+from corosyncctl.change.service import SERVICE_SECONDS, run
+from corosyncctl.cluster.programs import output_of
+from corosyncctl.tool import Failed
+
+
+def _systemctl(*arguments: str) -> str:
+    return (output_of(["systemctl", *arguments], 20, check=False) or "").strip()
+
+
+@cache
+def _is_systemd() -> bool:
+    return bool(_systemctl("is-active", "corosync"))  # It prints nothing unless systemd is running.
+
+
+def is_running() -> bool:
+    """Return whether the host has a supported init system."""
+    return _is_systemd() or shutil.which("rc-service") is not None
+
+
+def is_active(service: str) -> bool:
+    """Return whether a service is running, starting or stopping."""
+    if _is_systemd():
+        return _systemctl("is-active", service) not in ("inactive", "failed", "unknown")
+    return bool(re.search(r"status: (started|starting|stopping)", run("rc-service", service, "status")[1]))
+
+
+def is_enabled(service: str) -> bool | None:
+    """Return whether a service starts at boot; None if that is not known."""
+    if _is_systemd():
+        return {"enabled": True, "disabled": False}.get(_systemctl("is-enabled", service))
+    status, output = run("rc-update", "show")
+    return None if status else service in (line.partition("|")[0].strip() for line in output.splitlines())
+
+
+def dependents(services: Iterable[str]) -> list[str]:
+    """Return the other services that systemd stops together with these."""
+    units = _systemctl("show", "--value", "--property=RequiredBy,BoundBy,ConsistsOf", *services).split() if _is_systemd() else []
+    return sorted({unit.removesuffix(".service") for unit in units if unit.endswith(".service")})
+
+
+def start(service: str, seconds: float) -> None:
+    """Start a service, and wait for the init system's result. Raises Failed."""
+    if _is_systemd():
+        _systemctl("reset-failed", service)  # Earlier failures must not count towards its start limit.
+    _control("start", service, seconds)
+
+
+def stop(service: str, seconds: float) -> None:
+    """Stop a service, and wait for the init system's result. Raises Failed."""
+    _control("stop", service, seconds)
+
+
+def enable(service: str, enabled: bool) -> None:
+    """Set whether a service starts at boot. Raises Failed."""
+    if _is_systemd():
+        _control("enable" if enabled else "disable", service, SERVICE_SECONDS)
+    elif (done := run("rc-update", "add" if enabled else "del", service))[0]:
+        raise Failed(f"rc-update failed for {service}: {' '.join(done[1].split())}")
+
+
+def _control(verb: str, service: str, seconds: float) -> None:
+    command = ("systemctl", verb, service) if _is_systemd() else ("rc-service", service, verb)
+    status, output = run(*command, seconds=seconds)
+    if status:
+        log = f"journalctl -u {service}" if _is_systemd() else "its log"
+        raise Failed(f"could not {verb} {service}; see {log}: {' '.join(output.split())[-300:]}")

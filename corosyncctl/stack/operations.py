@@ -1,0 +1,195 @@
+"""The agent's operations on a node's stack. ``stack.node`` and ``stack.pacemaker`` implement them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import Final
+
+from corosyncctl.change.operations import Done, Inspect
+from corosyncctl.change.protocol import Message, Operation
+from corosyncctl.change.state import State
+
+DAEMON: Final = "corosync"
+DEVICE: Final = "corosync-qdevice"
+DLM: Final = "dlm"
+PACEMAKER: Final = "pacemaker"
+"""The services' names in the init system."""
+PACEMAKER_SECONDS: Final = 1800.0
+"""How long Pacemaker may take to move resources. Its unit allows as long for a shutdown."""
+COMMAND_SECONDS: Final = 3600.0
+"""How long the command of ``restart --run`` may take on a node."""
+
+
+@dataclass(frozen=True)
+class PacemakerNode:
+    """A cluster node in Pacemaker's configuration."""
+
+    name: str
+    online: bool = False
+    unclean: bool = False
+    """Whether the node has failed, and has not been fenced."""
+    unmanaged_resources: int = 0
+    """The number of resources that are active on the node while it is in maintenance."""
+    permanent: Mapping[str, str] = field(default_factory=dict)
+    transient: Mapping[str, str] = field(default_factory=dict)
+    """The node attributes that are lost when Pacemaker stops there."""
+
+
+@dataclass(frozen=True)
+class Pacemaker:
+    """The cluster as one node's Pacemaker sees it."""
+
+    nodes: Mapping[int, PacemakerNode]
+    dc: str = ""
+    """The name of the designated controller; empty during an election."""
+    idle: bool = False
+    maintenance: bool = False
+    properties: Mapping[str, str] = field(default_factory=dict)
+    remote_nodes: Sequence[str] = ()
+    """The Pacemaker Remote and guest nodes that are online."""
+    manages_dlm: bool = False
+    remembered: Sequence[int] = ()
+    """The ids in the controller's cache or in the CIB's status, from which a removed node can be written back."""
+
+
+class Stage(Enum):
+    """How far a node's restart has come."""
+
+    STOPPING = "stopping"
+    STARTING = "starting"
+    DONE = "done"
+
+
+@dataclass(frozen=True)
+class Record:
+    """What a command found on a node before stopping it. The node stores it, so that a rerun can restore that state."""
+
+    purpose: str
+    """Identifies the command."""
+    stage: Stage
+    services: Sequence[str]
+    """The services to start after the daemon."""
+    enabled: bool | None
+    """Whether the daemon starts at boot, if that is known."""
+    faults: Sequence[str] = ()
+    """The links and devices that were already not working."""
+    permanent: Mapping[str, str] = field(default_factory=dict)
+    transient: Mapping[str, str] = field(default_factory=dict)
+    """The node's attributes in Pacemaker."""
+
+
+@dataclass(frozen=True)
+class Stack(Message):
+    """Everything that runs on a node."""
+
+    state: State
+    has_init: bool = True
+    """Whether systemd or OpenRC is running."""
+    services: Sequence[str] = ()
+    """The active services that stop with the daemon, except for sbd."""
+    configured: Sequence[str] = ()
+    """The services that ``start`` starts after the daemon."""
+    enabled: bool | None = None
+    pacemaker: Pacemaker | None = None
+    """None unless Pacemaker is responding."""
+    lockspaces: Sequence[str] = ()
+    """The DLM lockspaces in use."""
+    sbd: bool = False
+    pmxcfs: bool = False
+    proxmox_ha: bool = False
+    """Whether Proxmox VE's HA manager has armed the watchdog."""
+    record: Record | None = None
+    record_seconds: float = 0
+    """The age of the record."""
+
+    @property
+    def unfinished(self) -> Record | None:
+        """The record of a command that has begun to stop this node, and has not brought it back."""
+        return self.record if self.record and self.record.stage is not Stage.DONE else None
+
+
+INSPECT: Final = Operation("stack-inspect", Inspect, Stack, needs_lock=False, seconds=120)
+TEST: Final = Operation("stack-test", Message, Done, needs_lock=False)
+"""Has the installed daemon check the host's configuration."""
+
+
+@dataclass(frozen=True)
+class Store(Message):
+    """The record to store; None deletes it."""
+
+    record: Record | None = None
+
+
+STORE: Final = Operation("stack-store", Store, Message)
+
+
+@dataclass(frozen=True)
+class Services(Message):
+    """Services to stop or start, in this order."""
+
+    names: Sequence[str]
+
+
+STOP: Final = Operation("stack-stop", Services, Done, seconds=PACEMAKER_SECONDS + 300)
+START: Final = Operation("stack-start", Services, Done, seconds=900)
+
+
+@dataclass(frozen=True)
+class Command(Message):
+    """A shell command."""
+
+    command: str
+
+
+@dataclass(frozen=True)
+class Ran(Message):
+    """A command's exit status and its last lines of output."""
+
+    status: int
+    output: Sequence[str]
+
+
+RUN: Final = Operation("stack-run", Command, Ran, seconds=COMMAND_SECONDS + 60)
+
+
+@dataclass(frozen=True)
+class Adapt(Message):
+    """Adapts the host to the daemon that is now installed: converts YAML for Corosync, and restores the start at boot."""
+
+    enabled: bool | None
+
+
+ADAPT: Final = Operation("stack-adapt", Adapt, Done)
+
+
+@dataclass(frozen=True)
+class Attribute:
+    """A cluster property or, with ``node``, a node attribute. The value None deletes it."""
+
+    name: str
+    value: str | None
+    node: str = ""
+    transient: bool = False
+
+
+@dataclass(frozen=True)
+class Attributes(Message):
+    """Attributes to write, in this order."""
+
+    attributes: Sequence[Attribute]
+
+
+SET_ATTRIBUTES: Final = Operation("pacemaker-set", Attributes, Message)
+
+
+@dataclass(frozen=True)
+class Forget(Message):
+    """A node to remove from Pacemaker, or from the CIB file if Pacemaker is stopped."""
+
+    node: int
+    cluster: str
+
+
+FORGET: Final = Operation("pacemaker-forget", Forget, Done)

@@ -1,0 +1,69 @@
+"""Removes a node from Pacemaker, which would otherwise wait to fence it at its next start, and block every resource."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+from corosyncctl.change.edits import TOTEM
+from corosyncctl.change.rollout import Rollout
+from corosyncctl.ssh import TargetHost
+from corosyncctl.stack import operations
+from corosyncctl.stack.cluster import QUICK, Cluster
+from corosyncctl.tool import Failed
+
+
+class Removal:
+    """The removal of one node from the Pacemaker cluster on the other hosts, if they have one. Each method raises Failed."""
+
+    def __init__(self, rollout: Rollout, hosts: Collection[TargetHost], leaver: TargetHost) -> None:
+        """Inspect Pacemaker on the ``hosts`` that stay."""
+        self._leaver = leaver
+        self._request = operations.Forget(leaver.id, rollout.local.file().get(TOTEM, "cluster_name") or "")
+        self._cluster = None
+        if any(rollout.states[host].has_pacemaker for host in hosts):
+            rollout.agents.use_own_copy()
+            self._cluster = Cluster(rollout, hosts)
+
+    def require_stopped(self, *, assumed_down: bool) -> None:
+        """Refuse while Pacemaker may be running resources on the node. Removing it would count as fencing it."""
+        for view in self._cluster.pacemakers.values() if self._cluster else ():
+            node, name = view.nodes.get(self._leaver.id), self._leaver.name
+            if node and node.online:
+                raise Failed(f"Pacemaker is running on {name}; move its resources away first: corosyncctl stop {name}")
+            if node and node.unclean and not assumed_down:
+                raise Failed(f"{name} is unclean in Pacemaker, and may still run resources; fence it, or see --assume-down")
+
+    def finish(self) -> None:
+        """Remove the node, which is no longer in the nodelist, and verify that on every host."""
+        cluster = self._cluster
+        if cluster is None:
+            return
+        if cluster.rollout.dry_run:
+            print("The node would then be removed from Pacemaker.")
+            return
+        cluster.rollout.begun = True
+        cluster.reinspect()
+        if running := [host for host, stack in cluster.stacks.items() if stack.pacemaker]:
+            self._remove_online(cluster, running)  # The stopped nodes adopt the newer CIB when they start.
+        else:
+            requests = dict.fromkeys(cluster.stacks, self._request)
+            cluster.rollout.step("pacemaker", operations.FORGET, requests, lambda reply: reply.how)
+
+    def _remove_online(self, cluster: Cluster, running: Collection[TargetHost]) -> None:
+        """Repeat the removal until no node knows the leaver twice in a row: a controller that still does writes it back."""
+        clean_before = False
+
+        def look(waiting: Collection[TargetHost]) -> Mapping[TargetHost, str]:
+            nonlocal clean_before
+            failures = cluster.refresh(running, QUICK)
+            holders = [host for host in running if host in failures or self._is_known(cluster, host)]
+            problem = "" if clean_before and not holders else f"Pacemaker still lists {self._leaver.name}; see crm_node --list"
+            clean_before = not holders
+            cluster.rollout.agents.ask(operations.FORGET, dict.fromkeys(holders[:1], self._request))
+            return dict.fromkeys(waiting, problem)
+
+        cluster.rollout.poll("pacemaker", running, f"no longer knows {self._leaver.name}", look)
+
+    def _is_known(self, cluster: Cluster, host: TargetHost) -> bool:
+        view = cluster.stacks[host].pacemaker
+        return view is None or not view.nodes or self._leaver.id in (*view.nodes, *view.remembered)
