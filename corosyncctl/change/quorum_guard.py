@@ -108,6 +108,15 @@ class _Node:
     new: list[Electorate] = field(init=False)
 
 
+class _Split(NamedTuple):
+    """Two configurations, and the disjoint sets of nodes that are quorate under them."""
+
+    first: Electorate
+    second: Electorate
+    first_nodes: list[int]
+    second_nodes: list[int]
+
+
 class _Guard:
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
@@ -235,22 +244,38 @@ class _Guard:
         if all(node.in_force == node.reloaded and node.file == node.new_file for node in nodes):
             return
         # A configuration that is in force everywhere has already been checked. Copying it over stale files is safe.
-        new = _distinct(each for node in nodes for each in node.new if [each] != self._in_force)
-        if any(each.rules.two_node for each in new) and not (self._plan.two_node or any(e.rules.two_node for e in self._old)):
+        new = _distinct(electorate for node in nodes for electorate in node.new if [electorate] != self._in_force)
+        self._require_consent_to_two_node(new)
+        if split := self._search(new):
+            raise Failed(self._describe(split))
+
+    def _require_consent_to_two_node(self, new: Iterable[Electorate]) -> None:
+        was_on = any(electorate.rules.two_node for electorate in self._old)
+        if any(electorate.rules.two_node for electorate in new) and not (was_on or self._plan.two_node):
             raise Failed("the change would turn two_node on, with which both nodes can be quorate at once; add --two-node")
+
+    def _candidate_pairs(self, new: Sequence[Electorate]) -> list[tuple[Electorate, Electorate]]:
+        """Return the configurations that two partitions could have: any one, and a ``new`` one."""
         # Skip old configurations that already allow a split, as two_node does, or every change would be refused.
-        old = [each for each in self._old if each not in new and not splits_by_itself(each)]
-        agreed = {each: each.without_two_node() for each in new if len(each.nodes) <= 2}
+        old = [electorate for electorate in self._old if electorate not in new and not splits_by_itself(electorate)]
+        return [(_as_agreed(first, new), _as_agreed(second, new)) for second in new for first in (*new, *old)]
+
+    def _search(self, new: Sequence[Electorate]) -> _Split | None:
+        """Return the first split that is possible in any phase of the change, or None."""
+        pairs = self._candidate_pairs(new)
         for holdings, device in self._phases():
-            held = {node: [agreed.get(each, each) for each in holdings[node]] for node in holdings}
-            for second in (agreed.get(each, each) for each in new):
-                for first in (agreed.get(each, each) for each in (*new, *old)):
-                    if split := find_split(first, second, held, device=device):
-                        absent = [node for side in split for node in side if node not in self._nodes]
-                        raise Failed(
-                            f"the change could split the cluster into two partitions with quorum, ({self._named(split[0])}) and "
-                            f"({self._named(split[1])}); {_against_split(first, second)}{self._override(absent)}"
-                        )
+            agreed = {node: [_as_agreed(electorate, new) for electorate in held] for node, held in holdings.items()}
+            for first, second in pairs:
+                if sides := find_split(first, second, agreed, device=device):
+                    return _Split(first, second, *sides)
+        return None
+
+    def _describe(self, split: _Split) -> str:
+        absent = [node for node in (*split.first_nodes, *split.second_nodes) if node not in self._nodes]
+        return (
+            f"the change could split the cluster into two partitions with quorum, ({self._named(split.first_nodes)}) and "
+            f"({self._named(split.second_nodes)}); {_against_split(split.first, split.second)}{self._override(absent)}"
+        )
 
     def require_recovery(self) -> None:
         """Refuse a configuration that keeps quorum now but could never regain it, unless the current one has the same flaw."""
@@ -281,6 +306,11 @@ class _Guard:
         if self._in_force:  # A stopped cluster may be changed in any way.
             device = not self._plan.device_stopped and any(each.device_votes for each in self._in_force)
             yield absent | {id: node.old + node.new for id, node in self._nodes.items() if not node.joining}, device
+
+
+def _as_agreed(electorate: Electorate, new: Collection[Electorate]) -> Electorate:
+    """Drop two_node from a ``new`` configuration of two nodes, since the administrator has accepted the split that it allows."""
+    return electorate.without_two_node() if len(electorate.nodes) <= 2 and electorate in new else electorate
 
 
 def _against_split(first: Electorate, second: Electorate) -> str:
