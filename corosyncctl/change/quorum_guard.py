@@ -174,20 +174,24 @@ class _Guard:
                     raise Failed(f"the cluster has no quorum; see corosyncctl explain quorum{self._override(missing)}")
 
     def partitions(self) -> list[Partition]:
-        """Return each quorate partition once."""
-        return list({each.votes.members: each for each in self._partitions.values() if each.quorate}.values())
+        """Return each distinct view of a quorate partition. Its members can differ in their options and the device's vote."""
+        views = {
+            (each.votes.members, each.votes.rules, each.needed, each.votes.us.expected_votes, each.votes.us.flags): each
+            for each in self._partitions.values()
+            if each.quorate
+        }
+        return list(views.values())
 
     def keep_quorum(self, partition: Partition) -> bool:
         """Simulate the steps on a partition. Return whether it needs two_node while the leaving node stops."""
         leaver, bridged = self._plan.leaver, False
         if leaver in partition.votes.members:
             assert leaver is not None
-            remaining = partition.without([leaver], cleanly=True)
-            if bridged := remaining.interrupted and self._may_bridge(partition, leaver):
+            if bridged := partition.without([leaver], cleanly=True).interrupted and self._may_bridge(partition, leaver):
                 own = next(each for each in self._plan.participants if each.id == partition.votes.own_id)
-                remaining = partition.reloaded({own.id: {**own.in_force, TWO_NODE: uint8(1)}}).without([leaver], cleanly=True)
-            self._refuse_loss(remaining, f" when {self._named([leaver])} stops")
-            partition = remaining
+                partition = partition.reloaded({own.id: {**own.in_force, TWO_NODE: uint8(1)}})
+            self._refuse_loss(partition.without([leaver], cleanly=True), f" when {self._named([leaver])} stops")
+            partition = partition.own_view_without([leaver], cleanly=True)
         if self._plan.device_stopped:
             partition = partition.without_device()
             self._refuse_loss(partition, " when the quorum device stops")
@@ -228,15 +232,24 @@ class _Guard:
                 f"the cluster would lose quorum for a moment{when or ' during the reload'}; "
                 "change the votes in smaller steps, or while the cluster is stopped"
             )
-        planned = weights(next(each.planned for each in self._plan.participants if each.id == partition.votes.own_id))
+        numbers = f"{counted(partition.total, 'vote')} present, {partition.needed} needed"
+        raise LosesQuorum(f"the cluster would lose quorum{when}: {numbers}{self._advice(partition)}")
+
+    def _advice(self, partition: Partition) -> str:
+        """Return why the member with this view lacks votes, or what would restore them, as a further clause."""
+        loser = partition.votes.own_id
+        has_device = any(electorate.device_votes for electorate in self._in_force) and not self._plan.device_stopped
+        if has_device and partition.lacks_device_vote:
+            return f"; the quorum device does not vote on {self._named([loser])}, so check corosync-qdevice there first"
+        files = {each.id: each.planned for each in self._plan.participants}
+        planned = weights(files.get(loser) or next(iter(files.values())))  # The member may have been skipped.
         down = [node for node in planned if node not in partition.votes.members and node in self._in_force[0].votes]
         advice = f"; bring back or remove {self._named(down)} first" if down else ""
         if cut_off := [node for node in down if node in self._partitions]:
             advice = f"; restore the connection between {self._named(cut_off)} and the quorate partition first"
         if not down and partition.votes.rules.expected_votes_tracking:
             advice = "; with expected_votes_tracking or allow_downscale, a reload does not lower the expected votes"
-        numbers = f"{counted(partition.total, 'vote')} present, {partition.needed} needed"
-        raise LosesQuorum(f"the cluster would lose quorum{when}: {numbers}{advice}")
+        return advice
 
     def prevent_split(self) -> None:
         """Refuse the change if two partitions could both be quorate while the old and new configurations coexist."""

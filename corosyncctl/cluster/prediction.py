@@ -11,12 +11,12 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final, cast
 
-from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.cluster.snapshot import VOTING, ObservedNode, Snapshot
 from corosyncd.engines.engine import Host, MulticastClass
 from corosyncd.engines.votequorum import configuration, wire
 from corosyncd.engines.votequorum.configuration import Conflict, Settings, StaticKeys
 from corosyncd.engines.votequorum.vote_count import QuorumNotifier, VoteCount
-from corosyncd.engines.votequorum.votes import NodeFlag, NodeState, NodeVotes, TieBreaker, Votes, calculate
+from corosyncd.engines.votequorum.votes import NodeFlag, NodeState, NodeVotes, TieBreaker, Votes, calculate, decide
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, EXPECTED_VOTES_TRACKING_KEYS
 from corosyncd.icmap.values import Value, integer_of, text, text_of, uint32
 from libcmap import Cmap
@@ -86,7 +86,11 @@ class _Recorder(VoteCount):
 
 @dataclass(frozen=True, slots=True)
 class Partition:
-    """One member's view of a ring's votes. A quorum device that votes for the ring is assumed to keep doing so."""
+    """A ring's votes in the view of one member, ``votes.own_id``.
+
+    Members can disagree on quorum, because each counts the quorum device only if its own client has the vote. A device that votes
+    on a member is assumed to keep doing so.
+    """
 
     votes: Votes
     settings: Settings
@@ -95,14 +99,15 @@ class Partition:
 
     @classmethod
     def of(cls, view: Snapshot, keys: Keys) -> Partition:
-        """Rebuild the state of a node that runs votequorum. Without its ``keys``, the lowest node id breaks a tie."""
+        """Rebuild the state of a node that runs votequorum. Without its ``keys``, the lowest node id breaks a tie.
+
+        The other members are assumed to have this node's options and expected votes, which only their own snapshots can confirm.
+        """
         assert view.votes is not None
         settings = _settings_in_force(view, keys)
         flags = NodeFlag.QUORATE if view.quorate else NodeFlag.WAITING if settings.rules.wait_for_all else 0
-        flags |= NodeFlag.DEVICE_REGISTERED if view.votes.device is not None else 0
-        flags |= NodeFlag.DEVICE_CASTS_VOTE if view.votes.device_votes else 0
         nodes = {
-            node.id: NodeVotes(node.id, node.votes or 0, view.votes.expected, flags, NodeState.MEMBER)
+            node.id: NodeVotes(node.id, node.votes or 0, view.votes.expected, flags | _device_flags(view, node), NodeState.MEMBER)
             for node in view.nodes
             if node.member or node.id == view.node
         }
@@ -119,7 +124,7 @@ class Partition:
             lowest_id=integer_of(keys.get(f"{_RUNTIME}lowest_node_id"), min(nodes)),
             highest_id=integer_of(keys.get(f"{_RUNTIME}highest_node_id"), max(nodes)),
         )
-        return cls(votes, settings)
+        return cls(_with_own_decisions(votes), settings)
 
     @property
     def quorate(self) -> bool:
@@ -136,14 +141,37 @@ class Partition:
         """The votes needed for quorum."""
         return self.votes.quorum
 
+    @property
+    def lacks_device_vote(self) -> bool:
+        """Whether the cluster has a quorum device that does not vote on this member."""
+        return self.settings.device_configured and not self.votes.us.has(NodeFlag.DEVICE_CASTS_VOTE)
+
+    def seen_by(self, member: int) -> Partition:
+        """Return a member's view of the same state."""
+        return replace(self, votes=replace(self.votes, own_id=member))
+
     def without(self, gone: Collection[int], *, cleanly: bool = False) -> Partition:
-        """Return the state after these nodes fail simultaneously, or shut down ``cleanly``."""
+        """Return the view of the worst-off survivor after these nodes fail simultaneously, or shut down ``cleanly``.
+
+        Among equals, that is this member. If no member is gone, the result is this view.
+        """
+        staying = [node for node in self.votes.members if node not in gone]
+        if len(staying) in (0, len(self.votes.members)):
+            return self.own_view_without(gone)
+        kinds: dict[int, int] = {}
+        for node in sorted(staying, key=lambda node: node != self.votes.own_id):
+            kinds.setdefault(self.votes.nodes[node].flags, node)
+        views = [self.seen_by(node).own_view_without(gone, cleanly=cleanly) for node in kinds.values()]
+        return min(views, key=lambda view: (view.quorate, not view.interrupted, view.total - view.needed))
+
+    def own_view_without(self, gone: Collection[int], *, cleanly: bool = False) -> Partition:
+        """Like ``without``, but return the view of this member, which must stay unless all are gone."""
         staying = tuple(node for node in self.votes.members if node not in gone)
         if staying == self.votes.members:
             return self
         if not staying:
             return Partition(replace(self.votes, members=()).with_flag(NodeFlag.QUORATE, False), self.settings, True)
-        count = self._count(self.votes.own_id if self.votes.own_id in staying else staying[0])
+        count = self._count(self.votes.own_id)
         for node in self.votes.voters:
             if cleanly and self.votes.rules.allow_downscale and node.node_id in gone:
                 leaving = wire.NodeInfo(node.node_id, node.votes, node.expected_votes, node.flags | NodeFlag.LEAVING)
@@ -153,9 +181,9 @@ class Partition:
         return Partition(count.votes, self.settings, self.interrupted or count.lost or not count.votes.quorate)
 
     def without_device(self) -> Partition:
-        """Return the state once the quorum device has stopped voting."""
-        count = self._count(self.votes.own_id)
-        count.set_own_flags(0, NodeFlag.DEVICE_CASTS_VOTE)
+        """Return the state once the quorum device has stopped voting on every member."""
+        silent = (replace(node, flags=node.flags & ~NodeFlag.DEVICE_CASTS_VOTE) for node in self.votes.voters)
+        count = _Recorder(self.votes.with_nodes(*silent), self.settings)
         count.recalculate()
         return Partition(count.votes, self.settings, self.interrupted or not count.votes.quorate)
 
@@ -163,6 +191,7 @@ class Partition:
         """Return the state after each member in ``files``, including this node, has reloaded its keys. Raises Conflict.
 
         Members finish reloading in any order, so the result is ``interrupted`` if quorum is lost in any of the worst-case orders.
+        It is this node's view, unless only other members end up without quorum.
         """
         before = self.votes.nodes
         read: list[tuple[Keys, Settings, dict[int, int]]] = []
@@ -177,10 +206,12 @@ class Partition:
             count.apply(*applied[node])
             sent[node] = count.sent
         losers_first = sorted(files, key=lambda node: applied[node][0].votes - before[node].votes)
-        kinds = {(before[node].votes, applied[node][0]): node for node in files}
+        kinds = {(before[node].votes, before[node].flags, applied[node][0]): node for node in files}
+        # A member that is already inquorate has nothing to lose.
+        observers = {self.votes.own_id, *(node for node in kinds.values() if before[node].has(NodeFlag.QUORATE))}
         interrupted = self.interrupted
         results: dict[int, _Recorder] = {}
-        for observer in {self.votes.own_id, *kinds.values()}:
+        for observer in observers:
             others = [node for node in losers_first if node != observer]
             for order in {(observer, *others), (*others, observer), (observer, *others[::-1]), (*others[::-1], observer)}:
                 count = self._count(observer)
@@ -191,8 +222,8 @@ class Partition:
                 interrupted |= count.lost
                 if observer not in results or count.votes.quorum > results[observer].votes.quorum:
                     results[observer] = count
-        own = results[self.votes.own_id]
-        return Partition(own.votes, own.settings, interrupted)
+        worst = min(results.values(), key=lambda count: (count.votes.quorate, count.votes.own_id != self.votes.own_id))
+        return Partition(worst.votes, worst.settings, interrupted)
 
     def settings_after(self, keys: Keys) -> Settings:
         """Return this node's settings after a reload, which leaves some options as they are. Raises Conflict."""
@@ -204,6 +235,26 @@ class Partition:
 
     def _count(self, node: int) -> _Recorder:
         return _Recorder(replace(self.votes, own_id=node), self.settings)
+
+
+def _device_flags(view: Snapshot, node: ObservedNode) -> int:
+    """Return a member's device flags. If the snapshot has no member's device state, they are this node's."""
+    assert view.votes is not None
+    if node.id == view.node or not any(each.device for each in view.nodes):
+        registered, voting = view.votes.device is not None, view.votes.device_votes > 0
+    else:
+        registered, voting = node.device not in (None, "not registered"), node.device == VOTING
+    return (NodeFlag.DEVICE_REGISTERED if registered else 0) | (NodeFlag.DEVICE_CASTS_VOTE if voting else 0)
+
+
+def _with_own_decisions(votes: Votes) -> Votes:
+    """Give each member that differs from this node in the device's vote the quorum state that follows from its own count."""
+    for node in votes.voters:
+        if node.has(NodeFlag.DEVICE_CASTS_VOTE) != votes.us.has(NodeFlag.DEVICE_CASTS_VOTE):
+            # A snapshot does not show whether another member waits for all. Assuming that it does not protects its quorum.
+            theirs = replace(votes, own_id=node.node_id).with_flag(NodeFlag.WAITING, False)
+            votes = votes.with_nodes(decide(theirs, calculate(theirs, allow_decrease=False).total).us)
+    return votes
 
 
 def _settings_in_force(view: Snapshot, keys: Keys) -> Settings:

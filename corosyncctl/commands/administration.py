@@ -11,7 +11,7 @@ from typing import Final
 from coroipc.errors import Busy, LibraryError, TryAgain
 from corosyncctl.cluster.reload import reload_cluster, table
 from corosyncctl.cluster.snapshot import Snapshot, take
-from corosyncctl.commands.quorum import count, partition_of
+from corosyncctl.commands.quorum import device_problem, partition_of
 from corosyncctl.tool import Failed, counted, printable
 from libcfg import Cfg, ShutdownFlag
 
@@ -69,7 +69,7 @@ def leave(options: argparse.Namespace) -> int:
         print(f"Refused: {objection}", file=sys.stderr)
         return REFUSED
     if options.check:
-        print(f"This node may leave: {'the others stay' if snapshot.quorate else 'this partition is not'} quorate.")
+        print(f"This node may leave: {'the others stay' if _others_quorate(snapshot) else 'this partition is not'} quorate.")
         return 0
     with Cfg() as cfg:
         try:
@@ -81,23 +81,34 @@ def leave(options: argparse.Namespace) -> int:
     return 0
 
 
+def _others_quorate(snapshot: Snapshot) -> bool:
+    """Return whether another member has quorum in its own view. Without another member, return this node's state."""
+    others = [node.id for node in snapshot.nodes if node.member and node.id != snapshot.node]
+    if snapshot.votes is None or not others:
+        return snapshot.quorate
+    partition = partition_of(snapshot)
+    return any(partition.seen_by(node).quorate for node in others)
+
+
 def cost(snapshot: Snapshot, leaver: int) -> str | None:
-    """Return why a node should not leave, or None if the remaining nodes keep quorum or already lack it."""
-    others = [node for node in snapshot.nodes if node.member and node.id != leaver]
-    if snapshot.votes is None or not snapshot.quorate or not others:
+    """Return why a node should not leave, or None if every remaining node keeps quorum in its own view, or none has it now."""
+    others = [node.id for node in snapshot.nodes if node.member and node.id != leaver]
+    if snapshot.votes is None or not others:
         return None
-    without = count(
-        partition_of(snapshot), [node for node in snapshot.nodes if node.id == leaver], cleanly=leaver == snapshot.node
-    )
-    if without["quorate"]:
+    partition = partition_of(snapshot)
+    left = partition.without([leaver], cleanly=leaver == snapshot.node)
+    if left.quorate or not any(partition.seen_by(node).quorate for node in others):
         return None
-    absent = [node.name for node in snapshot.nodes if not node.member]
-    left = f"{counted(without['votes'], 'vote')} {'is' if without['votes'] == 1 else 'are'} left"
-    who = "this node" if leaver == snapshot.node else without["without"][0]
-    return (
-        f"without {who} {left}, {without['needed']} are needed; the others would stop their services.\n"
-        f"{f'Bring {absent[0]} back first, or do' if absent else 'Do'} it anyway with --force."
-    )
+    who = "this node" if leaver == snapshot.node else snapshot.name(leaver)
+    numbers = f"without {who} {counted(left.total, 'vote')} {'is' if left.total == 1 else 'are'} left, {left.needed} are needed"
+    survivor = next(node for node in snapshot.nodes if node.id == left.votes.own_id)
+    if silent := device_problem([survivor]):
+        return (
+            f"{numbers}; the {silent}, which would stop its services.\n"
+            f"Check corosync-qdevice on {survivor.name} first, or do it anyway with --force."
+        )
+    advice = f"Bring {snapshot.missing[0].name} back first, or do" if snapshot.missing else "Do"
+    return f"{numbers}; the others would stop their services.\n{advice} it anyway with --force."
 
 
 def add_expel(parser: argparse.ArgumentParser) -> None:
@@ -140,6 +151,7 @@ def add_wait(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``wait``."""
     parser.add_argument("--quorate", action="store_true", help="until this partition is quorate")
     parser.add_argument("--members", nargs="+", default=[], metavar="NODE", help="until these nodes are members; all: every node")
+    parser.add_argument("--device", action="store_true", help="until the quorum device, if there is one, votes on every member")
     parser.add_argument(
         "--timeout", type=float, default=60.0, metavar="SECONDS", help="exit with status 1 after this many seconds (default: 60)"
     )
@@ -151,10 +163,13 @@ def wait(options: argparse.Namespace) -> int:
     deadline = time.monotonic() + options.timeout
     while True:
         try:
-            missing = _missing(take(), options)
+            snapshot = take()
+            missing = _missing(snapshot, options)
         except (LibraryError, TryAgain):
             missing = "no daemon is responding on this host"
         if missing is None:
+            if options.members and (silent := device_problem(snapshot.nodes)):
+                print(f"Warning: the {silent}. Add --device to wait for its vote.", file=sys.stderr)
             return 0
         if time.monotonic() > deadline:
             raise Failed(f"after {options.timeout:g} s {missing}")
@@ -166,4 +181,7 @@ def _missing(snapshot: Snapshot, options: argparse.Namespace) -> str | None:
         return "there is no quorum"
     wanted = snapshot.nodes if options.members == ["all"] else snapshot.named(options.members)
     absent = [node.name for node in wanted if not node.member]
-    return f"{' and '.join(absent)} {'is' if len(absent) == 1 else 'are'} missing" if absent else None
+    if absent:
+        return f"{' and '.join(absent)} {'is' if len(absent) == 1 else 'are'} missing"
+    silent = device_problem(snapshot.nodes)
+    return f"the {silent}" if options.device and silent else None

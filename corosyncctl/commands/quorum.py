@@ -5,15 +5,16 @@ from __future__ import annotations
 import argparse
 import json
 import time
+from collections.abc import Iterable
 from typing import Any, Final
 
 from coroipc.errors import InvalidParameter
 from corosyncctl.cluster.prediction import Partition, keys_from, voting_values
-from corosyncctl.cluster.snapshot import ANSWER_SECONDS, ObservedNode, Snapshot, take, time_limit
+from corosyncctl.cluster.snapshot import ANSWER_SECONDS, VOTING, ObservedNode, Snapshot, take, time_limit
 from corosyncctl.commands.status import show_findings
 from corosyncctl.diagnose import observe
 from corosyncctl.diagnose.diagnosis import diagnose
-from corosyncctl.tool import Failed, counted
+from corosyncctl.tool import Failed, counted, listed
 from libcmap import Cmap
 from libvotequorum import Votequorum
 
@@ -87,7 +88,7 @@ def partition_of(snapshot: Snapshot) -> Partition:
 
 
 def count(partition: Partition, without: list[ObservedNode], *, cleanly: bool = False) -> dict[str, Any]:
-    """Predict the vote count and the quorum state without these members."""
+    """Predict the vote count and the quorum state of the worst-off survivor, without these members."""
     lost = {node.id: node.name for node in without if node.member}
     left = partition.without(lost, cleanly=cleanly)
     return {
@@ -97,6 +98,12 @@ def count(partition: Partition, without: list[ObservedNode], *, cleanly: bool = 
         "quorate": left.quorate,
         "survives_next_loss": left.quorate and all(left.without([node]).quorate for node in left.votes.members),
     }
+
+
+def device_problem(nodes: Iterable[ObservedNode]) -> str:
+    """Describe on which of these nodes the quorum device does not vote, without the leading article; empty if on none."""
+    states = [f"{node.device} on {node.name}" for node in nodes if node.device not in (None, VOTING)]
+    return f"quorum device is {listed(states)}" if states else ""
 
 
 def show(snapshot: Snapshot, cases: list[dict[str, Any]]) -> None:
@@ -111,6 +118,8 @@ def show(snapshot: Snapshot, cases: list[dict[str, Any]]) -> None:
         print(f"{title:{max(map(len, titles))}}  {numbers}   {result}")
     if votes.device is not None:
         print(f"The quorum device {votes.device} adds {votes.device_votes} and may decide otherwise after a loss.")
+    if silent := device_problem(snapshot.nodes):
+        print(f"The {silent}; a node counts only its own device's vote.")
     for feature in votes.features:
         if feature in ESTIMATES and len(cases) > 1:
             print(f"This is an estimate: {ESTIMATES[feature]}.")

@@ -10,7 +10,7 @@ import pytest
 from corosyncctl.change.quorum_guard import Participant, Plan, check
 from corosyncctl.change.split_brain import Electorate, find_split
 from corosyncctl.cluster.prediction import Partition, weights
-from corosyncctl.cluster.snapshot import ObservedNode, Snapshot, Votes, _votes
+from corosyncctl.cluster.snapshot import ObservedNode, Snapshot, Votes, _device, _votes
 from corosyncctl.tool import Failed
 from corosyncd.engines.votequorum import wire
 from corosyncd.engines.votequorum.configuration import StaticKeys, read
@@ -280,3 +280,46 @@ def test_a_large_cluster_is_judged_in_seconds():
     started = time.process_time()
     assert judge(keys(48, votes), keys(47, votes), leaver=48) == ""
     assert time.process_time() - started < 5
+
+
+def with_device(count, voting, options=FFSPLIT):
+    """Return running engines, of which only those in ``voting`` have the device's vote."""
+    cluster = QuorumCluster(range(1, count + 1), keys(count, **options))
+    for node in voting:
+        register(cluster, node=node)
+        poll(cluster, node=node)
+    return cluster
+
+
+def device_view(cluster, node):
+    view = view_of(cluster, node)
+    nodes = tuple(each._replace(device=_device(cluster.info(each.id), True) if each.member else None) for each in view.nodes)
+    return view._replace(nodes=nodes)
+
+
+@pytest.mark.parametrize("asked", [1, 2, 4])
+@pytest.mark.parametrize("voting", [(), (1,), (2,), (1, 2), (1, 3, 4), (1, 2, 3, 4)], ids=str)
+def test_any_node_predicts_the_worst_off_survivor(asked, voting):
+    cluster = with_device(4, voting)
+    left = Partition.of(device_view(cluster, asked), keys(4, **FFSPLIT)).without([3, 4], cleanly=True)
+    losers = {1, 2} - set(voting)
+    assert (left.interrupted, left.total, left.needed) == (bool(losers), 2 if losers else 3, 3)
+    assert left.votes.own_id in (losers or {1, 2})
+
+
+@pytest.mark.parametrize(("voting", "refused"), [((1, 2, 3), False), ((1, 3), True), ((2, 3), True)])
+def test_a_change_needs_quorum_in_every_member_s_view(voting, refused):
+    cluster = with_device(3, voting, LMS)
+    old, new = keys(3, **LMS), keys(2, **LMS)
+    participants = [Participant(node, device_view(cluster, node), old, old, new) for node in (1, 2)]
+    reason = f"when node 3 stops: 2 votes present, 3 needed; the quorum device does not vote on node {1 + (1 in voting)}"
+    with pytest.raises(Failed, match=reason) if refused else nullcontext():
+        check(Plan(participants, {}, leaver=3))
+
+
+def test_a_member_that_needs_more_votes_than_the_others_is_protected():
+    cluster = QuorumCluster([1, 2, 3], keys(3))
+    views = {node: view_of(cluster, node) for node in (1, 2)}
+    views[1] = views[1]._replace(votes=views[1].votes._replace(expected=4, needed=3))
+    with pytest.raises(Failed, match="when node 3 stops: 2 votes present, 3 needed"):
+        check(Plan([Participant(node, view, keys(3), keys(3), keys(2)) for node, view in views.items()], {}, leaver=3))
