@@ -10,10 +10,12 @@ from typing import Final
 
 from coroipc.errors import Busy, LibraryError, TryAgain
 from corosyncctl.cluster.reload import reload_cluster, table
-from corosyncctl.cluster.snapshot import Snapshot, take
+from corosyncctl.cluster.shutdown import shut_down
+from corosyncctl.cluster.snapshot import ObservedNode, Snapshot, take
+from corosyncctl.cluster.units import restarting_dependents
 from corosyncctl.commands.quorum import device_problem, partition_of
-from corosyncctl.tool import Failed, counted, printable
-from libcfg import Cfg, ShutdownFlag
+from corosyncctl.tool import Failed, counted, listed, printable
+from libcfg import Cfg
 
 REFUSED: Final = 1
 POLL_SECONDS: Final = 0.2
@@ -62,7 +64,7 @@ def add_leave(parser: argparse.ArgumentParser) -> None:
 
 
 def leave(options: argparse.Namespace) -> int:
-    """Stop the local daemon. Return 1 if the other nodes would lose quorum or a client vetoes the shutdown."""
+    """Stop the local daemon, through systemd if that runs it. Return 1 if another node would lose quorum or a client objects."""
     snapshot = take()
     objection = None if options.force else cost(snapshot, snapshot.node)
     if objection is not None:
@@ -71,13 +73,14 @@ def leave(options: argparse.Namespace) -> int:
     if options.check:
         print(f"This node may leave: {'the others stay' if _others_quorate(snapshot) else 'this partition is not'} quorate.")
         return 0
-    with Cfg() as cfg:
-        try:
-            cfg.try_shutdown(ShutdownFlag.REGARDLESS if options.force else ShutdownFlag.REQUEST)
-        except Busy:
-            print("Refused: a client on this node objects, for example Pacemaker. Stop it first.", file=sys.stderr)
-            return REFUSED
+    try:
+        warnings = shut_down(force=options.force)
+    except Busy:
+        print("Refused: a client on this node objects, for example Pacemaker. Stop it first.", file=sys.stderr)
+        return REFUSED
     print("This node's daemon is shutting down.")
+    for warning in warnings:
+        print(printable(f"Warning: {warning}."), file=sys.stderr)
     return 0
 
 
@@ -132,7 +135,18 @@ def expel(options: argparse.Namespace) -> int:
     with Cfg() as cfg:
         cfg.kill_node(node.id, options.reason)
     print(f"{node.name} was told to exit.")
+    if reason := _may_return(node):
+        print(printable(f"{reason} To keep it down, run systemctl stop corosync there."))
     return 0
+
+
+def _may_return(node: ObservedNode) -> str:
+    """Return the evidence that an expelled daemon will be started again, or "". The other node's units are not visible here."""
+    if node.device not in (None, "not registered"):
+        return f"{node.name} runs a quorum device. If systemd runs corosync-qdevice there, its restart starts the daemon again."
+    if names := [unit.name for unit in restarting_dependents()]:
+        return f"On this node, a restart of {listed(names)} starts the daemon again; {node.name} may be set up alike."
+    return ""
 
 
 def add_reopen_logs(parser: argparse.ArgumentParser) -> None:

@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple
 from corosyncctl.cluster import programs
 from corosyncctl.cluster.confinement import Confinement, confinement
 from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.cluster.units import Dependent, restarting_dependents
 from corosyncctl.diagnose import restart_policy
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.findings import Finding
@@ -85,6 +86,8 @@ class Facts:
     """Whether Proxmox resets this host when its HA services lose quorum."""
     restart: restart_policy.RestartPolicy | None = None
     """The setting that makes the init system restart a failed daemon, if any."""
+    restarting_dependents: tuple[Dependent, ...] = ()
+    """The running units whose restart also starts a failed daemon."""
     relying_on_fencing: tuple[str, ...] = ()
     """The installed software that relies on fencing, such as Pacemaker."""
     needing_corosync_conf: tuple[str, ...] = ()
@@ -122,6 +125,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         shared_memory=_free("/dev/shm") or 0,
         fencing_watchdog=Path("/run/watchdog-mux.active").exists(),
         restart=restart_policy.find(),
+        restarting_dependents=restarting_dependents(),
         relying_on_fencing=programs.relying_on_fencing(),
         needing_corosync_conf=programs.needing_corosync_conf(),
         now=time.time(),

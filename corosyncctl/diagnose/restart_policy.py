@@ -6,9 +6,8 @@ import re
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from corosyncctl.cluster.programs import output_of
+from corosyncctl.cluster.units import UNIT, of_daemon
 
-UNIT: Final = "corosync.service"
 UNIT_DIRECTORIES: Final = tuple(f"{prefix}/systemd/system" for prefix in ("etc", "run", "usr/local/lib", "usr/lib", "lib"))
 """The directories of unit files, in order of precedence."""
 _OPENRC_FILES: Final = ("etc/conf.d/corosync", "etc/init.d/corosync")
@@ -26,7 +25,7 @@ class RestartPolicy(NamedTuple):
 
 def find(root: Path = Path("/")) -> RestartPolicy | None:
     """Return the policy that is in effect, or that the next daemon-reload or boot will put into effect."""
-    loaded = _ask_systemd()
+    loaded = of_daemon(*_DISABLED, "LoadState", "NeedDaemonReload", "FragmentPath", "DropInPaths")
     current = loaded.get("LoadState") == "loaded" and loaded.get("NeedDaemonReload") == "no"
     files = [Path(name) for name in f"{loaded.get('FragmentPath', '')} {loaded.get('DropInPaths', '')}".split()]
     written = _in_unit_files(files if current else _unit_files(root))
@@ -34,13 +33,6 @@ def find(root: Path = Path("/")) -> RestartPolicy | None:
         if loaded.get(name, disabled) != disabled:
             return written or RestartPolicy(f"{name}={loaded[name]}", "")
     return written or _in_openrc_files(root)
-
-
-def _ask_systemd() -> dict[str, str]:
-    """Return the unit's properties. The result is empty if systemd is not running."""
-    properties = ",".join([*_DISABLED, "LoadState", "NeedDaemonReload", "FragmentPath", "DropInPaths"])
-    output = output_of(["systemctl", "show", f"--property={properties}", UNIT]) or ""
-    return {name: value for name, _, value in (line.partition("=") for line in output.splitlines())}
 
 
 def _unit_files(root: Path) -> list[Path]:

@@ -145,12 +145,18 @@ def file_format(facts: Facts) -> Result:
 
 
 def restart(facts: Facts) -> Result:
-    """In a cluster with fencing, a failed daemon must stay down.
+    """In a cluster with fencing, the daemon's unit must not restart it.
 
     systemd restarts sbd together with the daemon. That disarms the watchdog while the node's resources keep running, and the
     other nodes start them a second time. A node that rejoins just before it is fenced also stalls the ring a second time.
+
+    A unit that depends on the daemon and restarts on failure, as corosync-qdevice and Pacemaker do, also starts the daemon again.
+    This is reported but passes: it does not restart sbd, and Corosync behaves in the same way.
     """
     policy = facts.restart
+    if policy is None and facts.restarting_dependents:
+        names = printable(listed(unit.name for unit in facts.restarting_dependents))
+        return Result(Severity.PASS, f"systemd starts a failed or expelled daemon again when it restarts {names}")
     if policy is None:
         return Result(Severity.PASS, "a failed daemon stays down")
     text = printable(f"{policy.setting} in {policy.file or 'the unit that systemd has loaded'} restarts a failed daemon")

@@ -11,6 +11,7 @@ import pytest
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.confinement import Confinement
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot, Votes
+from corosyncctl.cluster.units import Dependent
 from corosyncctl.diagnose import doctor, facts, network
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.facts import Bond, Facts, Peer, closed_zone, read_bond
@@ -172,6 +173,12 @@ def test_what_an_ordinary_user_may_not_inspect_is_unknown(user, reason, monkeypa
     assert (found is None) == (user != 0 and "No such" not in reason)
     results = doctor.examine(replace(SOUND, unknown="this user may not"))
     assert {results[name].severity for name in ("configuration", "encryption", "bonds")} == {Severity.SKIP}
+
+
+def test_a_daemon_that_another_unit_starts_again_is_not_said_to_stay_down():
+    host = replace(SOUND, restarting_dependents=(Dependent("corosync-qdevice.service", True),), relying_on_fencing=("sbd",))
+    severity, text = RULES["restart"].check(host)[:2]
+    assert (severity, "again when it restarts corosync-qdevice.service" in text) == (Severity.PASS, True)
 
 
 def test_a_restart_policy_or_fencing_alone_is_no_problem():

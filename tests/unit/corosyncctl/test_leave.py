@@ -6,6 +6,7 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.prediction import Partition
+from corosyncctl.cluster.units import Dependent
 from corosyncctl.commands import administration, quorum
 from tests.unit.corosyncctl.test_quorum_guard import FFSPLIT, device_view, keys, with_device
 from tests.unit.engines.test_votequorum_device import poll
@@ -26,6 +27,8 @@ def on_node1(monkeypatch):
         view = device_view(cluster, 1)
         monkeypatch.setattr(administration, "take", lambda: view)
         monkeypatch.setattr(administration, "Cfg", MagicMock())
+        monkeypatch.setattr(administration, "shut_down", lambda force: [])
+        monkeypatch.setattr(administration, "restarting_dependents", tuple)
         monkeypatch.setattr(administration, "partition_of", lambda _: Partition.of(view, keys(count, **FFSPLIT)))
         return view
 
@@ -72,3 +75,19 @@ def test_wait_requires_the_device_only_on_request(on_node1, capsys, voting, opti
     on_node1(voting)
     assert main(f"wait --quorate --members all --timeout 0 {option}".split()) == status
     assert ("not registered on n2" in capsys.readouterr().err) is (voting == [1])
+
+
+@pytest.mark.parametrize(
+    ("voting", "local", "note"),
+    [
+        ([1, 2], [], "If systemd runs corosync-qdevice there"),
+        ([1], ["pacemaker.service"], "n2 may be set up alike"),
+        ([1], [], ""),
+    ],
+)
+def test_expel_reports_only_evidence_that_the_daemon_returns(on_node1, monkeypatch, capsys, voting, local, note):
+    on_node1(voting)
+    monkeypatch.setattr(administration, "restarting_dependents", lambda: [Dependent(name, True) for name in local])
+    assert main(["expel", "n2"]) == 0
+    after_first_line = capsys.readouterr().out.partition("\n")[2]
+    assert (note in after_first_line, bool(after_first_line)) == (True, bool(note))

@@ -1,0 +1,90 @@
+"""Shuts the local daemon down so that it stays down.
+
+A daemon that exits by itself leaves systemd without a stop job. corosync-qdevice and Pacemaker then fail and are restarted, which
+starts the daemon again, and sbd keeps running with an armed watchdog, since its PartOf follows only jobs (sbd.service).
+A stop job alone would ignore a client's veto, so the clients are asked first.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from coroipc.errors import Busy
+from coroipc.handshake import listener_of
+from corosyncctl.cluster import units
+from corosyncctl.cluster.programs import output_of
+from corosyncctl.tool import listed
+from libcfg import Cfg, ShutdownFlag
+
+
+def shut_down(*, force: bool) -> list[str]:
+    """Shut the daemon down, and return warnings about what may start it again.
+
+    Raises Busy, with nothing stopped, if a client objects and ``force`` is not set. Raises CorosyncError.
+    """
+    with Cfg() as cfg:
+        flag = ShutdownFlag.REGARDLESS if force else ShutdownFlag.REQUEST
+        if not _is_run_by_systemd(cfg):
+            cfg.try_shutdown(flag)
+            return []
+        dependents = units.restarting_dependents()
+        if force:
+            # systemd stops Pacemaker before the daemon and sbd, so the resources are down before the watchdog is disarmed.
+            if error := _stop_unit():
+                cfg.try_shutdown(flag)
+        elif units.are_running("pacemaker.service", "sbd.service"):
+            # A Pacemaker that is too old to object, or is still starting, would die and leave its resources without a watchdog.
+            raise Busy("Pacemaker and sbd are running")
+        else:
+            with _starts_deferred():
+                cfg.try_shutdown(flag)
+                error = _stop_unit()
+    warnings = [f"systemctl stop {units.UNIT} failed, so the units that depend on it were not stopped: {error}"] if error else []
+    # A unit that only wants the daemon is meant to run without it, as Proxmox's pve-cluster is, so it is not stopped.
+    if remaining := [unit.name for unit in dependents if error or not unit.requires]:
+        warnings.append(f"systemd starts the daemon again if it restarts {listed(remaining)}")
+    return warnings
+
+
+def _is_run_by_systemd(cfg: Cfg) -> bool:
+    """Return whether the daemon behind this connection is the unit's, and not another instance or one started by hand."""
+    main = units.of_daemon("MainPID").get("MainPID", "0")
+    if main == "0":
+        return False
+    with socket.socket(fileno=os.dup(cfg.fileno())) as connection:
+        listener, _ = listener_of(connection)
+    try:
+        # corosyncd's sockets need not belong to its main process.
+        return Path(f"/proc/{listener}/cgroup").read_text() == Path(f"/proc/{main}/cgroup").read_text()
+    except OSError:
+        return False
+
+
+def _stop_unit() -> str:
+    """Stop the daemon's unit and those that require it. Return the error, or "". The units' own timeouts limit the wait."""
+    command = ("systemctl", "--no-ask-password", "stop", units.UNIT)
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", check=False)
+    return (" ".join(done.stderr.split()) or f"status {done.returncode}") if done.returncode else ""
+
+
+@contextmanager
+def _starts_deferred() -> Iterator[None]:
+    """Keep systemd from starting the daemon between its exit and the stop job, which cancels any start that is waiting.
+
+    A start job waits for units that are ordered before it. The transient one here is starting for as long as this process lives,
+    so a killed command leaves nothing behind. If it cannot be created, the stop job ends a daemon that has begun to start.
+    """
+    name = f"corosync-leave-{os.getpid()}.service"
+    properties = ("Type=oneshot", f"Before={units.UNIT}", "DefaultDependencies=no", "SuccessExitStatus=SIGTERM")
+    options = ("--no-ask-password", "--no-block", "--collect", f"--unit={name}", *(f"--property={each}" for each in properties))
+    created = output_of(["systemd-run", *options, "tail", f"--pid={os.getpid()}", "-f", "/dev/null"]) is not None
+    try:
+        yield
+    finally:
+        if created:
+            output_of(["systemctl", "stop", name])
