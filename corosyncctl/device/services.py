@@ -12,14 +12,28 @@ def enable(service: str) -> str:
     return _CHOICE.format(systemd=f"systemctl enable {service}", openrc=f"rc-update add {service}", neither=":")
 
 
-def start(service: str) -> str:
-    """Return the command that starts a service unless it is running."""
+def start(service: str, options: str = "") -> str:
+    """Return the command that starts a service unless it is running. ``options`` is shell text, used without an init system."""
     choice = _CHOICE.format(
         systemd=f"systemctl reset-failed {service} || :; systemctl start {service}",
         openrc=f"rc-service {service} start",
-        neither=f"mkdir -p -m 0770 /run/{service} && {service} </dev/null >/dev/null 2>&1",
+        neither=f"mkdir -p -m 0770 /run/{service} && {service} {options} </dev/null >/dev/null 2>&1",
     )
     return f"{service}-tool -s >/dev/null 2>&1 || {choice}"
+
+
+def runs(service: str, pid: str) -> str:
+    """Return the command that tests whether the init system runs a service. ``pid`` is shell text for its process id."""
+    return _CHOICE.format(
+        systemd=f'[ "$(systemctl show --value --property=MainPID {service})" = "{pid}" ]',
+        openrc=f"rc-service {service} status >/dev/null",
+        neither="false",
+    )
+
+
+def restart(service: str) -> str:
+    """Return the command that restarts a service which the init system runs."""
+    return _CHOICE.format(systemd=f"systemctl restart {service}", openrc=f"rc-service {service} restart", neither="false")
 
 
 def stop(service: str) -> str:

@@ -29,8 +29,8 @@ def port_of(file: Editor) -> int:
     return int(port) if port.isdecimal() else DEFAULT_PORT
 
 
-def add(file: Editor, host: str, port: int, algorithm: str) -> None:
-    """Configure a device that uses TLS, in place of two_node."""
+def add(file: Editor, host: str, port: int, algorithm: str, timeout_ms: int | None = None) -> None:
+    """Configure a device that uses TLS, in place of two_node. Without ``timeout_ms``, the device's timeout stays as it is."""
     if is_on(file, "two_node"):
         file.put(QUORUM, "two_node", None)
     before = _votes(file)
@@ -40,6 +40,8 @@ def add(file: Editor, host: str, port: int, algorithm: str) -> None:
             file.append(path, values)
         for key, value in values.items():
             file.put(path, key, value)
+    if timeout_ms is not None:
+        file.put(DEVICE, "timeout", str(timeout_ms))
     if port != port_of(file):
         file.put(NET, "port", str(port))
     if file.get(NET, "tls") != "on":

@@ -128,6 +128,7 @@ STEPS = {
         ],
         (*C_CLIENTS, *DEVICE, "openssh-server"),
     ),
+    "overlap": Step(release("test_device_overlap.py", 4), (*LAB, *DEVICE, "openssh-server")),
     "replication": Step(
         [
             "python -m tests.replication.model",
