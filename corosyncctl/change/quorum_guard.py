@@ -108,6 +108,15 @@ class _Node:
     new: list[Electorate] = field(init=False)
 
 
+class _Split(NamedTuple):
+    """Two configurations, and the disjoint sets of nodes that are quorate under them."""
+
+    first: Electorate
+    second: Electorate
+    first_nodes: list[int]
+    second_nodes: list[int]
+
+
 class _Guard:
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
@@ -165,20 +174,24 @@ class _Guard:
                     raise Failed(f"the cluster has no quorum; see corosyncctl explain quorum{self._override(missing)}")
 
     def partitions(self) -> list[Partition]:
-        """Return each quorate partition once."""
-        return list({each.votes.members: each for each in self._partitions.values() if each.quorate}.values())
+        """Return each distinct view of a quorate partition. Its members can differ in their options and the device's vote."""
+        views = {
+            (each.votes.members, each.votes.rules, each.needed, each.votes.us.expected_votes, each.votes.us.flags): each
+            for each in self._partitions.values()
+            if each.quorate
+        }
+        return list(views.values())
 
     def keep_quorum(self, partition: Partition) -> bool:
         """Simulate the steps on a partition. Return whether it needs two_node while the leaving node stops."""
         leaver, bridged = self._plan.leaver, False
         if leaver in partition.votes.members:
             assert leaver is not None
-            remaining = partition.without([leaver], cleanly=True)
-            if bridged := remaining.interrupted and self._may_bridge(partition, leaver):
+            if bridged := partition.without([leaver], cleanly=True).interrupted and self._may_bridge(partition, leaver):
                 own = next(each for each in self._plan.participants if each.id == partition.votes.own_id)
-                remaining = partition.reloaded({own.id: {**own.in_force, TWO_NODE: uint8(1)}}).without([leaver], cleanly=True)
-            self._refuse_loss(remaining, f" when {self._named([leaver])} stops")
-            partition = remaining
+                partition = partition.reloaded({own.id: {**own.in_force, TWO_NODE: uint8(1)}})
+            self._refuse_loss(partition.without([leaver], cleanly=True), f" when {self._named([leaver])} stops")
+            partition = partition.own_view_without([leaver], cleanly=True)
         if self._plan.device_stopped:
             partition = partition.without_device()
             self._refuse_loss(partition, " when the quorum device stops")
@@ -219,15 +232,24 @@ class _Guard:
                 f"the cluster would lose quorum for a moment{when or ' during the reload'}; "
                 "change the votes in smaller steps, or while the cluster is stopped"
             )
-        planned = weights(next(each.planned for each in self._plan.participants if each.id == partition.votes.own_id))
+        numbers = f"{counted(partition.total, 'vote')} present, {partition.needed} needed"
+        raise LosesQuorum(f"the cluster would lose quorum{when}: {numbers}{self._advice(partition)}")
+
+    def _advice(self, partition: Partition) -> str:
+        """Return why the member with this view lacks votes, or what would restore them, as a further clause."""
+        loser = partition.votes.own_id
+        has_device = any(electorate.device_votes for electorate in self._in_force) and not self._plan.device_stopped
+        if has_device and partition.lacks_device_vote:
+            return f"; the quorum device does not vote on {self._named([loser])}, so check corosync-qdevice there first"
+        files = {each.id: each.planned for each in self._plan.participants}
+        planned = weights(files.get(loser) or next(iter(files.values())))  # The member may have been skipped.
         down = [node for node in planned if node not in partition.votes.members and node in self._in_force[0].votes]
         advice = f"; bring back or remove {self._named(down)} first" if down else ""
         if cut_off := [node for node in down if node in self._partitions]:
             advice = f"; restore the connection between {self._named(cut_off)} and the quorate partition first"
         if not down and partition.votes.rules.expected_votes_tracking:
             advice = "; with expected_votes_tracking or allow_downscale, a reload does not lower the expected votes"
-        numbers = f"{counted(partition.total, 'vote')} present, {partition.needed} needed"
-        raise LosesQuorum(f"the cluster would lose quorum{when}: {numbers}{advice}")
+        return advice
 
     def prevent_split(self) -> None:
         """Refuse the change if two partitions could both be quorate while the old and new configurations coexist."""
@@ -235,22 +257,38 @@ class _Guard:
         if all(node.in_force == node.reloaded and node.file == node.new_file for node in nodes):
             return
         # A configuration that is in force everywhere has already been checked. Copying it over stale files is safe.
-        new = _distinct(each for node in nodes for each in node.new if [each] != self._in_force)
-        if any(each.rules.two_node for each in new) and not (self._plan.two_node or any(e.rules.two_node for e in self._old)):
+        new = _distinct(electorate for node in nodes for electorate in node.new if [electorate] != self._in_force)
+        self._require_consent_to_two_node(new)
+        if split := self._search(new):
+            raise Failed(self._describe(split))
+
+    def _require_consent_to_two_node(self, new: Iterable[Electorate]) -> None:
+        was_on = any(electorate.rules.two_node for electorate in self._old)
+        if any(electorate.rules.two_node for electorate in new) and not (was_on or self._plan.two_node):
             raise Failed("the change would turn two_node on, with which both nodes can be quorate at once; add --two-node")
+
+    def _candidate_pairs(self, new: Sequence[Electorate]) -> list[tuple[Electorate, Electorate]]:
+        """Return the configurations that two partitions could have: any one, and a ``new`` one."""
         # Skip old configurations that already allow a split, as two_node does, or every change would be refused.
-        old = [each for each in self._old if each not in new and not splits_by_itself(each)]
-        agreed = {each: each.without_two_node() for each in new if len(each.nodes) <= 2}
+        old = [electorate for electorate in self._old if electorate not in new and not splits_by_itself(electorate)]
+        return [(_as_agreed(first, new), _as_agreed(second, new)) for second in new for first in (*new, *old)]
+
+    def _search(self, new: Sequence[Electorate]) -> _Split | None:
+        """Return the first split that is possible in any phase of the change, or None."""
+        pairs = self._candidate_pairs(new)
         for holdings, device in self._phases():
-            held = {node: [agreed.get(each, each) for each in holdings[node]] for node in holdings}
-            for second in (agreed.get(each, each) for each in new):
-                for first in (agreed.get(each, each) for each in (*new, *old)):
-                    if split := find_split(first, second, held, device=device):
-                        absent = [node for side in split for node in side if node not in self._nodes]
-                        raise Failed(
-                            f"the change could split the cluster into two partitions with quorum, ({self._named(split[0])}) and "
-                            f"({self._named(split[1])}); {_against_split(first, second)}{self._override(absent)}"
-                        )
+            agreed = {node: [_as_agreed(electorate, new) for electorate in held] for node, held in holdings.items()}
+            for first, second in pairs:
+                if sides := find_split(first, second, agreed, device=device):
+                    return _Split(first, second, *sides)
+        return None
+
+    def _describe(self, split: _Split) -> str:
+        absent = [node for node in (*split.first_nodes, *split.second_nodes) if node not in self._nodes]
+        return (
+            f"the change could split the cluster into two partitions with quorum, ({self._named(split.first_nodes)}) and "
+            f"({self._named(split.second_nodes)}); {_against_split(split.first, split.second)}{self._override(absent)}"
+        )
 
     def require_recovery(self) -> None:
         """Refuse a configuration that keeps quorum now but could never regain it, unless the current one has the same flaw."""
@@ -281,6 +319,11 @@ class _Guard:
         if self._in_force:  # A stopped cluster may be changed in any way.
             device = not self._plan.device_stopped and any(each.device_votes for each in self._in_force)
             yield absent | {id: node.old + node.new for id, node in self._nodes.items() if not node.joining}, device
+
+
+def _as_agreed(electorate: Electorate, new: Collection[Electorate]) -> Electorate:
+    """Drop two_node from a ``new`` configuration of two nodes, since the administrator has accepted the split that it allows."""
+    return electorate.without_two_node() if len(electorate.nodes) <= 2 and electorate in new else electorate
 
 
 def _against_split(first: Electorate, second: Electorate) -> str:
