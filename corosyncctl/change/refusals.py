@@ -11,6 +11,7 @@ from corosyncctl.change.operations import Checked
 from corosyncctl.change.protocol import PROXMOX_FILE
 from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.cluster.timers import DEVICE_TIMEOUT_MS
 from corosyncctl.tool import Failed, listed
 
 
@@ -45,6 +46,21 @@ def refuse_isolation(files: Mapping[TargetHost, Mapping[str, str]], replies: Map
                 f"{listed(names)} can change only while all nodes are stopped: {host.name} is running, and could not rejoin "
                 f"after a restart. Run corosyncctl stop --all first{ports}. Otherwise, undo any such edit to the files"
             )
+
+
+def refuse_device_timeout(states: Mapping[TargetHost, State], files: Mapping[TargetHost, Mapping[str, str]]) -> None:
+    """Refuse a device timeout that a running corosync-qdevice would miss: it keeps polling at half of the old one."""
+    for host, planned in files.items():
+        view, key = states[host].snapshot, "quorum.device.timeout"
+        settings = settings_of(*next(iter(planned.items())))
+        if view and view.votes and view.votes.device is not None and "quorum.device.model" in settings:
+            before = int((states[host].voting or {}).get(key, DEVICE_TIMEOUT_MS))
+            after = int(settings.get(key, DEVICE_TIMEOUT_MS))
+            if after < (lowest := before * 3 // 4):
+                raise Failed(
+                    f"the quorum device would lose its vote on {host.name} between polls. Lower {key} to no less than {lowest} "
+                    "at a time, each followed by corosyncctl restart --all, or change it while all nodes are stopped"
+                )
 
 
 def refuse_bystanders(

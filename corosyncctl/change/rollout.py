@@ -21,7 +21,13 @@ from corosyncctl.change.edits import TOTEM, settings_of, shared_settings, versio
 from corosyncctl.change.hosts import Agents, State, TargetHost, known_hosts
 from corosyncctl.change.protocol import HostFailure, Message, Operation, Reply, Request
 from corosyncctl.change.quorum_guard import Participant, Plan, keys_of
-from corosyncctl.change.refusals import refuse_bystanders, refuse_isolation, refuse_loopback, refuse_proxmox
+from corosyncctl.change.refusals import (
+    refuse_bystanders,
+    refuse_device_timeout,
+    refuse_isolation,
+    refuse_loopback,
+    refuse_proxmox,
+)
 from corosyncctl.change.uploads import uploads
 from corosyncctl.cluster.prediction import keys_from
 from corosyncctl.cluster.snapshot import Snapshot
@@ -265,6 +271,8 @@ class Rollout:
         review.show_effects(self.users, replies)
         self.needs_restart = [name for reply in replies.values() for name in reply.needs_restart]
         refuse_loopback(replies)
+        if not device_stopped:
+            refuse_device_timeout(self.states, self.files)
         refuse_bystanders(self.views, replies, self._assumed_down, self.leaver, self.leaver_failure)
         self.check_quorum(device_stopped=device_stopped)
         replaced = [host for host in self.files if host not in self._edited and not self.force]

@@ -7,6 +7,8 @@ from typing import Final, NamedTuple
 
 CONSENSUS_FACTOR: Final = 1.2
 """The default consensus timeout, in token timeouts."""
+DEVICE_TIMEOUT_MS: Final = 10_000
+"""The default of quorum.device.timeout."""
 PROXMOX_WATCHDOG_SECONDS: Final = 60
 
 

@@ -11,6 +11,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
+from corosyncctl.cluster import units
 from corosyncctl.cluster.programs import output_of
 from corosyncctl.cluster.snapshot import Snapshot
 
@@ -67,8 +68,7 @@ def daemon_command(snapshot: Snapshot | None) -> tuple[str, ...]:
 
 
 def _started_by_init() -> str | None:
-    unit = output_of(["systemctl", "show", "--property=ExecStart", "corosync.service"]) or ""
-    found = re.search(r"\bpath=(\S*/corosyncd?) ", unit)
+    found = re.search(r"\bpath=(\S*/corosyncd?) ", units.of_daemon("ExecStart").get("ExecStart", ""))
     if not found and shutil.which("rc-service"):
         with suppress(OSError):
             found = re.search(r"""^command=["']?(/[^\s"']+)""", _OPENRC_SCRIPT.read_text(errors="replace"), re.MULTILINE)

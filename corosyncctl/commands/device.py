@@ -14,6 +14,7 @@ from corosyncctl.change.hosts import TargetHost
 from corosyncctl.change.options import add_common_arguments
 from corosyncctl.change.quorum_guard import LosesQuorum
 from corosyncctl.change.rollout import Rollout
+from corosyncctl.cluster.timers import DEVICE_TIMEOUT_MS
 from corosyncctl.device import clients, settings, timing
 from corosyncctl.device.clients import Clients
 from corosyncctl.device.server import Server, ServerState
@@ -66,7 +67,7 @@ def _add(options: argparse.Namespace) -> int:
         _refuse_namesake(rollout, nodes, found, host)
         _refuse_mixed_algorithms(rollout, found, algorithm)
         planned = _plan_timing(file, nodes, found)
-        timeout_ms = None if planned.timeout_ms == timing.DEFAULT_TIMEOUT_MS else planned.timeout_ms
+        timeout_ms = None if planned.timeout_ms == DEVICE_TIMEOUT_MS else planned.timeout_ms
         rollout.edit(hosts, lambda file: settings.add(file, host.address, nodes.port, algorithm, timeout_ms))
         restart = nodes.must_restart(found.authority)
         rollout.validate(device_stopped=restart)
@@ -101,7 +102,7 @@ def _add(options: argparse.Namespace) -> int:
 def _plan_timing(file: Editor, nodes: Clients, server: ServerState) -> timing.Timing:
     """Choose the device's timeout and the server's coefficient, as far as each may be changed."""
     # corosync-qdevice reads its timeout only at startup, and would poll too rarely for a daemon that has reloaded a shorter one.
-    if server.clients or any(report["running"] for report in nodes.reports.values()):
+    if server.clients or any(report.running for report in nodes.reports.values()):
         return timing.Timing.of(file, server.coefficient)
     planned = timing.choose(file, server.possible_coefficient)
     return planned if planned.votes_in_time else timing.choose(file, server.coefficient)

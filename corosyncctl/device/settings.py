@@ -33,7 +33,7 @@ def add(file: Editor, host: str, port: int, algorithm: str, timeout_ms: int | No
     """Configure a device that uses TLS, in place of two_node. Without ``timeout_ms``, the device's timeout stays as it is."""
     if is_on(file, "two_node"):
         file.put(QUORUM, "two_node", None)
-    before = _votes(file)
+    before = votes_of(file)
     device = {"model": "net", "votes": "1"} if algorithm == "ffsplit" else {"model": "net"}
     for path, values in ((DEVICE, device), (NET, {"host": host})):
         if not file.sections(path):
@@ -53,12 +53,12 @@ def add(file: Editor, host: str, port: int, algorithm: str, timeout_ms: int | No
 def retune(file: Editor, algorithm: str) -> None:
     """Change the device's algorithm, and adjust its votes to match."""
     if algorithm != algorithm_of(file):
-        _set_algorithm(file, algorithm, _votes(file))
+        _set_algorithm(file, algorithm, votes_of(file))
 
 
 def remove(file: Editor, *, two_node: bool) -> None:
     """Remove the quorum device. ``two_node`` permits turning on quorum.two_node in its place."""
-    _expect_more(file, -_votes(file))
+    _expect_more(file, -votes_of(file))
     for index in reversed(range(len(file.sections(DEVICE)))):
         file.remove(DEVICE, index)
     if two_node and node_votes(file) == [1, 1] and file.get(QUORUM, "two_node") is None:
@@ -73,10 +73,11 @@ def _set_algorithm(file: Editor, algorithm: str, votes_before: int) -> None:
         file.put(DEVICE, "votes", str(sum(node_votes(file)) - 1))
     else:
         file.put(DEVICE, "votes", None)  # votequorum derives the same number, and keeps it up to date.
-    _expect_more(file, _votes(file) - votes_before)
+    _expect_more(file, votes_of(file) - votes_before)
 
 
-def _votes(file: Editor) -> int:
+def votes_of(file: Editor) -> int:
+    """Return the votes of the configured device; 0 without one."""
     if not file.get(DEVICE, "model"):
         return 0
     votes = file.get(DEVICE, "votes") or ""

@@ -15,14 +15,13 @@ from typing import Final, NamedTuple
 
 from corosyncctl.change.editor import Editor, Path
 from corosyncctl.change.edits import DEVICE, NODES, TOTEM
-from corosyncctl.cluster.timers import CONSENSUS_FACTOR
+from corosyncctl.cluster.timers import CONSENSUS_FACTOR, DEVICE_TIMEOUT_MS
 
 COEFFICIENT: Final = 2.25
 """Leaves a quarter of a heartbeat between the two decisions, and suits other clusters that have the default timeouts."""
 DEFAULT_COEFFICIENT: Final = 1.5
 CLIENT_HEARTBEATS: Final = 2
 HEARTBEAT_FACTOR: Final = 0.8
-DEFAULT_TIMEOUT_MS: Final = 10_000
 DEFAULT_SYNC_TIMEOUT_MS: Final = 30_000
 SHORTEST_TIMEOUT_MS: Final = 5000
 """A shorter timeout would cost a single remaining node its quorum whenever the server is slow for a moment."""
@@ -50,7 +49,7 @@ class Timing(NamedTuple):
         further_nodes = max(len(file.sections(NODES)) - 2, 0)
         token = (number(TOTEM, "token", 0) or 3000) + further_nodes * number(TOTEM, "token_coefficient", 650)
         consensus = number(TOTEM, "consensus", 0) or round(token * CONSENSUS_FACTOR)
-        timeouts = number(DEVICE, "timeout", DEFAULT_TIMEOUT_MS), number(DEVICE, "sync_timeout", DEFAULT_SYNC_TIMEOUT_MS)
+        timeouts = number(DEVICE, "timeout", DEVICE_TIMEOUT_MS), number(DEVICE, "sync_timeout", DEFAULT_SYNC_TIMEOUT_MS)
         return cls(token + consensus, *timeouts, coefficient)
 
     @property
@@ -93,7 +92,7 @@ class Timing(NamedTuple):
             )
         if not self.server_waits:
             return f"{failover}, plus any fencing. {self._advice(server)}"
-        usual = self._replace(timeout_ms=DEFAULT_TIMEOUT_MS, coefficient=DEFAULT_COEFFICIENT).failover_seconds
+        usual = self._replace(timeout_ms=DEVICE_TIMEOUT_MS, coefficient=DEFAULT_COEFFICIENT).failover_seconds
         failover += f" ({usual:.0f} s with the device's defaults), plus any fencing."
         if self.outlasts_ring:
             return f"A cut-off node gives up quorum before the device votes for the others.\n{failover}"

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from corosyncctl.cluster import programs
+from corosyncctl.cluster import programs, versions
 from corosyncctl.cluster.confinement import Confinement, confinement
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.units import Dependent, restarting_dependents
@@ -86,6 +86,8 @@ class Facts:
     """Whether Proxmox resets this host when its HA services lose quorum."""
     restart: restart_policy.RestartPolicy | None = None
     """The setting that makes the init system restart a failed daemon, if any."""
+    installed: str | None = None
+    """The name and version of the daemon that a restart would start."""
     restarting_dependents: tuple[Dependent, ...] = ()
     """The running units whose restart also starts a failed daemon."""
     relying_on_fencing: tuple[str, ...] = ()
@@ -125,6 +127,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         shared_memory=_free("/dev/shm") or 0,
         fencing_watchdog=Path("/run/watchdog-mux.active").exists(),
         restart=restart_policy.find(),
+        installed=versions.installed(case.snapshot),
         restarting_dependents=restarting_dependents(),
         relying_on_fencing=programs.relying_on_fencing(),
         needing_corosync_conf=programs.needing_corosync_conf(),

@@ -33,7 +33,8 @@ def files_of(loaded: Outcome, snapshot: Snapshot | None) -> Files | None:
     # This warning means that a file in uidgid.d is unreadable.
     unread = any("not readable by this user" in str(each) for each in loaded.warnings)
     pending = [_text(change) for change in plan.at_once if change.name != KEY and not (unread and "uidgid" in change.name)]
-    return Files(plan.refused, pending, [_text(change) for change in plan.after_restart], None if plan.refused else key)
+    needs_restart = [_text(change) for change in plan.after_restart]
+    return Files(plan.refused, pending, needs_restart, None if plan.refused else key, all_stopped=plan.all_stopped)
 
 
 def _text(change: Change) -> str:

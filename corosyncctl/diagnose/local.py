@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from corosyncctl.diagnose.findings import Finding, Severity
-from corosyncctl.diagnose.observations import RECENT, Case, Vantage
+from corosyncctl.diagnose.observations import RECENT, Case, Files, Vantage
 from corosyncctl.tool import listed
 
 CRASHES: Final = 2
@@ -92,9 +92,7 @@ def files(case: Case) -> Iterator[Finding]:
             found.append(("config-invalid", Severity.FAIL, text, "Correct it. To list all problems: corosyncctl config check"))
         elif own.needs_restart or own.pending:
             text = f"The file is not in force: {listed([*own.needs_restart, *own.pending])}"
-            restart = "A reload does not apply this setting. Restore the old value, or restart every node."
-            step = restart if own.needs_restart else "Preview a reload, then run it: corosyncctl reload --dry-run"
-            found.append(("config-not-in-force", Severity.WARN, text, step))
+            found.append(("config-not-in-force", Severity.WARN, text, _to_apply(own)))
         if own.key_in_force is False:
             text = "The key file, cipher or hash is not the one in force: the node could not rejoin after a restart"
             found.append(
@@ -102,3 +100,14 @@ def files(case: Case) -> Iterator[Finding]:
             )
         where = "" if node == case.here else f"On {case.name(node)}: "
         yield from (Finding(name, severity, f"{where}{text}.", step, observer=node) for name, severity, text, step in found)
+
+
+def _to_apply(own: Files) -> str:
+    if own.all_stopped:
+        return (
+            f"A node that restarts alone with the new {listed(own.all_stopped)} is isolated. Restore the old value, or run "
+            "corosyncctl stop --all, config sync and start --all."
+        )
+    if own.needs_restart:
+        return "A reload does not apply this setting. Restore the old value, or run corosyncctl config sync and restart --all."
+    return "Preview a reload, then run it: corosyncctl reload --dry-run"

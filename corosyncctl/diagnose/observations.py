@@ -75,6 +75,8 @@ class Files(NamedTuple):
     settings: Mapping[str, str] | None = None
     """The settings that all nodes should share. This field and the next are read only to compare nodes."""
     key_digest: str | None = None
+    all_stopped: Sequence[str] = ()
+    """The names of the changed settings that need all nodes stopped."""
 
 
 @dataclass(frozen=True)

@@ -12,6 +12,7 @@ from typing import Final
 from corosyncctl.change.edits import shared_settings
 from corosyncctl.change.hosts import Agents, State, TargetHost
 from corosyncctl.cluster.reload_preview import KEY
+from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.diagnose.events import Event, events_in, parse, report_skipped, supersedes
 from corosyncctl.diagnose.files import daemon_errors
 from corosyncctl.diagnose.observations import Case, Daemon, Files
@@ -94,4 +95,6 @@ def _files_in(state: State) -> Files | None:
     with suppress(Failed):
         settings = next((shared_settings(*file, version=True) for file in state.files.items()), None)
     pending = [name for name in state.pending if name != KEY]
-    return Files((), pending, state.needs_restart, False if KEY in state.pending else None, settings, state.key_digest)
+    key_in_force = False if KEY in state.pending else None
+    all_stopped = needing_all_stopped(state.needs_restart, settings or {})
+    return Files((), pending, state.needs_restart, key_in_force, settings, state.key_digest, all_stopped)

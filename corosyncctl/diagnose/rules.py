@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable, Collection
 from typing import Final, NamedTuple
 
+from corosyncctl.cluster import versions
 from corosyncctl.cluster.quarantine import UNSTABLE_FAULTS
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode
 from corosyncctl.cluster.timers import CONSENSUS_FACTOR, FAST, PROXMOX_WATCHDOG_SECONDS, STANDARD, Profile
@@ -142,6 +143,22 @@ def file_format(facts: Facts) -> Result:
         return Result(Severity.PASS, f"the configuration has the format of {tools}")
     advice = f"On every node, run corosyncctl config convert {facts.file} -o {conf}, and remove the YAML file."
     return Result(Severity.WARN, f"{tools} cannot read {facts.file}", advice)
+
+
+def version(facts: Facts) -> Result:
+    """An upgrade does not restart the daemon, because upgrading all nodes at once would take the cluster down.
+
+    Until its restart, the old daemon lacks the new version's fixes, and may refuse reloads.
+    """
+    if facts.snapshot is None:
+        return _NO_DAEMON
+    running = versions.running(facts.snapshot)
+    if facts.installed is None:
+        return Result(Severity.SKIP, printable(f"{running} is running, but the installed daemon does not report its version"))
+    if versions.restart_pending(running, facts.installed):
+        text = printable(f"{running} is running, but {facts.installed} is installed")
+        return Result(Severity.WARN, text, f"Restart this node: corosyncctl restart {facts.snapshot.name(facts.snapshot.node)}")
+    return Result(Severity.PASS, printable(f"{running} is running"))
 
 
 def restart(facts: Facts) -> Result:
@@ -452,6 +469,7 @@ RULES: Final = {
     ),
     "configuration": Rule(configuration, "no error, no warning, and in effect", "corosync.conf(5)"),
     "format": Rule(file_format, "corosync.conf where pcs, crmsh or pmxcfs is installed", "pcs(8), crm(8), pmxcfs(8)"),
+    "version": Rule(version, "the installed daemon is the one that is running", "corosyncd(8)"),
     "restart": Rule(restart, "no automatic restart where sbd, Pacemaker or DLM is installed", "corosyncd(8); sbd.service"),
     "timeouts": Rule(
         timeouts,

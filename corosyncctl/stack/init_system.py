@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from functools import cache
 
 from corosyncctl.change.service import SERVICE_SECONDS, run
+from corosyncctl.cluster import units
 from corosyncctl.cluster.programs import output_of
 from corosyncctl.tool import Failed
 
@@ -43,8 +44,9 @@ def is_enabled(service: str) -> bool | None:
 
 def dependents(services: Iterable[str]) -> list[str]:
     """Return the other services that systemd stops together with these."""
-    units = _systemctl("show", "--value", "--property=RequiredBy,BoundBy,ConsistsOf", *services).split() if _is_systemd() else []
-    return sorted({unit.removesuffix(".service") for unit in units if unit.endswith(".service")})
+    found = units.show([f"{name}.service" for name in services], "RequiredBy", "BoundBy", "ConsistsOf")
+    names = {name for unit in found for value in unit.values() for name in value.split()}
+    return sorted(name.removesuffix(".service") for name in names if name.endswith(".service"))
 
 
 def start(service: str, seconds: float) -> None:

@@ -59,7 +59,7 @@ class Removal:
             holders = [host for host in running if host in failures or self._is_known(cluster, host)]
             problem = "" if clean_before and not holders else f"Pacemaker still lists {self._leaver.name}; see crm_node --list"
             clean_before = not holders
-            cluster.rollout.agents.ask(operations.FORGET, dict.fromkeys(holders[:1], self._request))
+            cluster.rollout.agents.ask(operations.FORGET, dict.fromkeys(holders, self._request))
             return dict.fromkeys(waiting, problem)
 
         cluster.rollout.poll("pacemaker", running, f"no longer knows {self._leaver.name}", look)
