@@ -39,10 +39,6 @@ def _ring(
         network.egress.update({node: Bottleneck(1e9, QUEUE) for node in cluster.nodes})
     cluster.start()
     cluster.run(SETTLED)
-    for node in cluster.nodes.values():
-        if node.links is not None:
-            layer = node.links.knet
-            layer.configure(replace(layer.config, fast_ping=bool(settings.get("knet_fast_ping", 1))), node.now())
     return cluster
 
 

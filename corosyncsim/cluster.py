@@ -151,7 +151,8 @@ class Cluster:
         if options is None:
             return None
         seal = self.key_file.crypto(salts(self.plan.seed, str(node.process))) if self.key_file else None
-        settings = config(options, node.node_id, node.listing.hosts, self.parameters.token)
+        fast_ping = bool(self.plan.timeouts.get("knet_fast_ping", self.plan.timeouts.get("extensions", 1)))
+        settings = config(options, node.node_id, node.listing.hosts, self.parameters.token, fast_ping=fast_ping)
         links = KnetLinks(node.node_id, settings, seal, options.interface_mtu, self.networks, node.now)
         # Age only the first incarnation: a restarted node must begin at sequence number 0, by which its peers detect the restart.
         if self.plan.aged and node.incarnation == 1:

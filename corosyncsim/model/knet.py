@@ -42,7 +42,7 @@ def _host(address: str) -> int:
     return int(address.rpartition(".")[2])
 
 
-def config(options: KnetOptions, node_id: int, hosts: Mapping[int, int], token: float) -> KnetConfig:
+def config(options: KnetOptions, node_id: int, hosts: Mapping[int, int], token: float, *, fast_ping: bool = True) -> KnetConfig:
     """Return a node's knet configuration. ``hosts`` maps node ids to hosts, and the token timeout determines the ping timers."""
     milliseconds = int(token * 1000)
     links = range(options.links)
@@ -60,6 +60,7 @@ def config(options: KnetOptions, node_id: int, hosts: Mapping[int, int], token: 
         hosts={node: {link: address(link, host) for link in links} for node, host in hosts.items() if node != node_id},
         mode=options.mode,
         mtu=options.knet_mtu,
+        fast_ping=fast_ping,
         eviction=2.2 * token,
     )
 
