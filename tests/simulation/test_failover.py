@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from corosyncd.totem.ring import Ring
@@ -10,6 +12,7 @@ from corosyncsim.cluster import Cluster
 from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Fault, Load
+from corosyncsim.plan.options import KnetOptions
 from corosyncsim.run import execute
 from tests.simulation.failover_scenarios import BUSY, IDLE, NODES, TOKEN, configurations, formed, plan
 from tests.support.series import series
@@ -226,3 +229,40 @@ def test_a_node_that_is_away_while_another_dies_agrees_as_soon_as_it_is_back() -
     assert cluster.run_until(lambda: not cluster.still_apart(), 1.0)
     assert {suspicion.reporter for suspicion in cluster.recorder.suspicions.suspicions} == {1, 3, 4}
     judge(cluster)
+
+
+def seconds_until_excluded(knet: KnetOptions | None, down: float, *, crash: bool, **settings: int) -> tuple[float, float]:
+    """Reboot node 1, cut off node 3, and perhaps crash node 2. Return when node 4 excludes node 3, and when that gives up."""
+    cluster = formed(replace(plan(nodes=(1, 2, 3, 4), load=BUSY, **settings), knet=knet))
+    cluster.run(12.0)  # A new link tolerates longer silences for 10 s.
+    began = cluster.kernel.now
+    cluster.nodes[1].host_down()
+    cluster.partition([3])
+    cluster.run(down)
+    cluster.nodes[1].start()
+    if crash:
+        cluster.kernel.after(0.05, cluster.nodes[2].crash)
+    times = {}
+
+    def both_decided() -> bool:
+        for node, other in ((4, 3), (3, 4)):
+            if other not in core(cluster, node).members:
+                times.setdefault(node, cluster.kernel.now - began)
+        return len(times) == 2
+
+    assert cluster.run_until(both_decided, 4 * TOKEN)
+    return times[4], times[3]
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize("down", [0.5, 2.5], ids=["links stay up", "links reconnect"])
+def test_a_restarted_member_does_not_cut_the_wait_after_a_crash_short(down: float) -> None:
+    excluded, gave_up = seconds_until_excluded(KnetOptions(), down, crash=True)
+    assert excluded > gave_up - 0.01
+
+
+@pytest.mark.extensive
+def test_a_restart_that_starts_the_gather_keeps_the_timing_of_corosync() -> None:
+    excluded, _ = seconds_until_excluded(None, 0.5, crash=False)
+    plain, gave_up = seconds_until_excluded(None, 0.5, crash=False, extensions=0)
+    assert excluded <= plain + 0.01 < gave_up - 1.0

@@ -6,10 +6,10 @@ A node that is cut off gives up its ring after the token timeout plus the consen
 example after an exit notice, would exclude it after the consensus timeout alone, so both sides would be quorate for a token
 timeout.
 
-The wait delays the new ring, so it ends when a node leaves or joins: Corosync also gathers then, without waiting. It helps
-only if every member waits, and a member that waited alone would keep its quorum after the others had excluded it. So a member
-whose wait has ended says so in its joins. In a mixed ring, corosyncd keeps Corosync's timing and starts no early gather that
-Corosync would not start. See docs/internals/membership.md.
+The wait delays the new ring, so it ends when a node leaves, joins or announces its restart: Corosync also gathers then, without
+waiting. It helps only if every member waits, and a member that waited alone would keep its quorum after the others had excluded
+it. So a member whose wait has ended says so in its joins. In a mixed ring, corosyncd keeps Corosync's timing and starts no early
+gather that Corosync would not start. See docs/internals/membership.md.
 """
 
 from __future__ import annotations
@@ -126,10 +126,12 @@ class EarlyGather:
         self.accused.clear()
 
     def join_caused_gather(self, join: MembJoin, members: tuple[int, ...]) -> None:
-        """Record whether the join that started the gather would also make Corosync gather: a clean leave or a new node."""
+        """Record whether the join that started the gather would also make Corosync gather: a leave, a start or a restart."""
+        restarted = join.proc == (join.system_from,)
+        new = any(node not in members and node not in join.failed for node in join.proc)
         if not join.nodeid and not is_exit_notice(join):
             self._corosync_gathers = True
-        elif self._from_operational and any(node not in members and node not in join.failed for node in join.proc):
+        elif self._from_operational and (restarted or new):
             # Corosync ignores a new node while it is forming a ring.
             self._corosync_gathers = True
 
@@ -156,11 +158,23 @@ class EarlyGather:
         if node_id in join.failed or join.system_from in join.failed:
             self.accused.discard(join.system_from)
 
+    def is_premature(self, view: View, join: MembJoin, now: float) -> bool:
+        """Return whether a restarted member's join fails a member that this gather still waits for.
+
+        Its sender knows no old ring, so it has waited for the consensus timeout alone.
+        """
+        restarted = join.system_from in view.members and not view.installed_sequence <= join.ring_seq <= view.sequence
+        if not (restarted and view.gathering and join.nodeid) or view.node_id in join.failed:
+            return False
+        return self._waits_for(set(join.failed) - view.failed - {join.system_from}, view.members, now)
+
     def delays_commit(self, now: float) -> bool:
         """Return whether the next ring must wait until an accused member has given up the old ring."""
         return bool(self.accused) and now < self.deadline
 
     def delays_consensus(self, silent: Iterable[int], members: tuple[int, ...], now: float) -> bool:
         """Return whether the consensus timeout must be extended to ``deadline``."""
-        waits = self.all_wait and not self.wait_ended and now < self.deadline
-        return self.delays_commit(now) or (waits and any(node in members for node in silent))
+        return self.delays_commit(now) or self._waits_for(silent, members, now)
+
+    def _waits_for(self, nodes: Iterable[int], members: tuple[int, ...], now: float) -> bool:
+        return self.all_wait and not self.wait_ended and now < self.deadline and any(node in members for node in nodes)

@@ -73,6 +73,9 @@ class Guards:
     def admits_join(self, view: View, join: MembJoin, now: float) -> bool:
         """Learn from a join that has passed ``lists.check_join``, and return whether it counts."""
         self.early_gather.join_received(join, view.node_id)
+        if self.early_gather.is_premature(view, join, now):
+            self._statistics.drop(Reason.JOIN_IGNORED)
+            return False
         return self._count_if_ignored(self.exclusion.observe(view, join, now))
 
     def admits_foreign(self, view: View, node: int, now: float) -> bool:

@@ -51,6 +51,7 @@ def test_consensus_waits_only_for_members_of_the_installed_ring(silent, expected
         pytest.param(LEAVE, False, False, id="leave"),
         pytest.param(CRASH, True, True, id="exit notice"),
         pytest.param(join(), True, True, id="members only"),
+        pytest.param(join(proc=(3,)), False, True, id="restart"),
         pytest.param(join(proc=(*MEMBERS, 9)), False, True, id="candidate"),
         pytest.param(join(proc=(*MEMBERS, 9), failed=(9,)), True, True, id="failed candidate"),
     ],
