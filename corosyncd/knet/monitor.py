@@ -190,14 +190,11 @@ class LinkMonitor:
         self._update_limits()
 
     def _tick(self, now: float) -> None:
-        late, self._tick_at = now - self._tick_at, now + TICK
+        self._tick_at = now + TICK
         if len(self.config.links) > 1 and self.config.mode is not LinkMode.ACTIVE:
             self._compare_links(now)
         for host in self.hosts.values():
             for link in host.links.values():
-                # This process was paused and sent no pings, so do not count the pause as silence.
-                if late > TICK and not link.in_doubt:
-                    link.seen_at = min(now, link.seen_at + late)
                 if link.silent(now):
                     self._down(host, link, now)
                 if self._reconnects(host, link, now):

@@ -77,3 +77,33 @@ def test_fast_pings_do_not_keep_a_link_that_loses_most_packets(seed):
     cluster.network.host_loss[3] = 0.7
     cluster.run(15.0)
     assert configurations(cluster, 1)[before:] == [(1, 2)]
+
+
+@pytest.mark.parametrize("seed", series(range(1, 4), 0, in_ci=1))
+def test_a_paused_node_replaces_a_link_that_failed_meanwhile_in_time(seed):
+    cluster = formed(replace(plan(seed=seed), knet=KnetOptions(links=2)))
+    cluster.run(12.0)
+    before = len(configurations(cluster, 1))
+    cluster.nodes[2].pause()
+    cluster.run(0.1)
+    for other in (1, 3):
+        cluster.networks[0].cut(2, other)
+        cluster.networks[0].cut(other, 2)
+    cluster.run(7.0)
+    cluster.nodes[2].resume()
+    cluster.run(10.0)
+    assert configurations(cluster, 1)[before:] == [(1, 2, 3)]
+
+
+@pytest.mark.parametrize("timers", [{}, FAST.totem], ids=["default", "fast"])
+def test_links_that_time_out_in_a_shared_pause_return_before_the_consensus_timeout(timers):
+    cluster = formed(replace(plan(**timers), knet=KnetOptions()))
+    cluster.run(12.0)
+    before = len(configurations(cluster, 1))
+    for node in cluster.nodes.values():
+        node.pause()
+    cluster.run(30.0)
+    for node in cluster.nodes.values():
+        node.resume()
+    cluster.run(10.0)
+    assert configurations(cluster, 1)[before:] == [(1, 2, 3)]
