@@ -1,15 +1,17 @@
 """Measures the benefit of each setting in "Differences from Corosync" by simulating a scenario with it on and off.
 
-``python -m bench.extensions`` prints the figures. They are in virtual time, so they do not depend on the machine.
+``python -m bench.extensions`` prints the figures. All but CPU time are in virtual time, and do not depend on the machine.
 """
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Final, NamedTuple
 
 from corosyncd.totem.ring import Ring
+from corosyncd.totem.wire import encode_memb_join, memb_join
 from corosyncsim.cluster import Cluster
 from corosyncsim.model.bare import Bare
 from corosyncsim.network import Bottleneck, Conditions
@@ -175,6 +177,17 @@ def outage(settings: Settings) -> float:
     return evictions
 
 
+def repeated_join(settings: Settings) -> float:
+    """Microseconds of CPU time per join while a member repeats it 50,000 times in a second"""
+    cluster, count = _ring(settings, knet=None), 50_000
+    core, now = _core(cluster), cluster.nodes[1].now()
+    join = encode_memb_join(memb_join(sender=2, ring_seq=0, proc=(1, 2, 3)))
+    began = time.process_time()
+    for index in range(count):
+        core.receive(join, 0, now + index / count)
+    return (time.process_time() - began) / count * 1e6
+
+
 class Experiment(NamedTuple):
     """A setting, and a measurement that it should reduce."""
 
@@ -199,6 +212,7 @@ EXPERIMENTS: Final = (
     Experiment("loss_adaptation", lossy_link),
     Experiment("loss_adaptation", smaller_mtu),
     Experiment("knet_fast_ping", outage),
+    Experiment("extensions", repeated_join),
 )
 
 

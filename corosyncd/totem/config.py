@@ -69,7 +69,7 @@ DEFAULTS: Final[Mapping[str, int]] = MappingProxyType(
 DEVICE_KEY: Final = "quorum.device.model"
 """If set, ``fast_failover`` is off by default. corosync-qdevice.service restarts a crashed daemon, which then rejoins before the
 timeouts expire; an exit notice would have the node fenced instead."""
-ZERO_IS_A_VALUE: Final = ("token_warning", "token_coefficient")
+ZERO_IS_A_VALUE: Final = ("token_warning", "token_coefficient", "extensions")
 """Numbers for which 0 is taken literally. For all others, 0 selects the default."""
 UNPUBLISHED: Final = ("token_coefficient", "netmtu", "quarantine_hold", "extensions", *EXTENSIONS)
 """Settings that are not published, because Corosync has no ``runtime.config.totem`` key for them."""
@@ -104,6 +104,8 @@ class TotemConfig:
     """The hold-down: how long a node that the timeouts have dropped repeatedly must stay healthy to return."""
     stall_recovery: bool
     token_pacing: bool
+    join_flood_limit: bool
+    """Has no setting of its own, and follows ``totem.extensions``."""
     net_mtu: int
     """Payload bytes in an ordinary frame, excluding the mcast header."""
     published: Mapping[str, int]
@@ -229,6 +231,7 @@ def _parameters(values: Mapping[str, int]) -> TotemConfig:
         quarantine_hold=values["quarantine_hold"] / 1000 if values["quarantine"] else 0.0,
         stall_recovery=bool(values["stall_recovery"]),
         token_pacing=bool(values["token_pacing"]),
+        join_flood_limit=bool(values["extensions"]),
         net_mtu=values["netmtu"] - FRAME_OVERHEAD,
         published=MappingProxyType({name: value for name, value in values.items() if name not in UNPUBLISHED}),
     )

@@ -4,6 +4,7 @@
 |---|---|
 | ``early_gather`` | ``early_gather_wait`` and ``fast_failover`` |
 | ``list_mismatch``, with ``node_list`` | ``nodelist_check`` |
+| ``join_flood`` | only ``extensions`` |
 | ``stall`` | ``stall_recovery`` |
 | ``exclusion`` and ``health``, with ``quarantine``, ``connectivity`` and the checks | ``quarantine`` |
 """

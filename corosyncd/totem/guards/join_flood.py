@@ -1,4 +1,4 @@
-"""Limits the joins that are processed per sender, so that a flood cannot starve the token. It has no setting."""
+"""Limits the joins that are processed per sender, so that a flood cannot starve the token."""
 
 from __future__ import annotations
 

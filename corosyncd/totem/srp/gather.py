@@ -102,7 +102,7 @@ def _suspect_firewall(state: RingState, silent: tuple[int, ...], now: float) -> 
 
 def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin | None:
     """Decode a join and record its ring sequence; None if the join is to be ignored."""
-    if state.guards.join_flood.drops(frame, now):
+    if state.config.join_flood_limit and state.guards.join_flood.drops(frame, now):
         state.statistics.drop(Reason.JOIN_FLOOD)
         return None
     decoded = wire.decode_memb_join(frame, swapped)

@@ -346,6 +346,13 @@ def test_a_flood_of_joins_is_not_read_and_the_ring_stands() -> None:
     cluster.run_until(lambda: cluster.formed((1, 2, 3)))
 
 
+def test_every_join_is_read_with_extensions_off() -> None:
+    ring = Ring(1, derive({"extensions": 0}, 3), 0, 0.0)
+    for _ in range(2 * JOINS_AT_MOST):
+        ring.receive(encode(memb_join(sender=2, ring_seq=0, proc=(2,))), 0, 0.0)
+    assert ring.statistics.memb_join_rx == 2 * JOINS_AT_MOST
+
+
 def test_a_flood_of_joins_from_invented_nodes_is_not_read_either() -> None:
     ring = Ring(1, derive({}, 3), 0, 0.0)
     ring.start(0.0)
