@@ -124,7 +124,6 @@ def _occurrences(file: Editor, section: Path, wanted: str) -> list[int]:
 
 def _add_section(file: Editor, section: Path, values: dict[str, str]) -> None:
     if len(section) > 1 and not file.sections(section[:-1]):
-        if section[:2] == ("quorum", "device"):
-            raise Failed(f"there is no section {'.'.join(section[:-1])}; see corosyncctl device add")
-        _add_section(file, section[:-1], {})
+        remedy = "see corosyncctl device add" if section[0] == "quorum" else "add it to the file, and run corosyncctl config sync"
+        raise Failed(f"there is no section {'.'.join(section[:-1])}; {remedy}")
     file.append(section, values)
