@@ -1,6 +1,6 @@
 """A Debian container with its own systemd, which boots in seconds.
 
-Each machine has a private network and a disposable overlay on a read-only root file system, which machines can share.
+Each machine has its own network and cgroup, and a disposable overlay on a read-only root file system, which machines can share.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ import tempfile
 from collections.abc import Collection, Iterator
 from pathlib import Path
 from types import TracebackType
-from typing import Final
+from typing import IO, Final
 
 from corosynclab import DEADLINE, LabError
 from corosynclab.waiting import execute
 
 NAME: Final = "node1"
-"""The machine's hostname."""
+"""The default hostname."""
 _PROGRAMS: Final = {"mmdebstrap": "mmdebstrap", "systemd-nspawn": "systemd-container", "nsenter": "util-linux"}
 _ENVIRONMENT: Final = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"}
 _PIP: Final = ("/etc/ssl/certs", "/etc/pip.conf")
@@ -47,8 +47,10 @@ def debian(release: str, packages: Collection[str]) -> Iterator[Path]:
 class Machine:
     """A machine based on ``tree``. It is a context manager, and deletes its files on exit."""
 
-    def __init__(self, tree: Path) -> None:
+    def __init__(self, tree: Path, name: str = NAME) -> None:
         """``tree`` must not change while the machine exists. It may be another machine's ``root``."""
+        self.name = name
+        """The machine's hostname."""
         self._folder = Path(tempfile.mkdtemp(prefix="machine-"))
         self.root = self._folder / "root"
         """The machine's root directory."""
@@ -62,7 +64,7 @@ class Machine:
             (self._folder / each).mkdir()
         layers = f"lowerdir={self._tree},upperdir={self._folder}/changes,workdir={self._folder}/work"
         execute("mount", "-t", "overlay", "overlay", "-o", layers, self.root)
-        (self.root / "etc/hostname").write_text(f"{NAME}\n")
+        (self.root / "etc/hostname").write_text(f"{self.name}\n")
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
@@ -81,15 +83,22 @@ class Machine:
         copy = (f"--overlay={source}::/src", "--chdir=/src")
         execute(*self._command(*pip, *copy, *settings), "sh", "-euc", script, timeout=timeout)
 
-    def boot(self) -> None:
-        """Boot the machine, and wait until systemd reports that startup is complete. Raises LabError."""
+    def boot(self, *options: str) -> None:
+        """Boot the machine, and wait until systemd reports that startup is complete. Raises LabError.
+
+        ``options`` are for systemd-nspawn. Unless they name a network namespace, the machine has only a loopback interface.
+        """
+        # With --keep-unit, machines that start in the same cgroup would share the cgroups of their units.
+        for cgroup in self._cgroups():
+            cgroup.mkdir()
+        join = "".join(f"echo $$ >{cgroup}/cgroup.procs; " for cgroup in self._cgroups()) + 'exec "$@"'
         address = self._folder / "notices"
         address.unlink(missing_ok=True)
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notices, self._console.open("ab") as console:
             notices.bind(str(address))
             notices.settimeout(DEADLINE)
             self._nspawn = subprocess.Popen(
-                self._command("--boot", "--private-network", "--notify-ready=yes"),
+                ["sh", "-ec", join, "sh", *self._command("--boot", "--private-network", "--notify-ready=yes", *options)],
                 env=os.environ | {"NOTIFY_SOCKET": str(address), "UNIFIED_CGROUP_HIERARCHY": "yes"},
                 stdin=subprocess.DEVNULL,
                 stdout=console,
@@ -106,8 +115,17 @@ class Machine:
 
     def run(self, *command: str, check: bool = True, timeout: float = DEADLINE) -> subprocess.CompletedProcess[str]:
         """Run a command in the machine, as root in /root. Raises LabError if it fails and ``check`` is true."""
-        enter = ("nsenter", f"--target={self._leader}", "--all", "--wdns=/root", "--")
-        return execute(*enter, *command, check=check, timeout=timeout, env=_ENVIRONMENT)
+        return execute(*self._enter(), *command, check=check, timeout=timeout, env=_ENVIRONMENT)
+
+    def popen(self, *command: str, output: IO[str]) -> subprocess.Popen[bytes]:
+        """Start a command as ``run`` does, without input. Both of its output streams go to ``output``."""
+        words = [*self._enter(), *command]
+        return subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=_ENVIRONMENT)
+
+    @property
+    def powered(self) -> bool:
+        """Whether the machine has booted and has not been powered off since."""
+        return self._leader != 0
 
     def power_off(self) -> None:
         """Kill the machine without a shutdown."""
@@ -116,6 +134,18 @@ class Machine:
                 os.kill(self._leader or self._nspawn.pid, signal.SIGKILL)
             self._nspawn.wait(DEADLINE)
             self._nspawn, self._leader = None, 0
+            execute("find", *self._cgroups(), "-depth", "-type", "d", "-delete")
+
+    def _cgroups(self) -> list[Path]:
+        """Return the machine's cgroup in each hierarchy that systemd uses. A hybrid host has two."""
+        mounts = [line.split() for line in Path("/proc/self/mounts").read_text().splitlines()]
+        roots = [path for _, path, kind, options, *_ in mounts if kind == "cgroup2" or "name=systemd" in options.split(",")]
+        return [Path(root, self._folder.name) for root in roots if root.startswith("/sys/fs/cgroup")]
+
+    def _enter(self) -> list[str]:
+        if not self.powered:
+            raise LabError(f"{self.name} is powered off")
+        return ["nsenter", f"--target={self._leader}", "--all", "--wdns=/root", "--"]
 
     def _command(self, *options: str) -> list[str]:
         return [
