@@ -9,6 +9,7 @@ import subprocess
 from pathlib import Path
 
 from corosynclab import LabError
+from tests.interop.machine import Machine
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 CACHE = Path(os.environ.get("RELEASE_CACHE") or "/var/cache/corosyncd-release-check")
@@ -73,6 +74,17 @@ def builder(release):
     tools = ("build-essential", "debhelper", "dh-python", "lintian", "python3-dev", "python3-venv", "python3-pip")
     libraries = ("cryptography", "lz4", "rich", "setproctitle", "uvloop", "yaml", "zstandard")
     return debian("builder", release, [*tools, *(f"python3-{name}" for name in libraries)])
+
+
+def build(name, release, script, source, recipe):
+    """Return the files that a script has left in /root/dist of a machine with the build tools."""
+
+    def fill(folder):
+        with Machine(builder(release)) as machine:
+            machine.prepare(script, source, TIME_LIMIT)
+            shutil.copytree(machine.root / "root/dist", folder, symlinks=True, dirs_exist_ok=True)
+
+    return cached_by(f"{name}-{release}", (script, recipe), fill)
 
 
 def commit(name):

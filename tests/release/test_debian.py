@@ -10,7 +10,7 @@ from corosynclab import wait_until
 from tests.interop.machine import NAME, Machine
 from tests.interop.test_package import *  # noqa: F403 - its tests, which use the fixture ``installed`` of this module
 from tests.interop.test_package import DEBIAN, SERVICES, STOCK, enabled, install, migrate, restart_policy, running, wait_online
-from tests.release.cache import CHECKOUT, PREVIOUS, TIME_LIMIT, builder, cached_by, commit, debian, source_files
+from tests.release.cache import CHECKOUT, PREVIOUS, TIME_LIMIT, build, commit, debian, source_files
 
 pytestmark = pytest.mark.timeout(2 * TIME_LIMIT)
 
@@ -56,17 +56,6 @@ printf 'logging {\n to_syslog: yes\n to_logfile: yes\n logfile: /var/log/corosyn
 printf 'system {\n state_dir: /srv/state\n}\n' >>corosync.conf
 """
 """A quorum device, an unprivileged client, paths of the administrator's choice, and a drop-in that needs CAP_SYS_ADMIN."""
-
-
-def build(name, release, script, source, recipe):
-    """Return the files that a script has left in /root/dist of a machine with the build tools."""
-
-    def fill(folder):
-        with Machine(builder(release)) as machine:
-            machine.prepare(script, source, TIME_LIMIT)
-            shutil.copytree(machine.root / "root/dist", folder, dirs_exist_ok=True)
-
-    return cached_by(f"{name}-{release}", (script, recipe), fill)
 
 
 @pytest.fixture(scope="module", params=["bookworm", "trixie"])
