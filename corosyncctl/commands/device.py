@@ -126,7 +126,7 @@ def _refuse_unsuitable(rollout: Rollout, host: TargetHost) -> None:
     if conflicts := [option for option in settings.INCOMPATIBLE if option in in_force or is_on(file, option)]:
         raise Failed(
             f"a quorum device cannot be combined with {listed(conflicts)}, which a reload cannot turn off. Remove that from the "
-            "quorum section, run corosyncctl config sync, and restart the nodes one at a time"
+            "quorum section, and run corosyncctl config sync and restart --all"
         )
 
 
@@ -138,7 +138,7 @@ def _refuse_namesake(rollout: Rollout, nodes: Clients, server: ServerState, host
     if server.clients - ours - (absent if certified else set()):
         raise Failed(
             f"{host.name} already serves another cluster named '{nodes.cluster}'. Use another host, or change "
-            "totem.cluster_name, run corosyncctl config sync, and restart the nodes one at a time"
+            "totem.cluster_name, and run corosyncctl config sync and restart --all"
         )
     if server.signed_before and not certified:
         print(printable(f"Warning: {host.name} has served a cluster named '{nodes.cluster}' before. Names must be unique."))

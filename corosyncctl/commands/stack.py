@@ -14,7 +14,7 @@ from corosyncctl.change.command import rolling_out
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack import attributes, cycle, guards
 from corosyncctl.stack.cluster import Cluster
-from corosyncctl.stack.operations import Stack, Stage
+from corosyncctl.stack.operations import Command, Stack, Stage
 from corosyncctl.tool import Failed, listed, printable
 
 RESUME_SECONDS: Final = 86400
@@ -180,7 +180,7 @@ def _restart_node(cluster: Cluster, host: TargetHost, purpose: str, options: arg
     if not (host in cluster.ring() and _has_reached(Stage.STARTING, cluster.stacks[host], purpose)):
         record = cycle.take_down(cluster, host, purpose, maintenance=options.maintenance)
         if options.command:
-            cycle.run(cluster, host, options.command, record)
+            cycle.run(cluster, host, Command(options.command, record.enabled))
             cycle.require_startable(cluster, [host])
         cycle.store(cluster, {host: replace(record, stage=Stage.STARTING)})
     cycle.bring_up(cluster, [host])

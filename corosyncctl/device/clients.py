@@ -59,7 +59,7 @@ class Clients:
         if stale := [host.name for host, state in self._rollout.states.items() if "totem.cluster_name" in state.needs_restart]:
             raise Failed(
                 f"the new totem.cluster_name is not yet in force on {listed(stale)}, and the quorum device knows the cluster by "
-                "its name; run corosyncctl config sync, and restart the nodes one at a time"
+                "its name; run corosyncctl config sync and restart --all"
             )
 
     def require_port(self, hosts: Iterable[TargetHost], *, listening: bool = True) -> None:

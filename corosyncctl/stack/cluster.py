@@ -43,7 +43,7 @@ class Cluster:
     def ring(self, *, without: Collection[TargetHost] = ()) -> list[TargetHost]:
         """Return the hosts of the main partition, as the other hosts see it: a quorate one, or else the largest."""
         views = [view for host in self.stacks if host not in without and (view := self.stacks[host].state.snapshot)]
-        best = max(views, key=lambda view: (view.quorate, -len(view.missing)), default=None)
+        best = max(views, key=lambda view: (view.quorate, len(view.nodes) - len(view.missing)), default=None)
         members = {node.id for node in best.nodes if node.member} if best else set()
         return [host for host in self.running if host.id in members and host not in without]
 

@@ -89,27 +89,18 @@ def stop(cluster: Cluster, hosts: Collection[TargetHost]) -> None:
     cluster.rollout.step("stop", operations.STOP, dict.fromkeys(hosts, Services([DLM, DEVICE, DAEMON])), lambda reply: reply.how)
 
 
-def run(cluster: Cluster, host: TargetHost, command: str, record: Record) -> None:
-    """Run the administrator's command on a stopped node, and adapt the node to the daemon that is installed afterwards."""
+def run(cluster: Cluster, host: TargetHost, command: operations.Command) -> None:
+    """Run the administrator's command on a stopped node. Its output is shown only if it fails."""
     cluster.rollout.agents.lock.verify()
     with terminal.progress("run", [host.name]) as finished:
-        ran = cluster.rollout.agents.ask(operations.RUN, {host: operations.Command(command)})[host]
+        ran = cluster.rollout.agents.ask(operations.RUN, {host: command})[host]
         problem = ran.reason if isinstance(ran, HostFailure) else f"exit status {ran.status}" if ran.status else ""
         finished(host.name, problem or "the command has succeeded", not problem)
+    for line in () if isinstance(ran, HostFailure) else (*(ran.output if problem else ()), *ran.adapted):
+        print(printable(f"    {line}"))
     if problem:
-        for line in () if isinstance(ran, HostFailure) else ran.output:
-            print(printable(f"    {line}"))
         raise Failed(f"the step 'run' failed on {host.name}")
-    adapted = cluster.rollout.agents.ask(operations.ADAPT, {host: operations.Adapt(record.enabled)})[host]
-    if isinstance(adapted, HostFailure):
-        raise Failed(f"{host.name}: {adapted.reason}")
-    if adapted.how:
-        with terminal.progress("adapt", [host.name]) as finished:
-            finished(host.name, adapted.how, True)
     cluster.reinspect()
-    state = cluster.stacks[host].state
-    if state.snapshot and (state.outdated or state.pending or state.needs_restart):
-        stop(cluster, [host])  # A package script has started the daemon too early, for example with the package's own file.
 
 
 def bring_up(cluster: Cluster, hosts: Collection[TargetHost]) -> None:

@@ -6,6 +6,7 @@ import json
 import os
 import stat
 import time
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -136,23 +137,27 @@ def _start(_config: str, request: operations.Services) -> Done:
     return Done(f"started {listed(started)}" if started else "already running")
 
 
-def _run(_config: str, request: operations.Command) -> operations.Ran:
+def _run(config: str, request: operations.Command) -> operations.Ran:
     with suppress(PermissionError):
         os.setsid()  # Outlive an interrupted caller on this host too, so that a rerun waits for the command.
     os.chdir("/")
     status, output = service.run("sh", "-c", request.command, seconds=operations.COMMAND_SECONDS)
-    return operations.Ran(status, output.splitlines()[-OUTPUT_LINES:])
+    return operations.Ran(status, output.splitlines()[-OUTPUT_LINES:], list(_adapt(config, request.enabled)))
 
 
-def _adapt(config: str, request: operations.Adapt) -> Done:
-    done = []
+def _adapt(config: str, enabled: bool | None) -> Iterator[str]:
+    """Fit the host to the installed daemon, and undo what package scripts have done to its service. Yield what was done."""
     yaml_path, conf_path = source.DEFAULT_FILES
     if source.choose(config)[0] == yaml_path and (versions.installed(None) or "").startswith(versions.UPSTREAM):
-        done += [f"converted {yaml_path} to {conf_path}", *_convert(yaml_path, conf_path)]
-    if request.enabled is not None and init_system.is_enabled(DAEMON) != request.enabled:
-        init_system.enable(DAEMON, request.enabled)
-        done.append(f"{'enabled' if request.enabled else 'disabled'} the daemon at boot again")
-    return Done("; ".join(done))
+        notes = _convert(yaml_path, conf_path)
+        yield from (f"converted {yaml_path} to {conf_path}", *notes)
+    state = inspection.inspect(config, Inspect(installed=True))
+    if state.outdated or state.pending or state.needs_restart:  # For example, it runs with the package's own configuration.
+        _stop(config, operations.Services([PACEMAKER, DLM, DEVICE, DAEMON]))
+        yield "stopped the daemon, which the command had started too early"
+    if enabled is not None and init_system.is_enabled(DAEMON) != enabled:
+        init_system.enable(DAEMON, enabled)
+        yield f"{'enabled' if enabled else 'disabled'} the daemon at boot again"
 
 
 def _convert(yaml_path: str, conf_path: str) -> list[str]:
@@ -173,6 +178,5 @@ HANDLERS: Final = (
     operations.STOP.served_by(_stop),
     operations.START.served_by(_start),
     operations.RUN.served_by(_run),
-    operations.ADAPT.served_by(_adapt),
     *pacemaker.HANDLERS,
 )

@@ -138,9 +138,10 @@ START: Final = Operation("stack-start", Services, Done, seconds=900)
 
 @dataclass(frozen=True)
 class Command(Message):
-    """A shell command."""
+    """A shell command to run on a stopped node, and whether the daemon must start at boot afterwards."""
 
     command: str
+    enabled: bool | None
 
 
 @dataclass(frozen=True)
@@ -149,19 +150,11 @@ class Ran(Message):
 
     status: int
     output: Sequence[str]
+    adapted: Sequence[str] = ()
+    """What was done afterwards, for the daemon that is now installed."""
 
 
-RUN: Final = Operation("stack-run", Command, Ran, seconds=COMMAND_SECONDS + 60)
-
-
-@dataclass(frozen=True)
-class Adapt(Message):
-    """Adapts the host to the daemon that is now installed: converts YAML for Corosync, and restores the start at boot."""
-
-    enabled: bool | None
-
-
-ADAPT: Final = Operation("stack-adapt", Adapt, Done)
+RUN: Final = Operation("stack-run", Command, Ran, seconds=COMMAND_SECONDS + 300)
 
 
 @dataclass(frozen=True)

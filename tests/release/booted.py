@@ -166,8 +166,7 @@ class BootedCluster:
         switch.write_text(POWER_OFF.format(name=machine.name))
         switch.chmod(0o700)
         options = [f"--network-namespace-path=/run/netns/{self.network.namespace(number)}", f"--bind={self.folder}:/lab"]
-        if number == 1:
-            options.append(f"--bind-ro={packages.virtual_environment()}:/opt/corosyncd")
+        options.append(f"--bind-ro={packages.virtual_environment()}:/opt/corosyncd")
         machine.boot(*options, f"--bind-ro={CHECKOUT}:/src")
         if number == 1:
             shell(machine, SSH)

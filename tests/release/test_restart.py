@@ -6,6 +6,7 @@ Each test's temporary directory receives the transcripts of its commands, the cl
 import contextlib
 import fcntl
 import itertools
+import json
 import re
 import shlex
 
@@ -22,7 +23,7 @@ from tests.release.cache import TIME_LIMIT
 pytestmark = pytest.mark.timeout(2 * TIME_LIMIT)
 
 IN_VENV = "/opt/corosyncd/bin/corosyncctl"
-"""The working tree's command on node1, whichever package is installed."""
+"""The working tree's command, whichever package is installed."""
 ROLL_BACK = "apt-get install -y -o Dpkg::Options::=--force-confold corosync"
 STEPS = ("guard", "stop", "run", "start", "ready")
 RECORD = "hostname >>/lab/ran"
@@ -166,6 +167,7 @@ def attributes(cluster, selectors):
 def test_corosync_is_migrated_upgraded_and_rolled_back(on_corosync, layout, type_in, mode):
     cluster = on_corosync
     with attributes(cluster, STANDBY[layout]):
+        since = now()
         for package in (cluster.earlier_package, cluster.current_package):
             with rolling_restart(cluster, mode):
                 succeed(type_in(restart(IN_VENV, mode, f"apt-get install -y /root/{package.name}")))
@@ -173,6 +175,18 @@ def test_corosync_is_migrated_upgraded_and_rolled_back(on_corosync, layout, type
         with rolling_restart(cluster, mode):
             succeed(type_in(restart("corosyncctl", mode, ROLL_BACK)))
         check_rolled_back(cluster)
+        assert {host for host, _ in cluster.events("start", since=since)} <= {"node1"}, "a node in standby ran the resource"
+
+
+def test_corosync_is_migrated_to_a_virtual_environment_and_back(on_corosync, type_in):
+    cluster, mode = on_corosync, "--maintenance"
+    for options, daemon in (("--yes", "corosyncd "), ("--yes --remove", "Corosync 3.1")):
+        with rolling_restart(cluster, mode):
+            succeed(type_in(restart(IN_VENV, mode, f"{IN_VENV} install {options}")))
+        for node in cluster.nodes:
+            checks = json.loads(node.run(IN_VENV, "doctor", "--json", check=False).stdout)["findings"]
+            (version,) = (check for check in checks if check["rule"] == "version")
+            assert (version["result"], version["measured"].startswith(daemon)) == ("pass", True), version
 
 
 @pytest.mark.usefixtures("last_use")
@@ -218,8 +232,13 @@ def test_stop_and_start_of_all_nodes_fence_nobody(on_corosyncd, type_in):
 @modes
 @pytest.mark.parametrize("selector", ["--name maintenance-mode", "--node node2 --name maintenance"], ids=["cluster", "node"])
 def test_maintenance_that_was_already_set_is_kept(on_corosyncd, type_in, selector, mode):
-    with attributes(on_corosyncd, [selector]), rolling_restart(on_corosyncd, mode):
-        succeed(type_in(restart("corosyncctl", mode)))
+    with attributes(on_corosyncd, [selector]):
+        if "--node" in selector and not mode and on_corosyncd.resource_hosts() == {"node2"}:
+            command = type_in(restart("corosyncctl", mode))
+            assert (command.wait(), "start a second time" in command.output()) == (1, True), command.output()
+        else:
+            with rolling_restart(on_corosyncd, mode):
+                succeed(type_in(restart("corosyncctl", mode)))
 
 
 def ran(cluster):
@@ -292,6 +311,7 @@ def test_a_cluster_made_by_setup_is_rolled_back(on_corosyncd, layout, type_in, m
     check_daemons(cluster, cluster.current_package)
     for node in cluster.nodes:
         shell(node, "test -e /etc/corosync/corosync.yaml; test ! -e /etc/corosync/corosync.conf")
+    shell(cluster[2], "systemctl disable corosync")  # Debian's package enables it.
     with attributes(cluster, STANDBY[layout]), rolling_restart(cluster, mode):
         succeed(type_in(restart("corosyncctl", mode, ROLL_BACK)))
     check_rolled_back(cluster)
@@ -307,3 +327,51 @@ def test_the_agent_resumes_a_rollback_that_has_removed_corosyncctl(on_corosyncd,
         shell(cluster[1], "! command -v corosyncctl")
         succeed(type_in(restart("python3 /run/corosyncctl/latest", mode, run)))
     check_rolled_back(cluster)
+
+
+def new_address(cluster, number):
+    """Give a machine a second address on its link, and return it."""
+    address = f"{cluster.address(number).rpartition('.')[0]}.{number + 20}"
+    interface = shell(cluster[number], f"ip -brief address show to {cluster.address(number)}").split()[0].partition("@")[0]
+    shell(cluster[number], f"ip address add {address}/24 dev {interface}")
+    return address
+
+
+@pytest.mark.usefixtures("last_use")
+@pytest.mark.parametrize("origin", ["on_corosync", "on_corosyncd"])
+def test_node_set_keeps_the_nodes_identity(origin, request, type_in):
+    cluster = request.getfixturevalue(origin)
+    address = new_address(cluster, 2)
+    with attributes(cluster, STANDBY["qdevice"]):
+        settings, since = cluster.settings(), now()
+        succeed(type_in(f"{IN_VENV} node set node2={address}"))
+        cluster.settle()
+        check_safe(cluster, since)
+        assert cluster.settings() == settings
+    assert address in shell(cluster[1], "corosync-cfgtool -a 2")
+    assert "expected_votes" not in shell(cluster[1], "corosync-cmapctl quorum.")
+
+
+@pytest.mark.usefixtures("last_use")
+@pytest.mark.parametrize("stopped", ["node2", "--all"], ids=["running", "stopped"])
+def test_a_removed_node_is_gone_from_pacemaker(on_corosyncd, type_in, stopped):
+    cluster, since = on_corosyncd, now()
+    assert type_in("corosyncctl node remove node2").wait() == 1
+    succeed(type_in(f"corosyncctl stop {stopped}"))
+    succeed(type_in("corosyncctl node remove node2"))
+    for line in ("corosyncctl stop --all", "corosyncctl start --all"):
+        succeed(type_in(line))
+    cluster.wait(cluster.resource_hosts, "the resource")
+    assert "node2" not in shell(cluster[1], "crm_node --list; cibadmin --query --scope nodes")
+    assert cluster.events("off", since=since) == []
+
+
+@pytest.mark.usefixtures("last_use")
+def test_a_port_changes_only_while_all_nodes_are_stopped(on_corosyncd, type_in):
+    cluster, change = on_corosyncd, "corosyncctl config set totem.interface.0.mcastport=5500"
+    command = type_in(change)
+    assert (command.wait(), "only while all nodes are stopped" in command.output()) == (1, True), command.output()
+    for line in ("corosyncctl stop --all", change, "corosyncctl start --all"):
+        succeed(type_in(line))
+    cluster.settle()
+    assert ":5500" in shell(cluster[2], "ss --udp --all --numeric")

@@ -10,7 +10,7 @@ PAGES = ("docs/start/install.md", "docs/howto/monitoring.md", "docs/howto/troubl
 def commands():
     """Return every distinct command line that starts with a Corosync tool, the exporter or curl."""
     texts = [(ROOT / page).read_text().partition("## Rotating the key")[0] for page in PAGES]  # Rotation needs ssh.
-    texts.append((ROOT / "docs/howto/migrating.md").read_text().split("## Rolling restart")[1])
+    texts.append((ROOT / "docs/howto/migrating.md").read_text().split("## By hand")[1])
     lines = (line for text in texts for line in text.splitlines())
     found = (re.fullmatch(r" {4}((?:corosync|ha_cluster_exporter|curl).*?)(?: +#.*)?", line) for line in lines)
     return list(dict.fromkeys(match[1] for match in found if match))

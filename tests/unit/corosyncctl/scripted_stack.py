@@ -111,9 +111,6 @@ class Stacks(Cluster):
         self.installed[node] = request["command"]
         return {"status": 0, "output": []}
 
-    def stack_adapt(self, _node, _request):
-        return {"how": ""}
-
     def pacemaker_set(self, node, request):
         assert "pacemaker" in self.services[node]
         for each in request["attributes"]:

@@ -136,7 +136,7 @@ def interruptions(new_cluster, line, after):
 
 
 @pytest.mark.extensive
-@pytest.mark.parametrize("after", [False, True])
+@pytest.mark.parametrize("after", [pytest.param(False, marks=pytest.mark.exhaustive), True])
 def test_restart_resumes_after_any_interruption(new_cluster, after):
     line = [*UPGRADE, "--maintenance"]
     for cluster in interruptions(new_cluster, line, after):
@@ -247,7 +247,8 @@ def test_restart_waits_for_links_that_were_up(cluster, monkeypatch, capsys):
     cluster.links_up = {0}
     assert main(["restart", "n2"]) == 0
     cluster.links_up = {0, 1}
-    monkeypatch.setattr(cluster, "stack_adapt", lambda *_: cluster.links_up.discard(1) or {"how": ""})
+    run = cluster.stack_run
+    monkeypatch.setattr(cluster, "stack_run", lambda *call: cluster.links_up.discard(1) or run(*call))
     assert main(UPGRADE) == 1
     assert ("link 1 to n1 is down" in capsys.readouterr().out, cluster.commands) == (True, [2])
 
@@ -281,7 +282,7 @@ def test_node_set_changes_only_the_address(cluster, name):
 
 
 @pytest.mark.extensive
-@pytest.mark.parametrize("after", [False, True])
+@pytest.mark.parametrize("after", [pytest.param(False, marks=pytest.mark.exhaustive), True])
 def test_node_set_resumes_after_any_interruption(new_cluster, after):
     for cluster in interruptions(new_cluster, READDRESS, after):
         assert main(READDRESS) == 0
