@@ -71,13 +71,14 @@ def test_leave_respects_a_veto_and_then_stays_in_effect(tmp_path):
         started = manager.show("ExecMainStartTimestampMonotonic")
         # Delay the stop job until the dependent's restart has asked for the daemon, which is the worst order.
         systemctl = f"XDG_RUNTIME_DIR={RUNTIME} {shutil.which('systemctl')} --user"
-        restarted = f'until [ "$({systemctl} show --value -p NRestarts device)" != 0 ]; do sleep 0.05; done'
-        cluster.install("await-restart", restarted)
+        restarted = f'[ "$({systemctl} show --value -p NRestarts device)" != 0 ]'
+        exited = f"{systemctl} is-active corosync | grep -qxE 'inactive|activating'"
+        cluster.install("await-restart", f"until {restarted} && {exited}; do sleep 0.05; done")
         cluster.install("systemctl", f'case "$*" in *"stop corosync.service") timeout 30 await-restart;; esac; {systemctl} "$@"')
         status, output = cluster.ctl(1, "leave")
         assert (status, "again if it restarts wanting.service." in output) == (0, True)
         assert_down(manager)
-        assert manager.show("ExecMainStartTimestampMonotonic") in (started, "0")
+        assert manager.show("ExecMainStartTimestampMonotonic") == started
         assert manager.show("ActiveState", "wanting") == "active"
 
 
