@@ -110,6 +110,7 @@ def test_a_server_that_its_package_started_is_reconfigured_only_if_no_cluster_ha
         server.run("sh", "-ec", f"""echo 'COROSYNC_QNETD_OPTIONS="-m 50"' >{file}; mkdir /run/corosync-qnetd""")
         server.run("corosync-qnetd-certutil", "-i")
         manager.systemctl("start", "corosync-qnetd")
+        cluster.lab.start(1, 2)
         if history == "interrupted":
             server.run("sed", "-i", f"s/-m 50/{tuned}/", file)
         elif history == "certificate":
@@ -125,7 +126,6 @@ def test_a_server_that_its_package_started_is_reconfigured_only_if_no_cluster_ha
             cluster[3].popen("corosync-qdevice", "-f")
             wait_until(lambda: "Node ID 3" in server_view(cluster), "the other cluster's connection")
         started = pid_in(server, SERVER_PID)
-        cluster.lab.start(1, 2)
         try:
             output = run(cluster, f"device add node4={server.address}")
         finally:
