@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from coroipc.errors import LibraryError, TimedOut
-from corosyncctl.change import operations
+from corosyncctl.change import operations, portable
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import TOTEM
 from corosyncctl.change.files import digest, read_text
@@ -54,7 +54,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
     """Return this host's state."""
     status, snapshot = daemon(request.probe)
     paths = [path for path in source.choose(config) if path]
-    loaded = load(config, hint=str(snapshot.node) if snapshot else "")
+    loaded = load(config, hint=str(snapshot.node) if snapshot else "", host=portable.host_facts())
     pending = DryRun()
     if snapshot and request.compare:
         with time_limit(PREDICT_SECONDS):

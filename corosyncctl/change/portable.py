@@ -19,6 +19,7 @@ from typing import Final
 
 from corosyncctl.change.protocol import HostFailure
 from corosyncctl.ssh import Ssh, TargetHost
+from corosyncd.config.load import THIS_HOST, HostFacts
 
 FOLDER: Final = "/run/corosyncctl"
 LATEST: Final = f"{FOLDER}/latest"
@@ -41,6 +42,11 @@ _SCRIPT: Final = "; ".join(
         'echo "Python 3.11 or later is not installed there; install it" >&2; exit 1',
     )
 )
+
+
+def host_facts() -> HostFacts:
+    """Return how this agent validates a file. A copy does not run in the daemon's Python, so its libraries prove nothing."""
+    return HostFacts(check_libraries=lambda _document: None) if __file__.startswith(f"{FOLDER}/") else THIS_HOST
 
 
 def deploy(ssh: Ssh, hosts: Collection[TargetHost]) -> dict[TargetHost, list[str] | HostFailure]:

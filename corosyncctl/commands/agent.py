@@ -20,7 +20,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from corosyncctl.change import inspection, operations, service
+from corosyncctl.change import inspection, operations, portable, service
 from corosyncctl.change.codec import Malformed, decode, encode
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import TOTEM, settings_of
@@ -119,7 +119,7 @@ def _load_planned(request: operations.Check, hint: str) -> tuple[Outcome, list[s
             text = file.text
         copy = Path(folder, Path(path).name)
         copy.write_bytes(text.encode(errors="surrogateescape"))
-        loaded = load(str(copy), hint=hint)
+        loaded = load(str(copy), hint=hint, host=portable.host_facts())
     errors, warnings = (
         [str(each).replace(folder, os.path.dirname(path) or ".") for each in found] for found in (loaded.errors, loaded.warnings)
     )

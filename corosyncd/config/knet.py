@@ -49,24 +49,29 @@ def check(document: Document) -> None:
     elif digest == "none":
         message = "the ring's packets are not encrypted: any host on this network can read and forge them"
         document.warning("totem.crypto_cipher", message, found="none")
-    elif find_spec("cryptography") is None:
-        message = f"cipher and hash need the Python package cryptography; {how_to_install('knet')}"
-        document.error("totem.crypto_hash", message, "none", found=digest)
-    else:
-        _try_encryption(document, cipher, digest)
-    model = document.text("totem.knet_compression_model", "none")
-    if model == "lzo2":
+    if document.text("totem.knet_compression_model") == "lzo2":
         document.error("totem.knet_compression_model", "lzo2 is not supported; choose another model", "zlib, lz4, zstd …")
-    elif model in _LIBRARIES and find_spec(_LIBRARIES[model]) is None:
-        message = f"{model} needs the Python package {_LIBRARIES[model]}; {how_to_install('compression')}"
-        document.error("totem.knet_compression_model", message, "zlib, lzma, bzip2")
-    elif reason := compression.why_unusable(model):
-        message = f"{model} does not work on this host ({reason}); choose another model"
-        document.error("totem.knet_compression_model", message, "none, zlib", found=model)
     for link in document.links:
         key = f"totem.interface.{link}.knet_transport"
         if document.text(key, "udp") != "udp":
             document.error(key, "SCTP links are not supported; remove this key, on every node", "udp")
+
+
+def check_libraries(document: Document) -> None:
+    """Check that this Python can encrypt and compress as configured. Settings that ``check`` has rejected are skipped."""
+    cipher, digest = encryption(document)
+    if digest != "none" and find_spec("cryptography") is None:
+        message = f"cipher and hash need the Python package cryptography; {how_to_install('knet')}"
+        document.error("totem.crypto_hash", message, "none", found=digest)
+    elif digest != "none":
+        _try_encryption(document, cipher, digest)
+    model = document.text("totem.knet_compression_model", "none")
+    if model in _LIBRARIES and find_spec(_LIBRARIES[model]) is None:
+        message = f"{model} needs the Python package {_LIBRARIES[model]}; {how_to_install('compression')}"
+        document.error("totem.knet_compression_model", message, "zlib, lzma, bzip2")
+    elif model != "lzo2" and (reason := compression.why_unusable(model)):
+        message = f"{model} does not work on this host ({reason}); choose another model"
+        document.error("totem.knet_compression_model", message, "none, zlib", found=model)
 
 
 def _try_encryption(document: Document, cipher: str, digest: str) -> None:

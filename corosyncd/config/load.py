@@ -42,6 +42,7 @@ class HostFacts:
     """Raises KeyError for an unknown name, as does ``group_id``."""
     group_id: Callable[[str], int] = lambda name: grp.getgrnam(name).gr_gid
     state_directory: Callable[[], str] = default_state_directory
+    check_libraries: Callable[[Document], None] = knet.check_libraries
 
 
 THIS_HOST = HostFacts()
@@ -65,6 +66,8 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
     _read_users_directory(document, path)
     grant(document, {"uid": host.user_id, "gid": host.group_id})
     rules.check(document, nodes_on_link_0(document))
+    if knet.used(document):
+        host.check_libraries(document)
     state_directory = document.text("system.state_dir") or host.state_directory()
     rules.check_files(document, state_directory)
     resolver = host.resolver(ip_version(document))
