@@ -10,7 +10,7 @@ from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.change.operations import Checked
 from corosyncctl.change.protocol import PROXMOX_FILE
 from corosyncctl.cluster.restart_scope import needing_all_stopped
-from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.cluster.snapshot import ObservedNode, Snapshot
 from corosyncctl.cluster.timers import DEVICE_TIMEOUT_MS
 from corosyncctl.tool import Failed, listed
 
@@ -73,16 +73,22 @@ def refuse_bystanders(
     """Refuse a change that leaves out a running node, or that removes the last working link between two members."""
     taking_part = {host.id for host in replies}
     for host, view in views.items():
-        links = replies[host].links
         for node in (node for node in view.nodes if node.id != view.node):
-            if node.name in assumed_down and (node.member or node.reachable):
+            answers = node.member or node.reachable
+            if node.name in assumed_down and answers:
                 raise Failed(f"{node.name} is not down: it answers {host.name}")
             if leaver and node.id == leaver.id:
-                if leaver_failure and (node.member or node.reachable):
+                if leaver_failure and answers:
                     raise Failed(f"{node.name} is running but cannot be reached ({leaver_failure}); stop its daemon first")
-            elif node.member and node.id not in links:
-                raise Failed(f"{node.name} is a member but not in the new nodelist; use corosyncctl node remove")
-            elif node.member and node.id not in taking_part:
-                raise Failed(f"cannot skip {node.name}: expected a node that is not a member")
-            elif node.member and not any(link.connected and link.number in links[node.id] for link in node.links):
-                raise Failed(f"{host.name} would have no working link to {node.name}; bring another link up first")
+            elif node.member:
+                _require_kept(host, node, replies[host].links.get(node.id), takes_part=node.id in taking_part)
+
+
+def _require_kept(host: TargetHost, member: ObservedNode, links: Collection[int] | None, *, takes_part: bool) -> None:
+    """Require that a member stays connected to a host. ``links`` are its links in that host's new file."""
+    if links is None:
+        raise Failed(f"{member.name} is a member but not in the new nodelist; use corosyncctl node remove")
+    if not takes_part:
+        raise Failed(f"cannot skip {member.name}: expected a node that is not a member")
+    if not any(link.connected and link.number in links for link in member.links):
+        raise Failed(f"{host.name} would have no working link to {member.name}; bring another link up first")

@@ -89,13 +89,14 @@ def discarded(
     lost = {}
     for host in hosts:
         items = sorted(_content(states[host].files) - _content(files[host]) - common)
-        missed = {
-            key
-            for file in states[host].files.items()
-            if int(settings_of(*file).get("totem.config_version", version)) < version
-            for key in shared_settings(*file)
-        }
+        missed = _missed(states[host].files, version)
         own = [(key, value) for key, value in items if key not in edited | missed and not key.startswith(sections)]
         if own:
             lost[host] = [f"the comment '{value}'" if key == "#" else key for key, value in own]
     return lost
+
+
+def _missed(files: Mapping[str, str], version: int) -> set[str]:
+    """Return the cluster-wide settings of those files that are older than ``version``."""
+    older = (file for file in files.items() if int(settings_of(*file).get("totem.config_version", version)) < version)
+    return {key for file in older for key in shared_settings(*file)}

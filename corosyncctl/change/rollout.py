@@ -387,8 +387,11 @@ class Rollout:
         look: Callable[[Collection[TargetHost]], Mapping[TargetHost, str]],
         seconds: float = 0,
     ) -> None:
-        """Call ``look`` with the remaining hosts until it has reported no problem for each. Long waits print their reason."""
-        waiting, seconds = list(hosts), seconds or SETTLE_SECONDS
+        """Call ``look`` with the remaining hosts until it has reported no problem for each.
+
+        The limit is ``seconds``, but at least SETTLE_SECONDS. A long wait prints its reason.
+        """
+        waiting, seconds = list(hosts), max(seconds, SETTLE_SECONDS)
         began = explained = time.monotonic()
         with terminal.progress(title, (host.name for host in waiting)) as finished:
             while waiting:

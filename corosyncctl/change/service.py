@@ -12,10 +12,10 @@ from contextlib import suppress
 from typing import Final
 
 from coroipc.errors import Busy, LibraryError, NotExist, TryAgain
+from corosyncctl.cluster import shutdown
 from corosyncctl.cluster.snapshot import time_limit
 from corosyncctl.cluster.versions import has_corosyncd
 from corosyncctl.tool import Failed
-from libcfg import Cfg, ShutdownFlag
 from libcmap import Cmap
 
 SERVICE_SECONDS: Final = 90.0
@@ -49,8 +49,8 @@ def shut_down() -> None:
     """Shut the daemon down unless a client objects, and wait for its exit. Raises Failed."""
     try:
         with time_limit(SERVICE_SECONDS):
-            with suppress(LibraryError), Cfg() as cfg:
-                cfg.try_shutdown(ShutdownFlag.REQUEST)
+            with suppress(LibraryError):
+                shutdown.shut_down(force=False)
             while _is_listening():
                 time.sleep(0.1)
     except Busy:

@@ -68,6 +68,7 @@ def add_node(parser: argparse.ArgumentParser) -> None:
     text = "restart a node with new addresses, keeping its id, its votes and its attributes in Pacemaker"
     change = commands.add_parser("set", help=text, description=f"{text[0].upper()}{text[1:]}.")
     change.add_argument("node", type=new_cluster.parse_node, metavar=_NODE, help="the node and its new address on each link")
+    change.add_argument("--force", action="store_true", help="as for restart: even if the other nodes lose quorum meanwhile")
     add_common_arguments(change)
     change.set_defaults(run=readdress)
 

@@ -59,6 +59,8 @@ def readdress(options: argparse.Namespace) -> int:
                     cycle.take_down(cluster, node, _PURPOSE)
                 _replace_entry(rollout, node, final)
             if restart:
+                cluster.reinspect()
+                cycle.require_startable(cluster, [node])
                 cycle.bring_up(cluster, [node])
                 cycle.store(cluster, {node: None})
     state = "" if node in cluster.running else f" It is stopped; to start it, run corosyncctl start {new.name}."

@@ -125,14 +125,7 @@ def _restart(options: argparse.Namespace) -> int:
             print(printable(f"An interrupted run has already restarted {_names(done)}."))
         _check(cluster, todo, options.maintenance)
         if not options.dry_run:
-            if options.command:
-                print(f"If the command removes corosyncctl, python3 {portable.LATEST} can take its place for a rerun.")
-            inherited = attributes.owns_maintenance(cluster)
-            if options.maintenance and todo:
-                attributes.begin_maintenance(cluster)
-            for host in todo:
-                _restart_node(cluster, host, purpose, options)
-            _end_maintenance(cluster, unaccounted=inherited and bool(options.skip))
+            _restart_each(cluster, todo, purpose, options)
             cycle.store(cluster, dict.fromkeys(hosts))
     if stopped := [host for host in chosen if host not in hosts]:
         print(printable(f"{_names(stopped)} was stopped and stays so{', without the command' if options.command else ''}."))
@@ -173,6 +166,20 @@ def _check(cluster: Cluster, hosts: list[TargetHost], maintenance: bool) -> None
     if untouched == hosts:  # Otherwise a vote is missing until the first node is back.
         for host in hosts:
             cycle.require_stoppable(cluster, host)
+
+
+def _restart_each(cluster: Cluster, hosts: list[TargetHost], purpose: str, options: argparse.Namespace) -> None:
+    if options.command:
+        print(f"If the command removes corosyncctl, python3 {portable.LATEST} can take its place for a rerun.")
+    if obsolete := [host for host in hosts if cluster.stacks[host].record and not cluster.stacks[host].unfinished]:
+        cycle.store(cluster, dict.fromkeys(obsolete))
+    inherited = attributes.owns_maintenance(cluster)
+    if options.maintenance and hosts:
+        attributes.begin_maintenance(cluster)
+    for host in hosts:
+        _restart_node(cluster, host, purpose, options)
+    print()
+    _end_maintenance(cluster, unaccounted=inherited and bool(options.skip))
 
 
 def _restart_node(cluster: Cluster, host: TargetHost, purpose: str, options: argparse.Namespace) -> None:

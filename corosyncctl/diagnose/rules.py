@@ -10,7 +10,6 @@ import re
 from collections.abc import Callable, Collection
 from typing import Final, NamedTuple
 
-from corosyncctl.cluster import versions
 from corosyncctl.cluster.quarantine import UNSTABLE_FAULTS
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode
 from corosyncctl.cluster.timers import CONSENSUS_FACTOR, FAST, PROXMOX_WATCHDOG_SECONDS, STANDARD, Profile
@@ -18,8 +17,10 @@ from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.facts import Facts
 from corosyncctl.diagnose.faults import UNDISCOVERED_MTU
 from corosyncctl.diagnose.findings import IDS, Severity
+from corosyncctl.diagnose.installation import file_format, restart, version
+from corosyncctl.diagnose.result import NO_DAEMON
+from corosyncctl.diagnose.result import Result as Result
 from corosyncctl.tool import counted, listed, printable
-from corosyncd.config import source
 from corosyncd.icmap.runtime_keys import RELOAD_REPORTS
 
 TOKEN_AND_CONSENSUS: Final = 20.0
@@ -40,25 +41,12 @@ _FORMER_TIMERS: Final = {"totem.token": 1700, "totem.token_coefficient": 0}
 """The timers that ``config new`` wrote in version 0.1.0."""
 
 
-class Result(NamedTuple):
-    """The outcome of a check."""
-
-    severity: Severity
-    measured: str
-    next_step: str = ""
-    suggestion: str = ""
-    """An improvement that does not affect the severity."""
-
-
 class Rule(NamedTuple):
     """A check, with its limits and their source."""
 
     check: Callable[[Facts], Result]
     limit: str
     source: str
-
-
-_NO_DAEMON: Final = Result(Severity.SKIP, "no daemon is responding")
 
 
 def _links(facts: Facts) -> list[tuple[ObservedNode, ObservedLink]]:
@@ -83,7 +71,7 @@ def cluster(facts: Facts) -> Result:
     if cause and (snapshot is None or snapshot.problems()):
         text = "; ".join(snapshot.problems()) if snapshot else "no daemon is responding on this host"
         return Result(min(cause.severity, Severity.FAIL), text, f"See the check {IDS[cause.id]}.")
-    return Result(Severity.PASS, verdict(snapshot)) if snapshot else _NO_DAEMON
+    return Result(Severity.PASS, verdict(snapshot)) if snapshot else NO_DAEMON
 
 
 def quarantine(facts: Facts) -> Result:
@@ -91,7 +79,7 @@ def quarantine(facts: Facts) -> Result:
 
     An unstable node is admitted, and each of its faults stalls the others until it is repaired or taken out.
     """
-    return Result(Severity.PASS, "no node is quarantined or unstable") if facts.snapshot else _NO_DAEMON
+    return Result(Severity.PASS, "no node is quarantined or unstable") if facts.snapshot else NO_DAEMON
 
 
 def hold_down(facts: Facts) -> Result:
@@ -126,65 +114,6 @@ def configuration(facts: Facts) -> Result:
     if facts.warnings:
         return Result(Severity.WARN, facts.warnings[0], "corosyncctl config check lists all problems.")
     return Result(Severity.PASS, f"{facts.file} is valid" + (", and in effect" if facts.snapshot else ""))
-
-
-def file_format(facts: Facts) -> Result:
-    """pcs, crmsh and pmxcfs read and write only corosync.conf.
-
-    Without it, pcs and crmsh can stop a node but not start it, and pmxcfs runs in local mode. If both files exist, these programs
-    change only one of them, and the daemon then refuses to start.
-    """
-    if not facts.needing_corosync_conf:
-        return Result(Severity.PASS, "no installed program needs corosync.conf")
-    tools, conf = listed(facts.needing_corosync_conf), source.DEFAULT_FILES[1]
-    if not facts.written:
-        return Result(Severity.SKIP, "the configuration cannot be read")
-    if not facts.file.endswith((".yaml", ".yml")):
-        return Result(Severity.PASS, f"the configuration has the format of {tools}")
-    advice = f"On every node, run corosyncctl config convert {facts.file} -o {conf}, and remove the YAML file."
-    return Result(Severity.WARN, f"{tools} cannot read {facts.file}", advice)
-
-
-def version(facts: Facts) -> Result:
-    """An upgrade does not restart the daemon, because upgrading all nodes at once would take the cluster down.
-
-    Until its restart, the old daemon lacks the new version's fixes, and may refuse reloads.
-    """
-    if facts.snapshot is None:
-        return _NO_DAEMON
-    running = versions.running(facts.snapshot)
-    if facts.installed is None:
-        return Result(Severity.SKIP, printable(f"{running} is running, but the installed daemon does not report its version"))
-    if versions.restart_pending(running, facts.installed):
-        text = printable(f"{running} is running, but {facts.installed} is installed")
-        return Result(Severity.WARN, text, f"Restart this node: corosyncctl restart {facts.snapshot.name(facts.snapshot.node)}")
-    return Result(Severity.PASS, printable(f"{running} is running"))
-
-
-def restart(facts: Facts) -> Result:
-    """In a cluster with fencing, the daemon's unit must not restart it.
-
-    systemd restarts sbd together with the daemon. That disarms the watchdog while the node's resources keep running, and the
-    other nodes start them a second time. A node that rejoins just before it is fenced also stalls the ring a second time.
-
-    A unit that depends on the daemon and restarts on failure, as corosync-qdevice and Pacemaker do, also starts the daemon again.
-    This is reported but passes: it does not restart sbd, and Corosync behaves in the same way.
-    """
-    policy = facts.restart
-    if policy is None and facts.restarting_dependents:
-        names = printable(listed(unit.name for unit in facts.restarting_dependents))
-        return Result(Severity.PASS, f"systemd starts a failed or expelled daemon again when it restarts {names}")
-    if policy is None:
-        return Result(Severity.PASS, "a failed daemon stays down")
-    text = printable(f"{policy.setting} in {policy.file or 'the unit that systemd has loaded'} restarts a failed daemon")
-    if not facts.relying_on_fencing:
-        return Result(Severity.PASS, f"{text}; neither sbd nor Pacemaker is installed")
-    advice = "Run systemctl daemon-reload."
-    if policy.file.endswith("/corosync.service"):
-        advice = "Run corosyncctl install to replace the unit of 0.1.0, or remove the setting and run systemctl daemon-reload."
-    elif policy.file:
-        advice = "Remove the setting" + (", then run systemctl daemon-reload." if policy.file.endswith(".conf") else ".")
-    return Result(Severity.FAIL, f"{text}, which defeats fencing for {listed(facts.relying_on_fencing)}", advice)
 
 
 def timeouts(facts: Facts) -> Result:
@@ -297,7 +226,7 @@ def path_mtu(facts: Facts) -> Result:
 
 def _knet_mtu(facts: Facts) -> Result:
     if facts.snapshot is None:
-        return _NO_DAEMON
+        return NO_DAEMON
     if facts.snapshot.stalled:
         return Result(Severity.SKIP, "the ring is stalled, so knet's last measurement may be outdated")
     links = _links(facts)
@@ -353,7 +282,7 @@ def firewall(facts: Facts) -> Result:
         advice = f"firewall-cmd --permanent --zone={zone} --add-service=high-availability && firewall-cmd --reload"
         return Result(Severity.WARN, f"firewalld's zone {zone} blocks cluster traffic", advice)
     if facts.snapshot is None:
-        return _NO_DAEMON
+        return NO_DAEMON
     if untested := [node.name for node, link in _links(facts) if not link.connected]:
         return Result(Severity.SKIP, f"cannot tell while links to {listed(untested)} are down")
     return Result(Severity.PASS, "every link carries traffic in both directions")
@@ -413,7 +342,7 @@ def pauses(facts: Facts) -> Result:
             if facts.now - at / 1000 <= PAUSES_SECONDS and isinstance(delay, (int, float)):
                 delays.append(delay / 1000)
     if facts.snapshot is None:
-        return _NO_DAEMON
+        return NO_DAEMON
     if not delays:
         return Result(Severity.PASS, "none in the last 24 h")
     text = f"the daemon was not scheduled {counted(len(delays), 'time')} in 24 h, for {max(delays):.1f} s at most"
@@ -448,7 +377,7 @@ def encryption(facts: Facts) -> Result:
 def confinement(facts: Facts) -> Result:
     """Confinement limits what a client gains by exploiting an engine. A node also works without it."""
     if facts.snapshot is None:
-        return _NO_DAEMON
+        return NO_DAEMON
     active = dict.fromkeys(name for each in facts.confinement for name in each.active)
     missing = {name: reason for each in facts.confinement for name, reason in each.missing.items()}
     if not active and not missing:

@@ -15,6 +15,8 @@ from corosyncctl.stack import operations
 from corosyncctl.stack.operations import PACEMAKER, Pacemaker, Stack
 from corosyncctl.tool import Failed, listed, printable
 
+SETTLE_TOKENS: Final = 3
+"""A wait lasts at least this many token timeouts, from which the links' timers are derived."""
 THOROUGH: Final = Inspect(details=True, installed=True)
 QUICK: Final = Inspect(compare=False)
 
@@ -86,7 +88,8 @@ class Cluster:
             unknown = "; ".join(f"{host.name}: {reason}" for host, reason in failures.items())
             return {host: unknown or obstacle(host) for host in waiting}
 
-        self.rollout.poll(title, hosts, result, look, seconds)
+        tokens = [view.token_timeout_seconds for stack in self.stacks.values() if (view := stack.state.snapshot)]
+        self.rollout.poll(title, hosts, result, look, max(seconds, SETTLE_TOKENS * max(tokens, default=0)))
 
     @contextmanager
     def shown_on_failure(self) -> Iterator[None]:
@@ -103,7 +106,7 @@ class Cluster:
         table = terminal.table("NODE", "PROGRESS", "DAEMON", "SERVICES")
         for host in sorted(self.stacks):
             stack = self.stacks[host]
-            progress = "unfinished" if stack.unfinished else "done" if stack.record else "not begun"
+            progress = "unfinished" if stack.unfinished else "restarted" if stack.record else "-"
             cells = (progress, "unknown", failures[host]) if host in failures else (progress, _daemon(stack), _services(stack))
             table.add_row(*map(terminal.text, (host.name, *cells)))
         print()

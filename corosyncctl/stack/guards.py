@@ -76,28 +76,32 @@ def _require_independent_resources(stacks: Stacks) -> None:
 
 def require_quorum(stacks: Stacks, stopping: Collection[TargetHost], *, force: bool) -> None:
     """Require that every node that stays, and is quorate, keeps quorum in its own view."""
-    for host, stack in stacks.items():
-        view = stack.state.snapshot
-        if host in stopping or not (view and view.votes and view.quorate):
-            continue
-        rest = Partition.of(view, keys_from(stack.state.voting or {})).without([each.id for each in stopping], cleanly=True)
-        if not rest.interrupted:
-            continue
-        survivor = view.find(str(rest.votes.own_id))
-        assert survivor is not None
-        loss = (
-            f"without {listed(each.name for each in stopping)}, {survivor.name} would lose quorum: "
-            f"{counted(rest.total, 'vote')} present, {rest.needed} needed"
-        )
-        if armed := [each.name for each in stacks if each not in stopping and (stacks[each].sbd or stacks[each].proxmox_ha)]:
-            raise Failed(f"{loss}. A watchdog could then reset {listed(armed)}")
-        if not force:
-            advice = "Use corosyncctl stop --all and start --all instead"
-            if survivor.device not in (None, VOTING):
-                advice = f"The quorum device is {survivor.device} there; repair that first"
-            elif view.missing:
-                advice = f"Bring back {listed(node.name for node in view.missing)} first"
-            raise Failed(f"{loss}. {advice}. {_ANYWAY}")
+    staying = {host: stack for host, stack in stacks.items() if host not in stopping}
+    for stack in staying.values():
+        if loss := _loss(stack.state, stopping):
+            problem, advice = loss
+            if armed := [host.name for host, each in staying.items() if each.sbd or each.proxmox_ha]:
+                raise Failed(f"{problem}. A watchdog could then reset {listed(armed)}. {advice}")
+            if not force:
+                raise Failed(f"{problem}. {advice}. {_ANYWAY}")
+
+
+def _loss(state: State, stopping: Collection[TargetHost]) -> tuple[str, str] | None:
+    """Return which member of a node's quorate partition would lose quorum, and the remedy; None if there is none."""
+    view = state.snapshot
+    if not (view and view.votes and view.quorate):
+        return None
+    rest = Partition.of(view, keys_from(state.voting or {})).without([host.id for host in stopping], cleanly=True)
+    if not rest.interrupted:
+        return None
+    (survivor,) = view.named([str(rest.votes.own_id)])
+    advice = "Use corosyncctl stop --all and start --all instead"
+    if survivor.device not in (None, VOTING):
+        advice = f"The quorum device is {survivor.device} there; repair that first"
+    elif view.missing:
+        advice = f"Bring back {listed(node.name for node in view.missing)} first"
+    numbers = f"{counted(rest.total, 'vote')} present, {rest.needed} needed"
+    return f"without {listed(host.name for host in stopping)}, {survivor.name} would lose quorum: {numbers}", advice
 
 
 def require_company(stacks: Stacks, host: TargetHost) -> None:

@@ -31,6 +31,7 @@ PROXMOX_WATCHDOG: Final = Path("/run/watchdog-mux.active")
 """watchdog-mux keeps this directory while Proxmox VE's HA manager is connected to it."""
 OUTPUT_LINES: Final = 20
 """How many lines of a failed command's output are shown."""
+SBD_SECONDS: Final = 90.0
 _SBD: Final = "sbd"
 _START_SECONDS: Final = 660.0
 """A little more than the daemon's unit allows."""
@@ -44,7 +45,7 @@ def _inspect(config: str, request: Inspect) -> Stack:
     configured = {
         DEVICE: "quorum.device.model" in settings,
         DLM: init_system.is_enabled(DLM),
-        PACEMAKER: programs.has_pacemaker_cluster(),
+        PACEMAKER: programs.has_pacemaker_cluster() or init_system.is_enabled(PACEMAKER),
     }
     record, seconds = _read_record(config)
     return Stack(
@@ -121,7 +122,7 @@ def _require_released() -> None:
 
 def _await_sbd() -> None:
     """Wait for sbd, which stops with the daemon but not in order with it. A start would otherwise cancel its stop."""
-    deadline = time.monotonic() + service.SERVICE_SECONDS
+    deadline = time.monotonic() + SBD_SECONDS
     while init_system.is_active(_SBD):
         if time.monotonic() > deadline:
             raise Failed("sbd has not stopped with the daemon; see journalctl -u sbd")

@@ -27,11 +27,12 @@ NOW = 1_000_000_000.0
 NODES = tuple(
     ObservedNode(number, f"node{number}", True, 1, (ObservedLink(0, f"192.0.2.{number}", True),)) for number in (1, 2, 3)
 )
-SNAPSHOT = Snapshot("example", 1, True, 1, 4, Votes(3, 2, 3, None, 0, ()), NODES, 3.65, 100_000, 12)
+SNAPSHOT = Snapshot("example", 1, True, 1, 4, Votes(3, 2, 3, None, 0, ()), NODES, 3.65, 100_000, 12, version="1.0.0")
 ALONE = SNAPSHOT._replace(quorate=False, votes=Votes(1, 2, 3, None, 0, ()), nodes=(NODES[0], NODES[1]._replace(member=False)))
 LINK_DOWN = SNAPSHOT._replace(nodes=(*NODES[:2], NODES[2]._replace(links=(ObservedLink(0, "192.0.2.3", False),))))
 SOUND = Facts(
     snapshot=SNAPSHOT,
+    installed="corosyncd 1.0.0",
     running={"totem.token": 3000, "runtime.config.totem.token": 3650},
     written={"totem.token": 3000, "system.sched_rr": "yes"},
     statistics={
@@ -55,6 +56,8 @@ SICK = [
     ("hold-down", replace(SOUND, written=HOLD, fencing_watchdog=True), Severity.WARN, "Proxmox HA"),
     ("hold-down", replace(SOUND, written=HOLD, needing_corosync_conf=("pmxcfs",)), Severity.WARN, "Proxmox HA"),
     ("format", replace(SOUND, needing_corosync_conf=("pcs",)), Severity.WARN, "pcs cannot read /etc/corosync/corosync.yaml"),
+    ("version", replace(SOUND, installed="corosyncd 1.0.1"), Severity.WARN, "1.0.0 is running, but corosyncd 1.0.1 is installed"),
+    ("version", replace(SOUND, installed=None), Severity.SKIP, "does not report its version"),
     ("restart", replace(RESTARTS, relying_on_fencing=("sbd",)), Severity.FAIL, "Restart=always in /etc/a.conf"),
     ("configuration", replace(SOUND, warnings=("a.yaml:4: totem.tokn: unknown",)), Severity.WARN, "unknown"),
     ("timeouts", replace(SOUND, token=23.0, consensus=27.6, fencing_watchdog=True), Severity.FAIL, "for 50.6 s; the HA watchdog"),
@@ -214,7 +217,7 @@ def test_the_timers_of_0_1_0_get_a_suggestion():
 def test_a_rule_that_could_not_look_is_shown_as_unknown():
     report = doctor.report(doctor.examine(replace(UDPU, peers=None)))
     assert "UNKNOWN  network " in report
-    assert report.endswith("\n1 warning, 19 passed, 2 unknown")
+    assert report.endswith("\n1 warning, 20 passed, 2 unknown")
 
 
 def test_a_bond_is_read_from_the_kernel() -> None:

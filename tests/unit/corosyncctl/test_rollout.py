@@ -346,8 +346,8 @@ def test_stopping_waits_through_a_handshake_that_the_exit_cuts_short(monkeypatch
     def connect():
         raise errors.pop(0)
 
-    for name in ("Cfg", "Cmap"):
-        monkeypatch.setattr(service, name, connect)
+    monkeypatch.setattr(service.shutdown, "Cfg", connect)
+    monkeypatch.setattr(service, "Cmap", connect)
     monkeypatch.setattr(service.shutil, "which", lambda _name: None)
     service.stop()
     assert errors == []

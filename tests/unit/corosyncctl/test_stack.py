@@ -88,7 +88,7 @@ def test_failed_command_leaves_one_node_down_and_maintenance_on(cluster, capsys)
     assert main([*UPGRADE, "--maintenance"]) == 1
     output = capsys.readouterr().out
     rows = [line.split()[:2] for line in output.splitlines() if line.startswith("n")][-3:]
-    assert rows == [["n1", "not"], ["n2", "done"], ["n3", "unfinished"]]
+    assert rows == [["n1", "-"], ["n2", "restarted"], ["n3", "unfinished"]]
     assert r"E: broken \x1b[2J" in output
     assert (cluster.members, cluster.in_maintenance) == ({1, 2}, True)
     assert main(["restart", "n1"]) == 1
@@ -244,6 +244,7 @@ def test_stop_all_stops_every_pacemaker_before_any_daemon(cluster, monkeypatch):
 
 def test_restart_waits_for_links_that_were_up(cluster, monkeypatch, capsys):
     monkeypatch.setattr(rollout, "SETTLE_SECONDS", 0.01)
+    monkeypatch.setattr("corosyncctl.stack.cluster.SETTLE_TOKENS", 0)
     cluster.links_up = {0}
     assert main(["restart", "n2"]) == 0
     cluster.links_up = {0, 1}

@@ -1,0 +1,69 @@
+"""``doctor``'s checks of the installed software and its units. Each docstring is the reasoning that ``doctor RULE`` prints."""
+
+from __future__ import annotations
+
+from corosyncctl.cluster import versions
+from corosyncctl.diagnose.facts import Facts
+from corosyncctl.diagnose.findings import Severity
+from corosyncctl.diagnose.result import NO_DAEMON, Result
+from corosyncctl.tool import listed, printable
+from corosyncd.config import source
+
+
+def file_format(facts: Facts) -> Result:
+    """pcs, crmsh and pmxcfs read and write only corosync.conf.
+
+    Without it, pcs and crmsh can stop a node but not start it, and pmxcfs runs in local mode. If both files exist, these programs
+    change only one of them, and the daemon then refuses to start.
+    """
+    if not facts.needing_corosync_conf:
+        return Result(Severity.PASS, "no installed program needs corosync.conf")
+    tools, conf = listed(facts.needing_corosync_conf), source.DEFAULT_FILES[1]
+    if not facts.written:
+        return Result(Severity.SKIP, "the configuration cannot be read")
+    if not facts.file.endswith((".yaml", ".yml")):
+        return Result(Severity.PASS, f"the configuration has the format of {tools}")
+    advice = f"On every node, run corosyncctl config convert {facts.file} -o {conf}, and remove the YAML file."
+    return Result(Severity.WARN, f"{tools} cannot read {facts.file}", advice)
+
+
+def version(facts: Facts) -> Result:
+    """An upgrade does not restart the daemon, because upgrading all nodes at once would take the cluster down.
+
+    Until its restart, the old daemon lacks the new version's fixes, and may refuse reloads.
+    """
+    if facts.snapshot is None:
+        return NO_DAEMON
+    running = versions.running(facts.snapshot)
+    if facts.installed is None:
+        return Result(Severity.SKIP, printable(f"{running} is running, but the installed daemon does not report its version"))
+    if versions.restart_pending(running, facts.installed):
+        text = printable(f"{running} is running, but {facts.installed} is installed")
+        return Result(Severity.WARN, text, f"Restart this node: corosyncctl restart {facts.snapshot.name(facts.snapshot.node)}")
+    return Result(Severity.PASS, printable(f"{running} is running"))
+
+
+def restart(facts: Facts) -> Result:
+    """In a cluster with fencing, the daemon's unit must not restart it.
+
+    systemd restarts sbd together with the daemon. That disarms the watchdog while the node's resources keep running, and the
+    other nodes start them a second time. A node that rejoins just before it is fenced also stalls the ring a second time.
+
+    A unit that depends on the daemon and restarts on failure, as corosync-qdevice and Pacemaker do, also starts the daemon again.
+    This is reported but passes: it does not restart sbd, and Corosync behaves in the same way.
+    """
+    policy = facts.restart
+    if policy is None and facts.restarting_dependents:
+        names = printable(listed(unit.name for unit in facts.restarting_dependents))
+        return Result(Severity.PASS, f"systemd starts a failed or expelled daemon again when it restarts {names}")
+    if policy is None:
+        return Result(Severity.PASS, "a failed daemon stays down")
+    text = printable(f"{policy.setting} in {policy.file or 'the unit that systemd has loaded'} restarts a failed daemon")
+    if not facts.relying_on_fencing:
+        return Result(Severity.PASS, f"{text}; neither sbd nor Pacemaker is installed")
+    advice = "Run systemctl daemon-reload."
+    if policy.file.endswith("/corosync.service"):
+        advice = "Run corosyncctl install to replace the unit of 0.1.0, or remove the setting and run systemctl daemon-reload."
+    elif policy.file:
+        advice = "Remove the setting" + (", then run systemctl daemon-reload." if policy.file.endswith(".conf") else ".")
+    return Result(Severity.FAIL, f"{text}, which defeats fencing for {listed(facts.relying_on_fencing)}", advice)

@@ -1,0 +1,102 @@
+"""A node's side of ``start``, ``stop`` and ``restart``, against scripted init systems and Pacemaker's output."""
+
+from xml.etree import ElementTree
+
+import pytest
+
+from corosyncctl.change import inspection
+from corosyncctl.change.protocol import Message
+from corosyncctl.stack import init_system, node, pacemaker
+from corosyncctl.stack.operations import Pacemaker, PacemakerNode, Record, Services, Stage, Store
+from corosyncctl.tool import Failed
+
+INIT_SYSTEMS = {
+    "systemctl": """case $1 in
+        is-active) if [ -e $2 ]; then echo active; else echo inactive; exit 3; fi;;
+        start) touch $2;;
+        stop) echo $2 >>stopped; rm $2; [ $2 != corosync ] || [ -e sbd-hangs ] || rm -f sbd;;
+    esac""",
+    "rc-service": """case $2 in
+        status) if [ -e $1 ]; then echo ' * status: started'; else echo ' * status: stopped'; exit 3; fi;;
+        start) touch $1;;
+        stop) echo $1 >>stopped; rm $1; [ $1 != corosync ] || [ -e sbd-hangs ] || rm -f sbd;;
+    esac""",
+}
+ALL = Services(["pacemaker", "dlm", "corosync-qdevice", "corosync"])
+
+
+@pytest.fixture(params=INIT_SYSTEMS)
+def host(request, tmp_path, monkeypatch):
+    """A directory in which each active service is a file."""
+    program = tmp_path / "bin" / request.param
+    program.parent.mkdir()
+    program.write_text(f"#!/bin/sh\nPATH=/usr/bin:/bin; cd {tmp_path}\n{INIT_SYSTEMS[request.param]}\n")
+    program.chmod(0o755)
+    for service in ("corosync", "corosync-qdevice", "pacemaker", "sbd"):
+        (tmp_path / service).touch()
+    monkeypatch.setenv("PATH", str(program.parent))
+    monkeypatch.setattr(node, "LOCKSPACES", tmp_path / "lockspaces")
+    monkeypatch.setattr(inspection, "daemon", lambda: ("running" if (tmp_path / "corosync").exists() else "stopped", None))
+    init_system._is_systemd.cache_clear()
+    yield tmp_path
+    init_system._is_systemd.cache_clear()
+
+
+def test_services_stop_and_start_in_order_and_repeatably(host):
+    assert [node._stop("", ALL).how for _ in range(2)] == ["stopped pacemaker, corosync-qdevice and corosync", "already stopped"]
+    assert (host / "stopped").read_text().split() == ["pacemaker", "corosync-qdevice", "corosync"]
+    assert [node._start("", Services(["corosync"])).how for _ in range(2)] == ["started corosync", "already running"]
+
+
+def test_the_daemon_is_never_stopped_under_pacemaker(host):
+    with pytest.raises(Failed, match="Pacemaker is still running"):
+        node._stop("", Services(["corosync"]))
+    assert not (host / "stopped").exists()
+
+
+def test_the_daemon_is_never_stopped_under_a_lockspace(host):
+    (host / "lockspaces/gfs").mkdir(parents=True)
+    with pytest.raises(Failed, match="lockspace gfs is still in use"):
+        node._stop("", ALL)
+    assert (host / "stopped").read_text().split() == ["pacemaker"]
+
+
+def test_a_stop_is_complete_only_when_sbd_has_stopped(host, monkeypatch):
+    (host / "sbd-hangs").touch()
+    monkeypatch.setattr(node, "SBD_SECONDS", 0)
+    with pytest.raises(Failed, match="sbd has not stopped"):
+        node._stop("", ALL)
+
+
+def test_a_record_is_stored_whole_and_a_damaged_one_is_reported(tmp_path):
+    config, record = f"{tmp_path}/corosync.yaml", Record("restart", Stage.STARTING, ["pacemaker"], None, ["a"], {}, {"b": "c"})
+    assert (node._store(config, Store(record)), node._read_record(config)[0]) == (Message(), record)
+    (tmp_path / node.RECORD_FILE).write_text('{"stage": 1}')
+    with pytest.raises(Failed, match="is damaged"):
+        node._read_record(config)
+    node._store(config, Store())
+    assert node._read_record(config)[0] is None
+
+
+CIB = """<cib><configuration>
+<crm_config><cluster_property_set><nvpair name="maintenance-mode" value="on"/></cluster_property_set></crm_config>
+<nodes><node id="2"><instance_attributes><nvpair name="standby" value="off"/></instance_attributes>
+<utilization><nvpair name="cpu" value="2"/></utilization></node></nodes></configuration>
+<status><node_state id="2"><transient_attributes><instance_attributes><nvpair name="standby" value="on"/></instance_attributes>
+</transient_attributes></node_state><node_state id="7"/><node_state id="remote1"/></status></cib>"""
+MONITOR = """<pacemaker-result><summary><cluster_options maintenance-mode="true"/></summary><nodes>
+<node name="a" id="1" online="true" pending="true" type="member" maintenance="false" resources_running="1"/>
+<node name="b" id="2" online="true" pending="false" type="member" maintenance="true" resources_running="2"/>
+<node name="c" id="3" online="false" unclean="true" type="member"/>
+<node name="remote1" id="remote1" online="true" type="remote"/></nodes>
+<resources><clone><resource resource_agent="ocf::pacemaker:controld" active="true"/></clone></resources></pacemaker-result>"""
+
+
+def test_pacemakers_status_is_parsed():
+    view = pacemaker.parse(ElementTree.fromstring(CIB), ElementTree.fromstring(MONITOR), "b", True, "2 b member\n9 x lost\n")
+    nodes = {
+        1: PacemakerNode("a"),
+        2: PacemakerNode("b", True, False, 2, {"standby": "off"}, {"standby": "on"}),
+        3: PacemakerNode("c", unclean=True),
+    }
+    assert view == Pacemaker(nodes, "b", True, True, {"maintenance-mode": "on"}, ["remote1"], True, [2, 7, 9])
