@@ -37,6 +37,8 @@ from corosyncd.config.differences import differences
 SETTLE_SECONDS: Final = 90.0
 """How long nodes may take to join, links to come up, or a reload to take effect."""
 POLL_SECONDS: Final = 0.5
+LONGEST_POLL: Final = 10
+"""The factor up to which the pause between polls grows."""
 EXPLAIN_SECONDS: Final = 30.0
 
 
@@ -407,7 +409,8 @@ class Rollout:
                 if waiting and time.monotonic() > explained + EXPLAIN_SECONDS:
                     explained = time.monotonic()
                     print(printable(f"{'waiting':9} {waiting[0].name}  {problems[waiting[0]]}"), flush=True)
-                time.sleep(POLL_SECONDS if waiting else 0)
+                if waiting:  # Each poll starts an agent, so a long wait must not load the hosts.
+                    time.sleep(POLL_SECONDS * min(1 + (time.monotonic() - began) / 5, LONGEST_POLL))
 
     def wait_connected(self, hosts: Collection[TargetHost]) -> None:
         """Wait until these hosts are members of one ring, with all links between them up."""
