@@ -72,6 +72,8 @@ class ClusterLock:
         self._lost: set[TargetHost] = set()
         self._mutex = threading.Lock()
         self._released = threading.Event()
+        self.essential: TargetHost | None = None
+        """If set, the only host on which the lock must still be held."""
 
     def acquire(self, hosts: Collection[TargetHost]) -> dict[TargetHost, Reply]:
         """Lock the hosts, and return the replies of those that failed. Raises Failed if another command holds any of the locks.
@@ -123,11 +125,11 @@ class ClusterLock:
                 self._heard[host] = _now()
 
     def verify(self) -> None:
-        """Raise Failed if the lock may have been lost on any host."""
+        """Raise Failed if the lock may have been lost on any host that is needed."""
         with self._mutex:
             self._listen()
-            if self._lost:
-                raise Failed(f"the cluster lock was lost on {listed(host.name for host in sorted(self._lost))}")
+            if lost := [host.name for host in sorted(self._lost) if self.essential in (None, host)]:
+                raise Failed(f"the cluster lock was lost on {listed(lost)}")
 
     def proof(self, host: TargetHost) -> Proof | None:
         """Return what a host's agent passes to ``fenced``, or None if the host is not locked."""

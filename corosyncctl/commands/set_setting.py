@@ -11,6 +11,7 @@ from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.editor import Editor, Path
 from corosyncctl.change.edits import INTERFACES, NODES, addresses_of, name_of
 from corosyncctl.change.quorum_guard import TWO_NODE
+from corosyncctl.device.clients import warn_of_outgrown_timeout
 from corosyncctl.tool import Failed, listed, printable
 from corosyncd.config import schema
 
@@ -27,6 +28,16 @@ _ELSEWHERE: Final = {
     r"quorum\.device\.(model|votes|net\.(host|port|tls|algorithm))": "use corosyncctl device add and device remove",
     r"system\.local_node": "it differs between the nodes",
 }
+_MILLISECONDS: Final = "[1-9][0-9]{3,4}|1[01][0-9]{4}|120000", "1000 to 120000 milliseconds"
+_DEVICE_SETTINGS: Final = {
+    r"net\.tie_breaker": ("lowest|highest|[1-9][0-9]{0,8}", "lowest, highest or a node id"),
+    r"net\.keep_active_partition_tie_breaker": ("on|off", "on or off"),
+    r"net\.force_ip_version": ("0|4|6", "0, 4 or 6"),
+    r"net\.connect_timeout|heuristics\.(timeout|sync_timeout|interval)": _MILLISECONDS,
+    r"heuristics\.mode": ("on|sync|off", "on, sync or off"),
+    r"heuristics\.exec_\w+": (".+", "a command"),
+}
+"""The values that corosync-qdevice(8) accepts. The daemon does not check them, and a wrong one stops that service."""
 
 
 class Assignment(NamedTuple):
@@ -54,6 +65,7 @@ def set_settings(options: argparse.Namespace) -> int:
 
         rollout.edit(hosts, assign_all)
         rollout.validate()
+        warn_of_outgrown_timeout(rollout)
         rollout.apply()
     if rollout.views and not options.dry_run and (device := [each.key for each in assignments if each.key.startswith(_DEVICE)]):
         print(printable(f"corosync-qdevice reads {listed(device)} only at startup: run corosyncctl restart --all."))
@@ -76,19 +88,28 @@ def parse(text: str) -> Assignment:
         section, occurrence = section[:2], ".".join(section[2:])
         if not occurrence:
             raise Failed(f"expected {'.'.join(section)}.{selector.upper()}.{name}, got {key}")
-    if value:
+    if value and ".".join(section).startswith(_DEVICE):
+        _require_device_value(key, value)
+    elif value:
         _require_known(".".join(section), name)
     return Assignment(key, section, occurrence, name, value or None)
 
 
+def _require_device_value(key: str, value: str) -> None:
+    for pattern, (values, described) in _DEVICE_SETTINGS.items():
+        if re.fullmatch(pattern, key.removeprefix(_DEVICE)):
+            if not re.fullmatch(values, value):
+                raise Failed(f"{key}: expected {described}, got {value!r}")
+            return
+    raise Failed(f"unknown setting {key}; see corosync-qdevice(8)")
+
+
 def _require_known(section: str, name: str) -> None:
-    if section.startswith(_DEVICE):
-        return  # Only corosync-qdevice knows its settings.
     if section in schema.LISTS and tuple(section.split(".")) not in _SELECTORS:
         raise Failed(f"cannot address one entry of {section}; edit the file and run corosyncctl config sync")
     known = [f"{path}.{each}" for path, model in schema.SECTIONS.items() for each in model.settings()]
     if (key := f"{section}.{name}") not in known:
-        similar = "".join(f"; did you mean {each}?" for each in difflib.get_close_matches(key, known, 1))
+        similar = "".join(f"; the closest is {each}" for each in difflib.get_close_matches(key, known, 1))
         raise Failed(f"unknown setting {key}{similar or '; see corosync.yaml(5)'}")
 
 

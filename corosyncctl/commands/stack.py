@@ -88,6 +88,8 @@ def _stop(options: argparse.Namespace) -> int:
     with _controlling(options) as (cluster, hosts):
         guards.require_safe_stop(cluster.stacks, hosts)
         guards.require_quorum(cluster.stacks, hosts, force=options.force)
+        if not options.force:
+            guards.require_no_abandoned_resources(cluster.stacks, hosts)
         if not options.dry_run:
             cycle.stop(cluster, hosts)
     return _conclude(options, "stop", "Stopped", hosts)
@@ -97,23 +99,22 @@ def _start(options: argparse.Namespace) -> int:
     with _controlling(options) as (cluster, hosts):
         cycle.require_startable(cluster, [host for host in hosts if host not in cluster.running])
         if not options.dry_run:
-            cycle.bring_up(cluster, hosts)
-            if unfinished := [host for host in hosts if cluster.stacks[host].unfinished]:
-                cycle.store(cluster, dict.fromkeys(unfinished))
-            _end_maintenance(cluster, unaccounted=bool(options.skip))
+            was_down = any(cluster.stacks[host].unfinished and not cluster.stacks[host].pacemaker for host in hosts)
+            cycle.bring_up(cluster, hosts, strict=False)
+            if any(cluster.stacks[host].unfinished for host in hosts):  # Give the restart up, so that a new one skips no node.
+                others = [host for host, stack in cluster.stacks.items() if not stack.unfinished]
+                cycle.store(cluster, dict.fromkeys((*hosts, *others)))
+            _end_maintenance(cluster, keep=bool(options.skip) or not was_down)
             views = (cluster.stacks[host].state.snapshot for host in hosts)
             if view := next((view for view in views if view and not view.quorate), None):
                 print(printable(f"There is no quorum yet without {listed(node.name for node in view.missing)}."))
     return _conclude(options, "start", "Started", hosts)
 
 
-def _end_maintenance(cluster: Cluster, *, unaccounted: bool) -> None:
+def _end_maintenance(cluster: Cluster, *, keep: bool) -> None:
     """End a restart's maintenance mode, unless resources may be running on a node whose Pacemaker it has stopped."""
     cluster.reinspect()
-    if not unaccounted and not any(stack.unfinished for stack in cluster.stacks.values()):
-        attributes.end_maintenance(cluster)
-    elif attributes.owns_maintenance(cluster):
-        print("Maintenance mode stays on until corosyncctl start finds every node back.")
+    attributes.end_maintenance(cluster, keep=keep or any(stack.unfinished for stack in cluster.stacks.values()))
 
 
 def _restart(options: argparse.Namespace) -> int:
@@ -179,18 +180,21 @@ def _restart_each(cluster: Cluster, hosts: list[TargetHost], purpose: str, optio
     for host in hosts:
         _restart_node(cluster, host, purpose, options)
     print()
-    _end_maintenance(cluster, unaccounted=inherited and bool(options.skip))
+    _end_maintenance(cluster, keep=not options.maintenance or (inherited and bool(options.skip)))
 
 
 def _restart_node(cluster: Cluster, host: TargetHost, purpose: str, options: argparse.Namespace) -> None:
     print(flush=True)
+    record = None
     if not (host in cluster.ring() and _has_reached(Stage.STARTING, cluster.stacks[host], purpose)):
         record = cycle.take_down(cluster, host, purpose, maintenance=options.maintenance)
-        if options.command:
-            cycle.run(cluster, host, Command(options.command, record.enabled))
-            cycle.require_startable(cluster, [host])
-        cycle.store(cluster, {host: replace(record, stage=Stage.STARTING)})
-    cycle.bring_up(cluster, [host])
-    unfinished = cluster.stacks[host].unfinished
-    assert unfinished is not None
-    cycle.store(cluster, {host: replace(unfinished, stage=Stage.DONE)})
+    with cluster.recovering(host):
+        if record:
+            if options.command:
+                cycle.run(cluster, host, Command(options.command, record.enabled))
+                cycle.require_startable(cluster, [host])
+            cycle.store(cluster, {host: replace(record, stage=Stage.STARTING)})
+        cycle.bring_up(cluster, [host])
+        unfinished = cluster.stacks[host].unfinished
+        assert unfinished is not None
+        cycle.store(cluster, {host: replace(unfinished, stage=Stage.DONE)})

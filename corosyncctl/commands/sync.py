@@ -10,6 +10,7 @@ from corosyncctl.change.edits import copy_for, settings_of, version_of
 from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.change.staleness import refuse_stale
+from corosyncctl.device.clients import warn_of_outgrown_timeout
 from corosyncctl.tool import Failed, listed
 from corosyncd.config import source
 
@@ -35,6 +36,7 @@ def sync(options: argparse.Namespace) -> int:
         rollout.validate()
         if not options.force:
             refuse_stale(rollout.states)
+        warn_of_outgrown_timeout(rollout)
         rollout.apply()
     if is_done and options.assume_down:
         print("Nothing was left to do.")

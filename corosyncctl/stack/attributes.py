@@ -33,22 +33,30 @@ def begin_maintenance(cluster: Cluster) -> None:
             _write(cluster, host, [former, Attribute(MAINTENANCE, "true")], "maintenance mode is on")
 
 
-def end_maintenance(cluster: Cluster) -> None:
-    """Restore maintenance mode, if a restart has turned it on."""
+def end_maintenance(cluster: Cluster, *, keep: bool) -> None:
+    """Restore maintenance mode if a restart has turned it on, unless ``keep`` is set."""
     for host, view in list(cluster.pacemakers.items())[:1]:
-        if (former := view.properties.get(FORMER_MAINTENANCE)) is not None:
-            restored = [Attribute(MAINTENANCE, None if former == _UNSET else former)] if view.maintenance else []
-            _write(cluster, host, [*restored, Attribute(FORMER_MAINTENANCE, None)], "maintenance mode is off again")
+        if (former := view.properties.get(FORMER_MAINTENANCE)) is None:
+            return
+        if view.maintenance and keep:
+            print("Maintenance mode stays on. If it is only the restart's, end it once Pacemaker runs on every node again.")
+            return
+        restored = [Attribute(MAINTENANCE, None if former == _UNSET else former)] if view.maintenance else []
+        _write(cluster, host, [*restored, Attribute(FORMER_MAINTENANCE, None)], "maintenance mode is off again")
 
 
 def noted(cluster: Cluster, host: TargetHost, record: Record) -> Record:
-    """Return the record with the node's current attributes, apart from those that ``pin`` may have changed."""
+    """Return the record with the node's current attributes. The administrator may have changed them since an interruption."""
     if (node := _node(cluster, host)) is None:
         return record
-    current = {name: value for name, value in _states(node.permanent).items() if name not in record.transient}
-    pinned = {name: value for name, value in record.permanent.items() if name in record.transient}
-    transient = {name: value for name, value in node.transient.items() if not name.startswith(_PACEMAKERS_OWN)}
-    return replace(record, permanent=current | pinned, transient={**record.transient, **(transient if node.online else {})})
+    states = _states(record.transient)
+    pinned = [name for name, value in states.items() if node.permanent.get(name) == value]
+    permanent = {name: value for name, value in _states(node.permanent).items() if name not in pinned}
+    permanent |= {name: record.permanent[name] for name in pinned if name in record.permanent}
+    transient = {name: value for name, value in record.transient.items() if name not in states or name in pinned}
+    if node.online:
+        transient |= {name: value for name, value in node.transient.items() if not name.startswith(_PACEMAKERS_OWN)}
+    return replace(record, permanent=permanent, transient=transient)
 
 
 def pin(cluster: Cluster, host: TargetHost, record: Record) -> None:

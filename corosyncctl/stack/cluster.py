@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import Final
 
 from corosyncctl import terminal
@@ -27,6 +28,7 @@ class Cluster:
     def __init__(self, rollout: Rollout, hosts: Iterable[TargetHost]) -> None:
         """Inspect the hosts of a rollout that has begun."""
         self.rollout = rollout
+        self._lost: set[TargetHost] = set()
         self.stacks = rollout.step("stack", operations.INSPECT, dict.fromkeys(hosts, THOROUGH), _services)
 
     def select(self, names: Collection[str]) -> list[TargetHost]:
@@ -57,13 +59,27 @@ class Cluster:
 
     def refresh(self, hosts: Iterable[TargetHost], request: Inspect = THOROUGH) -> dict[TargetHost, str]:
         """Inspect hosts again. Return why some could not be inspected."""
-        failures = {}
-        for host, reply in self.rollout.agents.ask(operations.INSPECT, dict.fromkeys(hosts, request)).items():
-            if isinstance(reply, HostFailure):
+        failures, essential = {}, self.rollout.agents.lock.essential
+        requests = dict.fromkeys((host for host in hosts if host not in self._lost), request)
+        for host, reply in self.rollout.agents.ask(operations.INSPECT, requests).items():
+            if not isinstance(reply, HostFailure):
+                self.stacks[host] = reply
+            elif essential in (None, host):
                 failures[host] = reply.reason
             else:
-                self.stacks[host] = reply
+                self._lost.add(host)
+                self.stacks[host] = Stack(replace(self.stacks[host].state, snapshot=None), record=self.stacks[host].record)
         return failures
+
+    @contextmanager
+    def recovering(self, host: TargetHost) -> Iterator[None]:
+        """Depend on no other host while bringing this one back. If another one fails, its vote is needed all the more."""
+        self.rollout.agents.lock.essential = host
+        try:
+            yield
+        finally:
+            self.rollout.agents.lock.essential = None
+            self._lost.clear()
 
     def reinspect(self) -> None:
         """Inspect all hosts again, all of which must reply."""
@@ -112,7 +128,8 @@ class Cluster:
         print()
         terminal.console().print(table)
         if down := [host.name for host in sorted(self.stacks) if self.stacks[host].unfinished]:
-            print(printable(f"To give up instead of rerunning the command, run corosyncctl start {' '.join(down)}"))
+            words = [*down, *(f"--skip {host.name}" for host in failures if host.name not in down)]
+            print(printable(f"To give up instead of rerunning the command, run corosyncctl start {' '.join(words)}"))
         print(flush=True)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
@@ -17,6 +18,8 @@ from corosyncctl.tool import Failed, listed, printable
 
 ONLINE_SECONDS: Final = 300.0
 """How long Pacemaker may take to come online on a node. The first nodes wait for dc-deadtime."""
+PATIENCE_SECONDS: Final = 30.0
+"""How long ``start`` waits for links and the quorum device."""
 
 
 def store(cluster: Cluster, records: Mapping[TargetHost, Record | None]) -> None:
@@ -103,15 +106,17 @@ def run(cluster: Cluster, host: TargetHost, command: operations.Command) -> None
     cluster.reinspect()
 
 
-def bring_up(cluster: Cluster, hosts: Collection[TargetHost]) -> None:
-    """Start the daemons and, once they are in the ring, the other services. Wait until all are ready."""
+def bring_up(cluster: Cluster, hosts: Collection[TargetHost], *, strict: bool = True) -> None:
+    """Start the daemons and, once they are in the ring, the other services. Wait until all are ready.
+
+    Unless ``strict``, a link or a device that does not come up is only a warning.
+    """
     rollout, stacks = cluster.rollout, cluster.stacks
     rollout.begun = True
     rollout.step("start", operations.START, dict.fromkeys(hosts, Services([DAEMON])), lambda reply: reply.how)
     cluster.wait("join", hosts, "is a member", lambda host: _not_joined(cluster, host, hosts), watched=stacks)
     records = {host: record for host in hosts if (record := stacks[host].unfinished)}
-    # The administrator may have changed a node's standby state while it was down.
-    later = {host: attributes.noted(cluster, host, each) for host, each in records.items() if not stacks[host].pacemaker}
+    later = {host: attributes.noted(cluster, host, each) for host, each in records.items()}
     if changed := {host: record for host, record in later.items() if record != records[host]}:
         store(cluster, changed)
         records |= changed
@@ -123,7 +128,16 @@ def bring_up(cluster: Cluster, hosts: Collection[TargetHost]) -> None:
     cluster.wait("settle", managers, "Pacemaker is idle", lambda host: _transition(cluster, host), seconds=PACEMAKER_SECONDS)
     for host in records.keys() & managers:
         attributes.restore(cluster, host, records[host])
-    cluster.wait("ready", hosts, "is ready", lambda host: _not_ready(cluster, host, records.get(host)))
+    warn_at = time.monotonic() + PATIENCE_SECONDS
+
+    def obstacle(host: TargetHost) -> str:
+        faults = _not_ready(cluster, host, records.get(host))
+        if faults and not strict and host in cluster.running and time.monotonic() >= warn_at:
+            print(printable(f"Warning: on {host.name}, {faults}."))
+            return ""
+        return faults
+
+    cluster.wait("ready", hosts, "is ready" if strict else "is up", obstacle)
 
 
 def _not_joined(cluster: Cluster, host: TargetHost, starting: Collection[TargetHost]) -> str:
@@ -149,6 +163,8 @@ def _pacemaker_busy(cluster: Cluster, host: TargetHost) -> str:
     """Return why no node should stop yet. Pacemaker can fence a node that stops while it is still joining."""
     if PACEMAKER not in cluster.stacks[host].services:
         return ""
+    if offline := _offline(cluster, host):
+        return f"{offline}; if it cannot join, interrupt this and run corosyncctl stop {host.name}"
     if busy := _transition(cluster, host):
         return busy
     unclean = [node.name for node in cluster.pacemakers[host].nodes.values() if node.unclean]

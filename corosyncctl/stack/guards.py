@@ -59,11 +59,23 @@ def require_safe_stop(stacks: Stacks, stopping: Collection[TargetHost], *, maint
             raise Failed(f"{host.name} uses the DLM lockspace {listed(stack.lockspaces)}; unmount or release it first")
         if pacemaker and (maintenance or pacemaker.maintenance):
             _require_independent_resources(stacks)
-        elif pacemaker and host.id in pacemaker.nodes and (count := pacemaker.nodes[host.id].unmanaged_resources):
+        elif pacemaker and (node := pacemaker.nodes.get(host.id)) and node.maintenance and node.resources:
             raise Failed(
-                f"{host.name} is in maintenance with {counted(count, 'active resource')}, which Pacemaker would start a second "
-                "time elsewhere; end the node's maintenance, or put the whole cluster into maintenance mode"
+                f"{host.name} is in maintenance with {counted(node.resources, 'active resource')}, which Pacemaker would start "
+                "a second time elsewhere; end the node's maintenance, or use corosyncctl restart --maintenance"
             )
+
+
+def require_no_abandoned_resources(stacks: Stacks, stopping: Collection[TargetHost]) -> None:
+    """Refuse to leave a node stopped with running resources: Pacemaker would fence it when maintenance mode ends."""
+    if any(stack.pacemaker for host, stack in stacks.items() if host not in stopping):
+        for host in stopping:
+            view = stacks[host].pacemaker
+            if view and view.maintenance and (node := view.nodes.get(host.id)) and node.resources:
+                raise Failed(
+                    f"in maintenance mode, {counted(node.resources, 'resource')} would keep running on {host.name}, and the node "
+                    f"would be fenced unless it is started before that mode ends. {_ANYWAY}"
+                )
 
 
 def _require_independent_resources(stacks: Stacks) -> None:

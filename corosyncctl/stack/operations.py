@@ -30,8 +30,9 @@ class PacemakerNode:
     online: bool = False
     unclean: bool = False
     """Whether the node has failed, and has not been fenced."""
-    unmanaged_resources: int = 0
-    """The number of resources that are active on the node while it is in maintenance."""
+    maintenance: bool = False
+    resources: int = 0
+    """The number of active resources."""
     permanent: Mapping[str, str] = field(default_factory=dict)
     transient: Mapping[str, str] = field(default_factory=dict)
     """The node attributes that are lost when Pacemaker stops there."""

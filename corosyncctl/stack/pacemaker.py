@@ -49,7 +49,8 @@ def parse(cib: Element, monitor: Element, dc: str, idle: bool, cache: str) -> Pa
                 name=node.get("name", ""),
                 online=node.get("online") == "true" and node.get("pending") != "true",
                 unclean=node.get("unclean") == "true",
-                unmanaged_resources=int(node.get("resources_running", 0)) if node.get("maintenance") == "true" else 0,
+                maintenance=node.get("maintenance") == "true",
+                resources=int(node.get("resources_running", 0)),
                 permanent=_pairs(cib, f"configuration/nodes/node[@id='{number}']/instance_attributes"),
                 transient=_pairs(cib, f"status/node_state[@id='{number}']/transient_attributes/instance_attributes"),
             )

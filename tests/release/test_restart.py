@@ -304,6 +304,21 @@ def test_a_rerun_finishes_an_interrupted_restart(on_corosyncd, type_in, fault, s
     assert set(ran(cluster)) == {node.name for node in cluster.nodes}
 
 
+@pytest.mark.usefixtures("last_use")
+def test_a_stopped_node_is_brought_back_when_another_dies(on_corosyncd, type_in):
+    """In the layout with a device, host 3 is its server."""
+    cluster, gates = on_corosyncd, on_corosyncd.folder / "node2"
+    (gates / "run.reached").unlink(missing_ok=True)
+    with (gates / "run.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        command = type_in(shlex.join(["corosyncctl", "restart", "node2", "--run", gate("run")]))
+        command.wait_for((gates / "run.reached").exists, "the command")
+        cluster[3].power_off()
+    assert command.wait() == 1, command.output()
+    cluster[2].run("systemctl", "is-active", "pacemaker")
+    assert re.search(r"Quorate: +Yes", shell(cluster[1], "corosync-quorumtool -s"))
+
+
 @modes
 @pytest.mark.usefixtures("last_use")
 def test_a_cluster_made_by_setup_is_rolled_back(on_corosyncd, layout, type_in, mode):

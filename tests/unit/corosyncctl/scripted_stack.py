@@ -54,7 +54,8 @@ class Stacks(Cluster):
                 "name": f"n{node}",
                 "online": "pacemaker" in self.services[node],
                 "unclean": node in self.unclean,
-                "unmanaged_resources": int("maintenance" in self.permanent[node]),
+                "maintenance": "maintenance" in self.permanent[node],
+                "resources": 1,
                 "permanent": self.permanent[node],
                 "transient": self.transient[node],
             }

@@ -53,7 +53,7 @@ def test_config_set_edits_each_nodes_own_file(cluster, capsys):  # noqa: F811
     ("setting", "reason"),
     [
         ("totem.token", "expected KEY=VALUE"),
-        ("totem.tokn=1", "did you mean totem.token?"),
+        ("totem.tokn=1", "the closest is totem.token."),
         ("totem.key=secret", "use a key file"),
         ("totem.cluster_name=a\nb", "without control characters"),
         ("totem.interface.mcastport=1", "expected totem.interface.LINKNUMBER.mcastport"),
@@ -63,6 +63,8 @@ def test_config_set_edits_each_nodes_own_file(cluster, capsys):  # noqa: F811
         ("nodelist.node.n2.quorum_votes=5", "in smaller steps"),
         ("quorum.device.net.algorithm=lms", "device add"),
         ("quorum.device.net.tie_breaker=2", "there is no section quorum.device"),
+        ("quorum.device.net.tie_breaker=lowst", "expected lowest, highest or a node id"),
+        ("quorum.device.net.tiebreaker=1", "unknown setting"),
         ("uidgid.uid=0", "cannot address one entry"),
     ],
 )
@@ -127,3 +129,12 @@ def test_a_current_node_updates_a_stale_one(cluster, state):  # noqa: F811
     vars(cluster).update(state)
     assert main(["config", "sync"]) == 0
     assert cluster.files[3] == CHANGED
+
+
+@pytest.mark.parametrize(("token", "warned"), [(3000, False), (10000, True)])
+def test_a_token_that_outgrows_the_devices_timeout_is_reported(cluster, capsys, token, warned):  # noqa: F811
+    device = "quorum:\n  device: {model: net, votes: 1, timeout: 10700, net: {host: q}}"
+    cluster.in_force = FILE.replace("quorum:", device)
+    cluster.files = dict.fromkeys(cluster.files, cluster.in_force)
+    assert main(["config", "set", f"totem.token={token}", "--dry-run"]) == 0
+    assert ("a cut-off node can keep quorum" in capsys.readouterr().out) is warned

@@ -106,6 +106,43 @@ def test_start_gives_up_a_failed_restart(cluster):
     assert (cluster.transient[2], cluster.permanent[2]) == ({"standby": "on"}, {})
 
 
+def test_giving_up_forgets_the_finished_nodes(cluster):
+    cluster.failing_command = {3}
+    assert (main(UPGRADE), main(["start", "n3"])) == (1, 0)
+    assert not any(cluster.records.values())
+
+
+@pytest.mark.parametrize("standby", [{}, {"standby": "on"}])
+def test_a_leftover_record_does_not_undo_later_choices(cluster, standby):
+    cluster.failing_command, cluster.transient[2] = {2}, {} if standby else {"standby": "on"}
+    assert main([*UPGRADE, "--maintenance"]) == 1
+    cluster.stack_start(2, {"names": ["corosync", "pacemaker"]})
+    cluster.permanent[2] = dict(standby)
+    assert main(["start", "n2"]) == 0
+    assert (cluster.permanent[2], cluster.transient[2], cluster.in_maintenance) == (standby, {}, True)
+
+
+def test_a_stopped_node_is_brought_back_although_another_has_died(cluster, monkeypatch):
+    run = cluster.stack_run
+
+    def kill_node_3(*call):
+        take_down(cluster, 3)
+        cluster.failing = {("stack-inspect", 3)}
+        return run(*call)
+
+    monkeypatch.setattr(cluster, "stack_run", kill_node_3)
+    assert main(["restart", "n2", "--run", NEW]) == 1
+    assert (cluster.members, cluster.services[2]) == ({1, 2}, ["pacemaker"])
+
+
+def test_start_only_warns_of_a_link_that_stays_down(cluster, monkeypatch, capsys):
+    monkeypatch.setattr("corosyncctl.stack.cycle.PATIENCE_SECONDS", 0)
+    take_down(cluster, 2)
+    cluster.links_up = {0}
+    assert main(["start", "n2"]) == 0
+    assert "Warning: on n2, link 1 to n1 is down" in capsys.readouterr().out
+
+
 def test_standby_set_after_a_failure_is_kept(cluster):
     cluster.failing_command = {2}
     assert main(UPGRADE) == 1
@@ -160,6 +197,7 @@ def changed(old, new):
         ({"down": 3}, "restart n3", "n3 is not running"),
         ({}, "stop n1 n2", "n3 would lose quorum"),
         ({"reported": {3: {"sbd": True}}}, "stop n1 n2 --force", "A watchdog could then reset n3"),
+        ({"properties": {"maintenance-mode": "true"}}, "stop n2", "1 resource would keep running on n2"),
         ({}, "restart n4", "unknown or skipped node n4"),
         ({}, "restart n2 --skip n3", "n3 is a member"),
         ({"reported": {3: {"proxmox_ha": True}}}, "restart --all --force", "HA watchdog is armed on n3"),

@@ -95,8 +95,8 @@ MONITOR = """<pacemaker-result><summary><cluster_options maintenance-mode="true"
 def test_pacemakers_status_is_parsed():
     view = pacemaker.parse(ElementTree.fromstring(CIB), ElementTree.fromstring(MONITOR), "b", True, "2 b member\n9 x lost\n")
     nodes = {
-        1: PacemakerNode("a"),
-        2: PacemakerNode("b", True, False, 2, {"standby": "off"}, {"standby": "on"}),
+        1: PacemakerNode("a", resources=1),
+        2: PacemakerNode("b", True, False, True, 2, {"standby": "off"}, {"standby": "on"}),
         3: PacemakerNode("c", unclean=True),
     }
     assert view == Pacemaker(nodes, "b", True, True, {"maintenance-mode": "on"}, ["remote1"], True, [2, 7, 9])
