@@ -163,7 +163,8 @@ def _signs_of_loss(seen: Vantage, node: int) -> list[Event]:
     states = {each.fields["link"]: each for each in events if each.name in ("link_lossy", "link_clean", "link_down")}
     measured = [each for each in states.values() if each.name == "link_lossy"]
     measured += [each for each in lately if each.name == "frames_retransmitted"][-1:]
-    downs = [each for each in lately if each.name == "link_down"]
+    pauses = [each.time for each in seen.run if each.name == "process_paused"]  # This node's links time out during its pause.
+    downs = [each for each in lately if each.name == "link_down" and all(abs(each.time - at) > _SAME_OUTAGE for at in pauses)]
     flaps = 1 + sum(later.time - earlier.time > _SAME_OUTAGE for earlier, later in pairwise(downs))
     # Packets lost around a link outage do not count as packet loss.
     return [each for each in measured if all(abs(each.time - at) > _SAME_OUTAGE for at in outages)] + downs * (flaps >= FLAPS)

@@ -25,8 +25,8 @@ def resume(state: RingState, gap: float, now: float) -> None:
     # In a gather, the others wait a consensus timeout for this node. Until then, their joins are the answers that it waits for.
     state.set_drop_joins(gap > (config.consensus if gathering else STALE_FRACTION * config.token))
     state.statistics.pauses += 1
-    # Always log a pause that exceeds the token timeout: it is the only evidence that the network was not at fault.
-    logger = state.effects.logger if gap > config.token else state.effects.logger.throttled(now)
+    # Always log a pause that can take the links down: it is the only evidence that the network was not at fault.
+    logger = state.effects.logger if gap > STALE_FRACTION * config.token else state.effects.logger.throttled(now)
     logger.warning("process_paused", pause_ms=int(gap * 1000), token_ms=int(config.token * 1000))
     if not gathering and state.token.lost_at() <= now:
         lose_token(state, now)  # A queued token would otherwise renew the expired timeout.

@@ -15,6 +15,7 @@ from corosyncctl.diagnose.observations import Case, Network
 from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NAMES, SAME, case, ids, pings, record, view
 
 DOWN = "link 0 to node 3 (n3) (192.0.2.3) is down: no response for 1.8 s"
+PAUSED = "Process pause detected for 5000 ms, flushing membership messages."
 LOSSY = "link 0 to node 3 (n3) (192.0.2.3) is losing packets"
 LATE = "20 frames from node 3 in 0.8 s reached node 1 (this node) only as retransmits."
 
@@ -26,6 +27,7 @@ LATE = "20 frames from node 3 in 0.8 s reached node 1 (this node) only as retran
         ([(90, DOWN), (89.5, DOWN.replace("link 0", "link 1"))], []),
         ([(90, DOWN), (60, DOWN)], ["packet-loss"]),
         ([(900, DOWN), (60, DOWN)], []),
+        ([(90, PAUSED), (90, DOWN), (60, PAUSED), (60, DOWN)], []),
         ([(90, DOWN), (80, LEFT), (70, BACK), (60, DOWN), (50, LEFT), (40, BACK)], []),
         ([(900, LOSSY)], ["packet-loss"]),
         ([(90, LOSSY), (30, LOSSY.replace("is losing", "no longer loses"))], []),

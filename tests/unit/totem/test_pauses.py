@@ -34,7 +34,7 @@ def test_queued_joins_are_dropped_after_half_a_token_timeout(pause, dropped, sta
 def test_short_pauses_are_logged_at_most_once_a_minute_and_long_ones_always() -> None:
     cluster = formed(2)
     ring = cluster[1].ring
-    for pause in (1.25, 2.0, 10.0):
+    for pause in (1.25, 1.4, 2.0):
         cluster.now += pause
         ring.resume_after_pause(pause, cluster.now, nothing_waits)
     cluster[1].act()
@@ -42,7 +42,7 @@ def test_short_pauses_are_logged_at_most_once_a_minute_and_long_ones_always() ->
     assert first.text.startswith("Process pause detected for 1250 ms, flushing membership messages: ")
     assert "a fifth of the token timeout (3000 ms)" in first.text
     assert "raise totem.token" in first.text
-    assert " 10000 ms" in second.text
+    assert " 2000 ms" in second.text
     assert ring.statistics.pauses == 3
 
 
