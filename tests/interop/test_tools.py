@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from corosyncd import VERSION
 from corosynclab import DEADLINE, Lab, Node, wait_until
 from libvotequorum import ExpectedVotesNotification, Track, Votequorum
 from tests.interop.clients import NODES
@@ -244,7 +245,8 @@ def test_the_doctor_finds_the_same_on_either_daemon(pair: Pair) -> None:
 
     upstream, corosyncd = pair.both(findings)
     assert "configuration  , and in effect" in upstream
-    assert corosyncd == upstream.replace("this daemon has none", "in force: no_new_privs, landlock, capabilities and seccomp")
+    expected = upstream.replace("this daemon has none", "in force: no_new_privs, landlock, capabilities and seccomp")
+    assert corosyncd == re.sub(r"Corosync 3\.[\d.]+ is running", f"corosyncd {VERSION} is running", expected)
 
 
 def test_without_a_daemon_the_commands_of_both_projects_say_the_same() -> None:
@@ -464,6 +466,7 @@ def test_the_monitor_of_quorum_shows_the_present_state_at_once(pair: Pair) -> No
 # The whole map.
 
 ONLY_COROSYNCD = {
+    r"runtime\.daemon\.version": "the running version, from which a pending restart is detected",
     r"system\.(log|run|state)_dir$": "the lab gives our nodes folders of their own by name, upstream ones by mounts",
     r"runtime\.services\.votequorum\.4\.": "the quorum device's extra information, which is newer than 3.1.7",
 }
