@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Iterable
 from typing import Final, TypeVar
@@ -59,17 +60,7 @@ def counted(number: int, word: str) -> str:
     return f"{number} {word}{'' if number == 1 else 's'}"
 
 
-def escaped(octets: bytes) -> str:
-    r"""Escape bytes as upstream's tools do: ``\\`` for a backslash, and ``\x0A`` for an unprintable byte.
-
-    Bytes of 0x80 and above get eight digits, because upstream sign-extends them.
-    """
-    return "".join(_escaped_byte(byte) for byte in octets)
-
-
-def _escaped_byte(byte: int) -> str:
-    if byte == 0x5C:
-        return "\\\\"
-    if 0x20 <= byte < 0x7F:
-        return chr(byte)
-    return f"\\x{byte if byte < 0x80 else byte | 0xFFFFFF00:02X}"
+def as_text(octets: bytes) -> str:
+    r"""Decode UTF-8 reversibly: a backslash becomes ``\\``, and a control character or an invalid byte ``\x0A``."""
+    text = octets.decode(errors="surrogateescape").replace("\\", "\\\\")
+    return re.sub("[\0-\x1f\x7f\udc80-\udcff]", lambda match: f"\\x{ord(match[0]) & 0xFF:02X}", text)

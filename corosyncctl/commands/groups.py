@@ -9,7 +9,7 @@ from typing import Any
 
 from corosyncctl.cluster.node_list import configured_nodes
 from corosyncctl.cluster.probe import GROUP_PREFIX
-from corosyncctl.tool import counted, escaped, printable
+from corosyncctl.tool import as_text, counted, printable
 from libcmap import Cmap, Map
 from libcpg import Cpg
 
@@ -39,7 +39,7 @@ def groups(options: argparse.Namespace) -> int:
             member = {"node": names.get(entry.nodeid) or f"node {entry.nodeid}", "pid": entry.pid, "program": program}
             found.setdefault(entry.group, []).append(member)
     if options.json:
-        entries = [{"name": escaped(name), "members": members} for name, members in sorted(found.items())]
+        entries = [{"name": as_text(name), "members": members} for name, members in sorted(found.items())]
         print(json.dumps({"schema": 1, "groups": entries}))
         return 0
     if not found:

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from coroipc.errors import AccessDenied, NotExist
 from corosyncctl.compat.cmapctl import TYPE_NAMES, TYPES, parse_value
-from corosyncctl.tool import Failed, escaped, printable
+from corosyncctl.tool import Failed, as_text, printable
 from libcmap import Cmap, Map, Track, Value, ValueType
 
 SIGNS: Final = {Track.ADD: "+", Track.MODIFY: "~", Track.DELETE: "-"}
@@ -59,7 +59,7 @@ def _explained(key: str) -> Iterator[None]:
 
 
 def _plain(value: Value) -> Any:
-    return escaped(value.value) if isinstance(value.value, bytes) else value.value
+    return as_text(value.value) if isinstance(value.value, bytes) else value.value
 
 
 def list_keys(options: argparse.Namespace) -> int:

@@ -13,7 +13,8 @@ from typing import Final
 
 from coroipc.errors import CorosyncError, Status
 from corosyncctl.compat.conventions import error_name, failure, parse_options, run
-from corosyncctl.tool import FAILURE, Failed, escaped, retry_while_busy
+from corosyncctl.compat.escapes import escaped
+from corosyncctl.tool import FAILURE, Failed, retry_while_busy
 from libcmap import Cmap, Map, Plain, Track, Value, ValueType
 
 USAGE: Final = """

@@ -12,7 +12,7 @@ from typing import Final
 
 from coroipc.errors import CorosyncError
 from corosyncctl.compat.conventions import error_number, failure, parse_options, run
-from corosyncctl.tool import escaped
+from corosyncctl.compat.escapes import escaped
 from libcfg import Cfg
 from libcpg import Cpg
 

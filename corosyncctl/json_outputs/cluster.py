@@ -190,7 +190,7 @@ class Group(TypedDict):
     """A process group."""
 
     name: str
-    """The group's name, with unprintable bytes escaped."""
+    """The group's name. Backslashes, control characters and bytes that are not UTF-8 are escaped."""
     members: list[GroupMember]
     """The group's members on all nodes."""
 

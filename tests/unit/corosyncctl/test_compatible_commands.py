@@ -11,7 +11,8 @@ from coroipc.errors import Status, TryAgain
 from corosyncctl.compat import cfgtool, cmapctl, cpgtool, quorumtool
 from corosyncctl.compat.cmapctl import parse_value
 from corosyncctl.compat.conventions import LARGEST_U32, error_name, whole_number
-from corosyncctl.tool import Failed, escaped
+from corosyncctl.compat.escapes import escaped
+from corosyncctl.tool import Failed, as_text
 
 SLOW = {"asyncio", "concurrent.futures", "email", "logging", "rich", "ssl", "subprocess", "yaml"}
 """Modules that take longer to load than a command may take."""
@@ -47,6 +48,7 @@ def test_an_option_takes_a_whole_number_in_its_range(text: str, number: int | No
 
 def test_bytes_are_shown_as_upstream_shows_them() -> None:
     assert escaped(b"a\\b\n\x00\xff") == "a\\\\b\\x0A\\x00\\xFFFFFFFF"
+    assert as_text("büro\\\n".encode() + b"\x00\xff") == "büro\\\\\\x0A\\x00\\xFF"
 
 
 def test_errors_have_the_names_that_programs_look_for() -> None:
