@@ -190,6 +190,11 @@ class KnetTransport:
         sock.close()
 
     @property
+    def ports(self) -> dict[int, int]:
+        """The port in use on each link."""
+        return {link: self._ports[link] for link in self._sockets}
+
+    @property
     def port(self) -> int:
         """The first link's UDP port."""
         return self._ports[min(self._sockets)]

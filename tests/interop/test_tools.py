@@ -467,6 +467,7 @@ def test_the_monitor_of_quorum_shows_the_present_state_at_once(pair: Pair) -> No
 
 ONLY_COROSYNCD = {
     r"runtime\.daemon\.version": "the running version, from which a pending restart is detected",
+    r"runtime\.config\.totem\.interface\.\d\.mcastport": "knet's ports, which are newer than 3.1.7",
     r"system\.(log|run|state)_dir$": "the lab gives our nodes folders of their own by name, upstream ones by mounts",
     r"runtime\.services\.votequorum\.4\.": "the quorum device's extra information, which is newer than 3.1.7",
 }

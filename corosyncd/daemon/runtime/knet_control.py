@@ -55,7 +55,7 @@ class KnetControl:
     def settings_in_force(self, ring_settings: Mapping[str, int]) -> dict[str, Value]:
         config = self.transport.knet.config
         common = runtime_keys.totem_parameters({**ring_settings, "block_unlisted_ips": config.block_unlisted})
-        return {name: value for name, value in common if ".knet_" not in name} | settings_keys(config)
+        return {name: value for name, value in common if ".knet_" not in name} | settings_keys(config, self.transport.ports)
 
     def link_statistics(self) -> dict[str, Value]:
         return knet_keys(self.transport.knet)

@@ -5,9 +5,11 @@ Source: docs/protocol/knet.md §8.2 and §8.3. Only nodes that use knet import t
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from types import MappingProxyType
 from typing import Final
 
-from corosyncd.icmap.values import Value, counter32, int32, text, uint8, uint32, uint64
+from corosyncd.icmap.values import Value, counter32, int32, text, uint8, uint16, uint32, uint64
 from corosyncd.knet.config import KnetConfig, LinkConfig
 from corosyncd.knet.knet import Knet
 from corosyncd.knet.link import KINDS, Link
@@ -62,7 +64,7 @@ def _link_keys(prefix: str, link: Link) -> dict[str, Value]:
     return keys | {prefix + name: counter32(value) for name, value in u32.items()}
 
 
-def settings_keys(config: KnetConfig) -> dict[str, Value]:
+def settings_keys(config: KnetConfig, ports: Mapping[int, int] = MappingProxyType({})) -> dict[str, Value]:
     """Return the ``runtime.config.totem.`` keys of the running knet."""
     keys = {
         "knet_compression_level": int32(config.compression_level),
@@ -74,4 +76,5 @@ def settings_keys(config: KnetConfig) -> dict[str, Value]:
     for number, link in config.links.items():
         keys[f"interface.{number}.knet_ping_interval"] = uint32(round(link.ping_interval * 1000))
         keys[f"interface.{number}.knet_ping_timeout"] = uint32(round(link.ping_timeout * 1000))
+    keys |= {f"interface.{number}.mcastport": uint16(port) for number, port in ports.items()}
     return {f"runtime.config.totem.{name}": value for name, value in keys.items()}
