@@ -18,7 +18,8 @@ from corosyncctl.cluster import programs, versions
 from corosyncctl.cluster.confinement import Confinement, confinement
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.units import Dependent, restarting_dependents
-from corosyncctl.diagnose import restart_policy
+from corosyncctl.diagnose import daemon_process, hardening, restart_policy
+from corosyncctl.diagnose.daemon_process import DaemonProcess
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.findings import Finding
 from corosyncctl.diagnose.network import ping_all
@@ -27,7 +28,7 @@ from corosyncctl.diagnose.observe import thoroughly
 from corosyncctl.tool import printable
 from corosyncd.config import source
 from corosyncd.config.addresses import interface_of
-from corosyncd.config.load import load
+from corosyncd.config.load import DEFAULT_RUN_DIRECTORY, load
 from corosyncd.config.problems import Outcome
 from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import derive
@@ -94,8 +95,13 @@ class Facts:
     """The installed software that relies on fencing, such as Pacemaker."""
     needing_corosync_conf: tuple[str, ...] = ()
     """The installed software that needs corosync.conf, such as pcs."""
-    real_time: bool | None = None
-    """Whether the daemon has real-time priority; None if its process is not known."""
+    process: DaemonProcess | None = None
+    """The daemon's main process; None if it is not known."""
+    fips: bool = False
+    """Whether the host is in FIPS mode."""
+    library_obeys_fips: bool | None = None
+    selinux_enforces: bool | None = None
+    """False if SELinux is permissive, and None if it is disabled."""
     confinement: tuple[Confinement, ...] = ()
     """The confinement of the daemon's processes; empty for Corosync."""
     now: float = 0.0
@@ -118,6 +124,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
     for name in ("token", "consensus"):
         if isinstance(value := running.get(f"runtime.config.totem.{name}"), int):
             known[name] = value / 1000
+    run_dir = str(running.get("system.run_dir") or DEFAULT_RUN_DIRECTORY)
     return Facts(
         snapshot=snapshot,
         file=source.choose(path)[0],
@@ -131,6 +138,10 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         restarting_dependents=restarting_dependents(),
         relying_on_fencing=programs.relying_on_fencing(),
         needing_corosync_conf=programs.needing_corosync_conf(),
+        process=daemon_process.inspect(Path(run_dir)) if snapshot else None,
+        fips=(fips := hardening.in_fips_mode()),
+        library_obeys_fips=hardening.library_obeys_fips() if fips else None,
+        selinux_enforces=hardening.selinux_enforces(),
         now=time.time(),
         findings=tuple(diagnose(case).findings),
         network=case.network,
@@ -150,7 +161,6 @@ def _from_file(loaded: Outcome, case: Case) -> dict[str, Any]:
         "consensus": times["consensus"] / 1000,
         "peers": case.network.peers if case.network.peers and settings["knet"] else ping(loaded),
         "log_disk": _log_disk(loaded),
-        "real_time": _real_time(Path(settings["run_dir"])) if case.snapshot else None,
         "bonds": tuple(_bonds(interfaces)),
         "closed_zone": closed_zone(interfaces, settings["port"]),
         "disk": _free(settings["state_dir"]),
@@ -189,15 +199,6 @@ def _log_disk(loaded: Outcome) -> tuple[int, str] | None:
     folders = {os.path.dirname(own.logfile) for own in (log.base, *log.subsystems.values()) if own.to_logfile and own.logfile}
     folders |= {"/var/log"} if log.to_syslog else set()
     return min(((free, folder) for folder in folders if (free := _free(folder)) is not None), default=None)
-
-
-def _real_time(run_dir: Path) -> bool | None:
-    """Return whether the process in the pid file has real-time priority. Source: docs/protocol/configuration.md §19.4."""
-    try:
-        policy = os.sched_getscheduler(int((run_dir / "corosync.pid").read_text()))
-        return policy & ~os.SCHED_RESET_ON_FORK in (os.SCHED_RR, os.SCHED_FIFO)
-    except (OSError, ValueError):
-        return None
 
 
 # Network checks

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from corosyncctl.cluster import versions
 from corosyncctl.diagnose.facts import Facts
 from corosyncctl.diagnose.findings import Severity
 from corosyncctl.diagnose.result import NO_DAEMON, Result
 from corosyncctl.tool import listed, printable
 from corosyncd.config import source
+
+CLUSTER_DOMAINS: Final = ("cluster_t", "corosync_t")
+"""The daemon's domain in Fedora's policy, and in the reference policy that Debian ships."""
 
 
 def file_format(facts: Facts) -> Result:
@@ -30,17 +35,57 @@ def file_format(facts: Facts) -> Result:
 def version(facts: Facts) -> Result:
     """An upgrade does not restart the daemon, because upgrading all nodes at once would take the cluster down.
 
-    Until its restart, the old daemon lacks the new version's fixes, and may refuse reloads.
+    Until its restart, the old daemon lacks the new version's fixes, and may refuse reloads. Likewise, it keeps using the old
+    version of an updated library or interpreter.
     """
     if facts.snapshot is None:
         return NO_DAEMON
     running = versions.running(facts.snapshot)
+    step = f"Restart this node: corosyncctl restart {facts.snapshot.name(facts.snapshot.node)}"
+    if versions.restart_pending(running, facts.installed):
+        return Result(Severity.WARN, printable(f"{running} is running, but {facts.installed} is installed"), step)
+    replaced = facts.process and facts.process.replaced
+    if replaced:
+        return Result(
+            Severity.WARN, printable(f"a restart is pending: {running} still uses the replaced {listed(replaced)}"), step
+        )
     if facts.installed is None:
         return Result(Severity.SKIP, printable(f"{running} is running, but the installed daemon does not report its version"))
-    if versions.restart_pending(running, facts.installed):
-        text = printable(f"{running} is running, but {facts.installed} is installed")
-        return Result(Severity.WARN, text, f"Restart this node: corosyncctl restart {facts.snapshot.name(facts.snapshot.node)}")
-    return Result(Severity.PASS, printable(f"{running} is running"))
+    return Result(Severity.PASS, printable(f"{running} is running" + "; its libraries were not inspected" * (replaced is None)))
+
+
+def fips(facts: Facts) -> Result:
+    """FIPS mode restricts cryptography to a validated module. PyPI's cryptography package has its own OpenSSL, which ignores it.
+
+    The daemon then works, but its encryption does not meet the host's policy.
+    """
+    if not facts.fips:
+        return Result(Severity.PASS, "the host is not in FIPS mode")
+    if facts.snapshot and not facts.snapshot.corosyncd:
+        return Result(Severity.SKIP, "the host is in FIPS mode; Corosync's crypto library was not tested")
+    if facts.library_obeys_fips is None:
+        return Result(Severity.SKIP, "the host is in FIPS mode; the daemon's crypto library is not installed for this command")
+    if facts.library_obeys_fips:
+        return Result(Severity.PASS, "the crypto library refuses HMAC-MD5, as FIPS mode requires")
+    advice = "Install a cryptography package that is built against the system's OpenSSL, such as the distribution's, and restart."
+    return Result(Severity.WARN, "the host is in FIPS mode, but the daemon's crypto library ignores it", advice)
+
+
+def selinux(facts: Facts) -> Result:
+    """SELinux lets sbd, DLM and other confined clients use the daemon's sockets and shared memory only in the cluster's domain.
+
+    The policy labels Corosync's executable, so a daemon that is started from another file runs in another domain.
+    """
+    if facts.selinux_enforces is None:
+        return Result(Severity.PASS, "SELinux is disabled")
+    if facts.process is None or not facts.process.security_context:
+        return Result(Severity.SKIP, "the daemon's security context is not known")
+    context = printable(facts.process.security_context)
+    if set(context.split(":")).intersection(CLUSTER_DOMAINS):
+        return Result(Severity.PASS, f"the daemon runs as {context}")
+    text = f"the daemon runs as {context}, not in the domain {CLUSTER_DOMAINS[0]}"
+    advice = "Label the file that the unit starts as cluster_exec_t (semanage fcontext, restorecon), and restart the daemon."
+    return Result(Severity.WARN, text + "; SELinux is permissive for now" * (not facts.selinux_enforces), advice)
 
 
 def restart(facts: Facts) -> Result:

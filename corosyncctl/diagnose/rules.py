@@ -17,7 +17,7 @@ from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.facts import Facts
 from corosyncctl.diagnose.faults import UNDISCOVERED_MTU
 from corosyncctl.diagnose.findings import IDS, Severity
-from corosyncctl.diagnose.installation import file_format, restart, version
+from corosyncctl.diagnose.installation import file_format, fips, restart, selinux, version
 from corosyncctl.diagnose.result import NO_DAEMON
 from corosyncctl.diagnose.result import Result as Result
 from corosyncctl.tool import counted, listed, printable
@@ -325,12 +325,12 @@ def priority(facts: Facts) -> Result:
     """
     upstream = bool(facts.statistics) and "stats.totem.pauses" not in facts.statistics
     wanted = facts.written.get("system.sched_rr", "yes" if upstream else "auto") == "yes"
-    if facts.real_time is None:
+    if facts.process is None:
         return Result(Severity.SKIP, "the daemon's process is not known")
-    if wanted and not facts.real_time:
+    if wanted and not facts.process.real_time:
         advice = "Allow it: kernel.sched_rt_runtime_us, or cpu.rt_runtime_us of the daemon's control group."
         return Result(Severity.WARN, "the daemon was denied real-time priority", advice)
-    return Result(Severity.PASS, "real time" if facts.real_time else "real-time priority when the host is overloaded")
+    return Result(Severity.PASS, "real time" if facts.process.real_time else "real-time priority when the host is overloaded")
 
 
 def pauses(facts: Facts) -> Result:
@@ -398,7 +398,7 @@ RULES: Final = {
     ),
     "configuration": Rule(configuration, "no error, no warning, and in effect", "corosync.conf(5)"),
     "format": Rule(file_format, "corosync.conf where pcs, crmsh or pmxcfs is installed", "pcs(8), crm(8), pmxcfs(8)"),
-    "version": Rule(version, "the installed daemon is the one that is running", "corosyncd(8)"),
+    "version": Rule(version, "the installed daemon and libraries are the ones that are running", "corosyncd(8)"),
     "restart": Rule(restart, "no automatic restart where sbd, Pacemaker or DLM is installed", "corosyncd(8); sbd.service"),
     "timeouts": Rule(
         timeouts,
@@ -445,6 +445,8 @@ RULES: Final = {
     "pauses": Rule(pauses, "none in 24 h", "cmap_keys(8), stats.schedmiss"),
     "losses": Rule(losses, f"warning above {LOST_SHARE:.0%} of the frames", "cmap_keys(8), stats.srp.mcast_retx"),
     "encryption": Rule(encryption, "every packet is encrypted", "corosync.conf(5), crypto_cipher"),
+    "fips": Rule(fips, "the crypto library follows the host's FIPS mode", "fips_module(7ssl)"),
+    "selinux": Rule(selinux, "the daemon runs in the cluster's domain", "Fedora's selinux-policy, rhcs.fc"),
     "confinement": Rule(confinement, "none; for information only", "landlock(7), seccomp(2), capabilities(7)"),
 }
 """Every rule, in the order in which the findings are shown."""

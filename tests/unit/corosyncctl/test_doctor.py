@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,7 +13,8 @@ from corosyncctl.__main__ import main
 from corosyncctl.cluster.confinement import Confinement
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot, Votes
 from corosyncctl.cluster.units import Dependent
-from corosyncctl.diagnose import doctor, facts, network
+from corosyncctl.diagnose import daemon_process, doctor, facts, hardening, network
+from corosyncctl.diagnose.daemon_process import DaemonProcess
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.facts import Bond, Facts, Peer, closed_zone, read_bond
 from corosyncctl.diagnose.files import files_of
@@ -30,6 +32,8 @@ NODES = tuple(
 SNAPSHOT = Snapshot("example", 1, True, 1, 4, Votes(3, 2, 3, None, 0, ()), NODES, 3.65, 100_000, 12, version="1.0.0")
 ALONE = SNAPSHOT._replace(quorate=False, votes=Votes(1, 2, 3, None, 0, ()), nodes=(NODES[0], NODES[1]._replace(member=False)))
 LINK_DOWN = SNAPSHOT._replace(nodes=(*NODES[:2], NODES[2]._replace(links=(ObservedLink(0, "192.0.2.3", False),))))
+PROCESS = DaemonProcess(True, True, (), "system_u:system_r:cluster_t:s0")
+UNCONFINED = PROCESS._replace(security_context="system_u:system_r:unconfined_service_t:s0")
 SOUND = Facts(
     snapshot=SNAPSHOT,
     installed="corosyncd 1.0.0",
@@ -42,7 +46,7 @@ SOUND = Facts(
     },
     peers=(Peer("node2", "192.0.2.2", 0.0002), Peer("node3", "192.0.2.3", 0.0003)),
     bonds=(Bond("bond0", "IEEE 802.3ad Dynamic link aggregation", "fast"), Bond("bond1", "fault-tolerance (active-backup)", "")),
-    real_time=True,
+    process=PROCESS,
     now=NOW,
 )
 NO_QUORUM = Finding("no-quorum", Severity.CRITICAL, "There is no quorum.", "Start node2.")
@@ -58,6 +62,11 @@ SICK = [
     ("format", replace(SOUND, needing_corosync_conf=("pcs",)), Severity.WARN, "pcs cannot read /etc/corosync/corosync.yaml"),
     ("version", replace(SOUND, installed="corosyncd 1.0.1"), Severity.WARN, "1.0.0 is running, but corosyncd 1.0.1 is installed"),
     ("version", replace(SOUND, installed=None), Severity.SKIP, "does not report its version"),
+    ("version", replace(SOUND, process=PROCESS._replace(replaced=("libc.so.6",))), Severity.WARN, "the replaced libc.so.6"),
+    ("fips", replace(SOUND, fips=True, library_obeys_fips=False), Severity.WARN, "ignores it"),
+    ("fips", replace(SOUND, fips=True), Severity.SKIP, "not installed"),
+    ("selinux", replace(SOUND, selinux_enforces=True, process=UNCONFINED), Severity.WARN, "unconfined_service_t"),
+    ("selinux", replace(SOUND, selinux_enforces=True, process=None), Severity.SKIP, "not known"),
     ("restart", replace(RESTARTS, relying_on_fencing=("sbd",)), Severity.FAIL, "Restart=always in /etc/a.conf"),
     ("configuration", replace(SOUND, warnings=("a.yaml:4: totem.tokn: unknown",)), Severity.WARN, "unknown"),
     ("timeouts", replace(SOUND, token=23.0, consensus=27.6, fencing_watchdog=True), Severity.FAIL, "for 50.6 s; the HA watchdog"),
@@ -98,8 +107,18 @@ SICK = [
     ("memory", replace(SOUND, shared_memory=63 << 20), Severity.WARN, "63 MiB"),
     ("disk", replace(SOUND, disk=2 << 20), Severity.WARN, "2 MiB are free"),
     ("disk", replace(SOUND, disk=0), Severity.FAIL, "0 MiB are free"),
-    ("priority", replace(SOUND, real_time=False), Severity.WARN, "the daemon was denied real-time priority"),
-    ("priority", replace(SOUND, real_time=False, written={}, statistics={"stats.srp.mcast_tx": 1}), Severity.WARN, "denied"),
+    (
+        "priority",
+        replace(SOUND, process=PROCESS._replace(real_time=False)),
+        Severity.WARN,
+        "the daemon was denied real-time priority",
+    ),
+    (
+        "priority",
+        replace(SOUND, process=PROCESS._replace(real_time=False), written={}, statistics={"stats.srp.mcast_tx": 1}),
+        Severity.WARN,
+        "denied",
+    ),
     ("pauses", replace(SOUND, now=NOW - 1.5 * DAY), Severity.WARN, "not scheduled 1 time in 24 h, for 4.0 s at most"),
     ("losses", replace(SOUND, snapshot=SNAPSHOT._replace(frames_resent=1001)), Severity.WARN, "1,001 of 100,000 frames"),
     ("encryption", UDPU, Severity.WARN, "the ring's packets are not encrypted (udpu)"),
@@ -217,7 +236,35 @@ def test_the_timers_of_0_1_0_get_a_suggestion():
 def test_a_rule_that_could_not_look_is_shown_as_unknown():
     report = doctor.report(doctor.examine(replace(UDPU, peers=None)))
     assert "UNKNOWN  network " in report
-    assert report.endswith("\n1 warning, 20 passed, 2 unknown")
+    assert report.endswith("\n1 warning, 22 passed, 2 unknown")
+
+
+def test_hardened_host_passes_if_the_daemon_conforms():
+    host = replace(SOUND, fips=True, library_obeys_fips=True, selinux_enforces=True)
+    assert {RULES[name].check(host).severity for name in ("fips", "selinux")} == {Severity.PASS}
+
+
+def test_kernel_flag_means_fips_mode(tmp_path, monkeypatch):
+    monkeypatch.setattr(hardening, "FIPS_FLAG", tmp_path / "flag")
+    hardening.FIPS_FLAG.write_text("1\n")
+    assert hardening.in_fips_mode()
+
+
+@pytest.mark.parametrize("name", ["corosync", "sshd"])
+def test_only_replaced_code_of_the_daemon_counts(tmp_path, name):
+    (tmp_path / "corosync.pid").write_text(f"{os.getpid()}\n")
+    folder = tmp_path / str(os.getpid())
+    folder.mkdir()
+    (folder / "status").write_text(f"Name:\t{name}\nVmLck:\t       0 kB\n")
+    (folder / "maps").write_text(
+        "7f00-7f10 r-xp 0 fe:00 1   /usr/lib/libc.so.6 (deleted)\n"
+        "7f10-7f20 r-xp 0 fe:00 2   /usr/lib/libm.so.6\n"
+        "7f20-7f30 rw-s 0 00:01 3   /dev/shm/qb-data (deleted)\n"
+        "7f30-7f40 r-xp 0 00:01 4   /memfd:libffi (deleted)\n"
+        "7f40-7f50 r--p 0 fe:00 5   /usr/lib/locale/locale-archive (deleted)\n"
+    )
+    found = daemon_process.inspect(tmp_path, tmp_path)
+    assert (found and (found.replaced, found.memory_locked)) == ((("libc.so.6",), False) if name == "corosync" else None)
 
 
 def test_a_bond_is_read_from_the_kernel() -> None:
