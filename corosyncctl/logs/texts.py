@@ -30,7 +30,8 @@ _PATTERNS: Final = (
     ("token_late", r"Token has not been received in (?P<silence_ms>\d+) ms"),
     (
         "process_paused",
-        rf"(?:Process pause detected|Corosync main process was not scheduled).* for (?P<pause_ms>{_MS}) ms"
+        rf"(?:(?:Process pause detected|Corosync main process was not scheduled).* for|Scheduling pause of) "
+        rf"(?P<pause_ms>{_MS}) ms"
         rf"(?:.*(?:token timeout \(|threshold is )(?P<token_ms>{_MS}) ms)?",
     ),
     ("quorum_lost", r"This node is within the non-primary component"),

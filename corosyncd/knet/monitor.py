@@ -95,7 +95,7 @@ class LinkMonitor:
                 link.path.configure(config.pmtud_interval, config.mtu, now)
                 links[number] = link
             host.set_links(links)
-            host.select_active_links(config.mode)
+            self._select_links(host)
         self._links = [link for host in self.hosts.values() for link in host.links.values()]
         self._update_limits()
 
@@ -156,7 +156,7 @@ class LinkMonitor:
             link.count("rx_pmtu", [packet])
             if link.path.answered(int.from_bytes(PMTUD.unpack_from(packet)[-1], "little"), now):
                 self._log_mtu(link)
-            host.select_active_links(self.config.mode)
+            self._select_links(host)
             self._update_limits()
         else:  # Keep it for a later key: without its key, an authenticated but unencrypted heartbeat looks too long.
             self._keyring.keep([packet], address, now)
@@ -218,7 +218,7 @@ class LinkMonitor:
     def _compare_links(self, now: float) -> None:
         for link in self._survey.evaluate(now):
             if link in self._links:  # A reload may have removed it.
-                self.hosts[link.host].select_active_links(self.config.mode)
+                self._select_links(self.hosts[link.host])
                 peer = self._logger.bind(node=link.host, name=self._name(link), link=link.number, address=link.address)
                 if link.quality.lossy:
                     peer.warning("link_lossy")
@@ -231,7 +231,7 @@ class LinkMonitor:
     def _probe(self, link: Link, now: float) -> None:
         size, plain = link.path.probe(now, link.config.ping_timeout)
         if not link.path.usable:
-            self.hosts[link.host].select_active_links(self.config.mode)
+            self._select_links(self.hosts[link.host])
         head = PMTUD.pack(VERSION, PacketType.PMTUD, self.config.node_id, link.number, size.to_bytes(2, "little"))
         self._put_control(link, "tx_pmtu", head.ljust(plain, b"\0"))
 
@@ -270,28 +270,41 @@ class LinkMonitor:
 
     def _up(self, host: KnetHost, link: Link, now: float) -> None:
         link.path.restart(self._overhead, now)
-        host.select_active_links(self.config.mode)
-        self._update_limits()
         self._logger.info("link_up", node=link.host, name=self._name(link), link=link.number, address=link.address)
+        self._select_links(host)
+        self._update_limits()
 
     def _down(self, host: KnetHost, link: Link, now: float) -> None:
         silence, was_connected = now - link.seen_at, link.connected
         link.down(now)
         if not was_connected:
             return
-        host.select_active_links(self.config.mode)
-        self._update_limits()
         refusal = "its port is closed" if link.port_closed else "the network reports it unreachable"
-        cause = refusal if link.refused_at < inf else f"no response for {silence:.1f} s"
-        self._logger.warning(
+        self._logger.info(
             "link_down",
             node=link.host,
             name=self._name(link),
             link=link.number,
             address=link.address,
-            reason=cause,
-            reachable=bool(host.active_links),
+            reason=refusal if link.refused_at < inf else f"no response for {silence:.1f} s",
+            reachable=any(each.connected for each in host.links.values()),
         )
+        self._select_links(host)
+        self._update_limits()
+
+    def _select_links(self, host: KnetHost) -> None:
+        """Choose the links that carry a host's data, and log a change."""
+        before = set(host.active_links)
+        host.select_active_links(self.config.mode)
+        if set(host.active_links) == before:
+            return
+        if not host.active_links:
+            self._logger.warning("node_unreachable", node=host.node_id, name=self.config.names.get(host.node_id, ""))
+        elif self.config.mode is LinkMode.PASSIVE:
+            (best,) = host.active_links
+            self._logger.info("best_link", node=host.node_id, link=best.number, link_priority=best.config.priority)
+        else:
+            self._logger.info("active_links", node=host.node_id, count=len(host.active_links))
 
     def _update_limits(self) -> None:
         """Recompute the next deadline, and the fragment size: the largest that all connected links can carry."""

@@ -1,6 +1,6 @@
 """The logging API of the daemon and the engines: named events with fields, built on structlog.
 
-    log.warning("link_down", node=2, link=0, ...)
+    log.info("link_down", node=2, link=0, ...)
 
 ``corosyncd.log.catalog`` has the subsystem and the text of each event. Loggers are passed explicitly and ignore structlog's
 global configuration, because the simulator runs many nodes in one process.

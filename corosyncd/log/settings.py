@@ -18,8 +18,10 @@ PREFIX = "logging."
 SUBSYSTEM_PREFIX = "logger_subsys."
 MAXIMUM_SUBSYSTEMS = 32
 """Maximum number of subsystems with their own settings, the same as upstream."""
-ALWAYS_RECORDED = {"link_up": "KNET"}
-"""The info-level events that the flight recorder keeps because they mark the end of a fault, mapped to their subsystems."""
+ALWAYS_RECORDED = {"link_up": "KNET", "link_down": "KNET"}
+"""The info-level events that the flight recorder keeps because they mark a fault or its end, mapped to their subsystems."""
+NEVER_RECORDED = ("retransmit_list",)
+"""The notices that the flight recorder omits, because on a lossy network they would displace the history."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +78,10 @@ class Settings:
     def recorded(self) -> int:
         """The least severe priority that the flight recorder keeps, or -1 if it is disabled."""
         return Priority.NOTICE if self.blackbox and self.state_directory else -1
+
+    def records(self, event: str, priority: int) -> bool:
+        """Return whether the flight recorder keeps an event."""
+        return self.recorded >= 0 and (event in ALWAYS_RECORDED or (priority <= self.recorded and event not in NEVER_RECORDED))
 
     def threshold(self, subsystem: str) -> int:
         """Return the least severe priority that any target accepts from a subsystem, or -1 if none accepts any."""

@@ -16,7 +16,7 @@ from corosyncd.log.layout import Target, renderer
 from corosyncd.log.levels import Priority
 from corosyncd.log.origin import compiled_call_sites
 from corosyncd.log.records import MAXIMUM_DATAGRAM, Record, parse
-from corosyncd.log.settings import ALWAYS_RECORDED, Settings
+from corosyncd.log.settings import Settings
 from corosyncd.log.targets import LogFile, Syslog, write_lines
 from corosyncd.log.text import one_line
 
@@ -71,7 +71,7 @@ class Sink:
         own = settings.of(record.subsystem)
         if record.where is None and (settings.fileline or settings.function_name):
             record = record._replace(where=compiled_call_sites().get(record.event))
-        if self._recorder is not None and (record.priority <= settings.recorded or record.event in ALWAYS_RECORDED):
+        if self._recorder is not None and settings.records(record.event, record.priority):
             self._recorder.take(record)
         to_stderr = settings.to_stderr and record.priority <= own.file_threshold()
         if self._journal:

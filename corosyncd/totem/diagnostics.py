@@ -84,7 +84,7 @@ class Diagnostics:
         self.check(queue, timeout, now)
         if missing and now - self._listed_at >= RETRANSMIT_NOTICE_INTERVAL:
             self._listed_at = now
-            self._effects.logger.debug("retransmit_list", frames="".join(f"{request.seq:x} " for request in missing))
+            self._effects.logger.notice("retransmit_list", frames="".join(f"{request.seq:x} " for request in missing))
 
     def lacks(self, seqs: Iterable[int], now: float) -> None:
         """Record that this node has requested retransmits of these frames."""

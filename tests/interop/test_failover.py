@@ -73,7 +73,7 @@ def test_no_exit_notice_is_sent_while_an_upstream_node_is_a_member(upstream: int
 
 def check_told(node: Node, pauses: int = 1) -> None:
     """The node has noticed and said it, and took nothing of it out on its engines."""
-    wait_until(lambda: "Process pause detected for " in node.log(400), f"node {node.number}: the warning", explain=node.log)
+    wait_until(lambda: "can get this node evicted" in node.log(400), f"node {node.number}: the warning", explain=node.log)
     assert statistic(node, "totem.pauses") >= pauses
     assert "made no progress" not in node.log(400)
     assert "has died" not in node.log(400)

@@ -219,7 +219,7 @@ def impersonate_node3(cluster, links):
 def test_duplicate_address(cluster):
     impersonate_node3(cluster, links=1)
     cluster[4].popen(sys.executable, "-c", ANNOUNCER, cluster[3].address)
-    cluster[1].wait_logged("link 0 to node 3 (node3) (" + cluster[3].address + ") is down")
+    cluster[1].wait_logged("link: host: 3 link: 0 is down")
     for number in (1, 3):
         explain(cluster, number, "", f"Duplicate IP address: {cluster[3].address} of node3")
         doctor(cluster, number, addresses=("fail", cluster[3].address))

@@ -143,7 +143,7 @@ def test_a_pause_shorter_than_the_token_timeout_changes_no_configuration(node_id
     assert core(cluster, node_id).statistics.pauses == 1
     notes = [note.text for note in cluster.recorder.history.notes if "Process pause detected" in note.text]
     assert len(notes) == 1
-    assert notes[0].startswith("warning: Process pause detected for 2920 ms")
+    assert notes[0].startswith("notice: Process pause detected for 2920 ms")
 
 
 @pytest.mark.extensive

@@ -16,7 +16,7 @@ from coroipc.errors import Status
 from corosyncd.config.problems import Outcome
 from corosyncd.config.schema import setting_of
 from corosyncd.daemon.runtime.member_removal import POLL_SECONDS, remove_members
-from corosyncd.daemon.runtime.transports import TransportControl, set_socket_options
+from corosyncd.daemon.runtime.transports import TransportControl, announce_links, set_socket_options
 from corosyncd.executive.executive import SETTINGS, Executive
 from corosyncd.executive.reload_plan import plan, refusals
 from corosyncd.executive.reload_wait import ReloadWait
@@ -239,6 +239,7 @@ class Reload:
         for warning in prepared.outcome.warnings:
             self.log.logger.warning("config_warning", subsystem="CFG", reason=str(warning))
         self.outcome, self._prepared = prepared.outcome, prepared
+        announce_links(self.outcome, self.log.logger)
         self.executive.apply_configuration(self.outcome.keys, asyncio.get_running_loop().time())
         if self.key_change and prepared.new_key:
             self.key_change.load(prepared.new_key)

@@ -13,6 +13,7 @@ from typing import Final
 
 from coroipc.map_values import ValueType
 from corosyncd.icmap.values import Value, counter32, number, text, uint8, uint32, uint64
+from corosyncd.log.api import Logger
 from corosyncd.totem.guards.connectivity import PairStatus
 from corosyncd.totem.guards.quarantine import QuarantineStatus
 from corosyncd.totem.statistics import COUNTERS, OWN_COUNTERS, Statistics
@@ -49,16 +50,22 @@ def transport_keys(counters: Counters) -> dict[str, Value]:
 class Delays:
     """The most recent long scheduling delays of this process, newest first (``stats.schedmiss.*``)."""
 
-    def __init__(self, token_timeout: float, clock: Callable[[], float]) -> None:
+    def __init__(self, token_timeout: float, clock: Callable[[], float], log: Logger) -> None:
         """``clock`` gives seconds since the epoch."""
         self.token_timeout = token_timeout
         self._clock = clock
+        self._log = log
         self._seen: deque[tuple[float, float]] = deque(maxlen=DELAYS_KEPT)
 
     def paused(self, seconds: float) -> None:
-        """Record a pause of this process; short ones are ignored."""
-        if seconds > self.token_timeout * DELAY_FRACTION:
-            self._seen.appendleft((self._clock(), seconds))
+        """Record and log a pause of this process; short ones are ignored."""
+        threshold = self.token_timeout * DELAY_FRACTION
+        if seconds > threshold:
+            at = self._clock()
+            self._seen.appendleft((at, seconds))
+            self._log.warning(
+                "process_not_scheduled", epoch_ms=int(at * 1000), pause_ms=seconds * 1000, threshold_ms=threshold * 1000
+            )
 
     def clear(self) -> None:
         """Discard the recorded delays."""

@@ -72,6 +72,15 @@ def open_transport(outcome: Outcome, *, link_delay: float | None = None) -> Tran
     return control
 
 
+def announce_links(outcome: Outcome, log: Logger) -> None:
+    """Log this node's links, as upstream does at a start and at each reload."""
+    assert outcome.local is not None
+    for link, address in outcome.local.links.items():
+        log.info("link_configuring", link=link)
+        if outcome.settings["transport"] == "knet":
+            log.info("link_configured", link=link, address=address, port=outcome.knet["links"][link]["mcastport"])
+
+
 def set_socket_options(transport: Transport, keys: Mapping[str, Value]) -> None:
     """Apply the settings that all transports share. Raises OSError if the packets cannot be marked."""
     transport.offload.enabled = text_of(keys.get("totem.segment_offload")) != "no"

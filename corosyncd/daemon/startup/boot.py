@@ -36,7 +36,7 @@ from corosyncd.daemon.runtime.late_names import LateNames
 from corosyncd.daemon.runtime.node import EXIT_FAILED, NodeRuntime, Parts
 from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, quarantine_keys, ring_keys, transport_keys
-from corosyncd.daemon.runtime.transports import NAMES, TransportControl, open_transport
+from corosyncd.daemon.runtime.transports import NAMES, TransportControl, announce_links, open_transport
 from corosyncd.daemon.startup import background, start_steps
 from corosyncd.daemon.system import outdated_unit, pacemaker, process
 from corosyncd.daemon.system.event_loop import new_event_loop
@@ -220,7 +220,7 @@ class Boot:
         ring = Ring(self._node_id, parameters, ring_store.number, loop.time(), fragmenting=settings["transport"] == "knet")
         ring.deliver_runs()
         ring.set_nodes(addresses, loop.time())
-        delays = Delays(parameters.token, time.time)
+        delays = Delays(parameters.token, time.time, logger)
         config_map = self._config_map()
         if votes_store is not None:
             config_map.set(EXPECTED_VOTES_BARRIER, uint32(votes_store.number), client=False)
@@ -285,6 +285,7 @@ class Boot:
     def _announce(self, addresses: Mapping[int, str], logger: Logger) -> None:
         transport = self._settings["transport"]
         logger.notice("transport_initializing", transport=NAMES[transport])
+        announce_links(self._outcome, logger)
         if transport != "knet":
             logger.notice("interface_up", address=addresses[self._node_id])
         if transport == "udpu":

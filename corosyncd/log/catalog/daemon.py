@@ -9,7 +9,21 @@ MAIN: Final[Templates] = {
     "daemon_starting": "Corosync Cluster Engine {version} starting up",
     "daemon_exiting": ("Corosync Cluster Engine exiting ", If("status", "with status {status}: {reason}", "normally")),
     "shutdown_signal": "Node was shut down by a signal",
+    "process_not_scheduled": (
+        "Corosync main process was not scheduled (@{epoch_ms}) for {pause_ms:.4f} ms (threshold is {threshold_ms:.4f} ms). "
+        "Consider token timeout increase."
+    ),
     "sync_completed": "Completed service synchronization, ready to provide service.",
+    "continuous_gather": (
+        "Totem is unable to form a cluster because of an operating system or network fault (reason: continuous gather). "
+        "The most common cause of this message is that the local firewall is configured improperly. {attempts} attempts "
+        "in a row have failed.",
+        If("silent", " Nothing is received from {silent:nodes}: check the daemon there, the firewall and the cabling."),
+        If(
+            "disagreeing",
+            " No consensus with {disagreeing:nodes}: check that datagrams from this node arrive there, and the log there.",
+        ),
+    ),
     # Messages that only corosyncd logs.
     "daemon_crashed": "Corosync Cluster Engine has failed and exits with status {status}",
     "event_loop_error": "{reason}",
@@ -39,7 +53,7 @@ SERV: Final[Templates] = {
     # Messages with upstream's text, in some cases followed by a reason.
     "engine_loaded": "Service engine loaded: {title} [{service}]",
     "engine_unloaded": "Service engine unloaded: {title}",
-    "engines_unloading": "Unloading all Corosync service engines: {reason}",
+    "engines_unloading": "Unloading all Corosync service engines. Reason: {reason}",
     # Messages that only corosyncd logs.
     "engine_load_failed": "{reason}",
     "engine_fatal": "{reason}",

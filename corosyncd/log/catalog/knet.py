@@ -5,15 +5,25 @@ from typing import Final
 from corosyncd.log.template import If, Templates
 
 _PEER: Final = If("name", "node {node} ({name}) ({address})", "node {node} ({address})")
+_END: Final = If("name", "({name}, {address})", "({address})")
 
 KNET: Final[Templates] = {
-    "link_up": ("link {link} to ", _PEER, " is up"),
+    # Messages with upstream's text, in some cases followed by details.
+    "link_up": ("rx: host: {node} link: {link} is up ", _END),
     "link_down": (
-        "link {link} to ",
-        _PEER,
-        " is down: {reason}; ",
-        If("reachable", "traffic continues on its other links", "the node is unreachable: check it, its network, and firewalls"),
+        "link: host: {node} link: {link} is down ",
+        _END,
+        ": {reason}; ",
+        If("reachable", "traffic continues on its other links", "the node is unreachable"),
     ),
+    "best_link": "host: host: {node} (passive) best link: {link} (pri: {link_priority})",
+    "active_links": "host: host: {node} has {count} active links",
+    "node_unreachable": (
+        "host: host: {node} has no active links: check ",
+        If("name", "{name}", "it"),
+        ", its network, and firewalls",
+    ),
+    # Messages that only corosyncd logs.
     "links_delayed": "the previous daemon did not exit cleanly; the links stay down for {seconds} s while its clients reconnect",
     "link_lossy": ("link {link} to ", _PEER, " is losing packets; traffic moves to another link. Check its cables and switches"),
     "link_clean": ("link {link} to ", _PEER, " no longer loses packets"),

@@ -18,6 +18,8 @@ TOTEM: Final[Templates] = {
     # Messages with upstream's text.
     "transport_initializing": "Initializing transport ({transport}).",
     "interface_up": "The network interface [{address}] is now up.",
+    "link_configuring": "Configuring link {link}",
+    "link_configured": "Configured link number {link}: local addr: {address}, port={port}",
     "member_added": ("adding new ", If("udpu", "UDPU "), "member {{{address}}}"),
     "member_removed": ("removing ", If("udpu", "UDPU "), "member {{{address}}}"),
     "membership_formed": (
@@ -35,25 +37,18 @@ TOTEM: Final[Templates] = {
     "gather_entered": "entering GATHER state from {code} ({reason})",
     "peer_exited": "A processor failed, forming new configuration: node {node} reports that its daemon has exited.",
     "process_paused": (
-        "Process pause detected for {pause_ms} ms, flushing membership messages: this node was not scheduled for more "
-        "than a fifth of the token timeout ({token_ms} ms), and a longer pause can get it evicted. Give it more "
-        "CPU time (set system.sched_rr: yes, reduce the host's load, do not suspend the virtual machine), or raise "
-        "totem.token."
+        If(
+            "long",
+            "Process pause detected for {pause_ms} ms, flushing membership messages.",
+            "Scheduling pause of {pause_ms} ms.",
+        ),
+        " A pause longer than the token timeout ({token_ms} ms) can get this node evicted. Give it more CPU time (set "
+        "system.sched_rr: yes, reduce the host's load, do not suspend the virtual machine), or raise totem.token.",
     ),
     "failed_to_receive": (
         If("local", "FAILED TO RECEIVE: "),
         "node {node} receives the token but no frames, and is leaving the ring. Check that large datagrams and multicasts "
         "reach node {node}: the firewall, the path MTU (ping -M do -s 1472 to its address) and its receive buffers.",
-    ),
-    "continuous_gather": (
-        "Totem is unable to form a cluster because of an operating system or network fault (reason: continuous gather). "
-        "The most common cause of this message is that the local firewall is configured improperly: {attempts} attempts "
-        "in a row have failed.",
-        If("silent", " Nothing is received from {silent:nodes}: check the daemon there, the firewall and the cabling."),
-        If(
-            "disagreeing",
-            " No consensus with {disagreeing:nodes}: check that datagrams from this node arrive there, and the log there.",
-        ),
     ),
     # Events about packet loss and floods.
     "frames_missing": (

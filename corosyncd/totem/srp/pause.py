@@ -26,7 +26,8 @@ def resume(state: RingState, gap: float, now: float) -> None:
     state.set_drop_joins(gap > (config.consensus if gathering else STALE_FRACTION * config.token))
     state.statistics.pauses += 1
     # Always log a pause that can take the links down: it is the only evidence that the network was not at fault.
-    logger = state.effects.logger if gap > STALE_FRACTION * config.token else state.effects.logger.throttled(now)
-    logger.warning("process_paused", pause_ms=int(gap * 1000), token_ms=int(config.token * 1000))
+    long = gap > STALE_FRACTION * config.token
+    logger = state.effects.logger if long else state.effects.logger.throttled(now)
+    logger.notice("process_paused", pause_ms=int(gap * 1000), token_ms=int(config.token * 1000), long=long)
     if not gathering and state.token.lost_at() <= now:
         lose_token(state, now)  # A queued token would otherwise renew the expired timeout.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from corosyncd.daemon.runtime.statistics_keys import DELAYS_KEPT, Delays, ring_keys, transport_keys
 from corosyncd.icmap.values import Value, uint64
+from corosyncd.log.api import make_logger
 from corosyncd.totem.statistics import TOKENS_PER_AVERAGE, Statistics
 from corosyncd.totem.wire import Reason
 from corosyncd.transport.datagrams import Counters
@@ -27,7 +28,8 @@ def test_what_the_transport_could_not_do_is_counted_since_the_last_clear() -> No
 
 def test_long_pauses_are_kept_newest_first_and_only_so_many() -> None:
     moments = iter(range(1, 100))
-    delays = Delays(1.0, lambda: float(next(moments)))
+    logged = []
+    delays = Delays(1.0, lambda: float(next(moments)), make_logger(logged.append))
     delays.paused(0.8)
     assert delays.keys() == {}
     for _ in range(DELAYS_KEPT + 2):
@@ -37,6 +39,8 @@ def test_long_pauses_are_kept_newest_first_and_only_so_many() -> None:
     assert Value(*keys["stats.schedmiss.0.timestamp"]).python() == 12_000
     assert Value(*keys["stats.schedmiss.9.timestamp"]).python() == 3_000
     assert Value(*keys["stats.schedmiss.0.delay"]).python() == 900.0
+    assert len(logged) == DELAYS_KEPT + 2
+    assert logged[0].text.startswith("Corosync main process was not scheduled (@1000) for 900.0000 ms (threshold is 800.0000 ms)")
     delays.clear()
     assert delays.keys() == {}
 

@@ -163,7 +163,8 @@ def test_a_ring_of_messages_survives_the_loss_of_any_one_link(mode: LinkMode) ->
         network.run(0.1)
         assert network.frames[2] == sent
         assert any(
-            f"link {broken} to node 2" in text and "traffic continues on its other links" in text for text in network.notices[1]
+            f"link: host: 2 link: {broken} is down" in text and "traffic continues on its other links" in text
+            for text in network.notices[1]
         )
 
 

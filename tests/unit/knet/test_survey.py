@@ -110,13 +110,14 @@ def test_traffic_leaves_a_lossy_link_and_returns_and_both_are_logged():
     network, node = losing_on_link_1()
     network.run(0.8)
     assert [link.number for link in node.hosts[2].active_links] == [0]
-    (warning,) = network.notices[1]
+    best, warning = network.notices[1]
+    assert best.startswith("host: host: 2 (passive) best link: 0 (pri: ")
     assert warning.startswith("link 1 to ")
     assert "is losing packets" in warning
     network.lose = lambda link, sender, receiver, packet: False
     network.run(31.5)
     assert [link.number for link in node.hosts[2].active_links] == [1]
-    assert network.notices[1][1].endswith("no longer loses packets")
+    assert network.notices[1][-1].endswith("no longer loses packets")
 
 
 def test_the_verdict_on_a_link_that_a_reload_has_removed_is_dropped():

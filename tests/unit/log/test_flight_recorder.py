@@ -47,6 +47,12 @@ def test_notable_records_are_kept_whatever_the_log_settings_say(tmp_path: Path) 
     assert [entry["text"] for entry in entries(tmp_path)] == ["NOTICE", "CRIT"]
 
 
+def test_link_changes_are_recorded_but_retransmit_lists_are_not() -> None:
+    records = Settings(state_directory="state").records
+    assert (records("link_down", Priority.INFO), records("best_link", Priority.INFO)) == (True, False)
+    assert not records("retransmit_list", Priority.NOTICE)
+
+
 def test_without_blackbox_nothing_is_recorded(tmp_path: Path) -> None:
     settings = Settings(to_stderr=False, to_syslog=False, blackbox=False, state_directory=str(tmp_path))
     assert settings.threshold("TOTEM") == -1

@@ -38,11 +38,11 @@ def test_short_pauses_are_logged_at_most_once_a_minute_and_long_ones_always() ->
         cluster.now += pause
         ring.resume_after_pause(pause, cluster.now, nothing_waits)
     cluster[1].act()
-    first, second = [notice for notice in cluster[1].notices if notice.level == "warning"]
-    assert first.text.startswith("Process pause detected for 1250 ms, flushing membership messages: ")
-    assert "a fifth of the token timeout (3000 ms)" in first.text
+    first, second = [notice for notice in cluster[1].notices if notice.name == "process_paused"]
+    assert first.text.startswith("Scheduling pause of 1250 ms. ")
+    assert "the token timeout (3000 ms)" in first.text
     assert "raise totem.token" in first.text
-    assert " 2000 ms" in second.text
+    assert second.text.startswith("Process pause detected for 2000 ms, flushing membership messages. ")
     assert ring.statistics.pauses == 3
 
 
