@@ -105,7 +105,7 @@ def _read_key_file(document: Document, path: str) -> bytes | None:
             mode = os.fstat(file.fileno()).st_mode
             key = file.read(LARGEST_KEY + 1)
     except OSError as error:
-        message = f"the key file {path} cannot be read: {error.strerror}; {advice}"
+        message = f"the key file {path} cannot be read: {error.strerror}" + f"; {advice}" * isinstance(error, FileNotFoundError)
         document.error("totem.keyfile", message, "a key file", found=path)
         return None
     if mode & _OTHERS:

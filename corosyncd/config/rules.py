@@ -7,6 +7,8 @@ Source: docs/protocol/configuration.md §3.2, §4, §13 and §14.
 
 from __future__ import annotations
 
+import ctypes
+import errno
 import os
 import re
 from collections.abc import Mapping
@@ -29,6 +31,7 @@ FLAGS = {
 # Extracts the setting's name from a range error of ``config.derive``. Its other errors concern the token timeout.
 _SETTING = re.compile(r"The (.*?)(?: timeout)? parameter .* (?:less than|between) ")
 WATCHDOG_SECONDS = (2, 120)
+_MISSING = "does not exist"
 
 
 def totem_settings(document: Document) -> dict[str, int]:
@@ -166,7 +169,9 @@ def check_files(document: Document, state_directory: str) -> None:
     reason = _directory_fault(state_directory)
     if reason:
         place = document.place("system.state_dir")
-        message = f"the state directory {state_directory} cannot be used: {reason}; create it, or specify another"
+        message = (
+            f"the state directory {state_directory} cannot be used: {reason}; {_remedy(reason, 'create it')}, or specify another"
+        )
         document.problems.error(place, "system.state_dir", message, found=state_directory, status=STATUS_STATE_DIRECTORY)
     directory = document.text("system.log_dir")
     for key in list(document.places):
@@ -174,15 +179,28 @@ def check_files(document: Document, state_directory: str) -> None:
             path = os.path.join(directory, document.text(key))
             reason = _log_file_fault(path)
             if reason:
-                message = f"the log file {path} cannot be opened: {reason}; create its directory, or specify another file"
+                remedy = _remedy(reason, "create its directory")
+                message = f"the log file {path} cannot be opened: {reason}; {remedy}, or specify another file"
                 document.error(key, message, "a file that can be written", found=path)
+
+
+def _remedy(reason: str, if_missing: str) -> str:
+    return if_missing if reason.endswith(_MISSING) else "correct that"
+
+
+def _write_fault(path: str, mode: int = os.W_OK) -> str:
+    """Return why the kernel would refuse to write to a path, or "" if it would not. ``os.access`` hides the reason."""
+    if os.access(path, mode) or ctypes.CDLL(None, use_errno=True).access(os.fsencode(path), mode) == 0:
+        return ""
+    number = ctypes.get_errno()
+    return {errno.ENOENT: f"it {_MISSING}", errno.EACCES: "it is not writable by this user"}.get(number, os.strerror(number))
 
 
 def _directory_fault(path: str) -> str:
     """Return why a directory is unusable, or "" if it is usable."""
-    if not os.path.isdir(path):
-        return "it is not a directory" if os.path.lexists(path) else "it does not exist"
-    return "" if os.access(path, os.W_OK | os.X_OK) else "it is not writable by this user"
+    if os.path.exists(path) and not os.path.isdir(path):
+        return "it is not a directory"
+    return _write_fault(path, os.W_OK | os.X_OK)
 
 
 def _log_file_fault(path: str) -> str:
@@ -192,5 +210,5 @@ def _log_file_fault(path: str) -> str:
     if os.path.isdir(path):
         return "it is a directory"
     if os.path.exists(path):
-        return "" if os.access(path, os.W_OK) else "it is not writable by this user"
+        return _write_fault(path)
     return _directory_fault(os.path.dirname(path) or ".").replace("it ", "its directory ", 1)

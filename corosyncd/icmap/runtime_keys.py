@@ -16,6 +16,12 @@ RELEASE_KEY = "runtime.release_quarantine"
 
 VERSION_KEY = "runtime.daemon.version"
 """The version of the running daemon, which an upgrade of its files does not change."""
+FILE_KEY = "runtime.daemon.config_file"
+"""The configuration file that the daemon was told to read; empty if it looks for the default files."""
+REALTIME_KEY = "stats.daemon.realtime"
+MEMORY_LOCKED_KEY = "stats.daemon.memory_locked"
+HANDSHAKES = "stats.daemon.handshake."
+"""Prefix of ``node<nodeid>.link<link>``."""
 
 Keys = list[tuple[str, Value]]
 

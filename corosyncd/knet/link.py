@@ -55,6 +55,9 @@ class Link:
         self.seen_at = self.pinged_at = 0.0
         self.answered_at = 0.0
         """When the peer's last ping arrived."""
+        self._heard_since = inf
+        """When the peer's pings began to arrive without interruption, since the link last went down."""
+        self._up_at = 0.0
         self.latency = 0
         """Mean latency in microseconds."""
         self.latency_min = NO_LATENCY
@@ -106,6 +109,30 @@ class Link:
         margin = max(0.0, config.ping_timeout - config.ping_interval) / 4
         return min(self.seen_at, self.answered_at) + config.ping_timeout - margin
 
+    def handshake(self, settling: float, now: float) -> str:
+        """Return the progress of the link's handshake, as docs/reference/statistics.md defines it.
+
+        A link is new for ``settling`` seconds, and at least until its other end has had time to come up.
+        """
+        config = self.config
+        if self.connected:
+            return "new" if now - self._up_at < max(settling, (config.pong_count + 2) * config.ping_interval) else "established"
+        if self.pongs and now - self.seen_at < self._longest_gap:
+            return "answered"
+        if self._heard_since == inf or now - self.answered_at >= self._longest_gap:
+            return "silent"
+        return "unanswered" if self.pinged_at - self._heard_since >= config.ping_interval else "heard"
+
+    @property
+    def _longest_gap(self) -> float:
+        return max(self.config.ping_timeout, 2 * self.config.ping_interval)
+
+    def heard(self, now: float) -> None:
+        """Record a ping from the peer."""
+        if self._heard_since == inf or now - self.answered_at >= self._longest_gap:
+            self._heard_since = now
+        self.answered_at = now
+
     def delay(self, seconds: float) -> None:
         """Keep a new link down for ``seconds`` after its first ping."""
         self._delay = seconds
@@ -153,6 +180,7 @@ class Link:
             self.down_count += 1
         self.connected = False
         self.pongs = 0
+        self._heard_since = inf
         self._tolerance = TOLERANCE
         self._tolerance_at = now
 
@@ -167,5 +195,6 @@ class Link:
         if self._delay and self.seen_at < self._first_ping_at + self._delay:
             return False
         self.connected = True
+        self._up_at = self.seen_at
         self.up_count += 1
         return True

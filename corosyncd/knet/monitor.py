@@ -137,7 +137,7 @@ class LinkMonitor:
         elif kind == PacketType.PING and len(packet) == PING.size:
             *_, sequence, timed = PING.unpack(packet)
             link.count("rx_ping", [packet])
-            link.answered_at = now
+            link.heard(now)
             host.defragmenter.ping(sequence, bool(timed))
             self._answer(link, PacketType.PONG, packet, "tx_pong")
         elif kind == PacketType.PONG and len(packet) == PING.size:

@@ -14,13 +14,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
+from corosyncd.log.flight_files import FILES, is_full, newest
 from corosyncd.log.levels import WORDS
 from corosyncd.log.records import Record
 
-FILES: Final = ("fdata-events-0.jsonl", "fdata-events-1.jsonl")
-"""The file names in the state directory. Support tools collect files there whose names contain "fdata"."""
-FILE_LIMIT: Final = 512 * 1024
-"""The file size in bytes beyond which recording switches to the other file, truncating it."""
 QUEUE_LIMIT: Final = 1000
 """Maximum number of records waiting to be written. Further records are dropped and counted."""
 CLOSE_SECONDS: Final = 1.0
@@ -68,7 +65,7 @@ class FlightRecorder:
                 batch.append(self._queue.get())
             lines = "".join(self._line(record) for record in batch if record is not None)
             try:
-                if _size(self._folder / FILES[current]) > FILE_LIMIT:
+                if is_full(self._folder / FILES[current]):
                     current = 1 - current
                     (self._folder / FILES[current]).write_bytes(b"")
                 if lines:
@@ -93,16 +90,6 @@ class FlightRecorder:
             **({"dropped": record.dropped} if record.dropped else {}),
         }
         return json.dumps(entry, ensure_ascii=False) + "\n"
-
-
-def newest(folder: Path) -> int:
-    """Return the index of the more recently written file."""
-    times = [path.stat().st_mtime if path.exists() else 0.0 for path in (folder / name for name in FILES)]
-    return 1 if times[1] > times[0] else 0
-
-
-def _size(path: Path) -> int:
-    return path.stat().st_size if path.exists() else 0
 
 
 def _append(path: Path, content: bytes) -> None:

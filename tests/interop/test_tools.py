@@ -466,7 +466,7 @@ def test_the_monitor_of_quorum_shows_the_present_state_at_once(pair: Pair) -> No
 # The whole map.
 
 ONLY_COROSYNCD = {
-    r"runtime\.daemon\.version": "the running version, from which a pending restart is detected",
+    r"runtime\.daemon\.(version|config_file)": "the running version and file, for the diagnosis",
     r"runtime\.config\.totem\.interface\.\d\.mcastport": "knet's ports, which are newer than 3.1.7",
     r"system\.(log|run|state)_dir$": "the lab gives our nodes folders of their own by name, upstream ones by mounts",
     r"runtime\.services\.votequorum\.4\.": "the quorum device's extra information, which is newer than 3.1.7",
@@ -475,6 +475,7 @@ ONLY_COROSYNCD_STATISTICS = {
     r"stats\.srp\.dropped\.": "frames and messages that were dropped, by reason",
     r"stats\.totem\.": "pairs of nodes that cannot hear each other, probes, early suspicions and pauses",
     r"stats\.knet\.handle\.key_(number|fingerprint)$": "which key encrypts packets",
+    r"stats\.daemon\.": "scheduling, memory locking and link handshakes, for the diagnosis",
     r"stats\.confinement\.": "what each process has given up",
     r"stats\.net\.": "what the transport could not receive or send",
     r"stats\.services\.": "messages that no engine could take or decode",

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Final
 
+from corosyncd.icmap.runtime_keys import HANDSHAKES
 from corosyncd.icmap.values import Value, counter32, int32, text, uint8, uint16, uint32, uint64
 from corosyncd.knet.config import KnetConfig, LinkConfig
 from corosyncd.knet.knet import Knet
@@ -40,6 +41,15 @@ def knet_keys(knet: Knet) -> dict[str, Value]:
         handle |= {f"{way}_compressed_{what}": getattr(counted, what) for what in ("packets", "original_bytes", "size_bytes")}
     handle |= {"key_number": knet.key, "key_fingerprint": knet.fingerprint}
     return keys | {f"stats.knet.handle.{name}": uint64(value) for name, value in handle.items()}
+
+
+def handshake_keys(knet: Knet, now: float) -> dict[str, Value]:
+    """Return corosyncd's own keys ``stats.daemon.handshake.*``."""
+    return {
+        f"{HANDSHAKES}node{link.host}.link{link.number}": text(link.handshake(knet.config.eviction, now))
+        for host in knet.hosts.values()
+        for link in host.links.values()
+    }
 
 
 def _link_keys(prefix: str, link: Link) -> dict[str, Value]:

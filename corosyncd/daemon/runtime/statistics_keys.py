@@ -12,6 +12,7 @@ from math import ceil
 from typing import Final
 
 from coroipc.map_values import ValueType
+from corosyncd.icmap.runtime_keys import MEMORY_LOCKED_KEY, REALTIME_KEY
 from corosyncd.icmap.values import Value, counter32, number, text, uint8, uint32, uint64
 from corosyncd.log.api import Logger
 from corosyncd.totem.guards.connectivity import PairStatus
@@ -45,6 +46,11 @@ def ring_keys(statistics: Statistics) -> dict[str, Value]:
 def transport_keys(counters: Counters) -> dict[str, Value]:
     """Return ``stats.net.*``, the transport's counts of receive and send failures."""
     return {f"stats.net.{name}": uint64(getattr(counters, name)) for name in _TRANSPORT}
+
+
+def process_keys(realtime: str, memory_locked: bool) -> dict[str, Value]:
+    """Return corosyncd's own keys about the executive's scheduling and memory."""
+    return {REALTIME_KEY: text(realtime), MEMORY_LOCKED_KEY: uint8(memory_locked)}
 
 
 class Delays:

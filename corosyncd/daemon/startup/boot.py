@@ -23,6 +23,7 @@ from corosyncd import UPSTREAM_RELEASE, VERSION
 from corosyncd.config.helper import run_beside
 from corosyncd.config.key_pipe import KeyPipe
 from corosyncd.config.problems import Outcome
+from corosyncd.config.source import FILE_VARIABLE
 from corosyncd.confinement import core_dumps
 from corosyncd.daemon.children import persistent_counter
 from corosyncd.daemon.children.engine_links import EngineLinks
@@ -35,7 +36,7 @@ from corosyncd.daemon.runtime.confinement import Confinement
 from corosyncd.daemon.runtime.late_names import LateNames
 from corosyncd.daemon.runtime.node import EXIT_FAILED, NodeRuntime, Parts
 from corosyncd.daemon.runtime.reload import Reload
-from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, quarantine_keys, ring_keys, transport_keys
+from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, process_keys, quarantine_keys, ring_keys, transport_keys
 from corosyncd.daemon.runtime.transports import NAMES, TransportControl, announce_links, open_transport
 from corosyncd.daemon.startup import background, start_steps
 from corosyncd.daemon.system import outdated_unit, pacemaker, process
@@ -82,6 +83,8 @@ class Boot:
         self._key_pipe = key_pipe
         self._settings = outcome.settings
         self._node_id = outcome.local.node_id
+        named = config_file or os.environ.get(FILE_VARIABLE, "")
+        self._named_file = named and os.path.abspath(named)
         self._read_configuration = partial(run_beside, config_file, strict, str(self._node_id))
         self._pid_file = start_steps.pid_file(outcome.settings, lock_file)
         self._stack = ExitStack()
@@ -179,7 +182,7 @@ class Boot:
         marker.wait_for_reset(logger)
         confinement = Confinement(logger)
         fork_server.on_confined = confinement.record
-        _set_up_executive(policies, confinement, logger)
+        locked = _set_up_executive(policies, confinement, logger)
         self._outcome.knet_key = self._key_pipe.take()
         ring_store = PersistentCounter(
             persistent_counter.ring_sequence(Path.cwd(), self._node_id), fork_server, policies.state_writer()
@@ -230,7 +233,9 @@ class Boot:
             config_map,
             [EngineState(spec.name, spec.crash_policy) for spec in specs],
             addresses,
-            lambda: _own_statistics(ring, control, delays, loop.time()) | confinement.keys,
+            lambda: (
+                _own_statistics(ring, control, delays, loop.time()) | confinement.keys | process_keys(priority.status, locked)
+            ),
             parameters.token_retransmit / 4,
             parameters.token,
         )
@@ -294,13 +299,14 @@ class Boot:
 
     def _config_map(self) -> ConfigMap:
         config_map = ConfigMap(VOTEQUORUM_READ_ONLY_KEYS if uses_votequorum(self._settings) else ())
-        for name, value in [*self._outcome.keys, *runtime_keys.triggers(), (runtime_keys.VERSION_KEY, text(VERSION))]:
+        own = {runtime_keys.VERSION_KEY: text(VERSION), runtime_keys.FILE_KEY: text(self._named_file)}
+        for name, value in [*self._outcome.keys, *runtime_keys.triggers(), *own.items()]:
             config_map.set(name, value, client=False)
         return config_map
 
 
-def _set_up_executive(policies: Policies, confinement: Confinement, logger: Logger) -> None:
-    """Protect this process. Call this before loading the key."""
+def _set_up_executive(policies: Policies, confinement: Confinement, logger: Logger) -> bool:
+    """Protect this process, and return whether its memory is locked. Call this before loading the key."""
     policy = policies.executive()
     if policy is not None:
         core_dumps.forbid()
@@ -308,6 +314,7 @@ def _set_up_executive(policies: Policies, confinement: Confinement, logger: Logg
     confinement.record_executive(protection.confinement)
     if protection.lock_error:
         logger.warning("memory_lock_denied", reason=protection.lock_error)
+    return not protection.lock_error
 
 
 def _own_statistics(ring: Ring, control: TransportControl, delays: Delays, now: float) -> dict[str, Value]:

@@ -50,6 +50,7 @@ class Priority:
         self._until = 0.0
         self._starting = False
         self._realtime = False
+        self._denied = False
         self._failover = False
         self._synchronising = False
         self._engines_raised = False
@@ -75,6 +76,11 @@ class Priority:
                 os.setpriority(os.PRIO_PROCESS, 0, value)
             except OSError as error:
                 self._log.warning("nice_failed", nice=value, reason=error.strerror)
+
+    @property
+    def status(self) -> str:
+        """When the executive has real-time priority: ``always``, ``on demand``, ``off``, or ``denied`` by the kernel."""
+        return "denied" if self._denied else {"yes": "always", "auto": "on demand"}.get(self._mode, "off")
 
     def node_ready(self, now: float) -> None:
         """Handle the end of a synchronisation. The first one marks the end of startup."""
@@ -123,6 +129,7 @@ class Priority:
                 _set_ordinary(pid)
 
     def _set_realtime(self) -> None:
+        self._denied = True
         try:
             process.set_realtime(0, 0)
         except OSError:
@@ -131,7 +138,7 @@ class Priority:
             self._may_move = False
             process.move_to_root_cgroup()
             process.set_realtime(0, 0)
-        self._realtime = True
+        self._realtime, self._denied = True, False
 
     def _raise(self, what: str) -> bool:
         try:

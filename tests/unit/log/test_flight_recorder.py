@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from corosyncd.log import flight_recorder
+from corosyncd.log import flight_files, flight_recorder
 from corosyncd.log.flight_recorder import FILES, FlightRecorder
 from corosyncd.log.levels import Priority
 from corosyncd.log.records import Record, pack
@@ -63,7 +63,7 @@ def test_without_blackbox_nothing_is_recorded(tmp_path: Path) -> None:
 
 
 def test_two_files_take_turns_and_a_new_recorder_goes_on_in_the_newest(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(flight_recorder, "FILE_LIMIT", 100)
+    monkeypatch.setattr(flight_files, "FILE_LIMIT", 100)
     for number in range(5):
         recorder = FlightRecorder(str(tmp_path))
         recorder.take(record(f"{number}"))
@@ -114,3 +114,10 @@ def test_a_full_disk_is_no_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     recorder.take(record("lost"))
     recorder.close()
     assert not recorder._thread.is_alive()
+
+
+def test_the_file_with_room_is_the_current_one_whatever_the_clock_did(tmp_path: Path) -> None:
+    (tmp_path / FILES[0]).write_text("x" * (flight_files.FILE_LIMIT + 1))
+    (tmp_path / FILES[1]).write_text("x")
+    os.utime(tmp_path / FILES[1], (1, 1))
+    assert flight_recorder.newest(tmp_path) == 1
