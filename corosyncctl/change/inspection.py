@@ -15,6 +15,7 @@ from corosyncctl.change.files import digest, read_text
 from corosyncctl.change.protocol import PROXMOX_FILE
 from corosyncctl.change.state import State
 from corosyncctl.cluster import programs, versions
+from corosyncctl.cluster.flight_record import boot_id
 from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, DryRun, predict
 from corosyncctl.cluster.snapshot import Hung, Snapshot, take, take_probed, time_limit
@@ -53,6 +54,8 @@ def _default_file(config: str) -> str:
 def inspect(config: str, request: operations.Inspect) -> State:
     """Return this host's state."""
     status, snapshot = daemon(request.probe)
+    if snapshot and not request.details:  # A change must find the same file whether or not the daemon is running.
+        config = config or snapshot.config_file
     paths = [path for path in source.choose(config) if path]
     loaded = load(config, hint=str(snapshot.node) if snapshot else "", host=portable.host_facts())
     pending = DryRun()
@@ -74,6 +77,8 @@ def inspect(config: str, request: operations.Inspect) -> State:
         needs_restart=[each.name for each in pending.after_restart],
         key_file=key_file,
         key_digest=digest(key_file),
+        boot=boot_id(),
+        refused=pending.refused,
         proxmox=os.path.exists(PROXMOX_FILE),
         needing_corosync_conf=programs.needing_corosync_conf(),
     )

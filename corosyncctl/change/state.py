@@ -47,6 +47,10 @@ class State(Message):
     """Whether Pacemaker has a configuration here. It is reported with the details, and not before version 1.0.0rc4."""
     installed: str | None = None
     """The daemon that a restart would start. It is reported on request, and not before version 1.0.0rc4."""
+    boot: str = ""
+    """The host's boot id. This field and the next are not reported before version 1.0.0rc5."""
+    refused: Sequence[str] = ()
+    """The entries of ``pending`` that are reasons for refusing a reload."""
 
     @property
     def outdated(self) -> bool:

@@ -5,16 +5,20 @@ Source: docs/start/install.md; docs/protocol/tools.md §8.
 
 import json
 from datetime import datetime
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from coroipc.errors import CorosyncError
 from corosyncctl.cluster.snapshot import Hung, time_limit
 from corosyncd.log.event import NO_FIELDS, RESERVED, Fields
+from corosyncd.log.flight_files import FILES as NAMES
+from corosyncd.log.flight_files import newest
 from libcmap import Cmap
 
 DEFAULT_FOLDER: Final = "/var/lib/corosync"
 FILES: Final = "fdata-events-*.jsonl"
 ASK_SECONDS: Final = 3.0
+_LONGEST_UPTIME: Final = 1e10
 
 
 class Entry(NamedTuple):
@@ -28,6 +32,10 @@ class Entry(NamedTuple):
     event: str = ""
     """The event name; empty for free text, and in records written before events had names."""
     fields: Fields = NO_FIELDS
+    up: float | None = None
+    """Seconds since the boot, which a step of the clock does not affect. Only the flight record has them."""
+    pid: int = 0
+    """The process that wrote the entry; 0 if the log omits it."""
 
 
 def state_directory() -> str:
@@ -37,6 +45,17 @@ def state_directory() -> str:
             return str(cmap.get("system.state_dir"))
     except (CorosyncError, Hung):
         return _configured() or DEFAULT_FOLDER
+
+
+def boot_id() -> str:
+    """Return the kernel's boot id, which changes with every boot; see proc(5)."""
+    return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+
+
+def files_in(folder: str) -> list[Path]:
+    """Return the files of a flight record, in the order of writing. Raises OSError."""
+    last = NAMES[newest(Path(folder))]
+    return sorted(Path(folder).glob(FILES), key=lambda path: path.name == last)
 
 
 def _configured() -> str:
@@ -58,6 +77,11 @@ def read_entry(line: str) -> Entry | None:
         names = ("subsystem", "level", "text") if "text" in entry else ("subsystem", "priority", "message")
         subsystem, level, text = (str(entry[name]) for name in names)
         fields = {name: value for name, value in entry.items() if name not in RESERVED}
-        return Entry(moment, subsystem, level, text, str(entry.get("boot", "")), str(entry.get("event") or ""), fields)
+        up, pid = entry.get("up"), entry.get("pid")
+        return Entry(
+            *(moment, subsystem, level, text, str(entry.get("boot", "")), str(entry.get("event") or ""), fields),
+            up=up if isinstance(up, float) and 0 <= up < _LONGEST_UPTIME else None,
+            pid=pid if isinstance(pid, int) else 0,
+        )
     except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
         return None

@@ -120,7 +120,7 @@ class Partition:
             members=tuple(nodes),
             previous_members=tuple(nodes),
             expected_barrier=integer_of(keys.get(f"{_RUNTIME}ev_barrier"), view.votes.expected),
-            tracking_barrier=integer_of(keys.get(EXPECTED_VOTES_BARRIER), 0),
+            tracking_barrier=integer_of(keys.get(EXPECTED_VOTES_BARRIER), view.votes.tracked),
             lowest_id=integer_of(keys.get(f"{_RUNTIME}lowest_node_id"), min(nodes)),
             highest_id=integer_of(keys.get(f"{_RUNTIME}highest_node_id"), max(nodes)),
         )
@@ -186,6 +186,21 @@ class Partition:
         count = _Recorder(self.votes.with_nodes(*silent), self.settings)
         count.recalculate()
         return Partition(count.votes, self.settings, self.interrupted or not count.votes.quorate)
+
+    def with_device_removed(self) -> Partition:
+        """Return the state once the quorum device has been removed from the configuration, before any recount."""
+        gone = NodeFlag.DEVICE_REGISTERED | NodeFlag.DEVICE_CASTS_VOTE
+        votes = self.votes.with_nodes(*(replace(node, flags=node.flags & ~gone) for node in self.votes.voters))
+        return Partition(replace(votes, device_votes=0), replace(self.settings, device_configured=False, device_votes=0))
+
+    def expecting(self, expected: int) -> Partition:
+        """Return the state after a client has set the expected votes, which the engine may refuse or raise again."""
+        quorum, total = calculate(self.votes, allow_decrease=True, expected=expected)
+        if not expected or expected < total or (self.quorate and quorum > total):
+            return self
+        count = self._count(self.votes.own_id)
+        count.deliver(self.votes.own_id, [wire.Reconfigure(self.votes.own_id, expected, wire.Parameter.EXPECTED_VOTES)])
+        return Partition(count.votes, self.settings, self.interrupted)
 
     def reloaded(self, files: Mapping[int, Keys]) -> Partition:
         """Return the state after each member in ``files``, including this node, has reloaded its keys. Raises Conflict.
@@ -264,6 +279,8 @@ def _settings_in_force(view: Snapshot, keys: Keys) -> Settings:
     options = {key: keys[key] for key in (*_TIE_BREAKER_KEYS, *EXPECTED_VOTES_TRACKING_KEYS) if key in keys}
     if "auto_tie_breaker" in features:
         options[_TIE_BREAKER_KEYS[0]] = uint32(1)
+    if view.votes.tracked:
+        options[EXPECTED_VOTES_TRACKING_KEYS[0]] = uint32(1)
     initial = configuration.read(StaticKeys(options | {"quorum.expected_votes": uint32(2)}), view.node, 0).settings
     rules = replace(
         initial.rules,
@@ -278,8 +295,10 @@ def _settings_in_force(view: Snapshot, keys: Keys) -> Settings:
         expected_votes=view.votes.expected,
         rules=rules,
         waiting_follows_two_node="quorum.wait_for_all" not in keys,
-        device_configured=view.votes.device is not None or text_of(keys.get("quorum.device.model")) != "",
-        device_votes=view.votes.device_votes,
+        device_configured=view.votes.device is not None
+        or view.device_host is not None
+        or text_of(keys.get("quorum.device.model")) != "",
+        device_votes=view.votes.device_votes or view.votes.configured_device_votes,
     )
     with suppress(Conflict):
         configured = configuration.read(StaticKeys(keys), view.node, 0, settings).settings

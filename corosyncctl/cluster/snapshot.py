@@ -7,19 +7,19 @@ from __future__ import annotations
 
 import contextlib
 import signal
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import FrameType
 from typing import Any, Final, NamedTuple, NoReturn
 
-from coroipc.errors import CorosyncError, NotExist, TryAgain
+from coroipc.errors import CorosyncError, NotExist
 from corosyncctl.cluster.interfaces import Interface, inspect
 from corosyncctl.cluster.node_list import ConfiguredNode, node_list, setting
 from corosyncctl.cluster.quarantine import HELD_COUNT, Quarantine
 from corosyncctl.cluster.quarantine import read as read_quarantine
 from corosyncctl.tool import UNREACHABLE, Failed, printable
 from corosyncd.config.addresses import default_ip_version
-from corosyncd.icmap.runtime_keys import VERSION_KEY
+from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, EXPECTED_VOTES_TRACKING_KEYS
+from corosyncd.icmap.runtime_keys import FILE_KEY, HANDSHAKES, VERSION_KEY
 from libcfg import Cfg
 from libcmap import Cmap, Map
 from libquorum import Provider, Quorum, QuorumNotification, Track
@@ -29,7 +29,6 @@ SCHEMA: Final = 1
 """Version of the JSON form; fields are only ever added to it."""
 ANSWER_SECONDS: Final = 10.0
 """The time limit for a reply from the daemon, which allows for a membership change."""
-LISTEN_SECONDS: Final = 5.0
 NOT_RESPONDED: Final = "the daemon has not responded"
 VOTING: Final = "voting"
 
@@ -47,6 +46,11 @@ class ObservedLink(NamedTuple):
     down_count: int | None = None
     packets_received: int | None = None
     """The packet count, read only while the link is down. If it still rises, the link has failed in one direction only."""
+    handshake: str | None = None
+    """A ``Handshake``. It is read only while the link is down or the node is not a member."""
+    pings_sent: int | None = None
+    pongs_received: int | None = None
+    """These two counts are read only while the link is down, and only if the daemon does not publish the handshake."""
 
 
 class ObservedNode(NamedTuple):
@@ -90,6 +94,10 @@ class Votes(NamedTuple):
     """The votes that the device currently contributes to ``total``."""
     features: tuple[str, ...]
     """Settings that change the count when nodes leave, by their names in the configuration."""
+    configured_device_votes: int = 0
+    """The votes of the configured device, which count towards ``expected`` even while it does not vote."""
+    tracked: int = 0
+    """The expected votes that expected_votes_tracking keeps as a minimum; 0 without it."""
 
 
 class Snapshot(NamedTuple):
@@ -125,6 +133,8 @@ class Snapshot(NamedTuple):
     """The server of the configured quorum device; empty if it has none, and None without a device."""
     version: str | None = None
     """The running daemon's version; None for Corosync, and before 1.0.0rc4."""
+    config_file: str = ""
+    """The file that the daemon was told to read; empty if it uses the default, or does not report it."""
 
     @property
     def missing(self) -> list[ObservedNode]:
@@ -207,6 +217,7 @@ class Snapshot(NamedTuple):
             "interfaces": [each._asdict() for each in self.interfaces],
             "device_host": self.device_host,
             "version": self.version,
+            "config_file": self.config_file,
             "problems": self.problems(),
         }
 
@@ -260,32 +271,6 @@ def take_probed() -> Snapshot:
         return snapshot._replace(**send_test_message()._asdict())
 
 
-def heard_between(earlier: Snapshot, later: Snapshot) -> set[tuple[int, int]]:
-    """Return the (node id, link number) of each link that is down in both snapshots, but received packets in between."""
-    before = {(node.id, link.number): link.packets_received for node in earlier.nodes for link in node.links}
-    return {
-        (node.id, link.number)
-        for node in later.nodes
-        for link in node.links
-        if (count := before.get((node.id, link.number))) is not None and (link.packets_received or 0) > count
-    }
-
-
-def listen(snapshot: Snapshot) -> tuple[Snapshot, set[tuple[int, int]]]:
-    """Watch suspect links briefly. Return a new snapshot, and the links that are down although packets arrive on them.
-
-    knet pings four times per token timeout, and marks a link down after half the token timeout.
-    """
-    started = time.monotonic()
-    later, token = snapshot, snapshot.token_timeout_seconds
-    least = token / 3 if any(link.packets_received for node in snapshot.nodes for link in node.links) else 0
-    while time.monotonic() - started < min(token if any(node.reachable for node in later.missing) else least, LISTEN_SECONDS):
-        time.sleep(min(token / 10, 0.5))
-        with contextlib.suppress(TryAgain):
-            later = take()._replace(stalled=snapshot.stalled, cpg_refused=snapshot.cpg_refused)
-    return later, heard_between(snapshot, later)
-
-
 @contextlib.contextmanager
 def time_limit(seconds: float) -> Iterator[Callable[[], object]]:
     """Raise Hung in the main thread if the block runs longer than ``seconds``. Yields a function that restarts the timer."""
@@ -326,6 +311,7 @@ class Reader:
             self._quarantines = number(self.statistics, HELD_COUNT) is not None
             self._ip_version = str(setting(self.cmap, "totem.ip_version") or default_ip_version(str(transport)))
             self._version = printable(str(setting(self.cmap, VERSION_KEY) or "")) or None
+            self._file = str(setting(self.cmap, FILE_KEY) or "")
             self.close = stack.pop_all().close
 
     def snapshot(self, nodelist: Iterable[ConfiguredNode] | None = None) -> Snapshot:
@@ -345,7 +331,7 @@ class Reader:
             quorate=ring.quorate,
             representative=ring.ring_nodeid,
             sequence=ring.ring_sequence,
-            votes=own and _votes(own),
+            votes=own and _votes(own, self._tracked()),
             nodes=tuple(self._node(configured[node], node in ring.members, device) for node in sorted(configured)),
             token_timeout_seconds=(number(self.cmap, "runtime.config.totem.token") or 0) / 1000,
             frames_sent=number(self.statistics, "stats.srp.mcast_tx"),
@@ -357,7 +343,12 @@ class Reader:
             interfaces=inspect(self._own_addresses(configured.get(self._local))),
             device_host=printable(str(setting(self.cmap, "quorum.device.net.host") or "")) if device else None,
             version=self._version,
+            config_file=self._file,
         )
+
+    def _tracked(self) -> int:
+        tracking = any(setting(self.cmap, key) for key in EXPECTED_VOTES_TRACKING_KEYS)
+        return (number(self.cmap, EXPECTED_VOTES_BARRIER) or 0) if tracking else 0
 
     def _own_addresses(self, node: ConfiguredNode | None) -> dict[int, str]:
         """Return this node's numeric addresses. Names are looked up in the daemon, since the resolver could block."""
@@ -401,14 +392,17 @@ class Reader:
         # Return early for a node that has never sent a packet, which takes one request instead of three.
         if not member and not counter("rx_total_packets"):
             return ObservedLink(link, address, False, packets_received=0)
-        if not counter("connected"):
-            return ObservedLink(
-                link, address, False, down_count=counter("down_count"), packets_received=counter("rx_total_packets")
-            )
-        microseconds = counter("latency_ave")
-        return ObservedLink(
-            link, address, True, microseconds / 1e6 if microseconds else None, counter("mtu"), counter("down_count")
-        )
+        connected = bool(counter("connected"))
+        found = ObservedLink(link, address, connected, down_count=counter("down_count"))
+        if not (member and connected):
+            handshake = setting(self.statistics, f"{HANDSHAKES}node{node}.link{link}")
+            found = found._replace(handshake=None if handshake is None else printable(str(handshake)))
+        if connected:
+            microseconds = counter("latency_ave")
+            return found._replace(latency_seconds=microseconds / 1e6 if microseconds else None, mtu=counter("mtu"))
+        if found.handshake is None:
+            found = found._replace(pings_sent=counter("tx_ping_packets"), pongs_received=counter("rx_pong_packets"))
+        return found._replace(packets_received=counter("rx_total_packets"))
 
 
 def number(cmap: Cmap, key: str) -> int | None:
@@ -430,7 +424,7 @@ def _device(info: Info, configured: bool) -> str | None:
     return VOTING if info.flags & InfoFlag.QDEVICE_CAST_VOTE and info.flags & InfoFlag.QDEVICE_ALIVE else "not voting"
 
 
-def _votes(info: Info) -> Votes:
+def _votes(info: Info, tracked: int = 0) -> Votes:
     casts = info.flags & InfoFlag.QDEVICE_CAST_VOTE
     return Votes(
         total=info.total_votes,
@@ -439,4 +433,6 @@ def _votes(info: Info) -> Votes:
         device=info.qdevice_name if info.flags & InfoFlag.QDEVICE_REGISTERED else None,
         device_votes=info.qdevice_votes if casts else 0,
         features=tuple(name for flag, name in _FEATURES.items() if info.flags & flag),
+        configured_device_votes=info.qdevice_votes,
+        tracked=tracked,
     )

@@ -27,6 +27,7 @@ from corosyncctl.change.edits import TOTEM, settings_of
 from corosyncctl.change.files import digest, read_text, replace_file
 from corosyncctl.change.lock import fenced, lock_folder
 from corosyncctl.change.protocol import PROTOCOL, Envelope, Message, Proof
+from corosyncctl.cluster.flight_record import boot_id
 from corosyncctl.cluster.in_force import quorum_contradiction
 from corosyncctl.cluster.prediction import weights
 from corosyncctl.cluster.reload import reload_cluster
@@ -43,7 +44,6 @@ from libcmap import Cmap, ValueType
 
 LARGEST_REQUEST: Final = 64 << 20
 """The size limit in bytes. It fits two configurations of the maximum size, with every character escaped."""
-BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
 def add_agent(parser: argparse.ArgumentParser) -> None:
@@ -92,7 +92,7 @@ def _check(config: str, request: operations.Check) -> operations.Checked:
         links={node.node_id: list(node.links) for node in loaded.nodes},
         addresses={node.node_id: list(node.links.values()) for node in loaded.nodes},
         votes=weights(dict(loaded.keys)),
-        network=f"{BOOT_ID.read_text().strip()} {os.readlink('/proc/self/ns/net')}",
+        network=f"{boot_id()} {os.readlink('/proc/self/ns/net')}",
     )
     if errors or snapshot is None or request.for_start:
         return reply

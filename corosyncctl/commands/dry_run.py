@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from corosyncctl.cluster.node_list import setting
 from corosyncctl.cluster.reload_preview import KEY, Change, DryRun, differences, predict
 from corosyncd.config.load import load
+from corosyncd.icmap.runtime_keys import FILE_KEY
 from libcfg import Cfg
+from libcmap import Cmap
 
 # Earlier releases defined all these names in this module.
 __all__ = ["KEY", "Change", "DryRun", "differences", "dry_run", "predict"]
 
 
 def dry_run(path: str = "") -> DryRun:
-    """Compare a file (default: the one that a daemon without ``-c`` reads) with the running daemon. Raises CorosyncError."""
-    with Cfg() as cfg:
-        own = cfg.local_nodeid()
+    """Compare a file (default: the daemon's) with the running daemon. Raises CorosyncError."""
+    with Cfg() as cfg, Cmap() as cmap:
+        own, path = cfg.local_nodeid(), path or str(setting(cmap, FILE_KEY) or "")
     return predict(load(path, hint=str(own)))

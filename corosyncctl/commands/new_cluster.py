@@ -81,9 +81,7 @@ def new(options: argparse.Namespace) -> int:
     timers = PROFILES.get(options.timers, STANDARD)
     text = configuration(options.node, options.name, os.path.abspath(options.key_file), timers=timers)
     if not fault and source.is_corosync_conf(output):
-        problems = Problems()
-        text = _HEADER + conf_file.write(yaml_file.parse(output, os.fsencode(text), problems), problems)
-        fault = "\n".join(f"{each.key}: {each.message}" for each in (*problems.errors, *problems.warnings))
+        text, fault = _as_corosync_conf(output, text)
     if not fault and not options.force and (existing := list(filter(os.path.lexists, [output, *superseded]))):
         fault = f"{existing[0]} exists; add --force to overwrite it, or specify another file with -o"
     if fault:
@@ -101,14 +99,25 @@ def new(options: argparse.Namespace) -> int:
     print(f"{options.key_file}  {'written: keep it secret' if key_made else 'kept: it already exists'}")
     for path in superseded:
         print(f"{path}  renamed to {path}.bak")
-    if tools and (not options.output or output == yaml_path):
-        print(format_notice(tools, is_corosync_conf=output == conf_path))
-    other = next((file for file in source.DEFAULT_FILES if file != output and os.path.exists(file)), "")
-    if other and output in source.DEFAULT_FILES:
-        print(f"Remove {other}: a node does not start with two configurations that differ.")
+    _print_format_notices(output, tools if not options.output or output == yaml_path else ())
     print(timers.notice())
     print("Copy both files to every node, check them there with 'corosyncctl config check', and start the daemons.")
     return 0
+
+
+def _as_corosync_conf(path: str, text: str) -> tuple[str, str]:
+    """Convert YAML. Return the result, and the problems as text."""
+    problems = Problems()
+    text = _HEADER + conf_file.write(yaml_file.parse(path, os.fsencode(text), problems), problems)
+    return text, "\n".join(f"{each.key}: {each.message}" for each in (*problems.errors, *problems.warnings))
+
+
+def _print_format_notices(output: str, tools: tuple[str, ...]) -> None:
+    if tools:
+        print(format_notice(tools, is_corosync_conf=output == source.DEFAULT_FILES[1]))
+    other = next((file for file in source.DEFAULT_FILES if file != output and os.path.exists(file)), "")
+    if other and output in source.DEFAULT_FILES:
+        print(f"Remove {other}: a node does not start with two configurations that differ.")
 
 
 def format_notice(tools: Iterable[str], *, is_corosync_conf: bool) -> str:

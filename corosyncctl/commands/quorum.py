@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import sys
 import time
 from collections.abc import Iterable
 from typing import Any, Final
@@ -14,6 +15,7 @@ from corosyncctl.cluster.snapshot import ANSWER_SECONDS, VOTING, ObservedNode, S
 from corosyncctl.commands.status import show_findings
 from corosyncctl.diagnose import observe
 from corosyncctl.diagnose.diagnosis import diagnose
+from corosyncctl.diagnose.vote_advice import why_expected_votes_stay
 from corosyncctl.tool import Failed, counted, listed
 from libcmap import Cmap
 from libvotequorum import Votequorum
@@ -57,6 +59,9 @@ def quorum(options: argparse.Namespace) -> int:
         observe.fail_without_daemon(case)
     if snapshot.votes is None:
         raise Failed("votequorum is not the quorum provider here, so nodes have no votes")
+    if options.action == "expect" and snapshot.votes.expected != options.votes:
+        reason = why_expected_votes_stay(snapshot.votes)
+        print(f"corosyncctl: the expected votes are {snapshot.votes.expected}, not {options.votes}: {reason}", file=sys.stderr)
     partition = partition_of(snapshot)
     cases = [count(partition, [])]
     if options.without:

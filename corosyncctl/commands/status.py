@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from corosyncctl.cluster.snapshot import SCHEMA, VOTING, ObservedLink, ObservedNode, Snapshot
@@ -14,6 +14,7 @@ from corosyncctl.diagnose import findings, observe
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.findings import Finding
 
+Row = tuple[str, ...]
 RED: Final = "\x1b[31m{}\x1b[0m"
 
 
@@ -60,28 +61,42 @@ def show(snapshot: Snapshot) -> None:
         f"{snapshot.cluster} · {len(members)} of {len(snapshot.nodes)} nodes · {verdict(snapshot)} · "
         f"ring {snapshot.representative:x}.{snapshot.sequence:x}\n"
     )
-    numbers = sorted({link.number for node in snapshot.nodes for link in node.links})
-    rows = [("  NODE", "VOTES", *(f"LINK {number}" for number in numbers))]
-    for node in snapshot.nodes:
-        name = f"{node.name} (here)" if node.id == snapshot.node else node.name
-        name += " (quarantined)" if node.held else ""
-        votes = str(node.votes) if node.member and node.votes is not None else "-"
-        links = {link.number: _link(snapshot, node, link) for link in node.links}
-        rows.append((f"{'●' if node.member else '○'} {name}", votes, *(links.get(number, "") for number in numbers)))
-    own = next((node for node in snapshot.nodes if node.id == snapshot.node), None)
-    if own and own.device and snapshot.votes:
-        state = f"{snapshot.device_host or ''}  {own.device}".strip()
-        voting = own.device == VOTING
-        cells = (f"{'●' if voting else '○'} quorum device", str(snapshot.votes.device_votes) if voting else "-", state)
-        rows.append((*cells, *[""] * len(numbers))[: len(rows[0])])
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     coloured = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
-    for row in rows:
-        name, votes, *texts = (cell.ljust(width) for cell, width in zip(row, widths, strict=True))
-        line = "  ".join((name, votes.strip().rjust(widths[1]), *texts)).rstrip()
+    for line in _aligned(_rows(snapshot)):
         print(RED.format(line) if coloured and line.startswith("○") else line)
     if snapshot.frames_sent is not None and snapshot.frames_resent is not None:
         print(f"\nRetransmits: {snapshot.frames_resent:,} of {snapshot.frames_sent:,}.")
+
+
+def _rows(snapshot: Snapshot) -> list[Row]:
+    numbers = sorted({link.number for node in snapshot.nodes for link in node.links})
+    heading = ("  NODE", "VOTES", *(f"LINK {number}" for number in numbers))
+    rows = [heading, *(_node_row(snapshot, node, numbers) for node in snapshot.nodes)]
+    if device := _device_row(snapshot):
+        rows.append((*device, *[""] * len(numbers))[: len(heading)])
+    return rows
+
+
+def _node_row(snapshot: Snapshot, node: ObservedNode, numbers: Sequence[int]) -> Row:
+    name = node.name + " (here)" * (node.id == snapshot.node) + " (quarantined)" * node.held
+    votes = str(node.votes) if node.member and node.votes is not None else "-"
+    links = {link.number: _link(snapshot, node, link) for link in node.links}
+    return f"{'●' if node.member else '○'} {name}", votes, *(links.get(number, "") for number in numbers)
+
+
+def _device_row(snapshot: Snapshot) -> Row:
+    own = next((node.device for node in snapshot.nodes if node.id == snapshot.node), None)
+    if not own or not snapshot.votes:
+        return ()
+    state = f"{snapshot.device_host or ''}  {own}".strip()
+    return ("● quorum device", str(snapshot.votes.device_votes), state) if own == VOTING else ("○ quorum device", "-", state)
+
+
+def _aligned(rows: Sequence[Row]) -> Iterator[str]:
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    for row in rows:
+        name, votes, *texts = (cell.ljust(width) for cell, width in zip(row, widths, strict=True))
+        yield "  ".join((name, votes.strip().rjust(widths[1]), *texts)).rstrip()
 
 
 def _link(snapshot: Snapshot, node: ObservedNode, link: ObservedLink) -> str:

@@ -16,8 +16,9 @@ from typing import IO, Final
 from coroipc.errors import CorosyncError
 from corosyncctl.change.edits import REDACTED, redacted, secrets_in
 from corosyncctl.change.files import read_text
+from corosyncctl.cluster.handshakes import Handshake
 from corosyncctl.cluster.programs import output_of
-from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Snapshot, time_limit
+from corosyncctl.cluster.snapshot import ANSWER_SECONDS, ObservedLink, Snapshot, time_limit
 from corosyncctl.diagnose import doctor, facts
 from corosyncctl.diagnose.events import Event, events_in, parse, report_skipped
 from corosyncctl.diagnose.observations import Case, Network, Peer
@@ -66,6 +67,7 @@ def write_bundle(path: str, members: dict[str, str]) -> None:
 def collect(config: str) -> dict[str, str]:
     """Return this host's files for a bundle, by name. This works even if the daemon is down or hung."""
     case = thoroughly(config)
+    config = config or (case.snapshot.config_file if case.snapshot else "")
     found = facts.gather(config, case)
     observed = {
         "node": case.here,
@@ -75,7 +77,9 @@ def collect(config: str) -> dict[str, str]:
         "boot": case.boot,
         "hung": bool(case.hung),
     }
-    observed |= {"snapshot": case.snapshot and case.snapshot.as_json(), "heard": list(case.heard), "network": case.network}
+    links = case.vantages[case.here].links if case.snapshot else []
+    heard = [(node.id, link.number) for node, link in links if link.handshake == Handshake.UNANSWERED]
+    observed |= {"snapshot": case.snapshot and case.snapshot.as_json(), "heard": heard, "network": case.network}
     files = {
         "observed.json": json.dumps(observed),
         "events.jsonl": _exported(case.records.get(case.here, [])),
@@ -123,10 +127,9 @@ def case_of(files: dict[str, str], events: list[Event] | None = None) -> Case:
     return Case(
         here=here,
         names={int(node): printable(name) for node, name in observed["names"].items()},
-        snapshot=observed["snapshot"] and Snapshot.from_json(observed["snapshot"]),
+        snapshot=observed["snapshot"] and _with_heard(Snapshot.from_json(observed["snapshot"]), observed["heard"]),
         records={here: events} if events else {},
         hung={here} if observed["hung"] else set(),
-        heard={(node, link) for node, link in observed["heard"]},
         network=Network(
             None if peers is None else tuple(Peer(*peer) for peer in peers),
             {int(link): int(mtu) for link, mtu in mtus.items()},
@@ -136,6 +139,16 @@ def case_of(files: dict[str, str], events: list[Event] | None = None) -> Case:
         boot=observed["boot"],
         addresses={int(node): printable(address) for node, address in observed.get("addresses", {}).items()},
     )
+
+
+def _with_heard(snapshot: Snapshot, heard: list[list[int]]) -> Snapshot:
+    """Mark the links that were down although packets arrived. Bundles from earlier releases have only this list."""
+
+    def marked(node: int, link: ObservedLink) -> ObservedLink:
+        return link._replace(handshake=Handshake.UNANSWERED) if [node, link.number] in heard else link
+
+    nodes = (node._replace(links=tuple(marked(node.id, link) for link in node.links)) for node in snapshot.nodes)
+    return snapshot._replace(nodes=tuple(nodes))
 
 
 def _events_of(file: IO[bytes], name: str) -> list[Event]:
@@ -172,4 +185,6 @@ def read_bundle(path: str) -> Case:
         raise Failed(f"{path} is not a bundle from corosyncctl report, or it is damaged") from None
     if not case.names:
         raise Failed(f"{path} is from a host without a daemon or a valid configuration; see its doctor.txt")
-    return replace(case, asked=True)
+    others = [other for other in cases.values() if other.here in case.names and other.here != case.here]
+    stopped = {other.here for other in others if not other.snapshot and not other.hung}
+    return replace(case, asked=True, stopped=stopped, boots={other.here: other.boot for other in others})

@@ -8,11 +8,13 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Final
 
+from corosyncctl.cluster.handshakes import IN_PROGRESS, RECEIVING, Handshake
 from corosyncctl.cluster.quarantine import reason
 from corosyncctl.cluster.snapshot import ObservedNode
 from corosyncctl.diagnose import local
-from corosyncctl.diagnose.causes import MARGIN, Cause, Confidence, Evidence, Explanation, departure, members_changed, why_down
-from corosyncctl.diagnose.events import Event
+from corosyncctl.diagnose.causes import MARGIN, between, departure, ending
+from corosyncctl.diagnose.events import Event, members_changed
+from corosyncctl.diagnose.explanation import Cause, Confidence, Evidence, Explanation
 from corosyncctl.diagnose.observations import REPEATED, Daemon, Files, since_start
 from corosyncctl.diagnose.observations import Case as Case
 from corosyncctl.tool import listed
@@ -20,7 +22,16 @@ from corosyncctl.tool import listed
 BRIEF: Final = timedelta(seconds=10)
 """The longest interval between a node's departure and an event that is taken to explain it, such as its last error."""
 EXITS: Final = (Cause.STOPPED, Cause.KILLED, Cause.ENDED, Cause.DAEMON_FAILED, Cause.START_FAILED, Cause.CONFIG_VERSION)
-_SYMPTOMS: Final = (Cause.SILENCE, Cause.NETWORK, Cause.UNRESPONSIVE, Cause.NOT_JOINING, Cause.ENDED, Cause.UNKNOWN)
+_ORDERLY: Final = (Cause.STOPPED, Cause.KILLED)
+_SYMPTOMS: Final = (
+    Cause.SILENCE,
+    Cause.NETWORK,
+    Cause.UNRESPONSIVE,
+    Cause.JOINING,
+    Cause.NOT_JOINING,
+    Cause.ENDED,
+    Cause.UNKNOWN,
+)
 """The causes that a quarantine can be mistaken for, judging by the membership and the links alone."""
 _LIST_SIGNS: Final = ("local_node_list_differs", "peer_node_list_differs", "node_id_mismatch", "sender_mismatch")
 _ERRORS: Final = ("error", "crit", "alert", "emerg")
@@ -35,6 +46,8 @@ def why(case: Case, node: int) -> Explanation:
     # The node rejoined after the recorded departure, so that departure does not explain its current absence.
     if past.back is not None and node in case.absent:
         past = Explanation(node)
+    if past.then and case.daemon(node) is not Daemon.STOPPED:  # The node has restarted since, so the first cause may be gone.
+        past = replace(past, confidence=Confidence.LIKELY)
     found = _process(case, node) or _ended(case, node, past)
     if found is None and missing:
         rules = (_cut_off, _settings, _key, _node_list, _pair, _links_up, _running, _outdated, _silent)
@@ -47,7 +60,7 @@ def signs_of_life(case: Case, node: ObservedNode) -> bool:
     if (daemon := case.daemon(node.id)) is not Daemon.UNKNOWN:
         return daemon is not Daemon.STOPPED
     warnings = _warnings(case, node, "crypto_mismatch", "node_not_responding", *_LIST_SIGNS)
-    return node.reachable or node.id in dict(case.heard) or bool(warnings)
+    return node.reachable or any(link.handshake in RECEIVING for link in node.links) or bool(warnings)
 
 
 def _warnings(case: Case, node: ObservedNode, *names: str) -> Evidence:
@@ -99,15 +112,23 @@ def _ended(case: Case, node: int, past: Explanation) -> Explanation | None:
         return None
     if not events:
         return past if past.cause in EXITS else Explanation(node, Cause.ENDED, Confidence.CERTAIN)
-    boot_known = node == case.here and bool(events[-1].boot)
-    if ended := why_down(events, node, case.boot if boot_known else events[-1].boot, case.now):
-        # Without a boot id or a recorded daemon failure, a host reset cannot be ruled out.
-        certain = boot_known or past.cause is Cause.DAEMON_FAILED
-        ended = replace(ended, confidence=Confidence.CERTAIN if certain else Confidence.LIKELY)
-    else:
-        ended = replace(departure({node: events}, node, node), confidence=Confidence.CERTAIN)
-    ended = _with_last_error(replace(past, confidence=ended.confidence) if past.cause is ended.cause else ended, events)
-    return replace(ended, cause=Cause.ENDED) if ended.cause is Cause.UNKNOWN else ended
+    # Treat the present as the next start, so that an end without an exit is explained as it will be afterwards.
+    boot = case.boot if node == case.here else case.boots.get(node, "")
+    present = Event(max(case.now, events[-1].time), "MAIN", "notice", "start", "", "", boot=boot)
+    ended = ending([*events, present], len(events), node)
+    if ended.cause is Cause.DAEMON_FAILED and past.cause is Cause.DAEMON_FAILED and past.evidence:
+        ended = replace(past, confidence=ended.confidence if len(case.history) == 1 else Confidence.CERTAIN, then=None)
+    elif past.cause is ended.cause:
+        ended = replace(past, confidence=ended.confidence, then=None)
+    found = _with_last_error(ended, events)
+    has_rebooted = bool(boot and events[-1].boot) and boot != events[-1].boot
+    if any(each.kind == "ring" for each in since_start(events)) and (has_rebooted or ended.cause not in _ORDERLY):
+        whole = departure({**case.history, node: [*events, present]}, node)
+        if whole.back is None and whole.then:
+            found = replace(whole, then=whole.then if has_rebooted else found)
+        elif whole.back is None and whole.cause is found.cause:
+            found = found.citing(*whole.evidence)
+    return replace(found, evidence=tuple(line for line in found.evidence if line[1] is not present))
 
 
 def _cut_off(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
@@ -209,21 +230,40 @@ def _pair(case: Case, node: ObservedNode, past: Explanation) -> Explanation | No
 def _links_up(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
     """Explain a missing node that has a connected link, or whose packets still arrive."""
     assert case.snapshot is not None
-    if node.reachable:  # A link stays up for a moment after its node has gone.
-        just_left = past.at is not None and abs(case.now - past.at).total_seconds() < case.snapshot.token_timeout_seconds
-        return past if just_left else _found(node, Cause.NOT_JOINING, False)
-    if node.id in dict(case.heard):
-        return _found(node, Cause.FIREWALL, False, detail="its packets arrive here, but ours do not arrive there")
+    if node.reachable and past.at and abs(case.now - past.at).total_seconds() < case.snapshot.token_timeout_seconds:
+        return past  # A link stays up for a moment after its node has gone.
+    states = {link.handshake for link in node.links}
+    if Handshake.ESTABLISHED not in states and not states.isdisjoint(IN_PROGRESS):
+        answers = not states.isdisjoint((Handshake.ANSWERED, Handshake.NEW))
+        seen = "its links have just come up" if node.reachable else "its daemon answers, and the links are coming up"
+        return _found(node, Cause.JOINING, False, detail=seen if answers else "its packets have begun to arrive")
+    if node.reachable:
+        return _found(node, Cause.NOT_JOINING, False)
+    if Handshake.UNANSWERED in states:
+        return _found(node, Cause.FIREWALL, False, detail="its packets arrive here, but ours are not answered")
     return None
 
 
 def _running(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
-    """Blame the network or a firewall if the missing node's daemon was queried and is running."""
+    """Blame the network or a firewall if the missing node's daemon was queried and is running, and is not still joining."""
     if node.id not in case.views:
         return None
+    theirs = [link.handshake for peer, link in case.vantages[node.id].links if peer.id == case.here]
+    if any(state in (Handshake.ANSWERED, Handshake.NEW) for state in theirs) or _has_just_started(case, node):
+        return _found(node, Cause.JOINING, False, detail="its daemon is running, and the links have had no time to come up")
     if case.network.answers(*node.links):
-        return _found(node, Cause.FIREWALL, False, detail="it answers ping, but the ring's UDP packets do not get through")
-    return _found(node, Cause.NETWORK, True, _odd_one(case, node), evidence=() if past.cause in EXITS else past.evidence)
+        found = _found(node, Cause.FIREWALL, False, detail="it answers ping, but the ring's UDP packets do not get through")
+    else:
+        found = _found(node, Cause.NETWORK, True, evidence=() if past.cause in EXITS else past.evidence)
+    partitions = [frozenset(each.id for each in seen.view.nodes if each.member) for seen in case.vantages.values()]
+    return between(found, list(dict.fromkeys(partitions)), case.here)
+
+
+def _has_just_started(case: Case, node: ObservedNode) -> bool:
+    """Return whether one of the two daemons has run for less than the time that knet takes to bring a link up."""
+    ends = [case.vantages[end] for end in (case.here, node.id)]
+    starts = [(seen.run[0].time, seen.view.token_timeout_seconds) for seen in ends if seen.run and seen.run[0].kind == "start"]
+    return any(abs(case.now - time).total_seconds() < token for time, token in starts)
 
 
 def _outdated(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
@@ -269,7 +309,7 @@ def _blame_quarantine(case: Case, found: Explanation, node: int, cause: str, pee
 
 def _recorded(case: Case, node: int) -> Explanation:
     """Return how the node last left, citing its daemon's last error if it exited."""
-    found = departure(case.history, case.here, node)
+    found = departure(case.history, node, case.here if node in case.absent else None)
     events = case.history.get(node, [])
     if found.cause not in EXITS or found.at is None:
         return found

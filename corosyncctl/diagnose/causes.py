@@ -1,6 +1,6 @@
 """Derives from flight records why a node left. Nothing here reads a clock or a file, so the simulator can use it.
 
-A departure appears as a *separation*: another node, the *witness*, forms a ring without the node, and the witness's record shows
+A departure is part of an ``Incident``. Usually another node, the *witness*, formed a ring without the node, and its record shows
 when the node fell silent. The next event in the node's own record gives the cause: a shutdown, a scheduling pause, a restart, or
 the loss of the other nodes. Only the node's own record makes an explanation certain.
 
@@ -9,90 +9,15 @@ The events are defined in ``corosyncd.log.catalog``. See also docs/howto/trouble
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
-from enum import Enum
-from statistics import median
 from typing import Final
 
-from corosyncctl.diagnose.events import Event
-
-Records = Mapping[int, list[Event]]
-"""Each node's events in chronological order, by node id."""
-Evidence = tuple[tuple[int, Event], ...]
-"""Supporting events, each with the id of the node that logged it."""
-
-
-class Cause(Enum):
-    """The reason why a node left or is missing."""
-
-    STOPPED = "stopped"
-    KILLED = "killed"
-    DAEMON_FAILED = "daemon failed"
-    HOST_FAILED = "host failed"
-    ENDED = "ended"
-    """The daemon stopped, was killed or failed. The ring re-formed without a timeout, so the host is up."""
-    NOT_SCHEDULED = "not scheduled"
-    NETWORK = "network"
-    BROKEN_PAIR = "broken pair"
-    KEY = "other key"
-    """The node cannot rejoin, because its key or cipher differs from the other nodes'."""
-    NODE_LIST = "node list"
-    SETTINGS = "other settings"
-    """The node uses a different port or transport."""
-    CUT_OFF = "cut off"
-    """The node or the observer has no working interface or address."""
-    SILENCE = "silence"
-    """The node stopped responding, because of its host, power, a cable or a firewall."""
-    CONFIG_VERSION = "config version"
-    START_FAILED = "exited with error"
-    WAITING = "waiting to start"
-    HUNG = "hung"
-    REFUSING = "refusing clients"
-    FIREWALL = "firewall"
-    UNRESPONSIVE = "unresponsive"
-    """The node's host answers ping, but nothing is known about its daemon."""
-    NOT_JOINING = "not joining"
-    """The node's links are up, but it does not join the ring."""
-    QUARANTINED = "quarantined"
-    """The node or the observer is quarantined, and no more specific cause is known."""
-    UNKNOWN = "unknown"
-
-
-class Confidence(Enum):
-    """How reliable an explanation is."""
-
-    CERTAIN = "certain"
-    LIKELY = "likely"
-    UNKNOWN = "unknown"
-
-
-@dataclass(frozen=True, slots=True)
-class Explanation:
-    """The cause of a node's absence or last departure, with its evidence."""
-
-    node: int
-    cause: Cause = Cause.UNKNOWN
-    confidence: Confidence = Confidence.UNKNOWN
-    at: datetime | None = None
-    """When the ring without the node was formed."""
-    since: datetime | None = None
-    """The node's last recorded activity before ``at``, if no witness saw it leave."""
-    back: datetime | None = None
-    """When the node rejoined."""
-    culprits: tuple[int, ...] = ()
-    """The nodes at fault: a pair that cannot reach each other, the node that requested a kill, or the one that paused."""
-    detail: str = ""
-    """Additional information from the record, such as a reason or a duration."""
-    evidence: Evidence = ()
-    """The supporting events, in chronological order."""
-    may_have_exited: bool = False
-    """The ring re-formed without a timeout, as it does if only the other members receive the node's leave message."""
-
-    def citing(self, *more: tuple[int, Event]) -> Explanation:
-        """Return a copy of the explanation with additional evidence."""
-        return replace(self, evidence=tuple(sorted({*self.evidence, *more}, key=lambda line: line[1].time)))
+from corosyncctl.diagnose.events import Event, members_changed
+from corosyncctl.diagnose.explanation import Cause, Confidence, Explanation
+from corosyncctl.diagnose.incident import Break, Incident, Incidents, Partition, main_partition
+from corosyncctl.diagnose.records import Records, prepared
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +40,7 @@ ROUNDS: Final = 3
 The unit is the time that they took to form a ring without the departed node.
 """
 FATAL_RECOVERIES: Final = ("reboot", "shutdown", "watchdog", "quit")
+_TIMELINE: Final = ("link down", "token lost", "pause", "ring", "quorate", "no quorum", "quarantined", "killed", "stop", "start")
 _LIFECYCLE: Final = ("start", "stop", "killed")
 _WITNESSED: Final = {"kill_requested": Cause.KILLED, "node_shut_down": Cause.STOPPED, "peer_exited": Cause.DAEMON_FAILED}
 """The events in another node's record that reveal the cause of a departure, in order of precedence.
@@ -128,23 +54,75 @@ def why_left(records: Records, here: int, node: int) -> Explanation:
 
     A single record is never enough for a certain explanation.
     """
-    return departure(aligned(records, here), here, node)
+    return departure(prepared(records, here), node, here)
 
 
-def departure(records: Records, here: int, node: int) -> Explanation:
-    """Return why ``node`` last left, according to records that have already been shifted to a common clock."""
-    witnesses = [here, *records] if node != here else [other for other in records if other != here]
-    separation = next(filter(None, (_separation(records, witness, node) for witness in witnesses)), None)
-    if separation is None:
-        found = _by_key(records, datetime.min.replace(tzinfo=UTC), node) or _alone(records, node)
+def last_to_leave(records: Records, known: Collection[int]) -> list[int]:
+    """Return those of the ``known`` nodes that left in the latest incident."""
+    incidents = Incidents(records)
+    for incident in incidents:
+        if left := sorted(incident.left.intersection(known)):
+            origin = incidents.origin(incident, left[0])
+            return sorted({*left, *(origin.left if left[0] in origin.left else ())}.intersection(known))
+    return []
+
+
+def departure(records: Records, node: int, missed_by: int | None = None) -> Explanation:
+    """Return why ``node`` last left the main partition, or the partition of ``missed_by``. The records must be ``prepared``."""
+    incidents = Incidents(records)
+    incident = next((each for each in incidents if _lost_by(each, node, missed_by)), None)
+    if incident is None or (_has_rejoined(records, incident, node) and node != missed_by):
+        incident = next((each for each in incidents if node in each.left | each.possibly_cut_off), incident)
+        incident = incident and incidents.origin(incident, node)
+    if incident is None:
+        found = _by_key(records, datetime.min.replace(tzinfo=UTC), node) or Explanation(node)
     else:
-        later = (each for each in records[separation.witness] if each.time > separation.ring.time)
-        back = next((each.time for each in later if node in members_changed(each)[0]), None)
-        found = (None if back else _by_key(records, separation.since, node)) or _of(records, separation, node)
-        found = replace(found, at=separation.ring.time, back=back).citing((separation.witness, separation.ring))
+        found = _in_incident(records, incident, node, missed_by)
     if found.confidence is Confidence.CERTAIN and (len(records) == 1 or (found.cause is Cause.NETWORK and _lacking(records))):
         found = replace(found, confidence=Confidence.LIKELY)
     return found
+
+
+def _lost_by(incident: Incident, node: int, observer: int | None) -> Break | None:
+    own = incident.breaks.get(observer or 0)
+    return own if own and node in own.lost else None
+
+
+def _has_rejoined(records: Records, incident: Incident, node: int) -> bool:
+    return all(_rejoin(records[each.node], each.place, {node}) for each in incident.breaks.values() if node in each.lost)
+
+
+def _rejoin(events: Sequence[Event], place: int, nodes: Collection[int]) -> Event | None:
+    """Return the first ring from ``place`` onwards that one of these nodes joins."""
+    return next((each for each in events[place:] if not members_changed(each)[0].isdisjoint(nodes)), None)
+
+
+def _in_incident(records: Records, incident: Incident, node: int, missed_by: int | None) -> Explanation:
+    """Return the first cause of a node's departure, and what followed until it was back."""
+    witness = _lost_by(incident, node, missed_by) or next((each for each in incident.witnesses if node in each.lost), None)
+    if witness is None:
+        own = incident.breaks[node]
+        back = _rejoin(records[node], own.place, (own.lost or own.members) - {node})
+        found = _unwitnessed(records, incident, own)
+    else:
+        back = _rejoin(records[witness.node], witness.place, {node})
+        separation = _separation(records, witness, node)
+        found = (None if back else _by_key(records, separation.since, node)) or _of(records, incident, separation, node)
+        at = min(each.time for each in (*incident.witnesses, witness))
+        found = replace(found, at=at).citing((witness.node, separation.ring))
+    found = replace(found, back=back.time if back else None)
+    if found.cause is Cause.NETWORK and len(incident.partitions) > 1:
+        found = between(found, incident.partitions, witness.node if witness else node)
+    return _with_sequel(records, incident.breaks[node], found) if node in incident.breaks else found
+
+
+def between(found: Explanation, partitions: Sequence[Partition], observer: int) -> Explanation:
+    """Attribute a network fault to the partition of the node or the observer that is not the main one, if there is a main one."""
+    main = main_partition(partitions)
+    if main is None:
+        return replace(found, culprits=(), partitions=tuple(sorted(partitions, key=sorted)))
+    outsider = observer if found.node in main else found.node
+    return replace(found, culprits=tuple(sorted(next((each for each in partitions if outsider in each), {outsider}))))
 
 
 def _lacking(records: Records) -> set[int]:
@@ -152,14 +130,94 @@ def _lacking(records: Records) -> set[int]:
     return set[int]().union(*(members_changed(each)[0] for events in records.values() for each in events)) - records.keys()
 
 
-def _of(records: Records, separation: _Separation, node: int) -> Explanation:
+def _of(records: Records, incident: Incident, separation: _Separation, node: int) -> Explanation:
     """Return why a ring was formed without the node, from the strongest available evidence."""
-    found = _pause_of_witness(records, separation, node) or _by_pair(records, separation, node)
-    if found is None and node in records:
-        together = {each.ring for each in records[separation.witness] if each.ring and each.time < separation.ring.time}
-        first = 1 + max((place for place, each in enumerate(records[node]) if each.ring in together), default=-1)
-        found = _by_own_record(records[node], separation, node, first)
-    return found or _by_witnesses(records, separation, node)
+    own = incident.breaks.get(node)
+    for each in (incident.breaks[separation.witness], own):
+        if each and each.pause:
+            return _paused(node, each.node, each.pause)
+    if found := _by_pair(records, separation, node):
+        return found
+    witnessed = _by_witnesses(records, separation, node)
+    together = {each.ring for each in records[separation.witness] if each.ring and each.time < separation.ring.time}
+    first = 1 + max((place for place, each in enumerate(records.get(node, [])) if each.ring in together), default=-1)
+    found = _by_own_record(records.get(node, []), separation, node, first)
+    if found is None or (found.cause is Cause.HOST_FAILED and not found.detail and witnessed.evidence):
+        return witnessed  # The others saw the daemon exit while its host was still up.
+    if found.cause is Cause.NETWORK and not (own and separation.witness in own.lost):
+        return replace(found, confidence=Confidence.LIKELY)  # The node may have noticed another fault just before its own.
+    return found
+
+
+def _unwitnessed(records: Records, incident: Incident, own: Break) -> Explanation:
+    """Explain a departure that no other node has recorded."""
+    node, events = own.node, records[own.node]
+    if own.pause:
+        return _paused(node, node, own.pause)
+    if own.lost:
+        return _explained(node, Cause.NETWORK, Confidence.LIKELY, [(node, events[own.place])])
+    found = ending(events, own.place, node)
+    if found.since is None:
+        return found
+    # Nodes that went down together did so after the last event of any of them, and before the first restart.
+    restarts = [records[each.node][each.place].time for each in incident.breaks.values() if each.place < len(records[each.node])]
+    since, at = max(each.time for each in incident.breaks.values()), min(restarts)
+    return replace(found, since=since, at=at) if since <= at else found
+
+
+def ending(events: Sequence[Event], end: int, node: int) -> Explanation:
+    """Return how the run that ends before the index ``end`` ended. Unless it recorded that, a start must follow."""
+    began = next((place for place in reversed(range(end)) if events[place].kind in ("start", "ring")), 0)
+    for each in events[began:end]:
+        if found := _exit(each, node):
+            return found
+    return replace(_unrecorded_end(events, end, node), since=events[end - 1].time).citing((node, events[end - 1]))
+
+
+def _exit(each: Event, node: int) -> Explanation | None:
+    """Return the explanation that an event gives, if it records the end of the daemon or its host."""
+    line = [(node, each)]
+    if each.name == "node_killed":
+        culprits = (each.fields["by"],) if each.fields["by"] else ()
+        return _explained(node, Cause.KILLED, Confidence.CERTAIN, line, culprits, each.fields["reason"])
+    if each.name == "daemon_exiting":
+        cause = Cause.DAEMON_FAILED if each.fields["status"] else Cause.STOPPED
+        return _explained(node, cause, Confidence.CERTAIN, line, (), each.detail)
+    return _explained(node, Cause.HOST_FAILED, Confidence.CERTAIN, line, (), each.text) if _resets_host(each) else None
+
+
+def _unrecorded_end(events: Sequence[Event], start: int, node: int) -> Explanation:
+    """Explain a start that follows no exit. A reboot does not show whether the host failed, or stalled and was fenced."""
+    before, after = events[start - 1].boot if start else "", events[start].boot
+    cause = Cause.HOST_FAILED if before and after and before != after else Cause.DAEMON_FAILED
+    confidence = Confidence.CERTAIN if before and before == after else Confidence.LIKELY
+    return _explained(node, cause, confidence, [(node, events[start])])
+
+
+def _with_sequel(records: Records, own: Break, found: Explanation) -> Explanation:
+    """Add how the node's run ended, if that was before it rejoined and is not already the cause."""
+    node, events = own.node, records[own.node]
+    back = _rejoin(events, own.place, own.members - {node})
+    absence = events[own.place : events.index(back, own.place) if back else None]
+    end = next((own.place + place for place, each in enumerate(absence) if each.kind == "start"), None)
+    if end is None:
+        return found
+    then = ending(events, end, node)
+    if events[end - 1].boot and events[end].boot not in ("", events[end - 1].boot) and found.cause is not Cause.STOPPED:
+        then = replace(then, cause=Cause.HOST_FAILED)
+    if then.cause is not found.cause and found.cause not in (Cause.STOPPED, Cause.HOST_FAILED):
+        found = replace(found, then=then)
+    return found.citing(*_timeline(events[: end + 1], node)) if found.last.cause is Cause.HOST_FAILED or found.then else found
+
+
+def _timeline(events: Sequence[Event], node: int) -> list[tuple[int, Event]]:
+    """Return the last event of each kind that shows a node dropping out, since the last ring that brought it a member."""
+    joined = next((place for place in reversed(range(len(events))) if members_changed(events[place])[0] - {node}), 0)
+    latest = {each.kind: each for each in events[joined + 1 :] if each.kind in _TIMELINE}
+    if "quorate" in latest and ("no quorum" not in latest or latest["no quorum"].time <= latest["quorate"].time):
+        latest.pop("no quorum", None)
+    latest.pop("quorate", None)
+    return [(node, each) for each in sorted(latest.values(), key=events.index)]
 
 
 def _by_key(records: Records, since: datetime, node: int) -> Explanation | None:
@@ -191,43 +249,13 @@ def _final_state(events: list[Event]) -> tuple[set[int], dict[int, Event]]:
     return members, unreadable
 
 
-def aligned(records: Records, here: int) -> dict[int, list[Event]]:
-    """Shift all records to one node's clock, using the fact that all members install a ring at the same moment."""
-    rings = {each.ring: each.time for each in records.get(here, []) if each.ring}
-    found = {}
-    for node, events in records.items():
-        offsets = [(rings[each.ring] - each.time).total_seconds() for each in events if each.ring in rings]
-        offset = timedelta(seconds=median(offsets)) if offsets else timedelta()
-        found[node] = [replace(each, time=each.time + offset) for each in events] if node != here else events
-    return found
-
-
-def members_changed(ring: Event) -> tuple[set[int], set[int]]:
-    """Return the nodes that joined and those that left in a membership event."""
-    return (set(ring.fields["joined"]), set(ring.fields["left"])) if ring.name == "membership_formed" else (set(), set())
-
-
-def _separation(records: Records, witness: int, node: int) -> _Separation | None:
-    """Find the last ring change in which ``witness`` saw ``node`` leave.
-
-    Return None if the node rejoined and the witness has restarted since.
-    """
-    events = records.get(witness, [])
-    met = started = False
-    for place in range(len(events) - 1, -1, -1):
-        ring = events[place]
-        started |= ring.kind == "start" and not met
-        if node in members_changed(ring)[0]:
-            if started:
-                return None
-            met = True
-        if ring.kind == "ring" and node in members_changed(ring)[1]:
-            following = events[place + 1 : place + 3]
-            unannounced = {one for each in following if each.name == "leave_not_received" for one in each.fields["nodes"]}
-            others = [record for other, record in records.items() if other != node]
-            since = min((time for record in others for time in _silences(record, ring)), default=ring.time)
-            return _Separation(witness, ring, since, node not in unannounced)
-    return None
+def _separation(records: Records, witness: Break, node: int) -> _Separation:
+    events = records[witness.node]
+    ring, following = events[witness.place], events[witness.place + 1 : witness.place + 3]
+    unannounced = {one for each in following if each.name == "leave_not_received" for one in each.fields["nodes"]}
+    others = [record for other, record in records.items() if other != node]
+    since = min((time for record in others for time in _silences(record, ring)), default=ring.time)
+    return _Separation(witness.node, ring, since, node not in unannounced)
 
 
 def _silences(events: list[Event], ring: Event) -> Iterator[datetime]:
@@ -242,20 +270,6 @@ def _silences(events: list[Event], ring: Event) -> Iterator[datetime]:
             yield each.time - timedelta(milliseconds=each.fields["token_ms"])
         elif each.name == "peer_exited":
             yield each.time
-
-
-def _pause_of_witness(records: Records, separation: _Separation, node: int) -> Explanation | None:
-    """Detect that the witness itself paused for longer than the token timeout, and so was the node that dropped out."""
-    witness, ring = separation.witness, separation.ring
-    for each in records[witness]:
-        if (
-            each.name == "process_paused"
-            and 0 < each.fields["token_ms"] < each.fields["pause_ms"]
-            and each.time <= ring.time < each.time + 10 * MARGIN
-            and (each.time + MARGIN >= separation.since or separation.since == ring.time)  # A paused witness records no symptoms.
-        ):
-            return _paused(node, witness, each)
-    return None
 
 
 def _paused(node: int, culprit: int, pause: Event) -> Explanation:
@@ -289,22 +303,16 @@ def _by_own_record(events: list[Event], separation: _Separation, node: int, firs
         if each.time < separation.since - MARGIN:
             continue
         line = [(node, each)]
-        if each.name == "node_killed":
-            culprits = (each.fields["by"],) if each.fields["by"] else ()
-            return _explained(node, Cause.KILLED, Confidence.CERTAIN, line, culprits, each.fields["reason"])
-        if each.name in ("daemon_exiting", "shutdown_signal") or _is_about(each, "node_shut_down", node):
-            failed = each.name == "daemon_exiting" and each.fields["status"]
-            return _explained(node, Cause.DAEMON_FAILED if failed else Cause.STOPPED, Confidence.CERTAIN, line, (), each.detail)
-        if _resets_host(each):
-            return _explained(node, Cause.HOST_FAILED, Confidence.CERTAIN, line, (), each.text)
+        if found := _exit(each, node):
+            return found
+        if each.name == "shutdown_signal" or _is_about(each, "node_shut_down", node):
+            return _explained(node, Cause.STOPPED, Confidence.CERTAIN, line, (), each.detail)
         if each.name == "process_paused":
             began = each.time - timedelta(milliseconds=each.fields["pause_ms"])
             if began <= separation.since + MARGIN and each.time >= separation.ring.time - MARGIN:
                 return _paused(node, node, each)
         if each.kind == "start":
-            before = events[place - 1].boot if place else ""
-            cause = Cause.HOST_FAILED if before != each.boot else Cause.DAEMON_FAILED
-            return _explained(node, cause, Confidence.CERTAIN if before else Confidence.LIKELY, line)
+            return _unrecorded_end(events, place, node)
         if each.kind in ("token late", "token lost") and each.time > separation.since:
             return _explained(node, Cause.NETWORK, Confidence.CERTAIN, line)
         if each.kind == "ring" and each.time > separation.ring.time - MARGIN:
@@ -333,51 +341,6 @@ def _by_witnesses(records: Records, separation: _Separation, node: int) -> Expla
                 return _explained(node, cause, Confidence.LIKELY, [(other, each)], *killer)
     unannounced = Cause.SILENCE if separation.since < separation.ring.time else Cause.ENDED
     return Explanation(node, Cause.STOPPED if separation.announced else unannounced, Confidence.LIKELY)
-
-
-def _alone(records: Records, node: int) -> Explanation:
-    """Explain the node's last isolation or downtime from its own record, for when no other node recorded its departure."""
-    events = records.get(node, [])
-    members: set[int] = set()
-    absence: tuple[int, set[int]] | None = None
-    ended = False
-    for place, each in enumerate(events):
-        if each.kind == "start":
-            members = set()
-            absence = (place, set()) if place and not ended else absence
-            ended = False
-        elif each.kind in ("stop", "killed"):
-            absence = absence if ended else (place, set())
-            ended = True
-        elif each.kind == "ring":
-            joined, left = members_changed(each)
-            if left and not members - left - {node}:
-                absence = (place, left)
-            members = members - left | joined
-        elif each.name == "local_node_list_differs":
-            absence = (place, set())
-    if absence is None:
-        return Explanation(node)
-    place, lost = absence
-    event = events[place]
-    if event.name == "local_node_list_differs":
-        return _explained(node, Cause.NODE_LIST, Confidence.CERTAIN, [(node, event)], (node,))
-    if lost:
-        separation = _Separation(node, event, min(_silences(events, event), default=event.time), announced=False)
-        found = _pause_of_witness({node: events}, separation, node)
-        return found or _explained(node, Cause.NETWORK, Confidence.LIKELY, [(node, event)])
-    alive = events[place - 1].time
-    found = _by_own_record(events, _Separation(node, event, alive, announced=False), node, place) or Explanation(node)
-    return replace(found, since=alive) if event.kind == "start" and found.evidence == ((node, event),) else found
-
-
-def why_down(events: list[Event], node: int, boot: str, now: datetime) -> Explanation | None:
-    """Explain a daemon that is down without a recorded exit; None if it recorded one. ``boot`` is the current boot id."""
-    last = events[-1]
-    if last.kind in ("stop", "killed"):
-        return None
-    cause = Cause.DAEMON_FAILED if last.boot == boot else Cause.HOST_FAILED
-    return Explanation(node, cause, Confidence.CERTAIN, now, since=last.time, evidence=((node, last),))
 
 
 def _explained(

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from corosyncctl.diagnose import faults, local, ring
 from corosyncctl.diagnose.case import why
-from corosyncctl.diagnose.causes import Cause, Explanation
+from corosyncctl.diagnose.explanation import Cause, Explanation
 from corosyncctl.diagnose.findings import Finding
 from corosyncctl.diagnose.observations import Case, Links, Vantage
 from corosyncctl.diagnose.wording import findings_of
@@ -90,7 +90,7 @@ def _unexplained(seen: Vantage, found: Sequence[Finding], reported: Sequence[Fin
 def _peers(case: Case, absences: Sequence[Explanation], inner: Sequence[Finding]) -> list[Finding]:
     """Return findings for the missing nodes, except those that an earlier finding or a quarantine explains."""
     cloned = {node for each in inner if each.id == "duplicate-address" for node in each.nodes}
-    vague = (Cause.SILENCE, Cause.UNRESPONSIVE, Cause.FIREWALL, Cause.NOT_JOINING, Cause.NETWORK)
+    vague = (Cause.SILENCE, Cause.UNRESPONSIVE, Cause.FIREWALL, Cause.JOINING, Cause.NOT_JOINING, Cause.NETWORK)
     untold = [
         each
         for each in absences

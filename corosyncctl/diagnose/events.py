@@ -2,7 +2,6 @@
 
 import argparse
 import json
-import os
 import re
 import sys
 import time
@@ -10,12 +9,13 @@ from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
-from itertools import chain
+from heapq import merge
 from pathlib import Path
 from typing import Final
 
-from corosyncctl.cluster.flight_record import FILES, state_directory
+from corosyncctl.cluster.flight_record import files_in, state_directory
 from corosyncctl.logs.levels import ROUTINE
+from corosyncctl.logs.order import in_written_order
 from corosyncctl.logs.reader import Log, Reader, distinct, read_file, same_host
 from corosyncctl.logs.texts import recognise, validated
 from corosyncctl.tool import Failed, listed, printable
@@ -77,6 +77,9 @@ class Event:
     fields: Fields = field(default_factory=dict, compare=False)
     host: str = ""
     """Set only when events of several hosts are listed together."""
+    up: float | None = field(default=None, compare=False)
+    """Seconds since the boot, which a step of the clock does not affect."""
+    pid: int = field(default=0, compare=False)
 
     def is_notable(self) -> bool:
         """Return whether the event has a known kind, or is a warning or worse."""
@@ -92,12 +95,20 @@ class Event:
         """Return the event as one line of JSON, which ``parse`` can read back."""
         entry = {"time": self.time.isoformat(), "kind": self.kind, "ring": self.ring, "text": self.text}
         entry |= {"subsystem": self.subsystem, "level": self.level, "boot": self.boot, "event": self.name or None}
-        entry |= {"host": self.host} if self.host else {}
+        entry |= {name: value for name in ("host", "up", "pid") if (value := getattr(self, name))}
         return json.dumps(entry | {name: value for name, value in self.fields.items() if name not in entry})
 
 
 def event(
-    moment: datetime, subsystem: str, level: str, text: str, boot: str = "", name: str = "", fields: Fields = NO_FIELDS
+    moment: datetime,
+    subsystem: str,
+    level: str,
+    text: str,
+    boot: str = "",
+    name: str = "",
+    fields: Fields = NO_FIELDS,
+    up: float | None = None,
+    pid: int = 0,
 ) -> Event:
     """Classify a log entry by its event name. Only an entry without usable fields is recognised by its text."""
     known = validated(name, fields) if name else None
@@ -110,7 +121,12 @@ def event(
     if name == "process_paused":
         detail = f"{known['pause_ms']} ms"
     ring = known["ring"] if name == "membership_formed" else None
-    return Event(moment, subsystem, level, kind, text, detail, ring, boot, name, known)
+    return Event(moment, subsystem, level, kind, text, detail, ring, boot, name, known, up=up, pid=pid)
+
+
+def members_changed(ring: Event) -> tuple[set[int], set[int]]:
+    """Return the nodes that joined and those that left in a membership event."""
+    return (set(ring.fields["joined"]), set(ring.fields["left"])) if ring.name == "membership_formed" else (set(), set())
 
 
 def parse(lines: Iterable[str]) -> Iterator[Event]:
@@ -119,10 +135,14 @@ def parse(lines: Iterable[str]) -> Iterator[Event]:
 
 
 def events_in(logs: Iterable[Log], *, with_hosts: bool = False) -> list[Event]:
-    """Merge logs chronologically. ``with_hosts`` names each event's host, if there are several."""
-    # Consecutive rotated files may share a timestamp, so order the files first.
-    ordered = sorted((log.lines for log in logs if log.lines), key=lambda lines: (lines[0].entry.time, lines[-1].entry.time))
-    lines = sorted(chain.from_iterable(ordered), key=lambda line: line.entry.time)
+    """Merge logs by time, keeping each host's lines in the order of writing.
+
+    ``with_hosts`` names each event's host, if there are several.
+    """
+    streams = [stream for log in logs for stream in in_written_order(log.lines)]
+    # Consecutive rotated files may share a timestamp, so order the streams first.
+    streams.sort(key=lambda lines: (lines[0].entry.time, lines[-1].entry.time))
+    lines = list(merge(*streams, key=lambda line: line.entry.time))
     if with_hosts and len(distinct({line.host for line in lines})) > 1:
         return [replace(event(*line.entry), host=line.host) for line in lines]
     return [event(*line.entry) for line in lines]
@@ -174,7 +194,7 @@ def recent(folder: str) -> list[Event]:
     """Return the last events of the flight record, in bounded time. The result is empty if the record cannot be read."""
     found: list[Event] = []
     with suppress(OSError):
-        for path in sorted(Path(folder).glob(FILES), key=os.path.getmtime, reverse=True):
+        for path in reversed(files_in(folder)):
             with path.open("rb") as file:
                 skipped = file.seek(max(0, path.stat().st_size - RECENT_BYTES))
                 found[:0] = parse(file.read(RECENT_BYTES).decode(errors="replace").split("\n"))
@@ -184,8 +204,8 @@ def recent(folder: str) -> list[Event]:
 
 
 def recorded(folder: str) -> list[Event]:
-    """Return the whole flight record, in chronological order."""
-    return read(Path(folder).glob(FILES))
+    """Return the whole flight record, in the order of writing."""
+    return [each for path in files_in(folder) for each in read([path])]
 
 
 def supersedes(logged: list[Event], recorded: list[Event]) -> bool:
@@ -228,19 +248,18 @@ def add_events(parser: argparse.ArgumentParser) -> None:
 def events(options: argparse.Namespace) -> int:
     """Print the events. Raises Failed if there is no record."""
     folder = "" if options.files else state_directory()
-    sizes = _sizes(options.files or Path(folder).glob(FILES))
+    sizes = _sizes(options.files or files_in(folder))
     if options.files:
-        logs = [_reported(path, _of_hosts(path, options.host)) for path in options.files]
+        found = events_in([_reported(path, _of_hosts(path, options.host)) for path in options.files], with_hosts=True)
     else:
-        logs = [read_file(path) for path in sizes]
-    found = events_in(logs, with_hosts=True)
+        found = recorded(folder)
     if not found and not options.files and not options.follow:
         raise Failed(f"there is no flight record in {folder}; specify a daemon log file instead")
     _print(found, options)
     newest = _newest(found)
     while options.follow:
         time.sleep(POLL_SECONDS)
-        before, sizes = sizes, _sizes(options.files or Path(folder).glob(FILES))
+        before, sizes = sizes, _sizes(options.files or files_in(folder))
         grown = {path: before.get(path, 0) for path in sizes if sizes[path] != before.get(path)}
         with suppress(FileNotFoundError):  # The file is being rotated.
             logs = [read_file(path, options.host, size if size < sizes[path] else 0) for path, size in grown.items()]

@@ -4,27 +4,37 @@ from __future__ import annotations
 
 import argparse
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
 from corosyncctl.cluster.snapshot import SCHEMA
 from corosyncctl.cluster.verdict import verdict
-from corosyncctl.diagnose import findings, observe
+from corosyncctl.diagnose import causes, findings, logged, observe
 from corosyncctl.diagnose.case import why
-from corosyncctl.diagnose.causes import Cause, Explanation, members_changed
 from corosyncctl.diagnose.diagnosis import diagnose
-from corosyncctl.diagnose.events import read_named
+from corosyncctl.diagnose.events import Event, read_named
+from corosyncctl.diagnose.explanation import Cause, Explanation
 from corosyncctl.diagnose.faults import down_by_record
 from corosyncctl.diagnose.findings import IDS, Finding, Severity
 from corosyncctl.diagnose.observations import Case
 from corosyncctl.diagnose.wording import findings_of, moment
 from corosyncctl.tool import Failed, listed, printable_lines
 
+Answer = tuple[list[Finding], list[Explanation]]
 WIDTH: Final = 160
 _OF_THE_NETWORK: Final = (
-    *("broken-pair", "key-mismatch", "network-failed", "nodelist-mismatch", "node-silent", "not-joining", "settings-mismatch"),
+    *(
+        "broken-pair",
+        "key-mismatch",
+        "network-failed",
+        "nodelist-mismatch",
+        "node-silent",
+        "node-joining",
+        "not-joining",
+        "settings-mismatch",
+    ),
     *("ring-stalled", "ring-unstable", "quarantined", "split-brain"),
 )
 _NETWORK_CHECKS: Final = ("network", "addresses", "path-mtu", "firewall", "losses")
@@ -79,30 +89,49 @@ def explain(options: argparse.Namespace) -> int:
 
 
 def _as_text(case: Case, what: str, found: list[Finding]) -> str:
-    parts = [in_words(case, each) for each in found]
+    parts = [in_words(case, each) for each in found if each.id != logged.ID]
     if what == "quorum" and case.snapshot and case.snapshot.quorate:
         parts.insert(0, f"{case.snapshot.cluster} is {verdict(case.snapshot)}.")
     nothing = {"": "No node is missing, and none has left", "links": "All members reach each other"}
-    return "\n\n".join(parts) or f"{nothing.get(what, f'{what}: no departure is recorded')}{since(case)}."
+    parts = parts or [f"{nothing.get(what, f'{what}: no departure is recorded')}{since(case)}."]
+    if others := [line for each in found if each.id == logged.ID for line in each.evidence]:
+        parts.append("\n".join([f"Other warnings in the log [{logged.ID}]:", *_quoted(case, others)]))
+    return "\n\n".join(parts)
 
 
-def answer(case: Case, what: str) -> tuple[list[Finding], list[Explanation]]:
+def answer(case: Case, what: str) -> Answer:
     """Return the findings relevant to a question, followed by earlier departures, and the explanations for their nodes."""
     found, absences = diagnose(case)
     if what == "links":
-        found = [each for each in found if each.links or each.id in _OF_THE_NETWORK or IDS[each.id] in _NETWORK_CHECKS]
-        return found, [each for each in absences if any(each.node in finding.nodes for finding in found)]
+        return _about_links(found, absences)
     if what == "quorum":
         return found, absences
-    if what:
-        node = case.node(what)
-        found = [each for each in found if _concerns(case, each, node)]
-        absences = [each for each in absences if each.node == node]
-    present = absences or any(each.id == "quarantined" for each in found)
-    past = [] if present else [why(case, each) for each in ([case.node(what)] if what else last_to_leave(case))]
+    found, absences = _about_node(case, case.node(what), found, absences) if what else _about_all(case, found, absences)
+    shown = [each for each in logged.warnings(case, found) if not what or each.observer == case.node(what)]
+    return found + shown, absences
+
+
+def _about_links(found: list[Finding], absences: list[Explanation]) -> Answer:
+    found = [each for each in found if each.links or each.id in _OF_THE_NETWORK or IDS[each.id] in _NETWORK_CHECKS]
+    return found, [each for each in absences if any(each.node in finding.nodes for finding in found)]
+
+
+def _about_node(case: Case, node: int, found: list[Finding], absences: list[Explanation]) -> Answer:
+    found = [each for each in found if _concerns(case, each, node)]
+    return _with_past(case, [node], found, [each for each in absences if each.node == node])
+
+
+def _about_all(case: Case, found: list[Finding], absences: list[Explanation]) -> Answer:
     repeating = {node for each in found if each.id in ("crash-loop", "node-flapping", "node-unstable") for node in each.nodes}
-    past = [each for each in past if what or not found or each.node in repeating]
-    return found + findings_of(case, (each for each in past if each.cause is not Cause.UNKNOWN)), absences + past
+    return _with_past(case, [node for node in last_to_leave(case) if not found or node in repeating], found, absences)
+
+
+def _with_past(case: Case, nodes: list[int], found: list[Finding], absences: list[Explanation]) -> Answer:
+    """Add the last departures of these nodes, unless there is a present absence to explain."""
+    if absences or any(each.id == "quarantined" for each in found):
+        return found, absences
+    past = [why(case, node) for node in nodes]
+    return found + findings_of(case, (each for each in past if each.cause is not Cause.UNKNOWN)), past
 
 
 def _concerns(case: Case, finding: Finding, node: int) -> bool:
@@ -139,15 +168,7 @@ def gather(options: argparse.Namespace) -> Case:
 
 def last_to_leave(case: Case) -> list[int]:
     """Return the nodes of the latest recorded departure, which may be this node's own restart."""
-    if not case.records:
-        return []
-    witness = case.here if case.here in case.records else next(iter(case.records))
-    for each in reversed(case.records[witness][1:]):
-        if each.kind == "start":
-            return [witness]
-        if left := members_changed(each)[1] & case.names.keys():  # Ignore nodes that are no longer configured.
-            return sorted(left)
-    return []
+    return causes.last_to_leave(case.history, case.names)
 
 
 def last_incident(case: Case) -> list[Finding]:
@@ -158,18 +179,22 @@ def last_incident(case: Case) -> list[Finding]:
 
 def since(case: Case) -> str:
     """Return a clause that states how far back the records go."""
-    if not case.records:
+    if not case.history:
         return " as far as is known without a flight record (specify a daemon log with --record)"
-    return f" since the start of the record ({moment(min(events[0].time for events in case.records.values()))})"
+    return f" since the start of the record ({moment(min(events[0].time for events in case.history.values()))})"
 
 
 def in_words(case: Case, finding: Finding) -> str:
     """Format a finding in full, with its certainty, evidence and next step."""
     lines = [finding.summary + f" [{finding.id}]" * (finding.severity > Severity.PASS), _certainty(case, finding)]
-    width = max((len(case.name(node)) for node, _ in finding.evidence), default=0)
-    quoted = [f"{case.name(node):{width}}  {event.line()}" for node, event in finding.evidence]
-    lines += [""] * bool(quoted) + [line if len(line) <= WIDTH else f"{line[: WIDTH - 1]}…" for line in quoted]
+    lines += [""] * bool(finding.evidence) + _quoted(case, finding.evidence)
     return "\n".join(lines + ["", f"Next: {finding.next_step}"] * bool(finding.next_step))
+
+
+def _quoted(case: Case, evidence: Sequence[tuple[int, Event]]) -> list[str]:
+    width = max((len(case.name(node)) for node, _ in evidence), default=0)
+    lines = (f"{case.name(node):{width}}  {event.line()}" for node, event in evidence)
+    return [line if len(line) <= WIDTH else f"{line[: WIDTH - 1]}…" for line in lines]
 
 
 def _certainty(case: Case, finding: Finding) -> str:
@@ -206,6 +231,7 @@ def as_json(case: Case, found: Iterable[Explanation]) -> dict[str, Any]:
                 "confidence": each.confidence.value,
                 "left": each.at and each.at.isoformat(),
                 "back": each.back and each.back.isoformat(),
+                "then": each.then and each.then.cause.value,
                 "culprits": each.culprits,
                 "detail": each.detail,
                 "evidence": [{"node": node, **json.loads(event.as_json())} for node, event in each.evidence],

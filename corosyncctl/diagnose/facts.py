@@ -18,7 +18,7 @@ from corosyncctl.cluster import programs, versions
 from corosyncctl.cluster.confinement import Confinement, confinement
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.units import Dependent, restarting_dependents
-from corosyncctl.diagnose import daemon_process, hardening, restart_policy
+from corosyncctl.diagnose import daemon_process, hardening, logged, restart_policy
 from corosyncctl.diagnose.daemon_process import DaemonProcess
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.findings import Finding
@@ -34,7 +34,7 @@ from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import derive
 from libcmap import Cmap, Map, Plain
 
-_COUNTERS: Final = ("stats.srp.", "stats.totem.", "stats.schedmiss.")
+_COUNTERS: Final = ("stats.srp.", "stats.totem.", "stats.schedmiss.", "stats.daemon.")
 _TIME_ERROR: Final = 5
 """The return value of adjtimex(2) if the clock is not synchronised."""
 
@@ -72,7 +72,8 @@ class Facts:
     """The timeouts in seconds, taken from the running daemon or, if there is none, from the file."""
     peers: tuple[Peer, ...] | None = ()
     """The ping results; None if ping is not installed."""
-    bonds: tuple[Bond, ...] = ()
+    bonds: tuple[Bond, ...] | None = ()
+    """None if the ring's interfaces were not found."""
     clock_kept: bool = True
     """Whether the host's clock is synchronised."""
     closed_zone: str = ""
@@ -87,6 +88,8 @@ class Facts:
     """Whether Proxmox resets this host when its HA services lose quorum."""
     restart: restart_policy.RestartPolicy | None = None
     """The setting that makes the init system restart a failed daemon, if any."""
+    has_service: bool = True
+    """Whether an init system has a service for the daemon."""
     installed: str | None = None
     """The name and version of the daemon that a restart would start."""
     restarting_dependents: tuple[Dependent, ...] = ()
@@ -107,6 +110,8 @@ class Facts:
     now: float = 0.0
     """Seconds since the epoch."""
     findings: tuple[Finding, ...] = ()
+    has_record: bool = True
+    """Whether the daemon's flight record or log was read."""
     network: Network = Network(duplicates={})  # noqa: RUF009  # It is immutable.
 
 
@@ -117,6 +122,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
     """
     case = case or thoroughly(path)
     snapshot = case.snapshot
+    path = path or (snapshot.config_file if snapshot else "")
     known = _from_maps() if snapshot else {}
     running = known.get("running", {})
     loaded = case.loaded or load(path)
@@ -124,6 +130,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
     for name in ("token", "consensus"):
         if isinstance(value := running.get(f"runtime.config.totem.{name}"), int):
             known[name] = value / 1000
+    found = diagnose(case).findings
     run_dir = str(running.get("system.run_dir") or DEFAULT_RUN_DIRECTORY)
     return Facts(
         snapshot=snapshot,
@@ -134,6 +141,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         shared_memory=_free("/dev/shm") or 0,
         fencing_watchdog=Path("/run/watchdog-mux.active").exists(),
         restart=restart_policy.find(),
+        has_service=restart_policy.has_service(),
         installed=versions.installed(case.snapshot),
         restarting_dependents=restarting_dependents(),
         relying_on_fencing=programs.relying_on_fencing(),
@@ -143,7 +151,8 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         library_obeys_fips=hardening.library_obeys_fips() if fips else None,
         selinux_enforces=hardening.selinux_enforces(),
         now=time.time(),
-        findings=tuple(diagnose(case).findings),
+        findings=(*found, *logged.warnings(case, found)),
+        has_record=case.here in case.records,
         network=case.network,
         **known,
     )
@@ -161,7 +170,7 @@ def _from_file(loaded: Outcome, case: Case) -> dict[str, Any]:
         "consensus": times["consensus"] / 1000,
         "peers": case.network.peers if case.network.peers and settings["knet"] else ping(loaded),
         "log_disk": _log_disk(loaded),
-        "bonds": tuple(_bonds(interfaces)),
+        "bonds": tuple(_bonds(interfaces)) if interfaces else None,
         "closed_zone": closed_zone(interfaces, settings["port"]),
         "disk": _free(settings["state_dir"]),
     }

@@ -8,9 +8,9 @@ from datetime import timedelta
 from itertools import pairwise
 from typing import Final
 
+from corosyncctl.cluster.handshakes import Handshake
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode
-from corosyncctl.diagnose.causes import members_changed
-from corosyncctl.diagnose.events import Event
+from corosyncctl.diagnose.events import Event, members_changed
 from corosyncctl.diagnose.findings import Finding, Severity
 from corosyncctl.diagnose.observations import Case, Links, Vantage, since_start
 from corosyncctl.tool import listed
@@ -24,12 +24,15 @@ UNDISCOVERED_MTU: Final = 540
 _SAME_OUTAGE: Final = timedelta(seconds=3)
 _MTU_AFTERMATH: Final = timedelta(seconds=30)
 _MTU_STEP: Final = "Correct the MTU of the switches, tunnels and interfaces on that path. Test it with: ping -M do -s SIZE"
+_MTU_TEST: Final = "ping -M do -s SIZE, with a large and a small size"
+_NARROW: Final = ("the path MTU is too small", "heavy packet loss, whatever the size")
 _PORT: Final = "Allow the link's UDP port (5405 plus the link number) in the firewalls of both nodes."
 _FLAPPING: Final = ("packet loss", "an overloaded host", "a daemon that crashes and restarts")
 _DOWN: Final = {
     "refused": ("link-blocked", "down: its packets are refused, although the daemon there is running", _PORT),
-    "one way": ("link-blocked", "down in one direction: packets arrive here, but ours do not arrive there", _PORT),
+    "one way": ("link-blocked", "down in one direction: packets arrive here, but ours are not answered", _PORT),
     "pings": ("link-blocked", "down, although the address answers ping", _PORT),
+    "starting": ("link-down", "not up yet: the other node's packets are arriving", "Wait a token timeout, and check again."),
     "silent": ("link-down", "down", "Check the cables, switch ports and firewalls of that network."),
 }
 
@@ -68,7 +71,16 @@ def down(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Find
         if symptom == "silent" and len(group) > 1 and len(group) == sum(link.number == group[0][1].number for _, link in links):
             step = f"Check the cable, switch port and firewall of {seen.name} itself first, then the switch."
         evidence = [last[key] for node, link in group if (key := (node.id, link.number)) in last]
-        yield seen.finding(name, Severity.WARN, summary, step, evidence, links=group)
+        found = seen.finding(name, Severity.WARN, summary, step, evidence, links=group)
+        yield found.uncertain("corosyncctl explain links --ssh", *_blockers(seen, symptom))
+
+
+def _blockers(seen: Vantage, symptom: str) -> tuple[str, ...]:
+    """Return the possible causes of a link that is down although its address answers ping."""
+    if symptom != "pings":
+        return ()
+    causes = ("a firewall blocks the link's port", "the other node lacks the link, or uses another port or address for it")
+    return causes if seen.view.corosyncd else (*causes, "the link is still coming up")
 
 
 def down_by_record(case: Case) -> Iterator[Finding]:
@@ -94,11 +106,13 @@ def _is_fresh(seen: Vantage, went_down: Event | None) -> bool:
 
 
 def _symptom(seen: Vantage, node: ObservedNode, link: ObservedLink, went_down: Event | None) -> str:
+    if link.handshake in (Handshake.HEARD, Handshake.ANSWERED):
+        return "starting"
     if _is_fresh(seen, went_down):
         return "silent"  # The link may only be flapping, so do not blame a firewall yet.
     if went_down and "port is closed" in went_down.text and node.reachable:
         return "refused"
-    if (node.id, link.number) in seen.heard:
+    if link.handshake == Handshake.UNANSWERED:
         return "one way"
     return "pings" if seen.network.answers(link) else "silent"
 
@@ -109,14 +123,16 @@ def narrow(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Fi
     links = [(node, link) for node, link in links if link.connected and not seen.view.fixed_mtu]
     severity = Severity.FAIL if seen.view.stalled else Severity.WARN
     low = [each for each in links if UNDISCOVERED_MTU < (each[1].mtu or 0) < mtus.get(each[1].number, 0) - LARGEST_OVERHEAD]
+    narrow_paths = {peer.address for peer in seen.network.peers or () if peer.long_passes is False}
     if low:
         link = low[0][1]
         summary = (
-            f"{_describe(low)}: the path MTU is below the interface's {mtus[link.number]} bytes. "
-            f"knet has lowered its payload to {link.mtu} bytes."
+            f"{_describe(low)}: knet has lowered its payload to {link.mtu} bytes, "
+            f"although the interface's MTU is {mtus[link.number]}."
         )
-        yield seen.finding("path-mtu", severity, summary, _MTU_STEP, seen.last("link_mtu_low"), links=low)
-    narrow_paths = {peer.address for peer in seen.network.peers or () if peer.long_passes is False}
+        found = seen.finding("path-mtu", severity, summary, _MTU_STEP, seen.last("link_mtu_low"), links=low)
+        # Random loss also makes knet's probes fail, so its figure needs the confirmation of a full-sized ping.
+        yield found if link.address in narrow_paths else found.uncertain(_MTU_TEST, *_NARROW)
     if holes := [each for each in links if each not in low and each[1].address in narrow_paths]:
         summary = f"{_describe(holes)}: small pings are answered, but those of the interface's MTU are lost (MTU black hole)."
         yield seen.finding("path-mtu", severity, summary, _MTU_STEP, links=holes)
@@ -132,17 +148,21 @@ def lossy(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Fin
         return
     events = sorted((each for own in signs.values() for each in own), key=lambda each: each.time)
     links = [(node, link) for node, link in links if _concerns(signs.get(node.name, []), link)]
-    where = f"on the path to {listed(signs)}, last logged at {events[-1].time:%H:%M:%S}."
+    yield _loss(seen, links, list(signs), events)
+
+
+def _loss(seen: Vantage, links: Links, names: Sequence[str], events: list[Event]) -> Finding:
+    """Describe the loss that these events show."""
+    where = f"on the path to {listed(names)}, last logged at {events[-1].time:%H:%M:%S}."
     shrunk = [each for each in seen.last("link_mtu_low") if each.time >= events[0].time - _MTU_AFTERMATH]
     if shrunk or any(each.fields.get("mtu_suspected") for each in events):
         up = [(node, link) for node, link in links if link.connected]  # A path MTU problem does not explain a link that is down.
-        summary = f"Large packets were lost (path MTU) {where}"
-        yield seen.finding("path-mtu", Severity.WARN, summary, _MTU_STEP, events + shrunk, links=up)
-        return
+        found = seen.finding("path-mtu", Severity.WARN, f"Large packets were lost {where}", _MTU_STEP, events + shrunk, links=up)
+        return found.uncertain(_MTU_TEST, *_NARROW)
     what, causes = ("Flapping links", _FLAPPING) if all(each.name == "link_down" for each in events) else ("Packet loss", ())
     step = "Check both ends for errors and drops (ip -s link), and their load. To test the path MTU: corosyncctl doctor"
     found = seen.finding("packet-loss", Severity.WARN, f"{what} {where}", step, events, links=links)
-    yield found.uncertain(f"corosyncctl explain {next(iter(signs))} --ssh", *causes)
+    return found.uncertain(f"corosyncctl explain {names[0]} --ssh", *causes)
 
 
 def _concerns(signs: Sequence[Event], link: ObservedLink) -> bool:
@@ -163,8 +183,14 @@ def _signs_of_loss(seen: Vantage, node: int) -> list[Event]:
     states = {each.fields["link"]: each for each in events if each.name in ("link_lossy", "link_clean", "link_down")}
     measured = [each for each in states.values() if each.name == "link_lossy"]
     measured += [each for each in lately if each.name == "frames_retransmitted"][-1:]
-    pauses = [each.time for each in seen.run if each.name == "process_paused"]  # This node's links time out during its pause.
-    downs = [each for each in lately if each.name == "link_down" and all(abs(each.time - at) > _SAME_OUTAGE for at in pauses)]
+    downs = [each for each in lately if each.name == "link_down" and not _is_due_to_pause(each, seen, node)]
     flaps = 1 + sum(later.time - earlier.time > _SAME_OUTAGE for earlier, later in pairwise(downs))
     # Packets lost around a link outage do not count as packet loss.
     return [each for each in measured if all(abs(each.time - at) > _SAME_OUTAGE for at in outages)] + downs * (flaps >= FLAPS)
+
+
+def _is_due_to_pause(outage: Event, seen: Vantage, node: int) -> bool:
+    """Return whether a link timed out while either of its ends was not scheduled."""
+    pauses = [each for end in (seen.view.node, node) for each in seen.history.get(end, []) if each.name == "process_paused"]
+    spans = ((each.time - timedelta(milliseconds=each.fields["pause_ms"]), each.time) for each in pauses)
+    return any(began - _SAME_OUTAGE <= outage.time <= ended + _SAME_OUTAGE for began, ended in spans)

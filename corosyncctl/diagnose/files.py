@@ -34,7 +34,7 @@ def files_of(loaded: Outcome, snapshot: Snapshot | None) -> Files | None:
     unread = any("not readable by this user" in str(each) for each in loaded.warnings)
     pending = [_text(change) for change in plan.at_once if change.name != KEY and not (unread and "uidgid" in change.name)]
     needs_restart = [_text(change) for change in plan.after_restart]
-    return Files(plan.refused, pending, needs_restart, None if plan.refused else key, all_stopped=plan.all_stopped)
+    return Files((), pending, needs_restart, None if plan.refused else key, all_stopped=plan.all_stopped, refused=plan.refused)
 
 
 def _text(change: Change) -> str:

@@ -6,14 +6,15 @@ from collections.abc import Iterable
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
-from corosyncctl.diagnose.causes import Evidence
+from corosyncctl.diagnose.explanation import Evidence
+from corosyncctl.diagnose.remedy import Remedy
 from corosyncctl.tool import printable
 
 CHECKS: Final = {
     "cluster": "daemon-stopped daemon-killed daemon-crashed daemon-failed daemon-down daemon-waiting daemon-hung crash-loop "
-    "engine-disabled engine-restarting clients-refused host-failed node-paused node-silent node-missing node-flapping "
-    "network-failed broken-pair link-down ring-stalled ring-unstable device-not-voting expected-votes-high no-quorum "
-    "split-brain split-brain-possible",
+    "engine-disabled engine-restarting clients-refused host-failed node-paused node-silent node-missing node-joining "
+    "node-flapping network-failed broken-pair link-down ring-stalled ring-unstable device-not-voting expected-votes-high "
+    "no-quorum split-brain split-brain-possible",
     "quarantine": "quarantined node-unstable",
     "configuration": "config-invalid config-not-in-force config-differs config-version nodelist-mismatch settings-mismatch "
     "not-joining",
@@ -23,6 +24,7 @@ CHECKS: Final = {
     "firewall": "firewall node-unresponsive link-blocked",
     "losses": "packet-loss",
     "encryption": "key-mismatch key-not-in-force",
+    "log": "logged-warning",
 }
 IDS: Final = {name: check for check, names in CHECKS.items() for name in names.split()}
 """Every finding id, mapped to the ``doctor`` check that reports it."""
@@ -69,6 +71,8 @@ class Finding(NamedTuple):
     """The command that distinguishes between the candidates."""
     observer: int = 0
     """The id of the node that observes the problem."""
+    remedy: Remedy | None = None
+    """The commands of ``next_step``, if their result can be promised."""
 
     @property
     def doubt(self) -> str:
@@ -90,6 +94,7 @@ class Finding(NamedTuple):
         """Return the JSON form."""
         return self._asdict() | {
             "severity": self.severity.name.lower(),
+            "remedy": self.remedy and self.remedy.as_json(),
             "certain": not self.candidates,
             "links": [{"node": node, "link": link} for node, link in self.links],
             "evidence": [{"node": node, "time": each.time.isoformat(), "text": each.text} for node, each in self.evidence],

@@ -101,6 +101,8 @@ def restart(facts: Facts) -> Result:
     if policy is None and facts.restarting_dependents:
         names = printable(listed(unit.name for unit in facts.restarting_dependents))
         return Result(Severity.PASS, f"systemd starts a failed or expelled daemon again when it restarts {names}")
+    if policy is None and not facts.has_service:
+        return Result(Severity.SKIP, "neither systemd nor OpenRC has a service for the daemon")
     if policy is None:
         return Result(Severity.PASS, "a failed daemon stays down")
     text = printable(f"{policy.setting} in {policy.file or 'the unit that systemd has loaded'} restarts a failed daemon")

@@ -90,6 +90,9 @@ def files(case: Case) -> Iterator[Finding]:
             more = f" (and {len(own.errors) - 1} more)" if len(own.errors) > 1 else ""
             text = f"A start or a reload would be refused: {own.errors[0].rstrip('.')}{more}"
             found.append(("config-invalid", Severity.FAIL, text, "Correct it. To list all problems: corosyncctl config check"))
+        elif own.refused:
+            text = f"The file is valid, but not in force, and a reload would be refused: {own.refused[0].rstrip('.')}"
+            found.append(("config-not-in-force", Severity.WARN, text, _to_restart(case, node)))
         elif own.needs_restart or own.pending:
             text = f"The file is not in force: {listed([*own.needs_restart, *own.pending])}"
             found.append(("config-not-in-force", Severity.WARN, text, _to_apply(own)))
@@ -111,3 +114,12 @@ def _to_apply(own: Files) -> str:
     if own.needs_restart:
         return "A reload does not apply this setting. Restore the old value, or run corosyncctl config sync and restart --all."
     return "Preview a reload, then run it: corosyncctl reload --dry-run"
+
+
+def _to_restart(case: Case, node: int) -> str:
+    if node in case.vantages and len(case.vantages[node].view.nodes) == 1:
+        return "Restart the daemon to apply it: systemctl restart corosync"
+    return (
+        "A node that restarts alone with this file may be isolated. Restore the old file, or run corosyncctl stop --all, "
+        "config sync and start --all. To change one node's address while the others run, use corosyncctl node set."
+    )

@@ -17,6 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from ipaddress import ip_address
 from typing import Final
 
+from corosyncctl.cluster.interfaces import Interface
 from corosyncctl.cluster.programs import output_of
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.diagnose.observations import Network, Peer
@@ -39,22 +40,30 @@ _ETHERNET: Final = 1
 def survey(snapshot: Snapshot) -> Network:
     """Probe every address of the cluster. Loopback addresses are skipped, since they always answer."""
     usable = [each for each in snapshot.interfaces if each.carrier and each.name != "lo"]
-    cards, mtus = {each.link: each.name for each in usable}, {each.link: each.mtu for each in usable}
-    links = [(node, link) for node in snapshot.nodes for link in node.links if link.number in cards]
-    targets = [(node.name, link.address, mtus[link.number]) for node, link in links if node.id != snapshot.node]
-    with ThreadPoolExecutor(1 + len(cards)) as pool:
+    mtus = {each.link: each.mtu for each in usable}
+    others = (node for node in snapshot.nodes if node.id != snapshot.node)
+    targets = [(node.name, link.address, mtus[link.number]) for node in others for link in node.links if link.number in mtus]
+    with ThreadPoolExecutor(1) as pool:
         pinged = pool.submit(ping_all, targets, snapshot.ip_version)
-        own = {link.address for node, link in links if node.id == snapshot.node}
-        asked = [
-            pool.submit(duplicates, card, [link.address for _, link in links if link.number == number], own, snapshot.ip_version)
-            for number, card in cards.items()
-        ]
-    answers = [each.result() for each in asked]
+        claimed = _claimed_twice(snapshot, usable)
+    return Network(pinged.result(), mtus, claimed)
+
+
+def _claimed_twice(snapshot: Snapshot, usable: Sequence[Interface]) -> dict[str, tuple[str, ...]] | None:
+    """Return the duplicated addresses on the segments of these interfaces; None if a segment could not be probed."""
+    own = {link.address for node in snapshot.nodes if node.id == snapshot.node for link in node.links}
+
+    def probe(card: Interface) -> dict[str, tuple[str, ...]] | None:
+        wanted = [link.address for node in snapshot.nodes for link in node.links if link.number == card.link]
+        return duplicates(card.name, wanted, own, snapshot.ip_version)
+
+    with ThreadPoolExecutor(len(usable) or 1) as pool:
+        answers = list(pool.map(probe, usable))
     found = {address: macs for answer in answers for address, macs in (answer or {}).items()}
     # With an interface down, it is unknown how many interfaces share a segment, so assume that all of them do.
     if len(usable) < len(snapshot.interfaces):
         found = {address: macs for address, macs in found.items() if address in own or len(macs) > len(snapshot.interfaces)}
-    return Network(pinged.result(), mtus, found if found or (answers and None not in answers) else None)
+    return found if found or (answers and None not in answers) else None
 
 
 def _numeric(address: str, ip_version: str) -> str:

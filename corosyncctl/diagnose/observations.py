@@ -8,20 +8,18 @@ from datetime import datetime, timedelta
 from enum import Enum
 from functools import cached_property
 from itertools import takewhile
-from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from corosyncctl.cluster.flight_record import boot_id
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot
-from corosyncctl.diagnose.causes import Records, aligned
 from corosyncctl.diagnose.events import Event
 from corosyncctl.diagnose.findings import Finding, Severity
+from corosyncctl.diagnose.records import Records, prepared
 from corosyncctl.tool import Failed
 
 if TYPE_CHECKING:
     from corosyncd.config.problems import Outcome
 
-BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
-"""The file with the kernel's boot id, which changes with every boot; see proc(5)."""
 RECENT: Final = timedelta(minutes=10)
 """How long recurring trouble is reported after it last occurred."""
 REPEATED: Final = timedelta(seconds=150)
@@ -67,7 +65,7 @@ class Files(NamedTuple):
     """A node's configuration and key file."""
 
     errors: Sequence[str] = ()
-    """Why a start or a reload would be refused."""
+    """Why a start would be refused."""
     pending: Sequence[str] = ()
     """The settings that a reload would change."""
     needs_restart: Sequence[str] = ()
@@ -77,6 +75,13 @@ class Files(NamedTuple):
     key_digest: str | None = None
     all_stopped: Sequence[str] = ()
     """The names of the changed settings that need all nodes stopped."""
+    refused: Sequence[str] = ()
+    """Why a reload would be refused, although a start would not."""
+
+    @property
+    def differ(self) -> bool:
+        """Whether the files are invalid, or not what the daemon runs with."""
+        return any((self.errors, self.pending, self.needs_restart, self.refused, self.key_in_force is False))
 
 
 @dataclass(frozen=True)
@@ -94,11 +99,11 @@ class Case:
     """The snapshots of other nodes."""
     hung: set[int] = field(default_factory=set)
     """The nodes whose daemon exists but does not reply."""
-    heard: Collection[tuple[int, int]] = ()
-    """The links, by node and number, that are down although packets arrive on them."""
     network: Network = field(default_factory=Network)
     now: datetime = field(default_factory=lambda: datetime.now().astimezone())
-    boot: str = field(default_factory=lambda: BOOT_ID.read_text().strip())
+    boot: str = field(default_factory=boot_id)
+    boots: Mapping[int, str] = field(default_factory=dict)
+    """The boot ids of the other nodes that were queried."""
     addresses: Mapping[int, str] = field(default_factory=dict)
     """Each node's first address, for ssh."""
     stopped: Collection[int] = ()
@@ -144,7 +149,8 @@ class Case:
         node = max(self.views, key=lambda node: (self.views[node].quorate, -len(self.views[node].missing)))
         views = {each: view for each, view in self.views.items() if each != node}
         stopped = {*self.stopped, self.here} - self.hung
-        return replace(self, here=node, snapshot=self.views[node], views=views, stopped=stopped, process=None, probed=False)
+        moved = replace(self, here=node, boot=self.boots.get(node, ""), boots={**self.boots, self.here: self.boot})
+        return replace(moved, snapshot=self.views[node], views=views, stopped=stopped, process=None, probed=False)
 
     @property
     def absent(self) -> list[int]:
@@ -165,7 +171,7 @@ class Case:
     @cached_property
     def history(self) -> Records:
         """The records, aligned to this node's clock."""
-        return aligned(self.records, self.here)
+        return prepared(self.records, self.here, {*self.views, *[self.here] * bool(self.snapshot)})
 
     @cached_property
     def vantages(self) -> dict[int, Vantage]:
@@ -174,8 +180,8 @@ class Case:
         for node, view in {self.here: self.snapshot, **self.views}.items():
             if view is not None:
                 run = since_start(self.history.get(node, []))
-                probes = (self.network, self.heard) if node == self.here else (Network(), ())
-                found[node] = Vantage(view, run, self.within(run, RECENT), self.now, *probes, local=node == self.here)
+                network = self.network if node == self.here else Network()
+                found[node] = Vantage(view, run, self.within(run, RECENT), self.now, network, node == self.here, self.history)
         return found
 
 
@@ -188,8 +194,9 @@ class Vantage(NamedTuple):
     lately: Sequence[Event]
     now: datetime
     network: Network
-    heard: Collection[tuple[int, int]]
     local: bool
+    history: Records
+    """The records of all nodes."""
 
     @property
     def name(self) -> str:

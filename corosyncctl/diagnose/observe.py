@@ -12,8 +12,9 @@ from typing import Final, NoReturn
 
 from coroipc.errors import LibraryError, TimedOut
 from corosyncctl.cluster.flight_record import DEFAULT_FOLDER, state_directory
+from corosyncctl.cluster.handshakes import listen
 from corosyncctl.cluster.node_list import setting
-from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, listen, take_probed
+from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, take_probed
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.events import Event, events_in, recent, recorded, supersedes
 from corosyncctl.diagnose.observations import Case
@@ -57,7 +58,7 @@ def thoroughly(config: str = "") -> Case:
     else:  # The daemon is Corosync, so any flight record is left over from an earlier corosyncd.
         with Cmap() as cmap:
             events = _log(partial(setting, cmap))
-    loaded = load(config, hint=str(case.here))  # Identify the local node by the id that the running daemon reports.
+    loaded = load(config or snapshot.config_file, hint=str(case.here))
     files = files_of(loaded, snapshot)
     return replace(case, records={case.here: events} if events else {}, files={case.here: files} if files else {}, loaded=loaded)
 
@@ -70,8 +71,8 @@ def _probed(case: Case, snapshot: Snapshot) -> Case:
 
     with ThreadPoolExecutor(1) as pool:
         network = pool.submit(survey, snapshot)
-        later, heard = listen(snapshot)
-    return replace(case, snapshot=later, heard=heard, network=network.result(), probed=True)
+        later = listen(snapshot)
+    return replace(case, snapshot=later, network=network.result(), probed=True)
 
 
 def _log(value_of: Callable[[str], object]) -> list[Event]:

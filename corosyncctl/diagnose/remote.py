@@ -81,6 +81,7 @@ def with_states(case: Case, states: Mapping[TargetHost, State | str]) -> Case:
         case,
         asked=True,
         views={node: state.snapshot for node, state in others.items() if state.snapshot},
+        boots={node: state.boot for node, state in others.items()},
         hung=case.hung | {node for node, state in others.items() if state.daemon == Daemon.HUNG.value},
         stopped={node for node, state in others.items() if state.daemon == Daemon.STOPPED.value},
         files={node: files for node, state in known.items() if (files := _files_in(state))},
@@ -94,7 +95,7 @@ def _files_in(state: State) -> Files | None:
     settings = None
     with suppress(Failed):
         settings = next((shared_settings(*file, version=True) for file in state.files.items()), None)
-    pending = [name for name in state.pending if name != KEY]
+    pending = [name for name in state.pending if name != KEY and name not in state.refused]
     key_in_force = False if KEY in state.pending else None
     all_stopped = needing_all_stopped(state.needs_restart, settings or {})
-    return Files((), pending, state.needs_restart, key_in_force, settings, state.key_digest, all_stopped)
+    return Files((), pending, state.needs_restart, key_in_force, settings, state.key_digest, all_stopped, state.refused)

@@ -35,6 +35,11 @@ def find(root: Path = Path("/")) -> RestartPolicy | None:
     return written or _in_openrc_files(root)
 
 
+def has_service(root: Path = Path("/")) -> bool:
+    """Return whether systemd or OpenRC has a service for the daemon, so that ``find`` had something to inspect."""
+    return bool(_unit_files(root)) or (root / _OPENRC_FILES[1]).exists()
+
+
 def _unit_files(root: Path) -> list[Path]:
     """Return the unit and its drop-ins, in the order in which systemd applies them."""
     directories = [root / name for name in UNIT_DIRECTORIES]

@@ -8,25 +8,20 @@ from itertools import combinations
 from typing import Final
 
 from corosyncctl.cluster.snapshot import VOTING
-from corosyncctl.cluster.verdict import quorum_advice, removal_advice, verdict
+from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.case import EXITS, quarantine_history, signs_of_life
-from corosyncctl.diagnose.causes import Explanation, members_changed
-from corosyncctl.diagnose.events import Event
+from corosyncctl.diagnose.events import Event, members_changed
+from corosyncctl.diagnose.explanation import Explanation
 from corosyncctl.diagnose.findings import IDS, Finding, Severity
 from corosyncctl.diagnose.observations import Case, Daemon, Vantage
+from corosyncctl.diagnose.remedy import Promise, start
+from corosyncctl.diagnose.vote_advice import quorum_advice, removal_advice, to_lower_expected_votes
 from corosyncctl.diagnose.wording import moment
 from corosyncctl.tool import counted, listed
 
 REPEATS: Final = 3
 """The number of recent departures of a node, or of rings with unchanged members, that is reported as a finding."""
-_DEVICE: Final = {
-    "not registered": ("corosync-qdevice is not running", "Run on {}: systemctl start corosync-qdevice", ()),
-    "not voting": (
-        "corosync-qdevice is registered, but casts no vote",
-        "Check corosync-qnetd on the device's host, and the network path to it (TCP port 5403).",
-        ("corosync-qnetd is down or unreachable", "it votes for another partition", "corosync-qdevice is hung"),
-    ),
-}
+_NO_VOTE: Final = ("corosync-qnetd is down or unreachable", "it votes for another partition", "corosync-qdevice is hung")
 
 
 def quarantines(seen: Vantage, inner: Sequence[Finding] = ()) -> Iterator[Finding]:
@@ -138,11 +133,15 @@ def _deviations(table: Mapping[int, Mapping[str, object]], odd: Collection[int])
 
 def device(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Report members for which the quorum device does not vote."""
-    for state, (because, step, candidates) in _DEVICE.items():
-        if names := listed(node.name for node in seen.view.nodes if node.device == state):
-            summary = f"The quorum device is not voting on {names}: {because}."
-            found = seen.finding("device-not-voting", Severity.WARN, summary, step.format(names))
-            yield found.uncertain("corosync-qdevice-tool -sv", *candidates)
+    if nodes := [node.id for node in seen.view.nodes if node.device == "not registered"]:
+        remedy = start("corosync-qdevice", nodes, Promise.DEVICE_REGISTERED)
+        summary = f"The quorum device is not voting on {listed(map(seen.view.name, nodes))}: corosync-qdevice is not running."
+        step = f"R{remedy.in_words(seen.view.name)[1:]}"
+        yield seen.finding("device-not-voting", Severity.WARN, summary, step)._replace(remedy=remedy)
+    if names := listed(node.name for node in seen.view.nodes if node.device == "not voting"):
+        summary = f"The quorum device is not voting on {names}: corosync-qdevice is registered, but casts no vote."
+        step = "Check corosync-qnetd on the device's host, and the network path to it (TCP port 5403)."
+        yield seen.finding("device-not-voting", Severity.WARN, summary, step).uncertain("corosync-qdevice-tool -sv", *_NO_VOTE)
 
 
 def expected_votes(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
@@ -153,9 +152,8 @@ def expected_votes(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]
     possible = votes.device_votes + sum(max(node.votes or 0, node.configured_votes) for node in seen.view.nodes)
     if votes.expected > possible:
         summary = f"The expected votes are {votes.expected}, but all known voters together have {counted(possible, 'vote')}."
-        step = f"Unless unlisted nodes are missing, correct quorum.expected_votes, and run: corosyncctl quorum expect {possible}"
-        step = step if seen.view.quorate and not seen.view.missing else "Bring all nodes back, then correct the expected votes."
-        yield seen.finding("expected-votes-high", Severity.WARN, summary, step)
+        step, remedy = to_lower_expected_votes(seen.view, possible)
+        yield seen.finding("expected-votes-high", Severity.WARN, summary, step)._replace(remedy=remedy)
 
 
 def split_brain(case: Case) -> Iterator[Finding]:
@@ -173,7 +171,7 @@ def split_brain(case: Case) -> Iterator[Finding]:
 
 def second_quorum(case: Case, seen: Vantage, absent: Collection[Explanation]) -> Iterator[Finding]:
     """Warn if the missing nodes that may be running have enough votes for a quorum of their own, as two_node allows."""
-    votes, ended = seen.view.votes, {each.node for each in absent if each.cause in EXITS}
+    votes, ended = seen.view.votes, {each.node for each in absent if each.last.cause in EXITS}
     unseen = [
         node
         for node in seen.view.missing
@@ -198,8 +196,9 @@ def no_quorum(case: Case, seen: Vantage, inner: Sequence[Finding]) -> Iterator[F
     changes = [each for each in seen.run if each.kind in ("quorate", "no quorum")][-1:]
     since = "".join(f" It was lost at {moment(each.time)}." for each in changes if each.kind == "no quorum")
     if any(IDS[each.id] == "network" and each.observer == case.here for each in inner):
-        step = "Repair this node's network first. The others may have quorum: do not lower the expected votes."
+        step, remedy = "Repair this node's network first. The others may have quorum: do not lower the expected votes.", None
     else:
         running = [node for node in view.missing if signs_of_life(case, node) or case.network.answers(*node.links)]
-        step = quorum_advice(view, running if running or case.probed else None)
-    yield seen.finding("no-quorum", Severity.CRITICAL, f"{view.cluster or 'The cluster'} has {verdict(view)}.{since}", step)
+        step, remedy = quorum_advice(view, running if running or case.probed else None)
+    summary = f"{view.cluster or 'The cluster'} has {verdict(view)}.{since}"
+    yield seen.finding("no-quorum", Severity.CRITICAL, summary, step)._replace(remedy=remedy)

@@ -6,13 +6,11 @@ check reports what it measured and warns of potential problems.
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from corosyncctl.cluster.quarantine import UNSTABLE_FAULTS
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode
-from corosyncctl.cluster.timers import CONSENSUS_FACTOR, FAST, PROXMOX_WATCHDOG_SECONDS, STANDARD, Profile
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.facts import Facts
 from corosyncctl.diagnose.faults import UNDISCOVERED_MTU
@@ -20,25 +18,19 @@ from corosyncctl.diagnose.findings import IDS, Severity
 from corosyncctl.diagnose.installation import file_format, fips, restart, selinux, version
 from corosyncctl.diagnose.result import NO_DAEMON
 from corosyncctl.diagnose.result import Result as Result
-from corosyncctl.tool import counted, listed, printable
+from corosyncctl.diagnose.scheduling import locking, pauses, priority
+from corosyncctl.diagnose.timer_rules import FENCING_SECONDS, TOKEN_AND_CONSENSUS, consensus, timeouts, token
+from corosyncctl.tool import listed, printable
 from corosyncd.icmap.runtime_keys import RELOAD_REPORTS
 
-TOKEN_AND_CONSENSUS: Final = 20.0
-FENCING_SECONDS: Final = 50.0
-SHORT_TOKEN: Final = 1.0
 SLOW_ROUND_TRIP, TOO_SLOW_ROUND_TRIP = 0.005, 0.010
 SMALL_CLUSTER: Final = 3
 DOUBTFUL_BONDS: Final = ("round-robin", "xor", "transmit load balancing", "adaptive load balancing")
 LITTLE_MEMORY, TOO_LITTLE_MEMORY = 64 << 20, 32 << 20
 LITTLE_DISK, TOO_LITTLE_DISK = 16 << 20, 1 << 20
-PAUSES_SECONDS: Final = 86400.0
 LOST_SHARE: Final = 0.01
 FEW_RETRANSMITS: Final = 10
 """The number of retransmits that can occur even on a healthy network, for example while nodes join."""
-_DERIVED_TIMER: Final = re.compile(r"totem\.(consensus|token_retransmit|hold|interface\.\d\.knet_ping_(interval|timeout))")
-"""The settings that follow the token timeout only if the file omits them."""
-_FORMER_TIMERS: Final = {"totem.token": 1700, "totem.token_coefficient": 0}
-"""The timers that ``config new`` wrote in version 0.1.0."""
 
 
 class Rule(NamedTuple):
@@ -79,7 +71,11 @@ def quarantine(facts: Facts) -> Result:
 
     An unstable node is admitted, and each of its faults stalls the others until it is repaired or taken out.
     """
-    return Result(Severity.PASS, "no node is quarantined or unstable") if facts.snapshot else NO_DAEMON
+    if facts.snapshot is None:
+        return NO_DAEMON
+    if not facts.snapshot.corosyncd:
+        return Result(Severity.SKIP, "Corosync does not know whether other members have quarantined a node")
+    return Result(Severity.PASS, "no node is quarantined or unstable")
 
 
 def hold_down(facts: Facts) -> Result:
@@ -114,66 +110,6 @@ def configuration(facts: Facts) -> Result:
     if facts.warnings:
         return Result(Severity.WARN, facts.warnings[0], "corosyncctl config check lists all problems.")
     return Result(Severity.PASS, f"{facts.file} is valid" + (", and in effect" if facts.snapshot else ""))
-
-
-def timeouts(facts: Facts) -> Result:
-    """A failed host is detected after the token timeout, and removed after a further consensus timeout.
-
-    Until then no message is delivered. By default both timeouts grow with the number of nodes, far more than a ring needs. A long
-    totem.token is taken as deliberate, as on cloud hosts. With Proxmox HA, however, a watchdog resets every host that has no
-    quorum for 60 s, which is the whole cluster if it is still waiting for one failed host.
-    """
-    if facts.unknown and facts.snapshot is None:
-        return Result(Severity.SKIP, facts.unknown)
-    seconds = facts.token + facts.consensus
-    text = f"a failed host stalls the cluster for {seconds:.1f} s"
-    if seconds >= FENCING_SECONDS and facts.fencing_watchdog:
-        text += f"; the HA watchdog resets hosts after {PROXMOX_WATCHDOG_SECONDS} s"
-        return Result(Severity.FAIL, text, _timer_advice(STANDARD, facts.written))
-    without_growth = STANDARD._replace(token=max(STANDARD.token, _highest(facts, "totem.token")))
-    if without_growth.failover_seconds < TOKEN_AND_CONSENSUS <= seconds:
-        return Result(Severity.WARN, text, _timer_advice(without_growth, facts.written))
-    if _FORMER_TIMERS.items() <= facts.written.items():
-        return Result(Severity.PASS, text, suggestion=f"To survive a cable that is pulled for 2.5 s, set {_settings_of(FAST)}.")
-    return Result(Severity.PASS, text)
-
-
-def _settings_of(timers: Profile) -> str:
-    return listed(f"totem.{key}: {value}" for key, value in timers.totem.items())
-
-
-def _timer_advice(timers: Profile, settings: Collection[str]) -> str:
-    removals = "".join(f"remove {key}, " for key in settings if _DERIVED_TIMER.fullmatch(key))
-    return (
-        f"For {timers.failover_seconds:.0f} s at any cluster size, {removals}set {_settings_of(timers)} on every node, then "
-        "reload. Check first that your network outages and VM pauses are shorter."
-    )
-
-
-def token(facts: Facts) -> Result:
-    """High load, a snapshot or a VM migration can pause a daemon for longer than a short token timeout.
-
-    The other nodes then remove it, although nothing has failed. Corosync raised its default from 1 s to 3 s for that reason.
-    """
-    if facts.unknown and facts.snapshot is None:
-        return Result(Severity.SKIP, facts.unknown)
-    text = f"the token timeout is {facts.token * 1000:.0f} ms"
-    if facts.token >= SHORT_TOKEN:
-        return Result(Severity.PASS, text)
-    return Result(Severity.WARN, text, "Raise totem.token, unless these hosts never pause for that long.")
-
-
-def consensus(facts: Facts) -> Result:
-    """With three or more nodes, the survivors need time to agree on a membership before one of them starts a new round.
-
-    A shorter consensus timeout causes needless membership changes.
-    """
-    if facts.unknown and facts.snapshot is None:
-        return Result(Severity.SKIP, facts.unknown)
-    text = f"the consensus timeout is {facts.consensus / facts.token:.1f} times the token timeout"
-    if facts.node_count < SMALL_CLUSTER or facts.consensus >= CONSENSUS_FACTOR * facts.token - 0.001:
-        return Result(Severity.PASS, text)
-    return Result(Severity.WARN, text, "Remove totem.consensus: the default follows the token timeout.")
 
 
 def network(facts: Facts) -> Result:
@@ -233,9 +169,9 @@ def _knet_mtu(facts: Facts) -> Result:
     if unmeasured := [node.name for node, link in links if not link.connected or 0 < (link.mtu or 0) <= UNDISCOVERED_MTU]:
         return Result(Severity.SKIP, f"not measured on every link to {listed(unmeasured)}")
     smallest = min((link.mtu for _, link in links if link.mtu), default=0)
-    return Result(
-        Severity.PASS, f"knet sends up to {smallest} bytes of payload per packet" if smallest else "no reduced path MTU was found"
-    )
+    if not smallest:
+        return Result(Severity.SKIP, "knet reports no path MTU") if links else _without_peers(facts)
+    return Result(Severity.PASS, f"knet sends up to {smallest} bytes of payload per packet")
 
 
 def _without_peers(facts: Facts) -> Result:
@@ -250,8 +186,8 @@ def bonds(facts: Facts) -> Result:
     With the LACP rate slow, a dead port is detected after 90 s. Modes that spread one connection over several interfaces reorder
     frames, or need support from the switch.
     """
-    if facts.unknown:
-        return Result(Severity.SKIP, facts.unknown)
+    if facts.unknown or facts.bonds is None:
+        return Result(Severity.SKIP, facts.unknown or "no interface has this node's address")
     for bond in facts.bonds:
         if bond.lacp_rate == "slow":
             text = f"{bond.name}: LACP rate is slow: a dead port is detected after 90 s"
@@ -285,7 +221,7 @@ def firewall(facts: Facts) -> Result:
         return NO_DAEMON
     if untested := [node.name for node, link in _links(facts) if not link.connected]:
         return Result(Severity.SKIP, f"cannot tell while links to {listed(untested)} are down")
-    return Result(Severity.PASS, "every link carries traffic in both directions")
+    return Result(Severity.PASS, "every link carries traffic in both directions" if _links(facts) else "there is no other node")
 
 
 def memory(facts: Facts) -> Result:
@@ -317,37 +253,13 @@ def _free_space(free: int, little: int, too_little: int, text: str, advice: str)
     return Result(Severity.FAIL if free < too_little else Severity.WARN, text, advice)
 
 
-def priority(facts: Facts) -> Result:
-    """On a busy host, a daemon without real-time priority can be starved of CPU time until the other nodes remove it.
-
-    Corosync always requests real-time priority, and corosyncd does with ``system.sched_rr: yes``. By default corosyncd uses it
-    only while the host is overloaded. Container cgroups and kernels with RT_GROUP_SCHED refuse it.
-    """
-    upstream = bool(facts.statistics) and "stats.totem.pauses" not in facts.statistics
-    wanted = facts.written.get("system.sched_rr", "yes" if upstream else "auto") == "yes"
-    if facts.process is None:
-        return Result(Severity.SKIP, "the daemon's process is not known")
-    if wanted and not facts.process.real_time:
-        advice = "Allow it: kernel.sched_rt_runtime_us, or cpu.rt_runtime_us of the daemon's control group."
-        return Result(Severity.WARN, "the daemon was denied real-time priority", advice)
-    return Result(Severity.PASS, "real time" if facts.process.real_time else "real-time priority when the host is overloaded")
-
-
-def pauses(facts: Facts) -> Result:
-    """A daemon that is not scheduled for longer than the token and consensus timeouts is removed from the ring."""
-    delays = []
-    for key, at in facts.statistics.items():
-        if key.startswith("stats.schedmiss.") and key.endswith(".timestamp") and isinstance(at, int):
-            delay = facts.statistics.get(key.removesuffix("timestamp") + "delay")
-            if facts.now - at / 1000 <= PAUSES_SECONDS and isinstance(delay, (int, float)):
-                delays.append(delay / 1000)
+def log(facts: Facts) -> Result:
+    """The daemon warns of conditions that no other check looks for, such as a flood of packets or a failed reload."""
     if facts.snapshot is None:
         return NO_DAEMON
-    if not delays:
-        return Result(Severity.PASS, "none in the last 24 h")
-    text = f"the daemon was not scheduled {counted(len(delays), 'time')} in 24 h, for {max(delays):.1f} s at most"
-    advice = "Look for snapshots, migrations, swapping or an overloaded host; corosyncctl events shows when."
-    return Result(Severity.WARN, text, advice)
+    if not facts.has_record:
+        return Result(Severity.SKIP, "there is no flight record or log to read")
+    return Result(Severity.PASS, "no other warning in the last ten minutes")
 
 
 def losses(facts: Facts) -> Result:
@@ -368,10 +280,23 @@ def encryption(facts: Facts) -> Result:
     """Without encryption, anyone with access to the ring's network can read all messages, and stop every node with one packet."""
     if facts.unknown:
         return Result(Severity.SKIP, facts.unknown)
+    if facts.encrypted and facts.running and _runs_unencrypted(facts):
+        return Result(
+            Severity.WARN, "the file asks for encryption, but the running ring has none", "See the check configuration."
+        )
     if facts.encrypted:
         return Result(Severity.PASS, "the ring's packets are encrypted")
     advice = "Use the transport knet with crypto_cipher and crypto_hash, or an isolated network."
     return Result(Severity.WARN, f"the ring's packets are not encrypted ({facts.transport})", advice)
+
+
+def _runs_unencrypted(facts: Facts) -> bool:
+    """Return whether the settings in force are known to leave the packets in the clear."""
+    keys = ("totem.crypto_hash", "totem.crypto_cipher", "totem.secauth")
+    had_none = all(facts.running.get(key, "none") in ("none", "off") for key in keys) and any(
+        key in facts.written for key in keys
+    )
+    return had_none or facts.running.get("totem.transport") in ("udp", "udpu")
 
 
 def confinement(facts: Facts) -> Result:
@@ -402,14 +327,14 @@ RULES: Final = {
     "restart": Rule(restart, "no automatic restart where sbd, Pacemaker or DLM is installed", "corosyncd(8); sbd.service"),
     "timeouts": Rule(
         timeouts,
-        f"warning from {TOKEN_AND_CONSENSUS:.0f} s unless totem.token asks for it, "
+        f"warning from {TOKEN_AND_CONSENSUS:.0f} s with the default timers, "
         f"failure from {FENCING_SECONDS:.0f} s where Proxmox HA is active",
         "pve-ha-manager, src/watchdog-mux.c; pve-cluster, debian/changelog 9.1.0",
     ),
-    "token": Rule(token, f"warning below {SHORT_TOKEN * 1000:.0f} ms", "https://github.com/corosync/corosync/pull/600"),
-    "consensus": Rule(
-        consensus, f"warning below {CONSENSUS_FACTOR} token timeouts with three or more nodes", "corosync.conf(5), consensus"
+    "token": Rule(
+        token, "none; a short timeout is a choice, whose cost is shown", "https://github.com/corosync/corosync/pull/600"
     ),
+    "consensus": Rule(consensus, "none; a short timeout is a choice, whose cost is shown", "corosync.conf(5), consensus"),
     "network": Rule(
         network,
         f"warning above {SLOW_ROUND_TRIP * 1000:.0f} ms, failure above {TOO_SLOW_ROUND_TRIP * 1000:.0f} ms with more than "
@@ -442,8 +367,10 @@ RULES: Final = {
         "corosyncd(8), exit status 21",
     ),
     "priority": Rule(priority, "real-time priority is available if configured", "https://github.com/corosync/corosync/pull/648"),
+    "locking": Rule(locking, "the daemon's memory is locked", "mlockall(2)"),
     "pauses": Rule(pauses, "none in 24 h", "cmap_keys(8), stats.schedmiss"),
     "losses": Rule(losses, f"warning above {LOST_SHARE:.0%} of the frames", "cmap_keys(8), stats.srp.mcast_retx"),
+    "log": Rule(log, "no recent warning that no other check covers", "corosyncctl events"),
     "encryption": Rule(encryption, "every packet is encrypted", "corosync.conf(5), crypto_cipher"),
     "fips": Rule(fips, "the crypto library follows the host's FIPS mode", "fips_module(7ssl)"),
     "selinux": Rule(selinux, "the daemon runs in the cluster's domain", "Fedora's selinux-policy, rhcs.fc"),

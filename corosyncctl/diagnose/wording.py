@@ -5,13 +5,16 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from datetime import datetime
+from shlex import quote
 from typing import Final, NamedTuple
 
 from corosyncctl.diagnose.case import EXITS
-from corosyncctl.diagnose.causes import Cause, Confidence, Explanation
+from corosyncctl.diagnose.explanation import Cause, Confidence, Explanation
 from corosyncctl.diagnose.findings import Finding, Severity
-from corosyncctl.diagnose.observations import Case, Daemon
+from corosyncctl.diagnose.observations import Case, Daemon, Files
+from corosyncctl.diagnose.remedy import Promise, Remedy, Step, start
 from corosyncctl.tool import listed
 
 
@@ -25,28 +28,30 @@ class Words(NamedTuple):
     """The possible causes if the finding is uncertain, separated by semicolons."""
 
 
-_START: Final = "run on {culprits}: systemctl start corosync"
 _LOG: Final = "See the log on {culprits} for the reason: journalctl -u corosync"
 _PORTS: Final = "the ring's UDP ports (5405 plus the link number)"
 _CABLES: Final = "Check the cables, switch ports and firewall of {culprits}."
 _DARK: Final = "the host is off or hung; its network, or the path between these nodes, has failed; a firewall drops its packets"
+_PARTED: Final = (
+    "the network has failed; a firewall drops the packets; a host is off or hung; the hosts on the other side failed or paused"
+)
 _INCOMPATIBLE: Final = "the two nodes use different ports, keys, transports or node lists"
-_SYNC: Final = "On a node with the correct file, run corosyncctl config sync, then restart the daemon of {culprits}."
+_SYNC: Final = "If the file of {culprits} is the wrong one, {remedy}"
 _RESTARTED: Final = "the daemon is still down; a firewall, or a different port, key or node list, keeps the restarted daemon out"
 _UNRECORDED: Final = "the cause above; a cause that only the node's own log shows"
 WORDS: Final = {
-    Cause.STOPPED: Words("daemon-stopped", "it was shut down cleanly", "Run on {culprits}: systemctl start corosync"),
+    Cause.STOPPED: Words("daemon-stopped", "it was shut down cleanly", "{remedy}"),
     Cause.KILLED: Words(
         "daemon-killed",
         "{culprits} killed its daemon ({detail})",
-        "Fix the reason, then run on {nodes}: systemctl start corosync",
+        "Fix the reason, then {remedy}",
     ),
     Cause.DAEMON_FAILED: Words(
         "daemon-crashed", "its daemon crashed or was killed", _LOG, "the daemon crashed or was killed; its host was reset"
     ),
-    Cause.ENDED: Words("daemon-down", "its daemon is not running", f"See the log for the reason, then {_START}"),
+    Cause.ENDED: Words("daemon-down", "its daemon is not running", "See the log for the reason, then {remedy}"),
     Cause.START_FAILED: Words(
-        "daemon-failed", "its daemon exited with an error (status {detail})", f"Fix the error, then {_START}"
+        "daemon-failed", "its daemon exited with an error (status {detail})", "Fix the error, then {remedy}"
     ),
     Cause.CONFIG_VERSION: Words(
         "config-version", "its daemon exited because its config_version is older than the cluster's", _SYNC
@@ -69,13 +74,16 @@ WORDS: Final = {
         "it is starting or stopping; /dev/shm is full; it has run out of file descriptors; an engine is disabled",
     ),
     Cause.HOST_FAILED: Words(
-        "host-failed", "its host failed or was restarted", "Check the power, fencing history and kernel log of {culprits}."
+        "host-failed",
+        "its host failed or was restarted",
+        "Check the fencing history, the power and the kernel log of {culprits}.",
+        "the host lost power or crashed; it was stalled or cut off, and fenced before it could record that; it was reset by hand",
     ),
     Cause.NOT_SCHEDULED: Words(
         "node-paused", "{culprits} was not scheduled for {detail}", "Look for a snapshot, a migration or overload on {culprits}."
     ),
     Cause.CUT_OFF: Words("network-failed", "{detail}", _CABLES),
-    Cause.NETWORK: Words("network-failed", "the network between {culprits} and the others failed", _CABLES, _DARK),
+    Cause.NETWORK: Words("network-failed", "the network between {culprits} and the others failed", _CABLES, _PARTED),
     Cause.BROKEN_PAIR: Words(
         "broken-pair",
         "{culprits} cannot reach each other, although other nodes reach both",
@@ -91,7 +99,7 @@ WORDS: Final = {
     Cause.NODE_LIST: Words(
         "nodelist-mismatch",
         "the node list of {culprits} differs from that of the other nodes",
-        f"{_SYNC} If it was removed from the cluster, stop its daemon instead.",
+        f"If it was removed from the cluster, stop its daemon. {_SYNC}",
         "its node list is outdated; this node's list is outdated",
     ),
     Cause.SETTINGS: Words("settings-mismatch", "the daemons are running, but {culprits} has a different {detail}", _SYNC),
@@ -105,7 +113,13 @@ WORDS: Final = {
         "node-unresponsive",
         "its host answers ping, but its daemon does not",
         f"Check that the daemon is running there, and that the firewalls allow {_PORTS}.",
-        f"the daemon is down or hung; a firewall blocks the ring; {_INCOMPATIBLE}",
+        f"the daemon is down, hung or only just starting; a firewall blocks the ring; {_INCOMPATIBLE}",
+    ),
+    Cause.JOINING: Words(
+        "node-joining",
+        "{detail}",
+        "Wait {join_time}, and check again. If nothing has changed: corosyncctl explain --ssh",
+        "it is joining; a firewall or packet loss affects one direction; it cannot reach another member; the node lists differ",
     ),
     Cause.NOT_JOINING: Words(
         "not-joining",
@@ -131,6 +145,15 @@ WORDS: Final = {
         f"its daemon is not running; {_DARK}; {_INCOMPATIBLE}",
     ),
 }
+_SEQUELS: Final = {
+    Cause.HOST_FAILED: "Its host was then reset, as fencing or a watchdog would do.",
+    Cause.STOPPED: "Its daemon was then shut down.",
+    Cause.KILLED: "Its daemon was then killed by another node.",
+}
+_OTHER_SEQUEL: Final = "Its daemon then failed, or its host was reset."
+_SHARED: Final = "Check first what all nodes share: the switch, the VLAN, or a firewall rule that every host has received."
+_NO_FAILURES: Final = (Cause.STOPPED, Cause.ENDED, Cause.UNKNOWN, Cause.UNRESPONSIVE, Cause.JOINING)
+_NEED_SYNC: Final = (Cause.CONFIG_VERSION, Cause.NODE_LIST, Cause.SETTINGS)
 _DEPARTURES: Final = (*EXITS, Cause.HOST_FAILED, Cause.NOT_SCHEDULED, Cause.NETWORK, Cause.SILENCE, Cause.BROKEN_PAIR)
 """The causes that are events, as opposed to lasting states."""
 _OWN_SIDE: Final = (Cause.SILENCE, Cause.NETWORK, Cause.FIREWALL, Cause.UNRESPONSIVE, Cause.UNKNOWN)
@@ -148,33 +171,110 @@ def findings_of(case: Case, explanations: Iterable[Explanation]) -> list[Finding
     groups: dict[tuple[object, ...], list[Explanation]] = defaultdict(list)
     for each in explanations:
         at = each.at if each.cause in _DEPARTURES else None
-        groups[each.cause, each.confidence, each.culprits, each.detail, at, case.daemon(each.node)].append(each)
+        daemon = case.daemon(each.node) if each.node in case.absent else None
+        sequel = each.then and each.then.cause
+        groups[each.cause, each.confidence, each.culprits, each.detail, at, sequel, daemon].append(each)
     return [_finding(case, group) for group in groups.values()]
 
 
 def _finding(case: Case, group: Sequence[Explanation]) -> Finding:
     found, nodes = group[0], tuple(each.node for each in group)
-    words, names = WORDS[found.cause], listed(map(case.name, nodes))
-    culprits = listed(map(case.name, found.culprits or nodes))
-    because, step = (text.format(nodes=names, culprits=culprits, detail=found.detail) for text in (words.because, words.next))
-    if len(group) > 1 and re.search(r"\bits?\b", because):
-        because = f"in each case, {because}"
-    summary = f"{_subject(case, found, names, len(group) > 1)}: {because}."
-    if 1 < len(group) == len(case.names) - 1 and found.cause in _OWN_SIDE:
-        here = case.name(case.here)
-        step = f"Check the network and firewall of {here} itself first, since all other nodes are affected."
-        if found.cause in (Cause.SILENCE, Cause.NETWORK) and found.at:
-            back = f", and was back at {moment(found.back)}" if found.back else ""
-            summary = f"{here} lost its network connection to all other nodes ({names}) at {moment(found.at)}{back}."
     severity = _severity(case, found)
     candidates = _candidates(case, found, absent=severity > Severity.PASS)
-    if severity is Severity.PASS and found.cause in (Cause.STOPPED, Cause.KILLED):
+    remedy = _remedy(case, found, nodes) if severity > Severity.PASS else None
+    step = _next_step(case, found, nodes, remedy)
+    if severity is Severity.PASS and "{remedy}" in WORDS[found.cause].next:
         step = ""  # The daemon has already been restarted.
-    elif candidates == _RESTARTED:
+    elif candidates == _RESTARTED and found.cause not in _NEED_SYNC:
         step = f"If the daemon is still down, {step[0].lower()}{step[1:]}"
-    evidence = tuple(dict.fromkeys(line for each in group for line in each.evidence))
-    finding = Finding(words.id, severity, summary, step, nodes, evidence=evidence, observer=case.here)
-    return finding.uncertain(_command(case, found), *filter(None, candidates.split("; ")))
+    evidence = tuple(sorted(dict.fromkeys(line for each in group for line in each.evidence), key=lambda line: line[1].time))
+    finding = Finding(WORDS[found.cause].id, severity, _summary(case, group), step, nodes, evidence=evidence, observer=case.here)
+    return finding._replace(remedy=remedy).uncertain(_command(case, found), *filter(None, candidates.split("; ")))
+
+
+def _filled(text: str, case: Case, found: Explanation, nodes: Sequence[int], remedy: str = "") -> str:
+    token = case.snapshot.token_timeout_seconds if case.snapshot else 0
+    culprits = listed(map(case.name, found.culprits or nodes))
+    return text.format(culprits=culprits, detail=found.detail, remedy=remedy, join_time=f"{2 * token:.0f} s")
+
+
+def _lost_all_others(case: Case, found: Explanation, nodes: Sequence[int]) -> bool:
+    return 1 < len(nodes) == len(case.names) - 1 and case.here not in nodes and found.cause in _OWN_SIDE
+
+
+def _summary(case: Case, group: Sequence[Explanation]) -> str:
+    found, nodes = group[0], [each.node for each in group]
+    names, several = listed(map(case.name, nodes)), len(group) > 1
+    at = f" at {moment(found.at)}" if found.at else ""
+    back = max(filter(None, (each.back for each in group)), default=None) if all(each.back for each in group) else None
+    if found.partitions and found.cause is Cause.NETWORK:
+        parts = listed((f"[{', '.join(map(case.name, sorted(each)))}]" for each in found.partitions), 8)
+        healed = f", and was whole again at {moment(back)}" if back else ""
+        summary = f"The cluster split into {parts}{at}{healed}: the network between them failed."
+    elif _lost_all_others(case, found, nodes) and found.cause in (Cause.SILENCE, Cause.NETWORK) and at:
+        healed = f", and was back at {moment(back)}" if back else ""
+        summary = f"{case.name(case.here)} lost contact with all other nodes ({names}){at}{healed}."
+    else:
+        because = _filled(WORDS[found.cause].because, case, found, nodes)
+        because = f"in each case, {because}" if several and re.search(r"\bits?\b", because) else because
+        summary = f"{_subject(case, replace(found, back=back), names, several)}: {because}."
+    return " ".join(filter(None, (summary, _quorum_loss(group), _sequel(found))))
+
+
+def _quorum_loss(group: Sequence[Explanation]) -> str:
+    """Return a sentence on the loss of quorum before a reset, since watchdogs and fencing react to it."""
+    losses = [event for each in group for node, event in each.evidence if node == each.node and event.kind == "no quorum"]
+    if not losses or group[0].last.cause is not Cause.HOST_FAILED:
+        return ""
+    return f"Quorum was lost there at {moment(losses[0].time)}{'' if group[0].then else ', which can trigger a reset'}."
+
+
+def _sequel(found: Explanation) -> str:
+    return _SEQUELS.get(found.then.cause, _OTHER_SEQUEL) if found.then else ""
+
+
+def _next_step(case: Case, found: Explanation, nodes: Sequence[int], remedy: Remedy | None) -> str:
+    text = WORDS[found.cause].next
+    if len(found.partitions) > 2:
+        text = _SHARED
+    elif found.partitions and found.cause is Cause.NETWORK:
+        text = "Check the cables, switches and firewalls between the two sides."
+    elif _lost_all_others(case, found, nodes):
+        text = f"Check the network and firewall of {case.name(case.here)} itself first, then what all nodes share."
+        text = text.replace("{", "{{").replace("}", "}}")
+    if remedy and "{remedy}" not in text:
+        text += "\nThen {remedy}"
+    if remedy:
+        commands = remedy.in_words(case.name)
+    elif found.cause in _NEED_SYNC:
+        commands = "run corosyncctl config sync on a node with the correct file, then restart its daemon."
+    else:
+        commands = "correct the configuration, which would prevent a start: corosyncctl config check"
+    step = _filled(text, case, found, nodes, commands)
+    return step[0].upper() + step[1:]
+
+
+def _remedy(case: Case, found: Explanation, nodes: tuple[int, ...]) -> Remedy | None:
+    """Return the commands that end an absence, unless something is known to stand in their way."""
+    if found.cause in _NEED_SYNC:
+        return _sync(case, found.culprits or nodes)
+    is_down = found.last.cause in EXITS or case.daemon(found.node) is Daemon.STOPPED
+    if not is_down or any(case.files[node].errors for node in nodes if node in case.files):
+        return None
+    if found.last.cause is Cause.START_FAILED:
+        return start("corosync", nodes, Promise.RUNNING, "the error has been fixed")
+    return start("corosync", nodes, Promise.RUNNING, "" if case.daemon(found.node) is Daemon.STOPPED else "the daemon is down")
+
+
+def _sync(case: Case, odd: tuple[int, ...]) -> Remedy | None:
+    """Return the commands that give these nodes the file of a quorate node, if one is known to have its file in force."""
+    unreached = [node for node in case.names if case.asked and case.daemon(node) is Daemon.UNKNOWN and node not in odd]
+    command = "corosyncctl config sync" + "".join(f" --skip {quote(case.name(node))}" for node in unreached)
+    for node, seen in sorted(case.vantages.items()):
+        if node not in odd and seen.view.quorate and not case.files.get(node, Files()).differ:
+            steps = (Step((node,), command), Step(odd, "systemctl restart corosync"))
+            return Remedy(steps, Promise.MEMBER, odd, f"the file of {case.name(node)} is the correct one")
+    return None
 
 
 def _severity(case: Case, found: Explanation) -> Severity:
@@ -183,12 +283,14 @@ def _severity(case: Case, found: Explanation) -> Severity:
         return Severity.PASS
     if found.node == case.here:
         return Severity.CRITICAL
-    return Severity.WARN if found.cause in (Cause.STOPPED, Cause.ENDED, Cause.UNKNOWN, Cause.UNRESPONSIVE) else Severity.FAIL
+    return Severity.WARN if found.cause in _NO_FAILURES else Severity.FAIL
 
 
 def _subject(case: Case, found: Explanation, names: str, several: bool) -> str:
     if found.cause in (Cause.HUNG, Cause.REFUSING, Cause.WAITING):
         return f"{names} {'are' if several else 'is'} not {'ready' if found.cause is Cause.WAITING else 'responding'}"
+    if found.cause is Cause.JOINING:
+        return f"{names} {'are not members' if several else 'is not a member'} yet"
     if found.at is None or (found.cause not in _DEPARTURES and _severity(case, found) > Severity.PASS):
         return f"{names} {'are not members' if several else 'is not a member'}"
     left = f"between {moment(found.since)} and {moment(found.at)}" if found.since else f"at {moment(found.at)}"
@@ -208,7 +310,9 @@ def _candidates(case: Case, found: Explanation, *, absent: bool) -> str:
 
 def _command(case: Case, found: Explanation) -> str:
     name = case.name(found.node)
-    if found.node == case.here:
+    if found.last.cause is Cause.HOST_FAILED and (case.asked or found.node == case.here) and not found.then:
+        return f"the fencing history (stonith_admin --history '*'), and on {name}: journalctl -b -1 -e"
+    if found.node == case.here and case.snapshot is None and found.cause in (*EXITS, Cause.HUNG, Cause.REFUSING):
         return "journalctl -u corosync"
     if not case.asked:
         return "corosyncctl explain --ssh"

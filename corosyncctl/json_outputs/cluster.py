@@ -31,6 +31,12 @@ class LinkEntry(TypedDict):
     """How often knet has found the link down, including once at the start."""
     packets_received: int | None
     """The number of packets received; given only while the link is down. If it rises, the link has failed in one direction."""
+    handshake: Literal["silent", "heard", "unanswered", "answered", "new", "established"] | None
+    """The [state of the link](statistics.md#the-daemon) if it is down or the node is not a member; null if unknown."""
+    pings_sent: int | None
+    """The heartbeats sent; given only for a link of Corosync that is down."""
+    pongs_received: int | None
+    """The replies to them."""
 
 
 class Quarantine(TypedDict):
@@ -92,6 +98,10 @@ class Votes(TypedDict):
     """The votes that the device currently contributes to `total`."""
     features: list[str]
     """The options in force that change the count, such as `two_node`."""
+    configured_device_votes: int
+    """The votes of the configured device, which count towards `expected` even while it does not vote."""
+    tracked: int
+    """The expected votes that `expected_votes_tracking` keeps as a minimum; 0 without it."""
 
 
 class Ring(TypedDict):
@@ -155,6 +165,8 @@ class Snapshot(Versioned):
     """The server of the quorum device; null without a device."""
     version: str | None
     """The version of the running corosyncd; null for Corosync, and before 1.0.0rc4."""
+    config_file: str
+    """The file that the daemon was told to read; empty if it uses the default, or does not report it."""
     problems: list[str]
     """Short descriptions of the symptoms. The findings give the causes."""
 

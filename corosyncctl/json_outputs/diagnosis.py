@@ -27,6 +27,28 @@ class Evidence(TypedDict):
     """The message."""
 
 
+class Step(TypedDict):
+    """A command of a remedy."""
+
+    nodes: list[int]
+    """The ids of the nodes on each of which to run it, as root."""
+    command: str
+    """The shell command."""
+
+
+class Remedy(TypedDict):
+    """Commands with a known result."""
+
+    steps: list[Step]
+    """The commands, in order."""
+    result: Literal["running", "member", "quorate", "device registered", "expected votes"]
+    """What then holds, unless another fault prevents it."""
+    nodes: list[int]
+    """The ids of the nodes on which it holds."""
+    condition: str
+    """What must be confirmed first; empty if nothing. Ignoring it can cause split brain."""
+
+
 class Finding(TypedDict):
     """One diagnosed problem."""
 
@@ -52,6 +74,8 @@ class Finding(TypedDict):
     """The possible causes; empty if the cause is certain."""
     command: str
     """The command that tells the candidates apart."""
+    remedy: Remedy | None
+    """The commands of `next_step`; null unless their result is known."""
 
 
 class Fault(TypedDict):
@@ -166,6 +190,10 @@ class Event(TypedDict):
     """The event name; null for an unrecognised message."""
     host: NotRequired[str]
     """The host name; present only if events of several hosts are listed."""
+    up: NotRequired[float]
+    """Seconds since the host's boot, if the log has them."""
+    pid: NotRequired[int]
+    """The process that wrote the message, if the log has it."""
 
 
 class Explanation(TypedDict):
@@ -183,6 +211,8 @@ class Explanation(TypedDict):
     """When the node left, in ISO 8601 format."""
     back: str | None
     """When the node rejoined; null if it has not."""
+    then: str | None
+    """How the daemon's run ended afterwards, such as `host failed` if the node was then fenced."""
     culprits: list[int]
     """The ids of the nodes at fault, if the cause identifies any."""
     detail: str

@@ -31,7 +31,7 @@ _UNSUPPORTED: Final = {
 }
 _EXPORTED: Final = frozenset(
     {b"__REALTIME_TIMESTAMP", b"_SOURCE_REALTIME_TIMESTAMP"}
-    | {b"_BOOT_ID", b"_HOSTNAME", b"_COMM", b"SYSLOG_IDENTIFIER", b"PRIORITY", b"MESSAGE"}
+    | {b"_BOOT_ID", b"_HOSTNAME", b"_COMM", b"_PID", b"SYSLOG_IDENTIFIER", b"PRIORITY", b"MESSAGE"}
 )
 
 Lines = Iterator[tuple[int, str]]

@@ -22,12 +22,14 @@ _LEVEL: Final = "|".join(_LEVELS)
 _PROGRAM: Final = r"corosyncd?"
 _HOST: Final = r"(?P<host>\w[\w.:%-]{0,254})"
 _PRIORITY: Final = re.compile(r"<(\d{1,3})>(1 )?")
-_RFC_5424: Final = re.compile(rf'(?:-|{_HOST}) {_PROGRAM} \S++ \S++ (?:-|(?:\[(?:[^]"]|"(?:[^"\\]|\\.)*+")*+\])++) \ufeff?')
+_RFC_5424: Final = re.compile(
+    rf'(?:-|{_HOST}) {_PROGRAM} (?:(?P<pid>\d{{1,10}})|\S++) \S++ (?:-|(?:\[(?:[^]"]|"(?:[^"\\]|\\.)*+")*+\])++) \ufeff?'
+)
 _SYSLOG: Final = re.compile(
     rf"(?:{_HOST} +)??(?:(?:{'|'.join(FACILITIES)})\.(?P<level>{_LEVEL}) +)?"  # BusyBox adds the priority.
-    rf"(?:\S{{1,255}}/)?{_PROGRAM}(?:\.service)?(?:\[\d+\])?:"
+    rf"(?:\S{{1,255}}/)?{_PROGRAM}(?:\.service)?(?:\[(?P<pid>\d{{1,10}})\])?:"
 )
-_LOG_FILE: Final = re.compile(rf"\[\d+\] {_HOST} corosync(?= |{_LEVEL})")
+_LOG_FILE: Final = re.compile(rf"\[(?P<pid>\d{{1,10}})\] {_HOST} corosync(?= |{_LEVEL})")
 _MESSAGE: Final = re.compile(
     rf"\s*+(?P<level>{_LEVEL})?\s*+\[(?P<subsystem>\w{{1,32}}) *+\] "
     r"(?P<origin>[\w./-]{1,255}\.(?:c|py):(?:[\w<>]{1,64}:)?\d+ )?"
@@ -83,7 +85,7 @@ class Parser:
         moment, rest = split_time(line, self._booted)
         if head := envelope.match(rest):
             level = level or _LEVELS.get(head.groupdict().get("level") or "", "")
-            return _relayed(rest[head.end() :], moment, head["host"] or "", level, self._boot)
+            return _by(head["pid"], _relayed(rest[head.end() :], moment, head["host"] or "", level, self._boot))
         if found := _written(rest, moment, ""):
             return found
         # A container runtime puts its own timestamp before the daemon's.
@@ -91,6 +93,13 @@ class Parser:
         if isinstance(moment, datetime) and isinstance(inner, datetime):
             return _written(rest, moment, "") or Reason.MALFORMED
         return _json(rest) if rest.startswith("{") else Reason.MALFORMED
+
+
+def _by(pid: str | None, line: Line | Reason) -> Line | Reason:
+    """Attribute a line to the process that the envelope names."""
+    if isinstance(line, Reason) or not re.fullmatch(r"[0-9]{1,10}", pid or ""):
+        return line
+    return line._replace(entry=line.entry._replace(pid=int(pid or 0)))
 
 
 def _written(text: str, moment: datetime | Reason, boot: str) -> Line | Reason | None:
@@ -102,6 +111,7 @@ def _written(text: str, moment: datetime | Reason, boot: str) -> Line | Reason |
     if isinstance(moment, Reason):
         return moment
     entry = Entry(moment, message["subsystem"], _LEVELS.get(message["level"], ""), text[message.end() :], boot)
+    entry = entry._replace(pid=int(head["pid"])) if head else entry
     return Line(entry, head["host"] if head else "", ambiguous=not message["origin"])
 
 
@@ -144,10 +154,10 @@ def _journal(text: str) -> Line | Reason:
         microseconds = int(_field(fields, "_SOURCE_REALTIME_TIMESTAMP") or fields["__REALTIME_TIMESTAMP"])
         moment = datetime.fromtimestamp(microseconds / 1e6, UTC)
         level = WORDS[int(priority) % 8] if (priority := _field(fields, "PRIORITY")) else ""
-        message, host, boot = (_field(fields, name) for name in ("MESSAGE", "_HOSTNAME", "_BOOT_ID"))
+        message, host, boot, pid = (_field(fields, name) for name in ("MESSAGE", "_HOSTNAME", "_BOOT_ID", "_PID"))
     except (ValueError, KeyError, TypeError, OverflowError, OSError, RecursionError):
         return Reason.MALFORMED
-    return _relayed(message, moment, host[:255], level, _boot_id(boot)) if message else Reason.MALFORMED
+    return _by(pid, _relayed(message, moment, host[:255], level, _boot_id(boot))) if message else Reason.MALFORMED
 
 
 def _field(fields: dict[str, Any], name: str) -> str:

@@ -43,7 +43,7 @@ journal() {{
 {{
     file=${{1-$(configured)}}
     log=$(with_predecessor "$file" | ending .)
-    [ -n "$log" ] || log=$({{ journal --output-fields=MESSAGE,PRIORITY,_SOURCE_REALTIME_TIMESTAMP || journal; }} | ending .)
+    [ -n "$log" ] || log=$({{ journal --output-fields=MESSAGE,PRIORITY,_PID,_SOURCE_REALTIME_TIMESTAMP || journal; }} | ending .)
     for syslog in /var/log/syslog /var/log/messages; do
         [ -n "$log" ] || log=$(with_predecessor $syslog | ending ' corosync\[')
     done

@@ -113,7 +113,7 @@ def _values(reading: Reading, files: Files | None, stalls: int | None) -> Iterat
         "pauses_total": counter("totem.pauses"),
         "last_long_pause_timestamp_seconds": seconds("schedmiss.0.timestamp") or 0,
         "config_version": next(node.config_version for node in snapshot.nodes if node.id == snapshot.node),
-        "config_in_force": not (files.errors or files.pending or files.needs_restart) if files else None,
+        "config_in_force": not (files.errors or files.pending or files.needs_restart or files.refused) if files else None,
         "key_in_force": files.key_in_force if files else None,
         "reload_refused": reading.reload_refused if snapshot.corosyncd or reading.reload_refused else None,
     }

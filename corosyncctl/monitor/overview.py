@@ -25,7 +25,7 @@ def case_of(reading: Reading, state_directory: str, files: Files | None) -> Case
 
 
 def _case(sampler: Sampler, reading: Reading) -> Case:
-    return replace(case_of(reading, sampler.state_directory, sampler.files), heard=sampler.heard)
+    return case_of(reading, sampler.state_directory, sampler.files)
 
 
 def findings(sampler: Sampler, reading: Reading) -> list[Finding]:

@@ -14,9 +14,8 @@ from contextlib import closing, suppress
 from typing import Final, NamedTuple
 
 from coroipc.errors import AccessDenied, CorosyncError, LibraryError, TryAgain
-from corosyncctl.cluster.snapshot import heard_between
-from corosyncctl.diagnose.causes import members_changed
-from corosyncctl.diagnose.events import recent
+from corosyncctl.cluster.handshakes import with_handshakes
+from corosyncctl.diagnose.events import members_changed, recent
 from corosyncctl.diagnose.observations import Files
 from corosyncctl.monitor.readings import DaemonMonitor, Reading, compare_files
 from corosyncctl.tool import printable
@@ -68,7 +67,6 @@ class Sampler:
         self.state_directory = ""
         self.files: Files | None = None
         self.stalls = 0
-        self.heard: set[tuple[int, int]] = set()
         self.memberships: deque[Membership] = deque(maxlen=MEMBERSHIPS_KEPT)
         self.history: deque[Reading] = deque(maxlen=LATENCIES_KEPT)
 
@@ -150,13 +148,13 @@ class Sampler:
         with self._updated:
             if self.last is not None and self.error:
                 self._remember(self.last.time, None)
-            interval = snapshot.token_timeout_seconds / 3
-            earlier = next((each for each in reversed(self.history) if reading.time - each.time > interval), None)
-            self.heard = heard_between(earlier.snapshot, snapshot) if earlier else set()
+            span = max(snapshot.token_timeout_seconds, 3 * BACKGROUND_SECONDS) + BACKGROUND_SECONDS
+            watched = [*(each for each in self.history if 0 <= reading.time - each.time <= span), reading]
+            derived = with_handshakes([each.snapshot for each in watched], reading.time - watched[0].time)
             if not self.history or not 0 <= reading.time - self.history[-1].time < BACKGROUND_SECONDS - 1:
                 self.history.append(reading)
             self._remember(reading.time, frozenset(node.id for node in snapshot.nodes if node.member), snapshot.quorate)
-            self.last, self._error, self._asked_at, self._read_at = reading, "", None, time.monotonic()
+            self.last, self._error, self._asked_at, self._read_at = reading._replace(snapshot=derived), "", None, time.monotonic()
             self._wanted.clear()
             self._updated.notify_all()
 
@@ -192,9 +190,7 @@ class Sampler:
         compared: object = None
         while True:
             time.sleep(_RECONNECT_SECONDS)
-            period = (
-                RECHECK_SECONDS if self.files and (any(self.files[:3]) or self.files.key_in_force is False) else COMPARE_SECONDS
-            )
+            period = RECHECK_SECONDS if self.files and self.files.differ else COMPARE_SECONDS
             state = (self._reloads, [_modified(path) for path in paths], time.monotonic() // period)
             if self.last is not None and not self.error and state != compared:
                 try:

@@ -15,8 +15,8 @@ import pytest
 import yaml
 
 from corosyncctl.diagnose.case import why
-from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.events import recorded
+from corosyncctl.diagnose.explanation import Cause
 from corosyncctl.diagnose.observations import Case
 from corosyncctl.diagnose.observe import without_daemon
 from corosynclab import Lab, Node, wait_until

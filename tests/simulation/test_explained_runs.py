@@ -7,7 +7,9 @@ from typing import Final
 
 import pytest
 
-from corosyncctl.diagnose.causes import Cause, Confidence, why_left
+from corosyncctl.diagnose.causes import departure, last_to_leave, why_left
+from corosyncctl.diagnose.explanation import Cause, Confidence
+from corosyncctl.diagnose.records import prepared
 from corosyncsim.plan import faults
 from tests.simulation.explained_runs import KILL, OTHER_KEY, run
 from tests.support.series import series
@@ -38,6 +40,13 @@ def test_the_cause_is_named_and_never_wrong_where_it_is_called_certain(kind: str
         found = why_left(left.records, left.witness, left.node)
         assert (seed, found.cause) == (seed, cause)
         assert set(found.culprits) <= set(left.struck)
+        answers = set()
+        for here in left.records:
+            history = prepared(left.records, here)
+            own = [departure(history, node) for node in last_to_leave(history, left.records)]
+            answers.add(tuple((each.node, each.cause, each.confidence, each.culprits, each.partitions) for each in own))
+        assert (seed, len(answers)) == (seed, 1)
+        assert (seed, departure(prepared(left.records, left.node), left.node).cause) == (seed, cause)
         for count in range(1, len(left.records) + 1):
             for some in combinations(left.records, count):
                 for here in some:

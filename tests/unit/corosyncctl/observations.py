@@ -56,7 +56,17 @@ def pings(*answering, silent=()):
     return Network(tuple(peers))
 
 
-def case(snapshot, *lines, records=None, **more):
+def with_handshake(snapshot, state, *links):
+    """``links`` are pairs of node and link number."""
+    for id, number in links:
+        own = snapshot.find(str(id)).links
+        snapshot = changed(snapshot, id, links=tuple(it._replace(handshake=state) if it.number == number else it for it in own))
+    return snapshot
+
+
+def case(snapshot, *lines, records=None, heard=(), **more):
+    """``heard`` are the links on which the peer's pings arrive, but this node's are not answered."""
+    snapshot = with_handshake(snapshot, "unanswered", *heard)
     names = {node.id: node.name for node in snapshot.nodes} if snapshot else NAMES
     records = ({1: record(*lines)} if lines else {}) | (records or {})
     return Case(1, names, snapshot, records, now=NOW, boot="boot", **more)

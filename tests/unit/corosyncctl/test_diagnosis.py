@@ -14,8 +14,8 @@ from corosyncctl.cluster.quarantine import Quarantine
 from corosyncctl.cluster.snapshot import Hung, ObservedLink, Snapshot, Votes
 from corosyncctl.commands import quorum, serve
 from corosyncctl.diagnose import doctor, observe
-from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.diagnosis import diagnose
+from corosyncctl.diagnose.explanation import Cause
 from corosyncctl.diagnose.facts import Facts
 from corosyncctl.diagnose.findings import IDS, Severity, exit_status
 from corosyncctl.diagnose.observations import Files, Network
@@ -39,6 +39,7 @@ from tests.unit.corosyncctl.observations import (
     pings,
     record,
     view,
+    with_handshake,
 )
 
 TWO, ALONE = view(members=(1, 2)), view(members=(1,))
@@ -195,6 +196,12 @@ INCIDENTS = {
     ),
     "restart with an old node list": (running(THIRD._replace(nodes=THIRD.nodes[::2])), "nodelist-mismatch"),
     "links up, but no member": (case(view(members=(1, 2), up=(1, 2, 3)), *SILENCE), "not-joining"),
+    "a node is joining": (case(with_handshake(TWO, "answered", (3, 0)), *STOP, network=pings(3)), "node-joining"),
+    "a node has begun to ping": (case(with_handshake(TWO, "heard", (3, 0)), network=pings(3)), "node-joining"),
+    "links have just come up": (case(with_handshake(view(members=(1, 2), up=(1, 2, 3)), "new", (3, 0))), "node-joining"),
+    "a node is joining, over ssh": (running(with_handshake(THIRD, "answered", (1, 0))), "node-joining"),
+    "a second link is coming up": (case(with_handshake(SECOND_LINK_DOWN[1], "answered", (3, 1)), network=pings(3)), "link-down"),
+    "a file that needs a restart": (case(view(), files={1: Files(refused=["another transport"])}), "config-not-in-force"),
     "one pair blocked": (
         case(view(members=(1, 2), up=(1, 2, 3)), *SILENCE, (89, "Nodes 2 and 3 cannot reach each other")),
         "broken-pair",
@@ -232,6 +239,11 @@ HEALTHY = {
     "one node": case(view(1, (1,))),
     "weights": case(view(weights=(3, 0, 1))),
     "device": case(with_device("voting")),
+    "links time out during a peer's pauses": case(
+        view(),
+        *[(age, "link_down", {"node": 3, "link": 0, "reason": ""}) for age in (200, 100)],
+        records={3: record(*[(age, "Process pause detected for 2500 ms") for age in (199, 99)])},
+    ),
     "rolling restarts": case(view(), *repeated(START, ALL, LEFT, BACK, EXIT)[:-1]),
     "expelled three times": case(
         view(), *[line for age in (300, 200, 100) for line in ((age, EXPELLED), (age, LEFT), (age, UNANNOUNCED), (age, BACK))]

@@ -27,7 +27,8 @@ from tests.unit.corosyncctl.observations import case
 DAY = 86400.0
 NOW = 1_000_000_000.0
 NODES = tuple(
-    ObservedNode(number, f"node{number}", True, 1, (ObservedLink(0, f"192.0.2.{number}", True),)) for number in (1, 2, 3)
+    ObservedNode(number, f"node{number}", True, 1, (ObservedLink(0, f"192.0.2.{number}", True, mtu=1397),))
+    for number in (1, 2, 3)
 )
 SNAPSHOT = Snapshot("example", 1, True, 1, 4, Votes(3, 2, 3, None, 0, ()), NODES, 3.65, 100_000, 12, version="1.0.0")
 ALONE = SNAPSHOT._replace(quorate=False, votes=Votes(1, 2, 3, None, 0, ()), nodes=(NODES[0], NODES[1]._replace(member=False)))
@@ -41,6 +42,7 @@ SOUND = Facts(
     written={"totem.token": 3000, "system.sched_rr": "yes"},
     statistics={
         "stats.totem.pauses": 0,
+        "stats.daemon.realtime": "always",
         "stats.schedmiss.0.timestamp": int(NOW - 2 * DAY) * 1000,
         "stats.schedmiss.0.delay": 4000.0,
     },
@@ -49,6 +51,7 @@ SOUND = Facts(
     process=PROCESS,
     now=NOW,
 )
+COROSYNC = replace(SOUND, snapshot=SNAPSHOT._replace(corosyncd=False), statistics={})
 NO_QUORUM = Finding("no-quorum", Severity.CRITICAL, "There is no quorum.", "Start node2.")
 UDPU = replace(SOUND, transport="udpu", encrypted=False)
 SLOW = (Peer("node2", "192.0.2.2", 0.0002), Peer("node3", "192.0.2.3", 0.012))
@@ -70,9 +73,14 @@ SICK = [
     ("restart", replace(RESTARTS, relying_on_fencing=("sbd",)), Severity.FAIL, "Restart=always in /etc/a.conf"),
     ("configuration", replace(SOUND, warnings=("a.yaml:4: totem.tokn: unknown",)), Severity.WARN, "unknown"),
     ("timeouts", replace(SOUND, token=23.0, consensus=27.6, fencing_watchdog=True), Severity.FAIL, "for 50.6 s; the HA watchdog"),
-    ("timeouts", replace(SOUND, token=23.0, consensus=27.6), Severity.WARN, "stalls the cluster for 50.6 s"),
-    ("token", replace(SOUND, token=0.5), Severity.WARN, "the token timeout is 500 ms"),
-    ("consensus", replace(SOUND, consensus=3.65), Severity.WARN, "1.0 times the token timeout"),
+    (
+        "timeouts",
+        replace(SOUND, token=23.0, consensus=27.6, written={}, running={}),
+        Severity.WARN,
+        "stalls the cluster for 50.6 s",
+    ),
+    ("token", replace(SOUND, token=0.5), Severity.PASS, "500 ms, so a pause that long"),
+    ("consensus", replace(SOUND, consensus=3.65), Severity.PASS, "1.0 times the token timeout, which can"),
     ("network", replace(SOUND, peers=SLOW, node_count=4), Severity.FAIL, "round trip 12.00 ms at most (node3)"),
     ("network", replace(SOUND, peers=SLOW), Severity.WARN, "round trip 12.00 ms at most (node3)"),
     ("network", replace(SOUND, peers=None), Severity.SKIP, "ping is not installed"),
@@ -107,18 +115,17 @@ SICK = [
     ("memory", replace(SOUND, shared_memory=63 << 20), Severity.WARN, "63 MiB"),
     ("disk", replace(SOUND, disk=2 << 20), Severity.WARN, "2 MiB are free"),
     ("disk", replace(SOUND, disk=0), Severity.FAIL, "0 MiB are free"),
-    (
-        "priority",
-        replace(SOUND, process=PROCESS._replace(real_time=False)),
-        Severity.WARN,
-        "the daemon was denied real-time priority",
-    ),
-    (
-        "priority",
-        replace(SOUND, process=PROCESS._replace(real_time=False), written={}, statistics={"stats.srp.mcast_tx": 1}),
-        Severity.WARN,
-        "denied",
-    ),
+    ("priority", replace(SOUND, statistics={"stats.daemon.realtime": "denied"}), Severity.WARN, "denied real-time priority"),
+    ("priority", replace(COROSYNC, process=PROCESS._replace(real_time=False)), Severity.WARN, "denied"),
+    ("priority", replace(SOUND, statistics={}, process=PROCESS._replace(real_time=False)), Severity.SKIP, "does not report"),
+    ("locking", replace(SOUND, statistics={"stats.daemon.memory_locked": 0}), Severity.WARN, "could not lock"),
+    ("locking", replace(COROSYNC, process=PROCESS._replace(memory_locked=False)), Severity.WARN, "could not lock"),
+    ("locking", replace(COROSYNC, process=None), Severity.SKIP, "not known"),
+    ("log", replace(SOUND, has_record=False), Severity.SKIP, "no flight record"),
+    ("restart", replace(SOUND, has_service=False), Severity.SKIP, "neither systemd nor OpenRC"),
+    ("bonds", replace(SOUND, bonds=None), Severity.SKIP, "no interface"),
+    ("quarantine", COROSYNC, Severity.SKIP, "Corosync does not know"),
+    ("encryption", replace(SOUND, written={"totem.crypto_hash": "sha256"}), Severity.WARN, "the running ring has none"),
     ("pauses", replace(SOUND, now=NOW - 1.5 * DAY), Severity.WARN, "not scheduled 1 time in 24 h, for 4.0 s at most"),
     ("losses", replace(SOUND, snapshot=SNAPSHOT._replace(frames_resent=1001)), Severity.WARN, "1,001 of 100,000 frames"),
     ("encryption", UDPU, Severity.WARN, "the ring's packets are not encrypted (udpu)"),
@@ -150,7 +157,9 @@ esac
 def test_a_sound_host_passes_and_each_rule_has_a_host_that_does_not(name: str) -> None:
     finding = RULES[name].check(SOUND)
     assert (finding.severity, finding.next_step) == (Severity.PASS, "")
-    assert name in (*CHECKS, "confinement") or any(rule == name and severity >= Severity.WARN for rule, _, severity, _ in SICK)
+    assert name in (*CHECKS, "confinement", "token", "consensus") or any(
+        rule == name and severity >= Severity.WARN for rule, _, severity, _ in SICK
+    )
 
 
 def test_confinement_is_shown_and_never_fails():
@@ -166,7 +175,7 @@ def test_a_rule_finds_what_is_wrong(name: str, sick: Facts, severity: Severity, 
     finding = RULES[name].check(sick)
     assert finding.severity is severity
     assert text in finding.measured
-    assert finding.next_step or severity is Severity.SKIP
+    assert finding.next_step or severity <= Severity.PASS
 
 
 @pytest.mark.parametrize(("found", "status"), [(SOUND, 0), (UDPU, 1), (replace(SOUND, snapshot=ALONE, findings=(NO_QUORUM,)), 2)])
@@ -225,7 +234,7 @@ def test_a_rule_gives_its_reasons(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["doctor", "timeouts"]) == 0
     text = capsys.readouterr().out
     assert "a watchdog" in text
-    assert "Limit:   warning from 20 s unless totem.token asks for it, failure from 50 s where Proxmox HA is active" in text
+    assert "Limit:   warning from 20 s with the default timers, failure from 50 s where Proxmox HA is active" in text
 
 
 def test_the_timers_of_0_1_0_get_a_suggestion():
@@ -236,7 +245,7 @@ def test_the_timers_of_0_1_0_get_a_suggestion():
 def test_a_rule_that_could_not_look_is_shown_as_unknown():
     report = doctor.report(doctor.examine(replace(UDPU, peers=None)))
     assert "UNKNOWN  network " in report
-    assert report.endswith("\n1 warning, 22 passed, 2 unknown")
+    assert report.endswith("\n1 warning, 24 passed, 2 unknown")
 
 
 def test_hardened_host_passes_if_the_daemon_conforms():

@@ -10,7 +10,7 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.flight_record import DEFAULT_FOLDER, state_directory
-from corosyncctl.diagnose.events import event, parse, since
+from corosyncctl.diagnose.events import event, parse, read, since
 from corosyncd.config.source import FILE_VARIABLE
 
 TEXTS = {
@@ -101,3 +101,10 @@ def test_the_record_of_a_daemon_that_does_not_run_is_where_its_configuration_say
     monkeypatch.setenv(FILE_VARIABLE, str(file))
     monkeypatch.setenv("COROSYNC_INSTANCE", "none-that-runs")
     assert state_directory() == folder
+
+
+@pytest.mark.parametrize("rings", [(5, 9, 13, 17), (13, 17, 5, 9)], ids=["clock step", "swapped files"])
+def test_events_are_in_the_order_of_writing(tmp_path, rings):
+    line = "2026-03-01T{}:00Z n1 corosync[7]: [TOTEM ] A new membership (1.{:x}) was formed.\n"
+    (tmp_path / "log").write_text("".join(map(line.format, ("12:00", "12:01", "10:00", "10:01"), rings)))
+    assert [each.ring for each in read([tmp_path / "log"])] == ["1.5", "1.9", "1.d", "1.11"]

@@ -9,9 +9,10 @@ import pytest
 
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot
 from corosyncctl.diagnose.case import why
-from corosyncctl.diagnose.causes import Cause, Confidence, Explanation, why_down, why_left
+from corosyncctl.diagnose.causes import why_left
 from corosyncctl.diagnose.events import Event, event, parse
 from corosyncctl.diagnose.explain import answer, in_words, last_to_leave, links_down
+from corosyncctl.diagnose.explanation import Cause, Confidence, Explanation
 from corosyncctl.diagnose.observations import Case
 from corosyncctl.diagnose.wording import WORDS
 
@@ -31,7 +32,7 @@ def text_of(records, *members, here=1, what="", **more):
 
 def test_every_cause_has_words_that_can_be_filled_in() -> None:
     fields = {name for words in WORDS.values() for text in words for _, name, _, _ in Formatter().parse(text) if name}
-    assert fields == {"culprits", "detail", "nodes"}
+    assert fields == {"culprits", "detail", "remedy", "join_time"}
 
 
 def test_a_cause_with_its_confidence_evidence_and_next_step() -> None:
@@ -64,7 +65,7 @@ def test_a_node_that_loses_all_others_at_once_looks_at_itself_first() -> None:
         line(9, "Failed to receive the leave message. failed: 2 3"),
     ]
     text = text_of(records, 1)
-    assert text.startswith("node1 lost its network connection to all other nodes (node2 and node3) at ")
+    assert text.startswith("node1 lost contact with all other nodes (node2 and node3) at ")
     assert "Next: Check the network and firewall of node1 itself first" in text
 
 
@@ -113,7 +114,7 @@ def test_a_node_that_was_back_is_not_missing_for_the_old_reason() -> None:
     """Node 2 lost node 3 and had it back; then node 2 was started again, and has not met it."""
     records = {2: [line(0, ALL), line(9, "A new membership (1.d) was formed. Members left: 3")]}
     records[2] += [line(12, "A new membership (1.11) was formed. Members joined: 3"), line(20, START)]
-    assert why_left(records, 2, 3).cause is Cause.UNKNOWN
+    assert why_left(records, 2, 3).back == records[2][2].time
     assert text_of(records, 1, 2, here=2).startswith("node3 is not a member: nothing has been received from it")
     records[2] += [line(21, UNREADABLE.format(1)), line(22, UNREADABLE.format(3))]
     assert text_of(records, 2, here=2).startswith("node1 and node3 are not members: packets cannot be read, since the key")
@@ -126,16 +127,16 @@ def test_another_key_explains_nothing_once_both_nodes_were_in_one_ring() -> None
 
 def test_a_node_whose_daemon_does_not_run_looks_at_its_own_record() -> None:
     records = {3: [line(0, START), line(1, ALL)]}
-    now = BEGINNING + timedelta(seconds=60)
-    found = why_down(records[3], 3, "one boot", now)
-    assert found is not None
-    assert (found.cause, found.since, found.at) == (Cause.DAEMON_FAILED, records[3][-1].time, now)
-    restarted = why_down(records[3], 3, "another boot", now)
-    assert restarted is not None
-    assert restarted.cause is Cause.HOST_FAILED
+
+    def found(boot):
+        return why(Case(3, NAMES, None, records, now=NOW, boot=boot), 3)
+
+    crash = found("one boot")
+    assert (crash.cause, crash.since, crash.at) == (Cause.DAEMON_FAILED, records[3][-1].time, NOW)
+    assert found("another boot").cause is Cause.HOST_FAILED
     assert text_of(records, here=3, boot="one boot").startswith("node3 left between 2026-03-01 10:00:01 and ")
     records[3].append(line(2, "Corosync Cluster Engine exiting normally"))
-    assert why_down(records[3], 3, "one boot", now) is None
+    assert found("one boot").cause is Cause.STOPPED
 
 
 def test_a_node_whose_packets_name_another_id_has_another_node_list() -> None:

@@ -6,12 +6,12 @@ import tarfile
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.cluster.verdict import quorum_advice
 from corosyncctl.diagnose.case import why
-from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.events import parse
 from corosyncctl.diagnose.explain import links_down
+from corosyncctl.diagnose.explanation import Cause
 from corosyncctl.diagnose.observations import Case, Network
+from corosyncctl.diagnose.vote_advice import quorum_advice
 from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NAMES, SAME, case, ids, pings, record, view
 
 DOWN = "link 0 to node 3 (n3) (192.0.2.3) is down: no response for 1.8 s"
@@ -64,9 +64,9 @@ def test_a_firewall_is_blamed_only_for_a_link_that_stays_down(age, kind):
     ],
 )
 def test_the_way_back_to_quorum(snapshot, text):
-    assert text in quorum_advice(snapshot)
-    assert ("quorum expect" in quorum_advice(snapshot)) == ("answers" not in text)
-    assert "quorum expect" not in quorum_advice(snapshot, None) + quorum_advice(snapshot, snapshot.missing[:1])
+    assert text in quorum_advice(snapshot).text
+    assert ("quorum expect" in quorum_advice(snapshot).text) == ("answers" not in text)
+    assert "quorum expect" not in quorum_advice(snapshot, None).text + quorum_advice(snapshot, snapshot.missing[:1]).text
 
 
 def test_loss_that_ends_in_a_lower_mtu_is_an_mtu_fault():

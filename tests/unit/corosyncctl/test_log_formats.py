@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from corosyncctl.diagnose.causes import Cause, members_changed, why_left
-from corosyncctl.diagnose.events import parse, read
+from corosyncctl.diagnose.causes import why_left
+from corosyncctl.diagnose.events import members_changed, parse, read
+from corosyncctl.diagnose.explanation import Cause
 
 OLD_RECORD = Path(__file__).parents[2] / "data" / "flight_record_without_fields.jsonl"
 """Written by node 1 at commit 2941238: node 3 was killed with SIGKILL, then node 2 was expelled."""

@@ -10,18 +10,18 @@ from coroipc.errors import NotExist, TryAgain
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.quarantine import Quarantine, read
 from corosyncctl.cluster.snapshot import Snapshot, Votes
-from corosyncctl.cluster.verdict import quorum_advice
 from corosyncctl.commands import quarantine as command
 from corosyncctl.commands import views
 from corosyncctl.diagnose import observe, ring
 from corosyncctl.diagnose.case import why
-from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.doctor import examine
 from corosyncctl.diagnose.events import event
+from corosyncctl.diagnose.explanation import Cause
 from corosyncctl.diagnose.facts import Facts
 from corosyncctl.diagnose.findings import Finding, Severity
 from corosyncctl.diagnose.observations import Case
+from corosyncctl.diagnose.vote_advice import quorum_advice
 from corosyncctl.monitor import metrics, overview
 from corosyncctl.monitor.readings import Reading
 from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NAMES, changed, record, view
@@ -161,8 +161,8 @@ def test_explain_recalls_a_quarantine_during_the_last_absence(ctl, age, blamed):
 
 @pytest.mark.parametrize("node", [1, 3])
 def test_lowering_the_expected_votes_is_not_offered(node):
-    assert "quorum expect" in quorum_advice(having(None, members=(1,), up=(1,)))
-    assert "do not lower" in quorum_advice(having(HELD, node, members=(1,), up=(1,)))
+    assert "quorum expect" in quorum_advice(having(None, members=(1,), up=(1,))).text
+    assert "do not lower" in quorum_advice(having(HELD, node, members=(1,), up=(1,))).text
 
 
 @pytest.mark.parametrize(("faults", "code"), [(1, 0), (2, 1)])

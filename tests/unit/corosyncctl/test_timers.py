@@ -51,7 +51,9 @@ def test_a_new_link_follows_the_profile(name, intervals):
 @pytest.mark.parametrize(
     ("totem", "size"),
     [(each.totem, size) for each in PROFILES.values() for size in (2, 64)]
-    + [({}, 3), ({"token": 20000}, 3), ({"token": 30000, "consensus": 36000}, 2)],
+    + [({}, 3), ({"token": 20000}, 3), ({"token": 30000, "consensus": 36000}, 2)]
+    + [({"token": 5000}, 16), ({"token_coefficient": 1000}, 16), ({"consensus": 30000}, 3), ({"token": 300}, 2)]
+    + [({"token": 3000, "consensus": 3000}, 3)],
 )
 def test_doctor_accepts_chosen_timers(totem, size):
     for name in ("timeouts", "token", "consensus"):
@@ -61,7 +63,7 @@ def test_doctor_accepts_chosen_timers(totem, size):
 
 @pytest.mark.parametrize(
     ("totem", "watchdog", "token"),
-    [({}, False, 3650), ({"token": 5000}, False, 5000), ({"token": 30000, "consensus": 36000}, True, 3650)],
+    [({}, False, 3650), ({"token": 30000, "consensus": 36000}, True, 3650)],
 )
 def test_doctors_advice_gives_the_promised_time(totem, watchdog, token):
     advice = RULES["timeouts"].check(host(totem, 16, fencing_watchdog=watchdog)).next_step

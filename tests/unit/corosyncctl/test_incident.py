@@ -1,0 +1,172 @@
+"""Incidents that only several records together, or one node's whole sequence, explain."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from corosyncctl.diagnose.events import parse
+from corosyncctl.diagnose.explain import answer
+from corosyncctl.diagnose.observations import Case
+from corosyncctl.diagnose.records import prepared
+from tests.unit.corosyncctl.observations import ALL, EXIT, LATE_TOKEN, NAMES, NOW, START, record, view
+
+NO_QUORUM = "This node is within the non-primary component and will NOT provide any services."
+EXITED = "A processor failed, forming new configuration: node 3 reports that its daemon has exited"
+PAUSE = "Corosync main process was not scheduled (@1) for 30000.0 ms (threshold is 2400.0 ms)."
+
+
+def loses(ring, *nodes, symptom=LATE_TOKEN):
+    ids = " ".join(map(str, nodes))
+    formed = f"A new membership ({ring}) was formed. Members left: {ids}"
+    return [(95, symptom), (90, formed), (90, f"Failed to receive the leave message. failed: {ids}")]
+
+
+def joins(*nodes):
+    return [(20, f"A new membership (1.21) was formed. Members joined: {' '.join(map(str, nodes))}")]
+
+
+def history(*lines, rebooted=()):
+    after = [replace(each, boot="new") for each in record((40, START), *rebooted)] if rebooted else []
+    return record((1000, START), (999, ALL), *lines) + after
+
+
+def others(node):
+    return sorted({1, 2, 3} - {node})
+
+
+def ask(records, here, what="", members=(1, 2, 3), **more):
+    snapshot = view(members=members, node=here) if here in members else None
+    return answer(Case(here, NAMES, snapshot, records, asked=len(records) > 1, now=NOW, **{"boot": "boot"} | more), what)[0]
+
+
+def same_everywhere(records, what=""):
+    (found,) = {tuple(each._replace(observer=0) for each in ask(records, here, what)) for here in records}
+    return found
+
+
+MAJORITY = history(*loses("1.d", 3), *joins(3))
+CUT_OFF = (*loses("3.d", 1, 2), (90, NO_QUORUM))
+ALONE = {node: (*loses(f"{node}.d", *others(node)), (90, NO_QUORUM)) for node in NAMES}
+
+
+@pytest.mark.parametrize("fenced", [False, True])
+def test_switch_outage_blames_no_node(fenced):
+    records = {
+        node: history(*lines, rebooted=joins(1, 2, 3)) if fenced else history(*lines, *joins(*others(node)))
+        for node, lines in ALONE.items()
+    }
+    (found,) = same_everywhere(records)
+    assert found.summary.startswith("The cluster split into [n1], [n2] and [n3] at ")
+    assert ("reset" in found.summary, found.candidates, "the switch" in found.next_step) == (fenced, (), True)
+
+
+def test_switch_outage_blames_no_node_while_it_lasts():
+    records = {node: history(*lines) for node, lines in ALONE.items()}
+    for here in NAMES:
+        views = {node: view(members=(node,), node=node) for node in others(here)}
+        assert "what all nodes share" in ask(records, here, members=(here,), views=views)[0].next_step
+
+
+def test_isolated_node_is_named_by_every_node():
+    records = {1: MAJORITY, 2: MAJORITY, 3: history(*CUT_OFF, *joins(1, 2))}
+    (found,) = same_everywhere(records)
+    assert (found.id, found.nodes, found.next_step[-4:]) == ("network-failed", (3,), " n3.")
+    assert same_everywhere(records, "n1") == ()
+
+
+def test_paused_node_is_named_by_every_node():
+    back = (20, "A new membership (1.21) was formed. Members joined: 1 2 left: 1 2")
+    majority = history((52, LATE_TOKEN), (45, loses("1.d", 3)[1][1]), *joins(3))
+    (found,) = same_everywhere({1: majority, 2: majority, 3: history((21, PAUSE), back)})
+    assert (found.id, found.nodes) == ("node-paused", (3,))
+
+
+@pytest.mark.parametrize("nodes", [(3,), (1, 2, 3)])
+@pytest.mark.parametrize("restarted", [False, True])
+def test_fenced_node_gets_a_timeline_from_the_first_cause(nodes, restarted):
+    majority = MAJORITY if restarted else history(*loses("1.d", 3))
+    records = {1: majority, 2: majority, 3: history(*CUT_OFF, rebooted=joins(1, 2, 3) * restarted)}
+    found = ask({node: records[node] for node in nodes}, 3, "n3", (1, 2, 3) if restarted else (), boot="new")[0]
+    assert (found.id, not found.candidates) == ("network-failed", len(nodes) == 3)
+    assert "Quorum was lost there" in found.summary
+    assert "Its host was then reset" in found.summary
+    kinds = [event.kind for node, event in found.evidence if node == 3]
+    assert kinds[kinds.index("ring") :] == ["ring", "no quorum", *["start"] * restarted]
+    assert (found.remedy is None) == restarted
+
+
+def test_peer_knows_of_the_reset_from_the_boot_id():
+    records = {1: history(*loses("1.d", 3)), 2: history(*loses("1.d", 3)), 3: history(*CUT_OFF)}
+    (found,) = ask(records, 1, "n3", (1, 2), stopped={3}, boots={3: "new"})
+    assert (found.id, "Its host was then reset" in found.summary) == ("network-failed", True)
+
+
+def test_crash_that_led_to_fencing_comes_first():
+    majority = history(*loses("1.d", 3, symptom=EXITED), *joins(3))
+    (found,) = same_everywhere({1: majority, 2: majority, 3: history(rebooted=joins(1, 2, 3))})
+    assert (found.id, "Its host was then reset" in found.summary) == ("daemon-crashed", True)
+
+
+def test_reset_without_a_record_may_follow_a_stall():
+    (found,) = same_everywhere({1: MAJORITY, 2: MAJORITY, 3: history(rebooted=joins(1, 2, 3))})
+    assert (found.id, any("stalled" in each for each in found.candidates)) == ("host-failed", True)
+
+
+def test_survivor_that_lost_quorum_is_not_called_cut_off():
+    off = history(rebooted=joins(1, 2, 3))
+    (found,) = same_everywhere({1: off, 2: off, 3: history(*CUT_OFF, rebooted=joins(1, 2, 3))}, "n3")
+    assert (found.id, "Quorum was lost there" in found.summary) == ("host-failed", True)
+
+
+def test_power_failure_of_all_hosts_is_one_finding():
+    (found,) = same_everywhere(dict.fromkeys(NAMES, history(rebooted=joins(1, 2, 3))))
+    assert (found.id, found.nodes) == ("host-failed", (1, 2, 3))
+
+
+def test_old_isolation_does_not_explain_the_reset_of_a_node_with_quorum():
+    events = [replace(each, time=each.time - timedelta(days=1)) for each in history(*loses("3.d", 1, 2))]
+    assert ask({3: events}, 3, members=(), boot="new")[0].id == "host-failed"
+
+
+def logged(*lines):
+    """Each line has its time of day, pid and text."""
+    return list(parse(f"2026-03-01T{time}+00:00 n1 corosync[{pid}]:   [MAIN  ] {text}" for time, pid, text in lines))
+
+
+RUNNING = (("10:00:00", 7, START), ("10:00:01", 8, ALL))
+REFUSED = "Corosync Cluster Engine exiting with status {} at main.c:1."
+
+
+@pytest.mark.parametrize(
+    "visit",
+    [
+        [(9, START), (10, "Another Corosync instance is already running."), (10, REFUSED.format(18))],
+        [(9, "parse error in config"), (9, REFUSED.format(8))],
+        [(9, EXIT)],
+    ],
+)
+def test_process_beside_the_daemon_is_not_the_daemon(visit):
+    events = logged(*RUNNING, *(("11:00:00", *line) for line in visit))
+    assert prepared({1: events}, 1, running={1}) == {1: events[:2]}
+    assert ask({1: events}, 1) == []
+
+
+def test_failed_start_after_a_crash_is_the_daemon():
+    events = logged(*RUNNING, ("11:00:00", 9, START), ("11:00:00", 9, REFUSED.format(8)))
+    assert ask({1: events}, 1, members=())[0].id == "daemon-failed"
+
+
+@pytest.mark.parametrize("hours", [2, -2])
+def test_uptime_corrects_a_clock_step(hours):
+    true = [replace(each, up=(each.time - NOW).total_seconds() + 2000) for each in MAJORITY]
+    stepped = [replace(each, time=each.time + timedelta(hours=hours * (place < 2))) for place, each in enumerate(true)]
+    earlier = [replace(each, boot="old", time=each.time - timedelta(hours=9)) for each in true]
+    assert prepared({1: earlier + stepped}, 1) == {1: earlier + true}
+
+
+def test_step_in_a_text_log_does_not_shift_its_later_events():
+    own = history(*CUT_OFF)
+    stepped = [replace(each, time=each.time + timedelta(hours=2 * (place < 2))) for place, each in enumerate(own)]
+    found = prepared({1: MAJORITY, 3: stepped}, 1)[3]
+    assert (found[2:], found[1].time < found[2].time) == (own[2:], True)
