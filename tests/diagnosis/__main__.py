@@ -1,7 +1,7 @@
 """Score the diagnosis on drawn incidents and on healthy clusters. Needs root.
 
 It passes if no view is wrong or calls a sick cluster healthy, explain --ssh names the causes of 90 % of the
-incidents in which they can be observed, and no healthy cluster raises an alarm.
+incidents in which they can be observed, every remedy that it offers works, and no healthy cluster raises an alarm.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 from corosynclab import Lab, LabError, runner
 from corosynclab.node import PACKAGES
 from tests.compare.ring import Build
-from tests.diagnosis import incidents, views
+from tests.diagnosis import advice, incidents, views
 from tests.diagnosis.incidents import Incident
 from tests.diagnosis.judge import Judge, Shortcoming, Verdict
 from tests.diagnosis.stage import Observed, staged
@@ -45,6 +45,7 @@ class Result(NamedTuple):
     seconds: float
     error: str = ""
     repeated: str = ""
+    followed: tuple[str, ...] = ()
 
     @property
     def is_doubtful(self) -> bool:
@@ -55,7 +56,9 @@ class Result(NamedTuple):
         verdicts = {each.verdict for each in self.shortcomings}
         findings = [self.error] if self.error else sorted(map(str, verdicts - {Verdict.MISSED}))
         details = {"nameable": self.nameable, "missed": Verdict.MISSED in verdicts, "unsteady": not self.steady}
-        return runner.Result(str(self), findings, details | {"repeated": self.repeated, "busy": self.is_doubtful})
+        return runner.Result(
+            str(self), findings, details | {"repeated": self.repeated, "busy": self.is_doubtful, "followed": self.followed}
+        )
 
     def __str__(self) -> str:
         grouped = defaultdict(list)
@@ -64,6 +67,7 @@ class Result(NamedTuple):
         unsteady = "" if self.steady else ", unsteady"
         lines = [f"{self.incident} [{self.seconds:.0f} s, lag {self.lag:.2f} s, load {self.load:.0f}{unsteady}]"]
         lines += [f"    repeated after: {self.repeated}"] * bool(self.repeated) + [f"    error: {self.error}"] * bool(self.error)
+        lines += [f"    followed: {each}" for each in self.followed]
         return "\n".join(lines + [f"    {text} [{', '.join(where)}]" for text, where in grouped.items()])
 
 
@@ -84,18 +88,20 @@ def attempt(incident: Incident, build: Build, folder: Path) -> Result:
                 stage.start()
                 stage.play()
                 seen = stage.observe()
+                followed = dict(advice.follow(stage, seen))
             except BaseException:
                 save_files(stage.lab, folder)
                 raise
             judge = Judge(incident, seen)
             result = Result(
                 incident,
-                judge.shortcomings(),
+                judge.shortcomings() + [Shortcoming(Verdict.BAD_ADVICE, it, why) for it, why in followed.items() if why],
                 bool(judge.nameable()),
                 seen.steady,
                 seen.lag,
                 os.getloadavg()[0],
                 time.monotonic() - began,
+                followed=tuple(followed),
             )
             if result.shortcomings:
                 save_files(stage.lab, folder)
@@ -126,6 +132,7 @@ def summarise(records: runner.Records) -> str | None:
 
     nameable, missed = having("nameable"), having("missed")
     print(f"Incidents with an observable cause that explain --ssh missed: {len(missed)} of {len(nameable)}", *missed)
+    print("Remedies followed:", sum(len(record.get("followed", ())) for record in records.values()))
     print("Run twice:", *having("repeated") or ["none"])
     print("Failed on a busy host:", *having("busy") or ["none"])
     print("Never steady, so not compared with the daemons' quorum:", *having("unsteady") or ["none"])

@@ -33,6 +33,16 @@ class Mistake(StrEnum):
     ARBITER_STOPPED = "corosync-qnetd stopped"
 
 
+class Situation(StrEnum):
+    """Sequences of faults, faults of all nodes, and normal transitions. Each is the only cause of its incident."""
+
+    FENCED = "cut off, then reset"
+    SWITCH_OUTAGE = "the only switch stops forwarding"
+    FIREWALL_ROLLOUT = "the ring's ports closed on every node"
+    POWER_OUTAGE = "all hosts lose power"
+    STARTING = "observed while it starts"
+
+
 class Trace(Enum):
     """Where an active fault is observable. That determines which views must not report the cluster as healthy."""
 
@@ -66,7 +76,7 @@ _UNSTABLE: Final = "ring-stalled ring-unstable node-flapping packet-loss"
 _FILTERED: Final = Nature(Trace.MEMBERSHIP, "firewall network-failed", _PATH)
 _UNREADABLE: Final = Nature(Trace.MEMBERSHIP, "key-mismatch", "key|cipher", "config-differs")
 _DIFFERS: Final = Nature(Trace.COMPARISON, "config-differs", "configuration|file")
-NATURES: Final[dict[Kind | Mistake, Nature]] = {
+NATURES: Final[dict[Kind | Mistake | Situation, Nature]] = {
     Kind.KILL_NODE: Nature(Trace.MEMBERSHIP, "daemon-crashed daemon-down", "crash|daemon is (still )?down|not running"),
     Kind.RESTART_NODE: Nature(Trace.MEMBERSHIP, "daemon-stopped daemon-down", "daemon is (still )?down|not running"),
     Kind.PAUSE_NODE: Nature(Trace.MEMBERSHIP, "daemon-hung node-paused", "hung|pause"),
@@ -104,18 +114,30 @@ NATURES: Final[dict[Kind | Mistake, Nature]] = {
     Mistake.CRASH_LOOP: Nature(Trace.COMPARISON, "crash-loop node-flapping node-unstable", "crash"),
     Mistake.DEVICE_STOPPED: Nature(Trace.LINKS, "device-not-voting", "qdevice"),
     Mistake.ARBITER_STOPPED: Nature(Trace.LINKS, "device-not-voting", "qnetd"),
+    Situation.FENCED: Nature(
+        Trace.MEMBERSHIP, "network-failed", f"{_PATH}|daemon is (still )?down|not running|reset", "host-failed daemon-down"
+    ),
+    Situation.SWITCH_OUTAGE: Nature(Trace.MEMBERSHIP, "network-failed", "network"),
+    Situation.FIREWALL_ROLLOUT: Nature(Trace.MEMBERSHIP, "firewall", "firewall"),
+    Situation.POWER_OUTAGE: Nature(Trace.NONE, "host-failed", "power|reset"),
+    # The views take turns, so one may still see the stopped daemon, or a second link that is not up yet.
+    Situation.STARTING: Nature(
+        Trace.NONE, "node-joining", "joining|starting|coming up|daemon is (still )?down|not running", "link-down", True
+    ),
 }
-CUTS_NETWORK: Final = frozenset({Kind.UNPLUG, Kind.SPLIT, Kind.ONE_WAY, Kind.CUT_INBOUND, Mistake.ADDRESS_LOST})
+CUTS_NETWORK: Final = frozenset(
+    {Kind.UNPLUG, Kind.SPLIT, Kind.ONE_WAY, Kind.CUT_INBOUND, Mistake.ADDRESS_LOST, Situation.SWITCH_OUTAGE}
+)
 """These stop ssh too, unless there is a management network."""
 ENDS_DAEMON: Final = frozenset(
-    {Kind.KILL_NODE, Kind.RESTART_NODE, Mistake.MISSING_KEY, Mistake.CONFIG_VERSION, Mistake.POWER_OFF}
+    {Kind.KILL_NODE, Kind.RESTART_NODE, Mistake.MISSING_KEY, Mistake.CONFIG_VERSION, Mistake.POWER_OFF, Situation.FENCED}
 )
 
 
 class Cause(NamedTuple):
     """A fault of a scenario. ``nodes`` are its targets, one side of a split, or the two ends of a one-way cut."""
 
-    kind: Kind | Mistake
+    kind: Kind | Mistake | Situation
     nodes: tuple[int, ...]
     link: int | None = None
     healed: bool = False

@@ -10,11 +10,13 @@ from typing import Any, Final
 from tests.campaign.plan import Fault, Kind
 from tests.compare import generator
 from tests.compare.scenario import Cluster, Network, Quorum, Ring, Scenario, Timers
-from tests.diagnosis.causes import NATURES, Cause, Mistake, Trace
+from tests.diagnosis.causes import NATURES, Cause, Mistake, Situation, Trace
 
 FOREVER: Final = 1e6
 SICK_EVERY: Final = 10
 """One seed in this many takes one of the generator's scenarios with a repeatedly failing node."""
+SITUATION_EVERY: Final = 3
+"""One seed in this many is a ``Situation``, or the loss of most voters."""
 REPEATS: Final = 3
 MOST_NODES: Final = 5
 """The cost of all views grows with the square of the size."""
@@ -91,6 +93,8 @@ class Incident:
 
 def incident(seed: int) -> Incident:
     """Generate an incident with one or two causes: the first faults of a ``make compare`` scenario, mistakes, or both."""
+    if seed % SITUATION_EVERY == 0:
+        return situation(seed)
     random = Random(f"{seed}/diagnosis")
     sick = generator.SICK_SEEDS
     scenario = generator.at_random(sick[seed // SICK_EVERY % len(sick)] if seed % SICK_EVERY == 0 else sick.stop + seed)
@@ -123,6 +127,33 @@ def incident(seed: int) -> Incident:
     return Incident(
         f"seed-{seed}", cluster, scenario.network, layout, tuple(faults), tuple(mistakes), healed, random.random() < 0.75
     )
+
+
+def situation(seed: int) -> Incident:
+    """Generate a small cluster in one of the situations, in turn. About a third have a token timeout of 30 s."""
+    random = Random(f"{seed}/situation")
+    kinds = (*Situation, Mistake.POWER_OFF)
+    kind = kinds[seed // SITUATION_EVERY % len(kinds)]
+    layouts = [(3, Quorum.MAJORITY), (3, Quorum.MAJORITY), (4, Quorum.MAJORITY), (2, Quorum.TWO_NODE), (2, Quorum.FFSPLIT)]
+    if kind is Mistake.POWER_OFF:
+        layouts = [(3, Quorum.MAJORITY), (4, Quorum.TIE_BREAKER), (2, Quorum.FFSPLIT), (3, Quorum.LMS)]
+    size, quorum = random.choice(layouts)
+    nodes = range(1, size + 1)
+    slow = quorum not in (Quorum.FFSPLIT, Quorum.LMS) and random.random() < (0.7 if kind is Situation.STARTING else 0.3)
+    timers = Timers.TOKEN_30 if slow else random.choice((Timers.DEFAULT, Timers.STANDARD, Timers.FAST))
+    cluster = Cluster(
+        (1,) * size, _half(random, nodes) if random.random() < 0.5 else (), quorum, random.choice((1, 1, 2)), timers
+    )
+    may_heal = kind in (Situation.FENCED, Situation.SWITCH_OUTAGE)
+    healed = kind is Situation.POWER_OUTAGE or (may_heal and random.random() < 0.6)
+    if kind is Mistake.POWER_OFF:
+        causes = [Cause(Mistake.ARBITER_STOPPED, tuple(nodes))] * cluster.has_device
+        causes += [Cause(kind, (node,)) for node in random.sample(nodes, size - 1)]
+    else:
+        alone = kind in (Situation.FENCED, Situation.STARTING)
+        causes = [Cause(kind, (random.choice(nodes),) if alone else tuple(nodes), healed=healed)]
+    layout = Layout(conf=_half(random, nodes))
+    return Incident(f"seed-{seed}", cluster, Network(), layout, (), tuple(causes), healed, random.random() < 0.75)
 
 
 def _first_faults(scenario: Scenario, ring: Ring, count: int) -> list[Fault]:

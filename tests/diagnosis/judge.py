@@ -9,7 +9,7 @@ from itertools import combinations
 from typing import Any, Final, NamedTuple
 
 from tests.campaign.plan import Kind
-from tests.diagnosis.causes import ENDS_DAEMON, Cause, Mistake, Trace
+from tests.diagnosis.causes import ENDS_DAEMON, Cause, Mistake, Situation, Trace
 from tests.diagnosis.incidents import Incident
 from tests.diagnosis.stage import Observed
 from tests.diagnosis.views import EXPLAIN, PAGE, SCRAPE, View
@@ -19,13 +19,13 @@ Finding = dict[str, Any]
 OF_ONE_NODE: Final = re.compile(r"daemon-|config-|engine-|crash-loop|host-failed|key-not-in-force|no-carrier|address-missing")
 """These finding ids blame the nodes that they list. The others list nodes that the observer cannot reach."""
 OF_REPETITION: Final = ("quarantined", "node-unstable")
-NEVER_HELD: Final = ENDS_DAEMON | {Kind.PAUSE_NODE, Kind.UNPLUG, Kind.SPLIT, Mistake.CRASH_LOOP}
+NEVER_HELD: Final = ENDS_DAEMON | {Kind.PAUSE_NODE, Kind.UNPLUG, Kind.SPLIT, Mistake.CRASH_LOOP, *Situation}
 """These do not block the ring, so by default they cause no quarantine however often they strike."""
 OF_HISTORY: Final = ("node-flapping", "crash-loop", "packet-loss")
 """These may outlast a fault that has struck more than once."""
 READS_FILES: Final = ("doctor", "metrics", SCRAPE, PAGE)
 SAME_OBSERVATIONS: Final = (("status", "quorum"), (PAGE, SCRAPE))
-OF_THE_HOST: Final = ("memory", "disk", "priority", "pauses", "clock", "restart")
+OF_THE_HOST: Final = ("memory", "disk", "priority", "locking", "pauses", "clock", "restart")
 """These checks of ``doctor`` judge the machine that runs the lab."""
 DEPARTURES: Final = {
     Kind.KILL_NODE: ("daemon failed",),
@@ -33,6 +33,9 @@ DEPARTURES: Final = {
     Kind.PAUSE_NODE: ("not scheduled",),
     Kind.ONE_WAY: ("network", "broken pair", "firewall"),
     **dict.fromkeys((Kind.UNPLUG, Kind.SPLIT, Kind.CUT_INBOUND, Kind.REJECT_ALL), ("network", "cut off", "firewall")),
+    Situation.FENCED: ("network",),
+    Situation.SWITCH_OUTAGE: ("network",),
+    Situation.POWER_OUTAGE: ("host failed",),
 }
 """What ``explain`` may give as the cause of a departure that has healed."""
 
@@ -42,6 +45,7 @@ class Verdict(StrEnum):
     CALLED_HEALTHY = "called healthy"
     FALSE_ALARM = "false alarm"
     MISSED = "cause missed"
+    BAD_ADVICE = "advice failed"
 
 
 class Shortcoming(NamedTuple):
@@ -65,13 +69,13 @@ class Judge:
                 found += [Shortcoming(Verdict.FALSE_ALARM, str(view), each) for each in (*wrong, *self._alarms(view))]
                 continue
             found += [Shortcoming(Verdict.WRONG, str(view), each) for each in (*wrong, *self._blames(view))]
-            if view.up and not view.findings and (reason := self._sickness(view)):
+            if view.up and _ids(view) in ([], ["logged-warning"]) and (reason := self._sickness(view)):
                 found.append(Shortcoming(Verdict.CALLED_HEALTHY, str(view), reason))
             if view.name == EXPLAIN:
                 missed = [cause for cause in self.nameable() if not self._names(view, cause)]
                 said = [f"{each['id']}: {each['summary']}" for each in view.findings] or _explained(view)
                 found += [Shortcoming(Verdict.MISSED, str(view), f"{cause}; it said {said}") for cause in missed]
-        return found + list(self._disagreements())
+        return [*found, *self._disagreements(), *self._different_accounts()]
 
     # Statements about the daemon
 
@@ -114,6 +118,17 @@ class Judge:
                 if one and other and _ids(one) != _ids(other):
                     yield Shortcoming(Verdict.WRONG, str(one), f"it has {_ids(one)}, but {other.name} has {_ids(other)}")
 
+    def _different_accounts(self) -> Iterator[Shortcoming]:
+        """All nodes read the same records, so they must explain a healed incident in the same way."""
+        whole = all(set(state.members) == self._nodes for state in self._seen.states.values())
+        accounts = {
+            str([[each[key] for key in ("node", "cause", "confidence", "culprits", "then")] for each in _explanations(view)])
+            for view in self._seen.views
+            if view.name == EXPLAIN and not view.findings and whole and self._seen.steady
+        }
+        if len(accounts) > 1:
+            yield Shortcoming(Verdict.WRONG, EXPLAIN, f"the nodes disagree: {sorted(accounts)}")
+
     # Findings
 
     def _falsehood(self, view: View, finding: Finding) -> str:
@@ -121,6 +136,8 @@ class Judge:
         text = f"{finding['id']}: {finding.get('summary', '')}"
         if not self._causes:
             return text
+        if finding["id"] == "logged-warning":  # It only quotes the log.
+            return ""
         if (holds := self._follows_from_states(view, finding)) is not None:
             return "" if holds or not self._seen.steady else f"contradicts the daemons: {text}"
         if "summary" not in finding:  # The metrics have only ids. The page has the same findings in full.
@@ -184,7 +201,9 @@ class Judge:
         for each in _explanations(view):
             if each["confidence"] != "certain":
                 continue
-            if len(self._nodes - self._seen.unreachable) > 2 and each["culprits"] and guilty.isdisjoint(each["culprits"]):
+            if each["culprits"] and any(set(it.nodes) == self._nodes and it.kind in tuple(Situation) for it in self._causes):
+                yield f"it blames {each['culprits']} for a fault of all nodes: {each['cause']}"
+            elif len(self._nodes - self._seen.unreachable) > 2 and each["culprits"] and guilty.isdisjoint(each["culprits"]):
                 yield f"it blames the innocent {each['culprits']} for node {each['node']}: {each['cause']}"
             elif self._incident.healed and not any(_tells(each, it) for it in self._causes):
                 yield f"certain, and not why node {each['node']} left: {each['cause']}"
@@ -278,4 +297,6 @@ def _explained(view: View) -> list[str]:
 def _tells(explanation: dict[str, Any], cause: Cause) -> bool:
     if explanation["cause"] == "quarantined":
         return cause.kind not in NEVER_HELD
+    if cause.kind is Situation.POWER_OUTAGE and explanation["cause"] == "daemon failed":
+        return explanation["confidence"] != "certain"  # Corosync's log file has no boot id.
     return explanation["cause"] in DEPARTURES.get(cause.kind, ())

@@ -7,6 +7,7 @@ import shlex
 import signal
 import subprocess
 import time
+import uuid
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from itertools import combinations
@@ -18,17 +19,18 @@ import yaml
 
 from coroipc.errors import CorosyncError
 from corosynclab import DEADLINE, Lab, LabError, Node
+from corosynclab.faults import ActiveFault
 from corosynclab.lab import corosync_conf, merged
 from corosynclab.overrides import FEW_IDLE_ROTATIONS, NO_REAL_TIME
 from corosynclab.shaping import shape
 from libquorum import Quorum, QuorumNotification, Track
-from libvotequorum import InfoFlag, Votequorum
+from libvotequorum import Info, InfoFlag, Votequorum
 from tests.campaign.plan import Kind
 from tests.campaign.timeline import Timeline
 from tests.compare.generator import DEVICE_SECONDS
 from tests.compare.ring import OWN_SESSION, WARM_UP_SECONDS, Build
 from tests.diagnosis import views
-from tests.diagnosis.causes import CUTS_NETWORK, ENDS_DAEMON, Cause, Mistake, Trace
+from tests.diagnosis.causes import CUTS_NETWORK, ENDS_DAEMON, Cause, Mistake, Situation, Trace
 from tests.diagnosis.incidents import Incident
 from tests.diagnosis.views import Command, View
 from tests.interop.operated import Operated
@@ -217,7 +219,7 @@ class Stage:
         return states
 
     def _await(self, holds: Callable[[dict[int, State]], bool], what: str) -> None:
-        deadline = time.monotonic() + DEADLINE
+        deadline = time.monotonic() + DEADLINE + 2 * self._cluster.eviction_seconds
         while not holds(self._poll()):
             if time.monotonic() > deadline:
                 raise LabError(f"timed out waiting for {what}")
@@ -241,6 +243,8 @@ class Stage:
             return
         for mistake in incident.mistakes:
             self._make(mistake.kind, self.lab[mistake.nodes[0]])
+        if incident.mistakes and incident.mistakes[0].kind is Situation.STARTING:
+            return
         if incident.mistakes and incident.faults:
             self._settle(lambda states: len(states) == sum(node.process is not None for node in self._nodes), 0, 10)
         self._timeline = timeline = Timeline(self.lab, [], time.monotonic())
@@ -262,8 +266,10 @@ class Stage:
         if complaints := [*timeline.complaints, *(f"'{kind}' could not be applied" for kind in timeline.left_out)]:
             raise LabError("; ".join(complaints))
 
-    def _make(self, kind: Kind | Mistake, node: Node) -> None:
+    def _make(self, kind: Kind | Mistake | Situation, node: Node) -> None:
         match kind:
+            case Situation():
+                self._stage(kind, node)
             case Mistake.TYPO:
                 node.file.write_text(node.file.read_text().replace("seqno_unchanged_const: 3", "seqno_unchanged_const: 3o"))
             case Mistake.NOT_RELOADED:
@@ -290,6 +296,55 @@ class Stage:
                 program.wait(DEADLINE)
             case _:
                 self._restart(kind, node)
+
+    def _stage(self, kind: Situation, node: Node) -> None:
+        healed = self.incident.healed
+        match kind:
+            case Situation.FENCED:
+                with self._isolation([node]):
+                    self._await(lambda states: self._is_alone(node, states), "the isolation")
+                    self._pass(STEADY_SECONDS)  # Fencing takes this long at least, in which the record reaches the disk.
+                    self._reset([node])
+                if healed:
+                    node.start()
+            case Situation.SWITCH_OUTAGE:
+                outage = self._isolation(self._nodes)
+                if healed:
+                    self._await(lambda states: all(self._is_alone(each, states) for each in self._nodes), "the isolation")
+                    outage.revert()
+            case Situation.FIREWALL_ROLLOUT:
+                for each in self._nodes:
+                    self._make(Mistake.CLOSED_PORTS, each)
+            case Situation.POWER_OUTAGE:
+                with self._isolation(self._nodes):
+                    self._reset(self._nodes)
+                self._departed |= set(self._cluster.nodes)
+                for each in self._nodes:
+                    each.start()
+            case Situation.STARTING:
+                node.stop()
+                self._settle(lambda states: all(node.number not in each.members for each in states.values()), 0, DEADLINE)
+                node.start()
+                self._await(lambda states: node.number in states, "the restart")
+
+    @staticmethod
+    def _isolation(nodes: list[Node]) -> ActiveFault:
+        """Drop all packets of these nodes, which keep their carrier. Incoming packets come first, so all fall silent together."""
+        rules = (('iifname "eth0" drop', "input"), ('oifname "eth0" drop', "output"))
+        return ActiveFault.of(*(node.faults.rule(rule, hook) for rule, hook in rules for node in nodes))
+
+    def _is_alone(self, node: Node, states: dict[int, State]) -> bool:
+        company = [state.members for number, state in states.items() if number != node.number and node.number in state.members]
+        return len(states) == len(self._nodes) and states[node.number].members == (node.number,) and not company
+
+    def _reset(self, nodes: list[Node]) -> None:
+        """Kill the daemons without warning, and give their hosts new boot ids."""
+        for node in nodes:
+            node.faults.pause()
+        for node in nodes:
+            node.kill()
+            (boot := node.folder / "boot_id").write_text(f"{uuid.uuid4()}\n")
+            node.run("mount", "--bind", boot, "/proc/sys/kernel/random/boot_id")
 
     def _restart(self, kind: Kind | Mistake, node: Node) -> None:
         node.stop()
@@ -328,9 +383,13 @@ class Stage:
         for _ in range(ATTEMPTS):
             before = self._states()
             collected = self._collect(hosts, asker)
-            if steady := self._states() == before:
+            if (steady := self._states() == before) or self._is_starting:
                 break
         return Observed(collected, before, steady, self._departed, unreachable, self._lag)
+
+    @property
+    def _is_starting(self) -> bool:
+        return any(cause.kind is Situation.STARTING for cause in self.incident.causes)
 
     def _install_ssh(self, unreachable: set[int]) -> None:
         """Stand in for ssh with a script that enters the node of that name or address."""
@@ -345,6 +404,10 @@ class Stage:
     def _collect(self, hosts: list[Node], asker: Node) -> list[View]:
         """Run each node's commands one at a time, so that they do not starve its daemon; concurrently if it is paused."""
         waiting = [(asker, name) for name in views.FROM_ONE_NODE] + [(node, name) for node in hosts for name in views.FROM_ALL]
+        if self.incident.healed:  # Every node must give the same account of the past.
+            waiting += [(node, views.EXPLAIN) for node in hosts if node is not asker]
+        elif self._is_starting:
+            waiting.sort(key=lambda command: command[1] != "status")
         running: dict[tuple[Node, str], Command] = {}
         collected = []
         polled = time.monotonic()
@@ -361,6 +424,39 @@ class Stage:
                     self._lag = max(self._lag, (time.monotonic() - now) / len(states))
                 polled = time.monotonic()
         return collected + [view for node in hosts for view in views.served(node)]
+
+    # The advice
+
+    def run(self, number: int, command: str) -> str:
+        """Run an advised command as an operator would, standing in for the init system. Return why it failed, if it did."""
+        node = self.lab[number]
+        match command.split():
+            case ["systemctl", "start" | "restart" as action, "corosync"]:
+                if node.process is not None and action == "restart":
+                    node.stop()
+                if node.process is None:
+                    node.start()
+            case ["systemctl", "start", "corosync-qdevice"]:
+                self._start_device(node)
+            case ["corosyncctl", *words]:
+                if words[:2] == ["device", "remove"]:
+                    self._devices.clear()
+                done = node.run(*self._operated.command(shlex.join(words)), check=False, timeout=2 * DEADLINE)
+                return f"exit status {done.returncode}: {done.stderr.strip()[-400:]}" if done.returncode else ""
+            case _:
+                return "the campaign does not know this command"
+        return ""
+
+    def reaches(self, holds: Callable[[dict[int, State]], bool]) -> bool:
+        """Return whether the daemons' state comes to satisfy ``holds``."""
+        with suppress(LabError):
+            self._await(holds, "the promised result")
+            return True
+        return False
+
+    def info(self, number: int) -> Info:
+        with self.lab[number].network(), Votequorum(timeout=DEADLINE) as votequorum:
+            return votequorum.getinfo()
 
     def end(self) -> None:
         """Kill the daemons. A clean shutdown under a fault is slow, and is not under test here."""

@@ -5,7 +5,7 @@ import pytest
 from tests.campaign.plan import Fault, Kind
 from tests.compare.scenario import Cluster, Network
 from tests.diagnosis import incidents
-from tests.diagnosis.causes import Cause, Mistake
+from tests.diagnosis.causes import Cause, Mistake, Situation
 from tests.diagnosis.judge import Judge, Verdict
 from tests.diagnosis.stage import Observed, State
 from tests.diagnosis.views import EXPLAIN, View
@@ -72,5 +72,18 @@ def test_any_finding_in_a_healthy_cluster_is_a_false_alarm():
 
 def test_incidents_have_one_or_two_faults_and_cover_every_mistake():
     drawn = [[cause for cause in incidents.incident(seed).causes if cause.kind is not Kind.LOSS] for seed in range(900)]
-    assert set(map(len, drawn)) == {1, 2}
-    assert {cause.kind for causes in drawn for cause in causes} >= set(Mistake)
+    assert {len(causes) for seed, causes in enumerate(drawn) if seed % incidents.SITUATION_EVERY} == {1, 2}
+    assert {cause.kind for causes in drawn for cause in causes} >= {*Mistake, *Situation}
+
+
+@pytest.mark.parametrize(
+    ("culprits", "expected"), [(([], []), set()), (([1], [1]), {Verdict.WRONG}), (([], [2]), {Verdict.WRONG})]
+)
+def test_switch_outage_has_no_culprit_on_any_node(culprits, expected):
+    members = (1, 2, 3)
+    outage = (Cause(Situation.SWITCH_OUTAGE, members, healed=True),)
+    incident = incidents.Incident("test", Cluster((1, 1, 1), ()), Network(), incidents.Layout(), (), outage, True)
+    account = {"node": 1, "cause": "network", "confidence": "certain", "then": None}
+    views = [view(name=EXPLAIN)._replace(data={"explanations": [account | {"culprits": each}]}) for each in culprits]
+    observed = Observed(views, dict.fromkeys(members, State(8, members, True, False)), True, set(members), set(), 0.0)
+    assert {each.verdict for each in Judge(incident, observed).shortcomings()} == expected
