@@ -205,7 +205,7 @@ def recent(folder: str) -> list[Event]:
 
 def recorded(folder: str) -> list[Event]:
     """Return the whole flight record, in the order of writing."""
-    return [each for path in files_in(folder) for each in read([path])]
+    return [event(*line.entry) for path in files_in(folder) for line in read_file(path).lines]
 
 
 def supersedes(logged: list[Event], recorded: list[Event]) -> bool:

@@ -81,7 +81,7 @@ def without_steps(events: Sequence[Event]) -> tuple[list[Event], int]:
     for later, earlier in pairwise(reversed(events)):
         if earlier.boot != later.boot:
             shift = timedelta()
-        if earlier.boot == later.boot and earlier.up is not None and later.up is not None:
+        if earlier.boot == later.boot and earlier.up is not None and later.up is not None and later.up > earlier.up - 1:
             step = later.time - earlier.time - timedelta(seconds=later.up - earlier.up)
             shift += step if abs(step) > JITTER else timedelta()
         elif (overlap := earlier.time + shift - found[-1].time) > JITTER:

@@ -36,10 +36,10 @@ def in_written_order(lines: Sequence[Line]) -> Iterator[list[Line]]:
 
 def _continues(earlier: Sequence[Line], later: Sequence[Line]) -> bool:
     """Return whether ``later`` was written after ``earlier``. Uptimes and ring sequence numbers only ever rise."""
-    last, first = earlier[-1].entry, later[0].entry
-    if last.boot == first.boot and last.up is not None and first.up is not None:
-        return first.up >= last.up - JITTER.total_seconds()
     before, after = ([int(ring[1], 16) for line in lines if (ring := _RING.match(line.entry.text))] for lines in (earlier, later))
     if before and after:
         return after[0] > before[-1]
+    last, first = earlier[-1].entry, later[0].entry
+    if last.boot == first.boot and last.up is not None and first.up is not None:
+        return first.up >= last.up - JITTER.total_seconds()
     return later[-1].entry.time > earlier[0].entry.time  # An older file would end before the newer one begins.
