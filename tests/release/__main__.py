@@ -22,7 +22,7 @@ from corosynclab.workers import interrupt_once
 from tests.release.cache import CHECKOUT
 from tests.release.inputs import Tree
 from tests.release.ledger import FAILED, FLAKY, PASSED, Ledger
-from tests.release.steps import NOT_IN_DEBIAN, STEPS, pieces
+from tests.release.steps import NOT_IN_DEBIAN, STEPS, VARIABLES, pieces
 
 PIECE_SECONDS = 600
 CLEANUP_SECONDS = 120
@@ -31,6 +31,8 @@ ENVIRONMENT = dict.fromkeys(("PYTEST_ADDOPTS", "MAKEFLAGS", "PYTHONDONTWRITEBYTE
 
 
 def is_present(name):
+    if name in VARIABLES:
+        return os.path.isdir(os.environ.get(name, ""))
     if name in NOT_IN_DEBIAN:
         return shutil.which(name) is not None
     query = ["dpkg-query", "--show", "--showformat=${db:Status-Status}", name]
@@ -44,8 +46,9 @@ def missing(due):
     if os.geteuid() != 0 or shutil.which("dpkg-query") is None:
         return ["run this as root on Debian"]
     absent = sorted(need for need in needs if not is_present(need))
-    packages = [need for need in absent if need not in NOT_IN_DEBIAN]
+    packages = [need for need in absent if need not in NOT_IN_DEBIAN | VARIABLES]
     advice = [f"{need} is missing: {NOT_IN_DEBIAN[need]}" for need in absent if need in NOT_IN_DEBIAN]
+    advice += [f"set {need} to {VARIABLES[need]}" for need in absent if need in VARIABLES]
     return advice + ([f"packages are missing: apt-get install {' '.join(packages)}"] if packages else [])
 
 

@@ -41,16 +41,16 @@ def earlier_package():
     return package
 
 
-def current_package():
+def current_package(release=RELEASE):
     """Return the pure package of the working tree."""
     content = {name: (CHECKOUT / name).read_bytes() for name in source_files(":!tests", ":!docs", ":!bench")}
-    (package,) = build("pure-package", RELEASE, PURE, CHECKOUT, content).iterdir()
+    (package,) = build("pure-package", release, PURE, CHECKOUT, content).iterdir()
     return package
 
 
-def corosync_archive():
+def corosync_archive(release=RELEASE):
     """Return an apt archive with Debian's corosync package."""
-    return build("corosync-archive", RELEASE, ARCHIVE, CHECKOUT, None)
+    return build("corosync-archive", release, ARCHIVE, CHECKOUT, None)
 
 
 def virtual_environment():

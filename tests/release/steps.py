@@ -13,6 +13,8 @@ NOT_IN_DEBIAN = {
     "herd7": "install herdtools7, for example with `opam install herdtools7`",
     "micromamba": "install it from conda-forge",
 }
+VARIABLES = {"PVE_CLUSTER": "the directory of a checkout of https://github.com/proxmox/pve-cluster, version 9"}
+"""Environment variables that name a directory outside the project, and what it must be."""
 INSTALLED = ("corosyncctl/", "corosyncsim/", "README")
 EVERYTHING = ("",)
 SLOW = "-m extensive --numprocesses 3"
@@ -29,7 +31,7 @@ class Step(NamedTuple):
     commands: list[str]
     """Each is a piece that takes at most ten minutes on two cores. ``python`` stands for the environment's interpreter."""
     needs: tuple[str, ...] = ()
-    """Debian packages, and programs of NOT_IN_DEBIAN."""
+    """Debian packages, programs of NOT_IN_DEBIAN, and VARIABLES."""
     reads: tuple[str, ...] = ()
     """Prefixes of the inputs that the step's code does not name, as when it installs the whole checkout."""
 
@@ -77,6 +79,7 @@ STEPS = {
     "pauses": Step(release("test_pauses.py", 2), (*LAB, *COMPILER, *CLUSTER_STACK), (*INSTALLED, "Makefile")),
     "restart": Step(release("test_restart.py", 22), (*LAB, *MACHINES), INSTALLED),
     "owners": Step(release("test_owners.py", 7), (*MACHINES, "qemu-system-x86", "e2fsprogs"), INSTALLED),
+    "proxmox": Step([*release("test_pvecm.py"), *release("test_pmxcfs.py", 2)], (*LAB, *MACHINES, "PVE_CLUSTER"), INSTALLED),
     "extensive": Step(
         [
             *pytest("--numprocesses 3 --dist loadfile tests/unit tests/fuzz"),

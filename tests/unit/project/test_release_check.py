@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.release.__main__ import missing
 from tests.release.inputs import git
+from tests.release.steps import VARIABLES, Step, pieces
 
 pytestmark = [pytest.mark.extensive, pytest.mark.skipif(not shutil.which("git"), reason="needs git")]
 
@@ -80,3 +82,15 @@ def test_piece_is_not_recorded_after_a_timeout_or_an_edit(check, tmp_path):
     assert check("a/2", "--minutes", "0.01", second="time.sleep(60)")[0] == 3
     assert check("a/2", second="open('corosyncd/ring.py', 'w').write('#')") == (3, "2")
     assert not (tmp_path / "tests/release/ledger.jsonl").exists()
+
+
+def test_a_variable_that_names_no_directory_is_a_missing_requirement(monkeypatch, tmp_path):
+    due = pieces({"a": Step(["true"], ("PVE_CLUSTER",))})
+    monkeypatch.setattr("os.geteuid", lambda: 0)
+    monkeypatch.setattr("shutil.which", str)
+    monkeypatch.delenv("PVE_CLUSTER", raising=False)
+    assert missing(due) == [f"set PVE_CLUSTER to {VARIABLES['PVE_CLUSTER']}"]
+    monkeypatch.setenv("PVE_CLUSTER", str(tmp_path / "absent"))
+    assert len(missing(due)) == 1
+    monkeypatch.setenv("PVE_CLUSTER", str(tmp_path))
+    assert missing(due) == []
