@@ -79,7 +79,7 @@ STEPS = {
     "pauses": Step(release("test_pauses.py", 2), (*LAB, *COMPILER, *CLUSTER_STACK), (*INSTALLED, "Makefile")),
     "restart": Step(release("test_restart.py", 22), (*LAB, *MACHINES), INSTALLED),
     "owners": Step(release("test_owners.py", 7), (*MACHINES, "qemu-system-x86", "e2fsprogs"), INSTALLED),
-    "proxmox": Step([*release("test_pvecm.py"), *release("test_pmxcfs.py", 2)], (*LAB, *MACHINES, "PVE_CLUSTER"), INSTALLED),
+    "proxmox": Step([*release("test_pvecm.py", 2), *release("test_pmxcfs.py", 2)], (*LAB, *MACHINES, "PVE_CLUSTER"), INSTALLED),
     "extensive": Step(
         [
             *pytest("--numprocesses 3 --dist loadfile tests/unit tests/fuzz"),

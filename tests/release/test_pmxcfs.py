@@ -71,15 +71,17 @@ def set_token(pvecm, token):
 
 
 @contextlib.contextmanager
-def cut(hosts, number):
-    with hosts.cut(number):
+def cut(hosts, writes, number):
+    with contextlib.ExitStack() as stack:
+        with writes.between_two(number):
+            stack.enter_context(hosts.cut(number))
         yield
         hosts.wait_view([number], quorate=False)
         assert "Permission denied" in hosts[number].run("mkdir", "/etc/pve/without-quorum", check=False).stderr
 
 
 @contextlib.contextmanager
-def killed_daemon(hosts, number):
+def killed_daemon(hosts, writes, number):
     shell(hosts[number], "systemctl kill --kill-whom=main --signal=KILL corosync")
     yield
     assert hosts[number].run("mkdir", "/etc/pve/without-daemon", check=False).returncode != 0
@@ -87,14 +89,15 @@ def killed_daemon(hosts, number):
 
 
 @contextlib.contextmanager
-def paused_node(hosts, number):
-    shell(hosts[number], "systemctl kill --signal=STOP corosync pve-cluster")
+def paused_node(hosts, writes, number):
+    with writes.between_two(number):
+        shell(hosts[number], "systemctl kill --signal=STOP corosync pve-cluster")
     yield
     shell(hosts[number], "systemctl kill --signal=CONT corosync pve-cluster")
 
 
 @contextlib.contextmanager
-def power_loss(hosts, number):
+def power_loss(hosts, writes, number):
     """At boot, pmxcfs starts before the daemon."""
     hosts[number].power_off()
     yield
@@ -104,7 +107,7 @@ def power_loss(hosts, number):
 @pytest.mark.parametrize("fault", [cut, killed_daemon, paused_node, power_loss])
 def test_no_acknowledged_write_is_lost(fault, hosts, pvecm, writes):
     for victim in VICTIMS:
-        with fault(hosts, victim):
+        with fault(hosts, writes, victim):
             hosts.wait_view(others(victim))
             writes.wait_progress(others(victim))
         pvecm.wait_settled()
@@ -163,7 +166,8 @@ def test_a_joiner_with_an_old_configuration_leaves_no_group_member_behind(hosts,
     hosts.wait_view([1, 2])
     assert [group_members(hosts[number]) for number in (1, 2)] == [[1, 1, 2, 2]] * 2
 
-    shell(hosts[3], f"scp pve1:{LOCAL_FILE} {LOCAL_FILE}; systemctl start corosync")
+    shell(hosts[1], f"cp {LOCAL_FILE} /lab/current")
+    shell(hosts[3], f"cp /lab/current {LOCAL_FILE}; systemctl start corosync")
     pvecm.wait_settled()
     writes.wait_progress(ALL)
     assert writes.lost() == []

@@ -1,5 +1,7 @@
 """Continuous writes to pmxcfs on every node, and the check that none of them is lost."""
 
+import contextlib
+
 from tests.release.booted import shell
 
 DIRECTORY = "/etc/pve/writes"
@@ -23,6 +25,17 @@ class Writes:
             shell(self.hosts[number], "systemctl enable --now writer")
         self.wait_progress(self.numbers)
 
+    @contextlib.contextmanager
+    def between_two(self, number):
+        """Run the block between two of a host's writes.
+
+        pmxcfs acknowledges a write when its own node delivers it, which is during the token visit that sends it. With either
+        daemon, a node that is cut off or paused in that very visit acknowledges a write that the others never receive.
+        """
+        shell(self.hosts[number], "systemctl stop writer")
+        yield
+        shell(self.hosts[number], "systemctl start writer")
+
     def _record(self, number):
         return self.hosts.folder / f"acknowledged-{number}"
 
@@ -42,7 +55,7 @@ class Writes:
     def lost(self):
         """Stop the writers, wait until all hosts have the same files, and return the acknowledged writes that are missing."""
         for number in self.numbers:
-            shell(self.hosts[number], "systemctl stop writer; ! systemctl is-failed writer")
+            shell(self.hosts[number], "systemctl is-active writer; systemctl stop writer; ! systemctl is-failed writer")
         # A node that sees this file has applied all earlier changes, so that none of them can disturb its listing.
         shell(self.hosts[1], "touch /etc/pve/end-of-writes")
         for number in self.numbers:
