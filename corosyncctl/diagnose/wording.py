@@ -247,7 +247,7 @@ def _next_step(case: Case, found: Explanation, nodes: Sequence[int], remedy: Rem
     if remedy:
         commands = remedy.in_words(case.name)
     elif found.cause in _NEED_SYNC:
-        commands = "run corosyncctl config sync on a node with the correct file, then restart its daemon."
+        commands = "make it match the file of the other nodes, and restart the daemon."
     else:
         commands = "correct the configuration, which would prevent a start: corosyncctl config check"
     step = _filled(text, case, found, nodes, commands)
@@ -267,14 +267,24 @@ def _remedy(case: Case, found: Explanation, nodes: tuple[int, ...]) -> Remedy | 
 
 
 def _sync(case: Case, odd: tuple[int, ...]) -> Remedy | None:
-    """Return the commands that give these nodes the file of a quorate node, if one is known to have its file in force."""
+    """Return the commands that give these nodes the file of a quorate node, if that is known to work."""
     unreached = [node for node in case.names if case.asked and case.daemon(node) is Daemon.UNKNOWN and node not in odd]
     command = "corosyncctl config sync" + "".join(f" --skip {quote(case.name(node))}" for node in unreached)
+    # config sync refuses some settings for a running daemon, such as its port.
+    running = tuple(node for node in odd if case.daemon(node) is not Daemon.STOPPED)
+    stop = [Step(running, "systemctl stop corosync")] * bool(running)
     for node, seen in sorted(case.vantages.items()):
-        if node not in odd and seen.view.quorate and not case.files.get(node, Files()).differ:
-            steps = (Step((node,), command), Step(odd, "systemctl restart corosync"))
+        if node not in odd and seen.view.quorate and _can_replace(case.files.get(node), [case.files.get(each) for each in odd]):
+            steps = (*stop, Step((node,), command), Step(odd, "systemctl start corosync"))
             return Remedy(steps, Promise.MEMBER, odd, f"the file of {case.name(node)} is the correct one")
     return None
+
+
+def _can_replace(source: Files | None, targets: Sequence[Files | None]) -> bool:
+    """Return whether a file is known to be in force, and to have every setting of the others, as config sync requires."""
+    if source is None or source.settings is None or source.differ:
+        return False
+    return all(each and each.settings is not None and each.settings.keys() <= source.settings.keys() for each in targets)
 
 
 def _severity(case: Case, found: Explanation) -> Severity:

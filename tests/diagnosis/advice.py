@@ -52,7 +52,7 @@ def _holds(stage: Stage, remedy: Remedy, node: int, states: dict[int, State]) ->
         case "quorate":
             return states[node].quorate
         case "member":
-            source = remedy["steps"][0]["nodes"][0]
+            source = remedy["steps"][-2]["nodes"][0]
             others = [cause for cause in stage.incident.causes if cause.nodes != (node,) and cause.trace is not Trace.FILES]
             return source in states[node].members or any(cause.lies_between(node, source) for cause in others)
         case "device registered":

@@ -146,6 +146,8 @@ class Stage:
             "logging": UPSTREAM_LOG if cluster.upstream else {},
         }
         configuration = self.lab.configuration(node, **merged(sections, changes))
+        # As on real hosts, the files are alike, so that one can replace another. The directories are mounted per node.
+        configuration["system"] = dict(NO_REAL_TIME)
         is_conf = node.file.suffix == ".conf"
         node.file.write_text(corosync_conf(configuration) if is_conf else yaml.safe_dump(configuration, sort_keys=False))
 
@@ -431,9 +433,9 @@ class Stage:
         """Run an advised command as an operator would, standing in for the init system. Return why it failed, if it did."""
         node = self.lab[number]
         match command.split():
-            case ["systemctl", "start" | "restart" as action, "corosync"]:
-                if node.process is not None and action == "restart":
-                    node.stop()
+            case ["systemctl", "stop", "corosync"]:
+                node.stop()
+            case ["systemctl", "start", "corosync"]:
                 if node.process is None:
                     node.start()
             case ["systemctl", "start", "corosync-qdevice"]:

@@ -50,6 +50,15 @@ def test_start_is_not_advised_with_an_invalid_file(errors):
     assert (found.remedy is None, "systemctl start" not in found.next_step) == (bool(errors), bool(errors))
 
 
+@pytest.mark.parametrize(("usual", "offered"), [({"totem.mcastport": "5405"}, True), ({}, False)])
+def test_config_sync_is_offered_only_if_it_would_discard_nothing(usual, offered):
+    files = {1: Files(settings=usual), 2: Files(settings=usual), 3: Files(settings={"totem.mcastport": "1"})}
+    views = {2: view(members=(1, 2), node=2), 3: view(members=(3,), node=3)}
+    (found,) = diagnose(case(view(members=(1, 2)), views=views, files=files, asked=True)).findings
+    steps = [((3,), "systemctl stop corosync"), ((1,), "corosyncctl config sync"), ((3,), "systemctl start corosync")]
+    assert (found.id, list(found.remedy.steps if found.remedy else ())) == ("settings-mismatch", steps * offered)
+
+
 @pytest.mark.extensive
 def test_every_warning_in_the_catalog_has_a_finding_or_an_exemption():
     warnings = {name for name, _, level in calls() if level not in ("notice", "info", "debug")} - {"cpg_mcast_requested"}
