@@ -40,6 +40,7 @@ ROUNDS: Final = 3
 The unit is the time that they took to form a ring without the departed node.
 """
 FATAL_RECOVERIES: Final = ("reboot", "shutdown", "watchdog", "quit")
+_PENDING_FENCE: Final = timedelta(minutes=2)
 _TIMELINE: Final = ("link down", "token lost", "pause", "ring", "quorate", "no quorum", "quarantined", "killed", "stop", "start")
 _LIFECYCLE: Final = ("start", "stop", "killed")
 _WITNESSED: Final = {"kill_requested": Cause.KILLED, "node_shut_down": Cause.STOPPED, "peer_exited": Cause.DAEMON_FAILED}
@@ -58,12 +59,11 @@ def why_left(records: Records, here: int, node: int) -> Explanation:
 
 
 def last_to_leave(records: Records, known: Collection[int]) -> list[int]:
-    """Return those of the ``known`` nodes that left in the latest incident."""
+    """Return those of the ``known`` nodes that left in the latest incident, or in those that led up to it."""
     incidents = Incidents(records)
     for incident in incidents:
-        if left := sorted(incident.left.intersection(known)):
-            origin = incidents.origin(incident, left[0])
-            return sorted({*left, *(origin.left if left[0] in origin.left else ())}.intersection(known))
+        if incident.left.intersection(known):
+            return sorted(incidents.outage(incident).intersection(known))
     return []
 
 
@@ -113,6 +113,8 @@ def _in_incident(records: Records, incident: Incident, node: int, missed_by: int
     found = replace(found, back=back.time if back else None)
     if found.cause is Cause.NETWORK and len(incident.partitions) > 1:
         found = between(found, incident.partitions, witness.node if witness else node)
+        if all(each.is_guess for each in incident.witnesses):
+            found = replace(found, confidence=Confidence.LIKELY)
     return _with_sequel(records, incident.breaks[node], found) if node in incident.breaks else found
 
 
@@ -203,10 +205,13 @@ def _with_sequel(records: Records, own: Break, found: Explanation) -> Explanatio
     if end is None:
         return found
     then = ending(events, end, node)
-    if events[end - 1].boot and events[end].boot not in ("", events[end - 1].boot) and found.cause is not Cause.STOPPED:
+    if events[end - 1].boot and events[end].boot not in ("", events[end - 1].boot) and then.cause is not Cause.STOPPED:
         then = replace(then, cause=Cause.HOST_FAILED)
     if then.cause is not found.cause and found.cause not in (Cause.STOPPED, Cause.HOST_FAILED):
         found = replace(found, then=then)
+    if found.cause is Cause.HOST_FAILED and found.at:  # A fence that an earlier departure caused can strike after the rejoin.
+        since = found.at - _PENDING_FENCE
+        found = found.citing(*((node, each) for each in events[: own.place] if each.time > since and members_changed(each)[1]))
     return found.citing(*_timeline(events[: end + 1], node)) if found.last.cause is Cause.HOST_FAILED or found.then else found
 
 

@@ -130,7 +130,7 @@ def _with_past(case: Case, nodes: list[int], found: list[Finding], absences: lis
     """Add the last departures of these nodes, unless there is a present absence to explain."""
     if absences or any(each.id == "quarantined" for each in found):
         return found, absences
-    past = [why(case, node) for node in nodes]
+    past = sorted((why(case, node) for node in nodes), key=lambda each: each.at or case.now)
     return found + findings_of(case, (each for each in past if each.cause is not Cause.UNKNOWN)), past
 
 

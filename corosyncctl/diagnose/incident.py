@@ -6,10 +6,12 @@ belong to one *incident*. They are matched by ring id, not by time, since a node
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property
+from itertools import takewhile
 from typing import Final
 
 from corosyncctl.diagnose.events import Event, members_changed
@@ -18,6 +20,9 @@ from corosyncctl.diagnose.records import Records
 Partition = frozenset[int]
 RESET_WINDOW: Final = timedelta(minutes=10)
 """How soon after losing its peers a node that kept quorum must be back from a reset for the two to be related."""
+_SAME_TIME: Final = timedelta(seconds=90)
+"""How far apart two sides may form their rings, with long timeouts."""
+_MEMBERS: Final = re.compile(r"Members\[\d+\]:((?: \d+)+)")
 
 
 @dataclass(frozen=True, eq=False)
@@ -40,6 +45,9 @@ class Break:
     """A pause of the node itself that accounts for the break."""
     previous: Break | None = None
     """The preceding break of the same run, unless a node has joined since."""
+    ring: str | None = None
+    is_guess: bool = False
+    """Whether ``members`` is inferred, because the record has been rotated and does not list them."""
 
 
 @dataclass(frozen=True)
@@ -57,7 +65,8 @@ class Incident:
     @cached_property
     def partitions(self) -> list[Partition]:
         """The partitions that the witnesses formed, the largest first."""
-        return list(dict.fromkeys(each.members - each.lost for each in self.witnesses))
+        by_ring = {each.ring: each.members - each.lost for each in sorted(self.witnesses, key=lambda each: not each.is_guess)}
+        return sorted(dict.fromkeys(by_ring[each.ring] for each in self.witnesses), key=len, reverse=True)
 
     @property
     def left(self) -> Partition:
@@ -65,7 +74,8 @@ class Incident:
         if not self.witnesses:
             return frozenset(self.breaks)
         members = frozenset[int]().union(*(each.members for each in self.witnesses))
-        return members - (main_partition(self.partitions) or frozenset())
+        affected = frozenset(self.breaks).union(*(each.lost for each in self.witnesses))
+        return affected & members - (main_partition(self.partitions) or frozenset())
 
     @property
     def possibly_cut_off(self) -> Partition:
@@ -87,7 +97,11 @@ class Incidents:
     def __init__(self, records: Records) -> None:
         """``records`` must be on a common clock."""
         self._records = records
-        self._breaks = [each for node, events in records.items() for each in _breaks(node, events)]
+        everyone = frozenset(records).union(
+            *(nodes for events in records.values() for each in events for nodes in members_changed(each))
+        )
+        self._breaks = [each for node, events in records.items() for each in _breaks(node, events, everyone)]
+        self._of = {node: [each for each in self._breaks if each.node == node] for node in records}
         self._after = {(each.node, ring): each for each in self._breaks for ring in each.rings}
 
     def __iter__(self) -> Iterator[Incident]:
@@ -98,6 +112,7 @@ class Incidents:
         found = {}
         for node in self._records:
             matches = [each for ring in known.rings if (each := self._after.get((node, ring)))]
+            matches = matches or [each for each in self._of[node] if _coincide(known, each)]
             if matches or node == known.node:
                 found[node] = known if node == known.node else max(matches, key=lambda each: each.place)
         return Incident(found)
@@ -113,28 +128,74 @@ class Incidents:
             incident = earlier
         return incident
 
+    def outage(self, incident: Incident) -> Partition:
+        """Return the nodes that left in an incident, and in those before it with no return in between."""
+        left = incident.left
+        for own in incident.breaks.values():
+            earlier = own.previous
+            while earlier:
+                left, earlier = left | self._around(earlier).left, earlier.previous
+        return left
+
     def _led_to(self, isolation: Break, end: Break) -> bool:
         events = self._records[end.node]
         changes = [each.kind for each in events[isolation.place : end.place] if each.kind in ("quorate", "no quorum")]
         return changes[-1:] == ["no quorum"] or events[min(end.place, len(events) - 1)].time - isolation.time < RESET_WINDOW
 
 
-def _breaks(node: int, events: Sequence[Event]) -> Iterator[Break]:
+def _coincide(one: Break, other: Break) -> bool:
+    """Return whether two breaks belong together although one of the records begins after their last common ring."""
+    if one.rings and other.rings:
+        return False
+    is_opposite = one.node in other.lost and (other.node in one.lost or not one.lost)
+    is_opposite |= other.node in one.lost and not other.lost
+    return (one.ring is not None and one.ring == other.ring) or (is_opposite and abs(one.time - other.time) < _SAME_TIME)
+
+
+def _first_members(node: int, events: Sequence[Event], everyone: Partition) -> tuple[Partition, bool]:
+    """Return the membership at the beginning of a record, and whether that is only a guess."""
+    joined_first, left_first = set[int](), set[int]()
+    for each in events:
+        if each.kind == "start":
+            break
+        if listed := _MEMBERS.fullmatch(each.text.strip()):
+            return frozenset(map(int, listed[1].split())) - joined_first | left_first, False
+        joined, left = members_changed(each)
+        left_first |= left - joined_first
+        joined_first |= joined - left_first
+    return everyone - joined_first | {node}, not joined_first.issuperset({node})
+
+
+def _breaks(node: int, events: Sequence[Event], everyone: Partition) -> Iterator[Break]:
     """Yield the breaks of a record. In a cluster of several nodes, a run that never met another one ends without a break."""
-    members, rings, previous = frozenset({node}), set[str](), None
-    has_met = ever_met = False
+    members, is_guess = _first_members(node, events, everyone)
+    rings, previous = set[str](), None
+    is_serving = has_met = ever_met = bool(events) and events[0].kind != "start" and _begins_in_service(events)
     exited = any(each.kind in ("stop", "killed") for each in events[-3:]) and events[-1].kind not in ("start", "ring")
     for place, each in enumerate([*events, *[None] * exited]):
         if each is None or each.kind == "start":
-            if rings and (has_met or not ever_met):
+            if (rings or is_serving) and (has_met or not ever_met):
                 yield Break(node, place, events[place - 1].time, frozenset(rings), members, previous=previous)
             members, rings, previous, has_met = frozenset({node}), set(), None, False
+            is_serving = is_guess = False
         elif each.ring:
             joined, left = members_changed(each)
             if lost := frozenset(left - {node}):
                 silent = any(later.name == "leave_not_received" for later in events[place + 1 : place + 3])
                 pause = _pause_before(events, place)
-                previous = Break(node, place, each.time, frozenset(rings), members | lost, lost, not silent, pause, previous)
+                previous = Break(
+                    node,
+                    place,
+                    each.time,
+                    frozenset(rings),
+                    members | lost,
+                    lost,
+                    not silent,
+                    pause,
+                    previous,
+                    each.ring,
+                    is_guess,
+                )
                 yield previous
                 rings = set()
             previous = None if joined - {node} else previous
@@ -144,15 +205,20 @@ def _breaks(node: int, events: Sequence[Event]) -> Iterator[Break]:
             rings.add(each.ring)
 
 
+def _begins_in_service(events: Sequence[Event]) -> bool:
+    """Return whether a record without its start is that of a daemon in a ring, rather than of refused starts."""
+    first_run = takewhile(lambda each: each.kind != "start", events)
+    return any(each.subsystem != "MAIN" or each.name == "shutdown_signal" for each in first_run)
+
+
 def _pause_before(events: Sequence[Event], place: int) -> Event | None:
-    """Return a pause of more than the token timeout, after which this was the first ring."""
-    for each in (events[earlier] for earlier in range(place - 1, -1, -1)):
-        if each.kind in ("ring", "start"):
-            break
+    """Return a pause of more than the token timeout after which this was the first ring, unless the token was lost before it."""
+    since_ring = list(
+        takewhile(lambda each: each.kind not in ("ring", "start"), map(events.__getitem__, range(place - 1, -1, -1)))
+    )
+    for each in since_ring:
         if each.name == "process_paused" and 0 < each.fields["token_ms"] < each.fields["pause_ms"]:
-            return (
-                each
-                if events[place].time - each.time < timedelta(milliseconds=max(10_000, 3 * each.fields["token_ms"]))
-                else None
-            )
+            began = each.time - timedelta(milliseconds=each.fields["pause_ms"])
+            is_recent = events[place].time - each.time < timedelta(milliseconds=max(10_000, 3 * each.fields["token_ms"]))
+            return each if is_recent and not any(it.kind == "token lost" and it.time < began for it in since_ring) else None
     return None

@@ -88,7 +88,7 @@ def files(case: Case) -> Iterator[Finding]:
         found = []
         if own.errors:
             more = f" (and {len(own.errors) - 1} more)" if len(own.errors) > 1 else ""
-            text = f"A start or a reload would be refused: {own.errors[0].rstrip('.')}{more}"
+            text = f"A start would be refused: {own.errors[0].rstrip('.')}{more}"
             found.append(("config-invalid", Severity.FAIL, text, "Correct it. To list all problems: corosyncctl config check"))
         elif own.refused:
             text = f"The file is valid, but not in force, and a reload would be refused: {own.refused[0].rstrip('.')}"

@@ -32,7 +32,6 @@ COVERED: Final = {
     "firewall": "continuous_gather",
     "priority": "realtime_denied",
     "locking": "memory_lock_denied",
-    "pauses": "process_not_scheduled",
     "confinement": "confinement_incomplete",
 }
 """The findings and ``doctor`` checks that report a warning's condition for as long as it lasts."""
@@ -55,24 +54,26 @@ PASSING: Final = """
     cpg_message_dropped datagrams_invalid decompression_failed engine_crashed engine_died engine_killed engine_protocol_error
     engine_send_failed engine_start_failed event_loop_error exit_notice_failed failed_to_receive frame_flood frame_forged
     frames_missing helper_restarted join_flood key_change_waiting load_test_ignored members_unlisted message_undecodable
-    node_unlisted orders_dropped quorum_config_notice quorum_config_rejected recovery_failed recovery_failed_repeatedly
+    node_unlisted orders_dropped process_not_scheduled
+    quorum_config_notice quorum_config_rejected recovery_failed recovery_failed_repeatedly
     reload_failed request_failed request_too_long resource_deleted resource_failed resource_late resource_period_invalid
     resource_unreadable ring_not_delivering ring_sequence_implausible ring_stalled send_failed
     sync_message_malformed sync_overdue token_lost_repeatedly watchdog_disarm_failed watchdog_keepalive_failed
     watchdog_keepalive_skipped watchdog_reset_pending watchdog_timeout_invalid zero_copy_refused
 """.split()  # noqa: SIM905
 """The warnings that are shown while they are recent, as is any that this release does not know."""
-_ACCOUNTED: Final = {*" ".join(COVERED.values()).split(), *EXEMPT, "process_paused", "link_down"}
-"""Earlier releases logged the last two as warnings."""
-_ACCOUNTED_IN_COROSYNC: Final = re.compile(
+_ACCOUNTED: Final = {*" ".join(COVERED.values()).split(), *EXEMPT, "link_down"}
+"""Earlier releases logged the last as a warning."""
+_ACCOUNTED_BY_TEXT: Final = re.compile(
     r"host: host: \d+ has no active links|Watchdog (not enabled|disabled) by|resource \S+ missing a|Totem is unable to form"
-    r"|Could not (increase RLIMIT_MEMLOCK|set SCHED_RR|set priority|mlockall)|Denied connection"
+    r"|Could not (increase RLIMIT_MEMLOCK|set SCHED_RR|set priority|mlockall)|Denied connection|Process pause detected"
 )
 
 
 def warnings(case: Case, found: Iterable[Finding] = ()) -> Iterator[Finding]:
     """Yield the warnings of each running daemon that neither the tables nor these findings account for."""
     cited = {each.name for finding in found for _, each in finding.evidence} - {""}
+    cited |= {"process_not_scheduled"} if "process_paused" in cited else set()
     for seen in case.vantages.values():
         latest = {each.name or re.sub(r"\d+", "", each.text): each for each in _unaccounted(seen) if each.name not in cited}
         for each in sorted(latest.values(), key=lambda each: each.time, reverse=True)[:MOST_SHOWN]:
@@ -83,5 +84,5 @@ def warnings(case: Case, found: Iterable[Finding] = ()) -> Iterator[Finding]:
 def _unaccounted(seen: Vantage) -> Iterator[Event]:
     for each in (*(each for each in seen.run if each.name in LASTING), *seen.lately):
         is_warning = each.text.strip() and each.level not in (*ROUTINE, UNKNOWN)
-        if is_warning and each.name not in _ACCOUNTED and not _ACCOUNTED_IN_COROSYNC.match(each.text):
+        if is_warning and each.name not in _ACCOUNTED and not _ACCOUNTED_BY_TEXT.match(each.text):
             yield each

@@ -77,7 +77,7 @@ def stall(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
         step, causes = "Fix the fault above.", list[str]()
         if not any(each.id in ("path-mtu", "packet-loss", "duplicate-address") for each in inner):
             step = "Act if it persists."
-            causes = ["a member is hung or has just failed", "large packets are lost (MTU)", "packet loss is heavy"]
+            causes = ["a member is hung or has just failed", "large packets are lost (MTU)", "packet loss is heavy", "a firewall"]
         yield seen.finding("ring-stalled", Severity.FAIL, summary, step, evidence).uncertain("corosyncctl explain --ssh", *causes)
 
 

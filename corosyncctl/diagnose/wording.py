@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime
 from shlex import quote
 from typing import Final, NamedTuple
 
+from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.diagnose.case import EXITS
 from corosyncctl.diagnose.explanation import Cause, Confidence, Explanation
 from corosyncctl.diagnose.findings import Finding, Severity
@@ -107,7 +108,7 @@ WORDS: Final = {
         "firewall",
         "its daemon is running, but a firewall or heavy loss blocks the ring ({detail})",
         f"Allow {_PORTS} in both directions, on both nodes.",
-        "a firewall on either host; a filter in the network between them; heavy packet loss",
+        "a firewall on either host; a filter in the network between them; heavy packet loss; a wrong ARP entry or route",
     ),
     Cause.UNRESPONSIVE: Words(
         "node-unresponsive",
@@ -146,11 +147,11 @@ WORDS: Final = {
     ),
 }
 _SEQUELS: Final = {
-    Cause.HOST_FAILED: "Its host was then reset, as fencing or a watchdog would do.",
-    Cause.STOPPED: "Its daemon was then shut down.",
-    Cause.KILLED: "Its daemon was then killed by another node.",
+    Cause.HOST_FAILED: "The host of {} was then reset, as fencing or a watchdog would do.",
+    Cause.STOPPED: "The daemon of {} was then shut down.",
+    Cause.KILLED: "The daemon of {} was then killed by another node.",
 }
-_OTHER_SEQUEL: Final = "Its daemon then failed, or its host was reset."
+_OTHER_SEQUEL: Final = "The daemon of {} then failed, or its host was reset."
 _SHARED: Final = "Check first what all nodes share: the switch, the VLAN, or a firewall rule that every host has received."
 _NO_FAILURES: Final = (Cause.STOPPED, Cause.ENDED, Cause.UNKNOWN, Cause.UNRESPONSIVE, Cause.JOINING)
 _NEED_SYNC: Final = (Cause.CONFIG_VERSION, Cause.NODE_LIST, Cause.SETTINGS)
@@ -172,13 +173,12 @@ def findings_of(case: Case, explanations: Iterable[Explanation]) -> list[Finding
     for each in explanations:
         at = each.at if each.cause in _DEPARTURES else None
         daemon = case.daemon(each.node) if each.node in case.absent else None
-        sequel = each.then and each.then.cause
-        groups[each.cause, each.confidence, each.culprits, each.detail, at, sequel, daemon].append(each)
+        groups[each.cause, each.partitions or each.confidence, each.culprits, each.detail, at, daemon].append(each)
     return [_finding(case, group) for group in groups.values()]
 
 
 def _finding(case: Case, group: Sequence[Explanation]) -> Finding:
-    found, nodes = group[0], tuple(each.node for each in group)
+    found, nodes = min(group, key=lambda each: each.confidence is Confidence.CERTAIN), tuple(each.node for each in group)
     severity = _severity(case, found)
     candidates = _candidates(case, found, absent=severity > Severity.PASS)
     remedy = _remedy(case, found, nodes) if severity > Severity.PASS else None
@@ -218,19 +218,23 @@ def _summary(case: Case, group: Sequence[Explanation]) -> str:
         because = _filled(WORDS[found.cause].because, case, found, nodes)
         because = f"in each case, {because}" if several and re.search(r"\bits?\b", because) else because
         summary = f"{_subject(case, replace(found, back=back), names, several)}: {because}."
-    return " ".join(filter(None, (summary, _quorum_loss(group), _sequel(found))))
+    return " ".join(filter(None, (summary, _quorum_loss(case, group), *_sequels(case, group))))
 
 
-def _quorum_loss(group: Sequence[Explanation]) -> str:
+def _quorum_loss(case: Case, group: Sequence[Explanation]) -> str:
     """Return a sentence on the loss of quorum before a reset, since watchdogs and fencing react to it."""
-    losses = [event for each in group for node, event in each.evidence if node == each.node and event.kind == "no quorum"]
-    if not losses or group[0].last.cause is not Cause.HOST_FAILED:
+    reset = [each for each in group if each.last.cause is Cause.HOST_FAILED]
+    losses = {node: event for each in reset for node, event in each.evidence if node == each.node and event.kind == "no quorum"}
+    if not losses:
         return ""
-    return f"Quorum was lost there at {moment(losses[0].time)}{'' if group[0].then else ', which can trigger a reset'}."
+    at = moment(min(event.time for event in losses.values()))
+    return f"{listed(map(case.name, losses))} lost quorum at {at}{'' if reset[0].then else ', which can trigger a reset'}."
 
 
-def _sequel(found: Explanation) -> str:
-    return _SEQUELS.get(found.then.cause, _OTHER_SEQUEL) if found.then else ""
+def _sequels(case: Case, group: Sequence[Explanation]) -> Iterator[str]:
+    for cause in dict.fromkeys(each.then.cause for each in group if each.then):
+        names = listed(case.name(each.node) for each in group if each.then and each.then.cause is cause)
+        yield _SEQUELS.get(cause, _OTHER_SEQUEL).format(names)
 
 
 def _next_step(case: Case, found: Explanation, nodes: Sequence[int], remedy: Remedy | None) -> str:
@@ -242,14 +246,11 @@ def _next_step(case: Case, found: Explanation, nodes: Sequence[int], remedy: Rem
     elif _lost_all_others(case, found, nodes):
         text = f"Check the network and firewall of {case.name(case.here)} itself first, then what all nodes share."
         text = text.replace("{", "{{").replace("}", "}}")
+    if remedy is None and "{remedy}" in text and found.cause not in _NEED_SYNC:
+        text = "Correct the configuration, which prevents a start. To list its problems: corosyncctl config check"
     if remedy and "{remedy}" not in text:
         text += "\nThen {remedy}"
-    if remedy:
-        commands = remedy.in_words(case.name)
-    elif found.cause in _NEED_SYNC:
-        commands = "make it match the file of the other nodes, and restart the daemon."
-    else:
-        commands = "correct the configuration, which would prevent a start: corosyncctl config check"
+    commands = remedy.in_words(case.name) if remedy else "make it match the file of the other nodes, and restart the daemon."
     step = _filled(text, case, found, nodes, commands)
     return step[0].upper() + step[1:]
 
@@ -273,8 +274,17 @@ def _sync(case: Case, odd: tuple[int, ...]) -> Remedy | None:
     # config sync refuses some settings for a running daemon, such as its port.
     running = tuple(node for node in odd if case.daemon(node) is not Daemon.STOPPED)
     stop = [Step(running, "systemctl stop corosync")] * bool(running)
+
+    def lists_them(view: Snapshot) -> bool:
+        return all(view.find(str(node)) for node in odd)
+
     for node, seen in sorted(case.vantages.items()):
-        if node not in odd and seen.view.quorate and _can_replace(case.files.get(node), [case.files.get(each) for each in odd]):
+        if (
+            node not in odd
+            and seen.view.quorate
+            and lists_them(seen.view)
+            and _can_replace(case.files.get(node), [case.files.get(each) for each in odd])
+        ):
             steps = (*stop, Step((node,), command), Step(odd, "systemctl start corosync"))
             return Remedy(steps, Promise.MEMBER, odd, f"the file of {case.name(node)} is the correct one")
     return None

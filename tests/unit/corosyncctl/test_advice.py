@@ -73,6 +73,7 @@ def test_every_warning_in_the_catalog_has_a_finding_or_an_exemption():
         ((9, "frame_flood", {}), True),
         ((900, "frame_flood", {}), False),
         ((900, "watchdog_unusable", {}), True),
+        ((9, "process_not_scheduled", {}), True),
         ((9, "realtime_enabled", {}), False),
         ((9, "An error of a later release"), True),
     ],

@@ -89,8 +89,8 @@ def test_fenced_node_gets_a_timeline_from_the_first_cause(nodes, restarted):
     records = {1: majority, 2: majority, 3: history(*CUT_OFF, rebooted=joins(1, 2, 3) * restarted)}
     found = ask({node: records[node] for node in nodes}, 3, "n3", (1, 2, 3) if restarted else (), boot="new")[0]
     assert (found.id, not found.candidates) == ("network-failed", len(nodes) == 3)
-    assert "Quorum was lost there" in found.summary
-    assert "Its host was then reset" in found.summary
+    assert "n3 lost quorum at" in found.summary
+    assert "The host of n3 was then reset" in found.summary
     kinds = [event.kind for node, event in found.evidence if node == 3]
     assert kinds[kinds.index("ring") :] == ["ring", "no quorum", *["start"] * restarted]
     assert (found.remedy is None) == restarted
@@ -99,13 +99,13 @@ def test_fenced_node_gets_a_timeline_from_the_first_cause(nodes, restarted):
 def test_peer_knows_of_the_reset_from_the_boot_id():
     records = {1: history(*loses("1.d", 3)), 2: history(*loses("1.d", 3)), 3: history(*CUT_OFF)}
     (found,) = ask(records, 1, "n3", (1, 2), stopped={3}, boots={3: "new"})
-    assert (found.id, "Its host was then reset" in found.summary) == ("network-failed", True)
+    assert (found.id, "The host of n3 was then reset" in found.summary) == ("network-failed", True)
 
 
 def test_crash_that_led_to_fencing_comes_first():
     majority = history(*loses("1.d", 3, symptom=EXITED), *joins(3))
     (found,) = same_everywhere({1: majority, 2: majority, 3: history(rebooted=joins(1, 2, 3))})
-    assert (found.id, "Its host was then reset" in found.summary) == ("daemon-crashed", True)
+    assert (found.id, "The host of n3 was then reset" in found.summary) == ("daemon-crashed", True)
 
 
 def test_reset_without_a_record_may_follow_a_stall():
@@ -116,7 +116,7 @@ def test_reset_without_a_record_may_follow_a_stall():
 def test_survivor_that_lost_quorum_is_not_called_cut_off():
     off = history(rebooted=joins(1, 2, 3))
     (found,) = same_everywhere({1: off, 2: off, 3: history(*CUT_OFF, rebooted=joins(1, 2, 3))}, "n3")
-    assert (found.id, "Quorum was lost there" in found.summary) == ("host-failed", True)
+    assert (found.id, "n3 lost quorum at" in found.summary) == ("host-failed", True)
 
 
 def test_power_failure_of_all_hosts_is_one_finding():
@@ -127,6 +127,63 @@ def test_power_failure_of_all_hosts_is_one_finding():
 def test_old_isolation_does_not_explain_the_reset_of_a_node_with_quorum():
     events = [replace(each, time=each.time - timedelta(days=1)) for each in history(*loses("3.d", 1, 2))]
     assert ask({3: events}, 3, members=(), boot="new")[0].id == "host-failed"
+
+
+def rotated(*lines, members=""):
+    """A log that begins after the ring was formed. ``members`` is the list that follows its first ring."""
+    first = next(place for place, (_, text) in enumerate(lines) if "new membership" in text) + 2
+    listing = [(lines[first - 1][0], f"Members[{len(members.split())}]: {members}")] * bool(members)
+    return record(*lines[:first], *listing, *lines[first:])
+
+
+@pytest.mark.parametrize("listed", [True, False])
+def test_rotated_logs_name_the_isolated_node(listed):
+    majority = rotated(*loses("1.d", 3), *joins(3), members="1 2" * listed)
+    (found,) = same_everywhere({1: majority, 2: majority, 3: rotated(*CUT_OFF, *joins(1, 2), members="3" * listed)})
+    assert (found.id, found.nodes, not found.candidates) == ("network-failed", (3,), listed)
+
+
+def test_rotated_logs_show_a_switch_outage():
+    records = {node: rotated(*lines, *joins(*others(node)), members=str(node)) for node, lines in ALONE.items()}
+    (found,) = same_everywhere(records)
+    assert found.summary.startswith("The cluster split into [n1], [n2] and [n3]")
+
+
+def test_rotated_logs_show_a_restart_as_a_restart():
+    majority = record((90, "A new membership (1.d) was formed. Members left: 3"), *joins(3))
+    own = record((91, "Node was shut down by a signal"), (90, EXIT), (40, START), *joins(1, 2, 3))
+    (found,) = same_everywhere({1: majority, 2: majority, 3: own})
+    assert (found.id, found.nodes) == ("daemon-stopped", (3,))
+
+
+def test_member_of_both_partitions_has_not_left():
+    records = {2: history(*loses("1.d", 3), *joins(3)), 3: history(*loses("1.11", 2), *joins(2))}
+    assert {node for each in same_everywhere(records) for node in each.nodes} == {2, 3}
+
+
+def test_clean_reboot_is_not_called_a_reset():
+    (found,) = same_everywhere({1: MAJORITY, 2: MAJORITY, 3: history(*CUT_OFF, (60, EXIT), rebooted=joins(1, 2, 3))})
+    assert found.summary.endswith("failed. The daemon of n3 was then shut down.")
+
+
+def test_pause_after_the_loss_of_the_token_is_not_the_cause():
+    lost = (99, "A processor failed, forming new configuration: token timed out (3000ms)")
+    own = history(lost, (91, PAUSE.replace("30000", "3500")), *CUT_OFF[1:], *joins(1, 2))
+    majority = history(lost, *loses("1.d", 3)[1:], *joins(3))
+    assert [each.id for each in same_everywhere({1: majority, 2: majority, 3: own})] == ["network-failed"]
+
+
+def test_fence_race_of_two_nodes_is_one_finding():
+    both = (999, "A new membership (1.9) was formed. Members joined: 1 2")
+    loser = record((1000, START), both, *loses("2.d", 1)) + history(rebooted=joins(1, 2))[2:]
+    (found,) = same_everywhere({1: record((1000, START), both, *loses("1.d", 2), *joins(2)), 2: loser})
+    assert found.summary.endswith("between them failed. The host of n2 was then reset, as fencing or a watchdog would do.")
+
+
+def test_reset_of_a_survivor_comes_after_the_failure_that_cost_it_quorum():
+    off = history(rebooted=joins(1, 2, 3))
+    found = same_everywhere({1: off, 2: off, 3: history(*CUT_OFF, rebooted=joins(1, 2, 3))})
+    assert [each.nodes for each in found] == [(1, 2), (3,)]
 
 
 def logged(*lines):
