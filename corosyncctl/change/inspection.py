@@ -21,6 +21,7 @@ from corosyncctl.cluster.snapshot import Hung, Snapshot, take, take_probed, time
 from corosyncctl.tool import Failed
 from corosyncd.config import source
 from corosyncd.config.load import USERS_DIRECTORY, load
+from corosyncd.config.packaged_example import is_packaged_example
 from corosyncd.knet.key import KEY_FILE
 from libcmap import Cmap
 
@@ -45,6 +46,8 @@ def _key_file(config: str) -> str:
 def _default_file(config: str) -> str:
     """Return the path at which to create a configuration on this host."""
     path = source.choose(config)[0]
+    if not config and path in source.DEFAULT_FILES and is_packaged_example(path):
+        path = source.DEFAULT_FILES[0]
     if config or (versions.has_corosyncd() and not (path in source.DEFAULT_FILES and programs.needing_corosync_conf())):
         return path
     return source.DEFAULT_FILES[1]
@@ -76,6 +79,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
         key_digest=digest(key_file),
         proxmox=os.path.exists(PROXMOX_FILE),
         needing_corosync_conf=programs.needing_corosync_conf(),
+        has_only_example=not config and paths == [source.DEFAULT_FILES[1]] and is_packaged_example(paths[0]),
     )
     return _with_details(state, paths) if request.details else state
 

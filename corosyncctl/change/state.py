@@ -47,6 +47,8 @@ class State(Message):
     """Whether Pacemaker has a configuration here. It is reported with the details, and not before version 1.0.0rc4."""
     installed: str | None = None
     """The daemon that a restart would start. It is reported on request, and not before version 1.0.0rc4."""
+    has_only_example: bool = False
+    """Whether the one file in ``files`` is a distribution's unedited example. Older agents do not report it."""
 
     @property
     def outdated(self) -> bool:

@@ -162,7 +162,7 @@ def _retire(config: str, _request: Message) -> Message:
     service.stop()
     if "quorum.device.net.host" in settings_of(file := source.choose(config)[0], read_text(file) or ""):
         device.stop(forget=True)
-    for path in filter(None, source.choose(config)):
+    for path in filter(None, source.candidates(config)):  # On a packaged example alone, the host would be a quorate cluster.
         with suppress(FileNotFoundError):
             os.replace(path, f"{path}.removed")
     return Message()

@@ -18,6 +18,7 @@ from corosyncctl.cluster.timers import LINK_TIMERS as LINK_TIMERS
 from corosyncctl.cluster.timers import PROFILES, STANDARD, Profile
 from corosyncctl.tool import listed
 from corosyncd.config import conf_file, source, yaml_file
+from corosyncd.config.packaged_example import is_packaged_example
 from corosyncd.config.problems import Problems
 from corosyncd.config.resolver import is_numeric
 from corosyncd.config.typos import address_fault
@@ -84,7 +85,7 @@ def new(options: argparse.Namespace) -> int:
         problems = Problems()
         text = _HEADER + conf_file.write(yaml_file.parse(output, os.fsencode(text), problems), problems)
         fault = "\n".join(f"{each.key}: {each.message}" for each in (*problems.errors, *problems.warnings))
-    if not fault and not options.force and (existing := list(filter(os.path.lexists, [output, *superseded]))):
+    if not fault and not options.force and (existing := list(filter(_is_configuration, [output, *superseded]))):
         fault = f"{existing[0]} exists; add --force to overwrite it, or specify another file with -o"
     if fault:
         print(fault, file=sys.stderr)
@@ -103,12 +104,16 @@ def new(options: argparse.Namespace) -> int:
         print(f"{path}  renamed to {path}.bak")
     if tools and (not options.output or output == yaml_path):
         print(format_notice(tools, is_corosync_conf=output == conf_path))
-    other = next((file for file in source.DEFAULT_FILES if file != output and os.path.exists(file)), "")
+    other = next((file for file in source.DEFAULT_FILES if file != output and _is_configuration(file)), "")
     if other and output in source.DEFAULT_FILES:
         print(f"Remove {other}: a node does not start with two configurations that differ.")
     print(timers.notice())
     print("Copy both files to every node, check them there with 'corosyncctl config check', and start the daemons.")
     return 0
+
+
+def _is_configuration(path: str) -> bool:
+    return os.path.lexists(path) and not is_packaged_example(path)
 
 
 def format_notice(tools: Iterable[str], *, is_corosync_conf: bool) -> str:

@@ -133,16 +133,17 @@ def _provide(rollout: Rollout, host: TargetHost, path: str, text: str, options: 
         return
     if state.daemon != "stopped":
         raise Failed(f"{host.name} runs a daemon with a different configuration; stop it first: systemctl stop corosync")
-    if state.files and not options.force:
-        raise Failed(f"{host.name} already has a different {next(iter(state.files))}; add --force to replace it")
+    existing = [] if state.has_only_example else list(state.files)
+    if existing and not options.force:
+        raise Failed(f"{host.name} already has a different {existing[0]}; add --force to replace it")
     rollout.joiners.add(host)
     yaml_path, conf_path = source.DEFAULT_FILES
-    targets = list(state.files or [state.default_file])
+    targets = existing or [state.default_file]
     if not options.config and state.default_file in source.DEFAULT_FILES:
         if _needing_corosync_conf(rollout):
             targets = [conf_path]
             rollout.superseded[host] = [yaml_path]
-        elif path == conf_path and not state.files:
+        elif path == conf_path and not existing:
             targets = [conf_path]
     rollout.files[host] = {target: copy_for(host.name, path, text, target) for target in targets}
 

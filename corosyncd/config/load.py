@@ -18,6 +18,7 @@ from corosyncd.config.addresses import interface_addresses, is_elsewhere
 from corosyncd.config.differences import comparable, differences
 from corosyncd.config.document import Document, grant, read_document, read_users
 from corosyncd.config.nodelist import ip_version, nodes_on_link_0, port_of_link, ring_nodes
+from corosyncd.config.packaged_example import is_packaged_example
 from corosyncd.config.problems import STATUS_TOTEM, Outcome, Place, Problems, RingNode
 from corosyncd.config.reader import quoted
 from corosyncd.config.resolver import Resolver, SystemResolver
@@ -55,13 +56,17 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
     become available are reported in ``Outcome.awaited`` rather than as errors.
     """
     problems = Problems(strict=strict, starting=starting)
-    path, other = source.choose(path)
+    path, other = source.candidates(path)
     tree = source.read(path, problems)
     if problems.errors:
         errors, warnings = problems.finished()
         return Outcome([], warnings, errors)
     document = read_document(tree, problems)
-    if other:
+    if other and is_packaged_example(other):
+        problems.warning(
+            Place(other), "", f"ignored in favour of {path}: it is the corosync package's unedited example; remove it"
+        )
+    elif other:
         _compare(document, path, other)
     _read_users_directory(document, path)
     grant(document, {"uid": host.user_id, "gid": host.group_id})

@@ -7,6 +7,7 @@ import re
 from typing import Final
 
 from corosyncd.config import conf_file, typos
+from corosyncd.config.packaged_example import is_packaged_example
 from corosyncd.config.problems import Place, Problems
 from corosyncd.config.tree import Mapping
 
@@ -23,6 +24,15 @@ _SECTION = re.compile(rb"^[ \t]*[A-Za-z0-9._/-]+[ \t]*\{[ \t\r]*$", re.MULTILINE
 
 def choose(path: str = "") -> tuple[str, str]:
     """Return the file to read, and a second file that must be equivalent to it ("" if there is none).
+
+    The second file is never a distribution's unedited example.
+    """
+    first, second = candidates(path)
+    return first, "" if second and is_packaged_example(second) else second
+
+
+def candidates(path: str = "") -> tuple[str, str]:
+    """Return the file to read, and the other default file if both exist ("" otherwise).
 
     The order of precedence is ``path``, the environment, and the first of DEFAULT_FILES that exists.
     """

@@ -21,7 +21,7 @@ def configured_pid_file(config_file: str) -> str:
     from corosyncd.config.problems import Problems
     from corosyncd.config.tree import Scalar, find
 
-    run_dir = find(source.read(source.choose(config_file)[0], Problems()), "system", "run_dir")
+    run_dir = find(source.read(source.candidates(config_file)[0], Problems()), "system", "run_dir")
     return os.path.join(run_dir.text, "corosync.pid") if isinstance(run_dir, Scalar) else DEFAULT_PID_FILE
 
 

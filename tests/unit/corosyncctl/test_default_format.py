@@ -11,6 +11,7 @@ from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster import programs
 from corosyncctl.commands import agent
 from corosyncd.config import source
+from tests.support.packaged_example import EXAMPLE, record_in_dpkg
 
 NODES = ["n1=192.0.2.1", "n2=192.0.2.2"]
 
@@ -57,7 +58,7 @@ def test_a_chosen_file_wins_and_is_not_replaced_unasked(etc, capsys):
     assert sorted(os.listdir(etc)) == ["corosync.conf", "corosync.yaml.bak"]
 
 
-def setup(monkeypatch, tools, *options, files=None):
+def setup(monkeypatch, tools, *options, files=None, has_only_example=False):
     """Run ``setup`` on two stopped hosts, of which the second has ``tools``. Return the write requests."""
     written = {}
 
@@ -67,7 +68,7 @@ def setup(monkeypatch, tools, *options, files=None):
         state = {"version": "", "daemon": "stopped", "snapshot": None, "node": None, "files": files or {}, "proxmox": False}
         state |= {"default_file": source.DEFAULT_FILES[0], "key_file": "key", "key_digest": None}
         state |= {name: [] for name in ("errors", "pending", "needs_restart")}
-        state |= {"how": "started"}
+        state |= {"how": "started", "has_only_example": has_only_example}
         return {host: decode(operation.reply, state | {"needing_corosync_conf": tools * (host.id == 2)}) for host in requests}
 
     monkeypatch.setattr(hosts.Agents, "ask", ask)
@@ -104,3 +105,33 @@ def test_config_sync_gives_a_host_with_pcs_a_corosync_conf(etc):
     assert inspection._default_file("") == f"{etc}/corosync.yaml"
     install(etc, "pcs")
     assert (inspection._default_file(""), inspection._default_file("chosen.yaml")) == (f"{etc}/corosync.conf", "chosen.yaml")
+
+
+@pytest.fixture
+def example(etc):
+    (etc / "corosync.conf").write_text(EXAMPLE)
+    record_in_dpkg(etc / "corosync.conf", etc)
+    return etc / "corosync.conf"
+
+
+def test_config_new_takes_no_notice_of_a_packaged_example(etc, example, capsys):
+    assert new(etc) == 0
+    assert (etc / "corosync.yaml").exists()
+    assert "Remove" not in capsys.readouterr().out
+    assert new(etc, "-o", str(example)) == 0
+    assert new(etc, "-o", str(example)) == 1
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize(("tools", "name"), [([], "corosync.yaml"), (["pcs"], "corosync.conf")])
+def test_setup_needs_no_force_for_a_packaged_example(etc, example, monkeypatch, tools, name):
+    assert inspection._default_file("") == f"{etc}/corosync.yaml"
+    written = setup(monkeypatch, tools, files={str(example): EXAMPLE}, has_only_example=True)
+    assert list(written["n1"].files) == ["key", f"{etc}/{name}"]
+
+
+def test_removed_node_cannot_fall_back_on_the_example(etc, example, monkeypatch):
+    monkeypatch.setattr(agent.service, "stop", lambda: None)
+    assert new(etc) == 0
+    agent._retire("", None)
+    assert sorted(path.name for path in etc.glob("corosync.*")) == ["corosync.conf.removed", "corosync.yaml.removed"]

@@ -1,0 +1,48 @@
+"""Recognises the example corosync.conf that the corosync package of Debian and its derivatives installs.
+
+Installing Pacemaker brings that package, so the example can appear beside a node's corosync.yaml at any time.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from typing import Final
+
+KNOWN_DIGESTS: Final = frozenset({"887ff038dcd6ad88b4c6b9dd772bf4d2"})
+"""The MD5 of the example of Debian 12 and 13, for hosts whose dpkg has no record of it, such as a container."""
+_LARGEST_BYTES: Final = 1 << 16
+_QUERY: Final = ("dpkg-query", "--show", "--showformat=${Conffiles}", "corosync")
+_QUERY_SECONDS: Final = 5.0
+_ADDRESS: Final = re.compile(rb"^[ \t]*ring\d_addr[ \t]*:[ \t]*(\S+)", re.MULTILINE)
+
+
+def is_packaged_example(path: str) -> bool:
+    """Return whether a file is byte for byte the one that the package installed.
+
+    It must also list a single node on the loopback address, since a site's own package may ship a real configuration.
+    """
+    if not os.path.isfile(path):
+        return False
+    try:
+        with open(path, "rb") as file:
+            data = file.read(_LARGEST_BYTES)
+    except OSError:
+        return False
+    if _ADDRESS.findall(data) != [b"127.0.0.1"]:
+        return False
+    import hashlib  # Imported late, like subprocess: the daemon's process imports this module, but never gets here.
+
+    digest = hashlib.md5(data, usedforsecurity=False).hexdigest()
+    return digest in KNOWN_DIGESTS or digest in _recorded_digests(path)
+
+
+def _recorded_digests(path: str) -> list[str]:
+    """Return the MD5 that dpkg has recorded for the package's version of a file, if there is one."""
+    import subprocess
+
+    try:
+        done = subprocess.run(_QUERY, capture_output=True, timeout=_QUERY_SECONDS, check=False)
+    except (OSError, subprocess.SubprocessError):
+        return []
+    return re.findall(rf"^ {re.escape(path)} (\w+)", os.fsdecode(done.stdout), re.MULTILINE)
