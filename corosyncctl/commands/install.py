@@ -7,8 +7,9 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from importlib.resources import files
 from pathlib import Path
 from typing import Final
@@ -31,6 +32,10 @@ COMMANDS: Final = {
     "corosyncd": "the cluster engine",
 }
 """Each console script with its summary for the manual."""
+DIRECTORIES: Final = ("etc/corosync", "etc/corosync/uidgid.d", "var/lib/corosync", "var/log/corosync")
+"""The directories of Debian's corosync package, which tools such as pvecm take for granted. They are never removed."""
+_FORMER_FILES: Final = ("etc/logrotate.d/corosync",)
+"""What earlier versions installed. At a path of Debian's corosync package, a file makes dpkg stop to ask about it."""
 _SERVE_ENABLED: Final = ("systemctl", "--quiet", "is-enabled", "corosync-serve.service")
 
 
@@ -58,6 +63,10 @@ class Item:
             if self.content.startswith("#!"):
                 self.path.chmod(0o755)
 
+    def remove(self) -> None:
+        """Delete the file or link."""
+        self.path.unlink(missing_ok=True)
+
 
 def add_install(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``install``."""
@@ -74,19 +83,10 @@ def install(options: argparse.Namespace) -> int:
     """Show the planned changes, ask for confirmation, and apply them. Return 1 if the user declines."""
     packaging = options.root != Path("/")
     todo = []
-    for item in items(options.root, openrc=options.openrc):
-        owner = None if packaging else package_of(item.path)
-        if owner is not None:
-            print(f"keep    {item.path}  (it belongs to the package {owner})")
-        elif options.remove:
-            if item.is_ours():
-                print(f"remove  {item.path}")
-                todo.append(item)
-        elif (item.path.exists() or item.path.is_symlink()) and not item.is_ours():
-            print(f"keep    {item.path}  (not installed by corosyncctl)")
-        else:
-            print(f"write   {item.path}" if isinstance(item.content, str) else f"link    {item.path} -> {item.content}")
-            todo.append(item)
+    for line, action in _plan(options.root, openrc=options.openrc, remove=options.remove):
+        print(line)
+        if action:
+            todo.append(action)
     if not todo:
         print("There is nothing to do.")
         return 0
@@ -94,11 +94,8 @@ def install(options: argparse.Namespace) -> int:
         return 1
     umask = os.umask(0o022)  # Hardened hosts give root a mask that would hide the man pages and completions from other users.
     try:
-        for item in todo:
-            if options.remove:
-                item.path.unlink(missing_ok=True)
-            else:
-                item.put()
+        for action in todo:
+            action()
     finally:
         os.umask(umask)
     if not packaging:
@@ -112,6 +109,30 @@ def install(options: argparse.Namespace) -> int:
         print("\nNext, once every node has the software: corosyncctl setup NAME=ADDRESS ...")
         print(f"Or run corosyncctl config new, copy the configuration and the key to every node, then: {start}")
     return 0
+
+
+def _plan(root: Path, *, openrc: bool, remove: bool) -> Iterator[tuple[str, Callable[[], None] | None]]:
+    """Yield a line for each path that matters, and the action that changes the path, if any."""
+
+    def owner_of(item: Item) -> str | None:
+        return package_of(item.path) if root == Path("/") else None
+
+    for item in (Item(root / name, "") for name in _FORMER_FILES):
+        if item.is_ours() and owner_of(item) is None:
+            yield f"remove  {item.path}", item.remove
+    for path in (root / name for name in DIRECTORIES):
+        if not remove and not os.path.lexists(path):
+            yield f"create  {path}/", partial(path.mkdir, parents=True, exist_ok=True)
+    for item in items(root, openrc=openrc):
+        if (owner := owner_of(item)) is not None:
+            yield f"keep    {item.path}  (it belongs to the package {owner})", None
+        elif remove:
+            if item.is_ours():
+                yield f"remove  {item.path}", item.remove
+        elif os.path.lexists(item.path) and not item.is_ours():
+            yield f"keep    {item.path}  (not installed by corosyncctl)", None
+        else:
+            yield f"write   {item.path}" if isinstance(item.content, str) else f"link    {item.path} -> {item.content}", item.put
 
 
 def create_accounts(*, openrc: bool) -> None:
@@ -160,7 +181,8 @@ def items(root: Path, *, openrc: bool) -> Iterator[Item]:
         for name in ("corosync.service", "corosync-serve.service"):
             yield Item(root / units / name, template(name))
         yield Item(root / ("usr/lib/sysusers.d" if packaging else "etc/sysusers.d") / "corosyncd.conf", template("sysusers.conf"))
-    yield Item(root / "etc/logrotate.d/corosync", template("logrotate"))
+    yield Item(root / "etc/logrotate.d/00-corosyncd", template("logrotate"))
+    yield Item(root / "etc/needrestart/conf.d/corosyncd.conf", template("needrestart.conf"))
     yield Item(root / ("usr/lib/tmpfiles.d" if packaging else "etc/tmpfiles.d") / "corosync.conf", template("tmpfiles.conf"))
     for name in COMMANDS:
         yield Item(root / "usr/sbin" / name, prefix / "bin" / name)

@@ -94,3 +94,19 @@ def test_a_page_that_a_package_has_compressed_belongs_to_it(tmp_path: Path, monk
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     (tmp_path / "corosync.8.gz").touch()
     assert package_of(tmp_path / "corosync.8") == "corosync"
+
+
+def test_missing_directories_are_created_and_existing_ones_keep_their_mode(tmp_path):
+    (tmp_path / "etc/corosync").mkdir(mode=0o700, parents=True)
+    assert main(["install", "--root", str(tmp_path), "--openrc", "--yes"]) == 0
+    names = ("etc/corosync", "etc/corosync/uidgid.d", "var/lib/corosync", "var/log/corosync")
+    assert [(tmp_path / name).stat().st_mode & 0o777 for name in names] == [0o700, 0o755, 0o755, 0o755]
+
+
+@pytest.mark.parametrize(("content", "stays"), [("# Installed by corosyncctl.\n", False), ("# Debian's\n", True)])
+def test_our_former_logrotate_rule_makes_way_for_debian_s(tmp_path, content, stays):
+    former = tmp_path / "etc/logrotate.d/corosync"
+    former.parent.mkdir(parents=True)
+    former.write_text(content)
+    assert main(["install", "--root", str(tmp_path), "--yes"]) == 0
+    assert former.exists() == stays
