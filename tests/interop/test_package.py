@@ -70,15 +70,15 @@ def restart_policy(machine: Machine) -> str:
     return machine.run("systemctl", "show", "--property=Restart", "--value", "corosync").stdout.strip()
 
 
-def migrate(machine: Machine, package: str, *, previous: bool = False) -> None:
+def migrate(machine: Machine, *packages: str, previous: bool = False) -> None:
     """Install our package while the distribution's corosync and Pacemaker run, configure it, and power off."""
     machine.boot()
     machine.run("systemctl", "enable", "--now", *SERVICES)
     if previous:  # The previous release neither replaces an outdated unit nor leaves a failed daemon down.
-        install(machine, package)
+        install(machine, *packages)
     else:
         machine.run("sh", "-euc", OLD_UNIT)
-        install(machine, package)
+        install(machine, *packages)
         assert restart_policy(machine) == "no"
         machine.run("rm", "/etc/systemd/system/corosync.service.dpkg-old")
     machine.run("sh", "-euc", CONFIGURE)
@@ -102,9 +102,9 @@ def wait_online(node: Machine) -> None:
     )
 
 
-def install(machine: Machine, package: str) -> str:
-    """Install a package, by name or file, and return what apt has said."""
-    return machine.run("apt-get", "install", "--yes", package).stdout
+def install(machine: Machine, *packages: str) -> str:
+    """Install packages, by name or file, and return what apt has said."""
+    return machine.run("apt-get", "install", "--yes", *packages).stdout
 
 
 def running(machine: Machine) -> str:

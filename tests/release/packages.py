@@ -1,4 +1,4 @@
-"""The software of a booted cluster on Debian 12: its root file system, and the packages that it migrates between."""
+"""The software of booted machines: a cluster's root file system, and the packages that they migrate between."""
 
 from tests.interop.test_package import DEBIAN
 from tests.release.cache import CHECKOUT, build, commit, debian, source_files
@@ -6,12 +6,25 @@ from tests.release.cache import CHECKOUT, build, commit, debian, source_files
 RELEASE = "bookworm"
 EARLIER = "a56503e3"
 """A build of 1.0.0rc1, which has no ``corosyncctl restart``."""
+SINGLE = "15c73cd8"
+"""A build of 1.0.0rc4 whose one package is tied to a minor version of Python."""
+_EARLIER_TIME, _CURRENT_TIME = 1_780_000_000, 1_790_000_000
+"""Fixed build times, so that the order of the versions does not depend on the order in which the cache was filled."""
 PURE = """
 ln -sf /bin/true /usr/bin/dh_strip_nondeterminism  # It only normalises timestamps, and takes a third of the time.
 rm -rf dist
 COROSYNCD_COMPILE=0 DPKG_DEB_COMPRESSOR_TYPE=none packaging/debian/build
 mkdir /root/dist
 mv dist/corosyncd_*.deb /root/dist
+"""
+COMPILED = f"""
+apt-get update
+apt-get build-dep --yes ./packaging
+rm -rf dist
+SOURCE_DATE_EPOCH={_CURRENT_TIME} packaging/debian/build
+cp -r dist /root
+cd /root/dist
+lintian --allow-root --fail-on none *.dsc *.deb >lintian.txt
 """
 ARCHIVE = """
 apt-get update
@@ -29,23 +42,33 @@ mv /opt/corosyncd /root/dist
 
 def root_file_system():
     """Return a Debian with the cluster stack, sshd, and the dependencies of our package."""
-    libraries = (f"python3-{name}" for name in ("lz4", "rich", "setproctitle", "yaml", "zstandard"))
+    libraries = (f"python3-{name}" for name in ("cryptography", "lz4", "rich", "setproctitle", "uvloop", "yaml", "zstandard"))
     return debian(
         "cluster", RELEASE, (*DEBIAN, "corosync-qdevice", "corosync-qnetd", "openssh-server", "iproute2", "nftables", *libraries)
     )
 
 
-def earlier_package():
-    """Return the pure package of EARLIER."""
-    (package,) = build("earlier-pure-package", RELEASE, PURE, commit(EARLIER), EARLIER).iterdir()
+def earlier_package(name=EARLIER):
+    """Return the pure package of a commit."""
+    (package,) = build(
+        f"pure-package-{name}", RELEASE, f"export SOURCE_DATE_EPOCH={_EARLIER_TIME}{PURE}", commit(name), name
+    ).iterdir()
     return package
 
 
 def current_package():
     """Return the pure package of the working tree."""
-    content = {name: (CHECKOUT / name).read_bytes() for name in source_files(":!tests", ":!docs", ":!bench")}
-    (package,) = build("pure-package", RELEASE, PURE, CHECKOUT, content).iterdir()
+    (package,) = build("pure-package", RELEASE, PURE, CHECKOUT, _product()).iterdir()
     return package
+
+
+def current_dist(release):
+    """Return the output of ``make deb`` for the working tree, with lintian's report."""
+    return build("package", release, COMPILED, CHECKOUT, _product())
+
+
+def _product():
+    return {name: (CHECKOUT / name).read_bytes() for name in source_files(":!tests", ":!docs", ":!bench")}
 
 
 def corosync_archive():

@@ -10,19 +10,12 @@ from corosynclab import wait_until
 from tests.interop.machine import NAME, Machine
 from tests.interop.test_package import *  # noqa: F403 - its tests, which use the fixture ``installed`` of this module
 from tests.interop.test_package import DEBIAN, SERVICES, STOCK, enabled, install, migrate, restart_policy, running, wait_online
-from tests.release.cache import CHECKOUT, PREVIOUS, TIME_LIMIT, build, commit, debian, source_files
+from tests.release import packages
+from tests.release.cache import CHECKOUT, PREVIOUS, TIME_LIMIT, build, commit, debian
 
 pytestmark = pytest.mark.timeout(2 * TIME_LIMIT)
 
-BUILD = """
-apt-get update
-apt-get build-dep --yes ./packaging
-rm -rf dist
-packaging/debian/build
-cp -r dist /root
-cd /root/dist
-lintian --allow-root --fail-on none *.dsc *.deb >lintian.txt
-"""
+BOTH = ("/root/corosyncd.deb", "/root/corosyncd-compiled.deb")
 ADMINISTRATION = {
     "pcs status corosync": f"1          1 {NAME} (local)",
     "pcs quorum status": "Quorate:          Yes",
@@ -65,15 +58,15 @@ def release(request):
 
 @pytest.fixture(scope="module")
 def dist(release):
-    content = {name: (CHECKOUT / name).read_bytes() for name in source_files(":!tests", ":!docs", ":!bench")}
-    return build("package", release, BUILD, CHECKOUT, content)
+    return packages.current_dist(release)
 
 
 @contextmanager
 def stocked(release, dist):
     """Yield a machine with Debian's corosync, on which our package and its dependencies are ready to install."""
     with Machine(debian("node", release, DEBIAN)) as machine:
-        shutil.copy(*dist.glob("*.deb"), machine.root / "root/corosyncd.deb")
+        for name in ("corosyncd", "corosyncd-compiled"):
+            shutil.copy(*dist.glob(f"{name}_*.deb"), machine.root / f"root/{name}.deb")
         machine.prepare("apt-get update" + STOCK, CHECKOUT)
         yield machine
 
@@ -81,7 +74,7 @@ def stocked(release, dist):
 @pytest.fixture(scope="module")
 def installed(release, dist):
     with stocked(release, dist) as machine:
-        migrate(machine, "/root/corosyncd.deb")
+        migrate(machine, *BOTH)
         yield machine
 
 
@@ -133,7 +126,7 @@ def test_everything_works_under_the_hardened_unit(installed, monkeypatch):
 
         shell("corosync-keygen; systemctl reload corosync")
         wait_for("grep 'now uses the new key' /var/log/corosync/corosync.log")
-        shell("logrotate --force /etc/logrotate.d/corosync*")
+        shell("logrotate --force /etc/logrotate.conf")
         shell("sed -i 's|logfile: /var/log/corosync|logfile: /srv/log|' /etc/corosync/corosync.conf; corosyncctl reload")
         wait_for("grep 'Config reload requested' /var/log/corosync/corosync.log")
         shell("systemctl kill --kill-who=main --signal=USR1 corosync")
@@ -185,7 +178,7 @@ def test_upgrade_from_the_previous_package_keeps_configuration_and_state(release
         wait_online(node)
         daemon, stored = running(node), node.run(*files).stdout
         record = node.run("sh", "-c", "cat /var/lib/corosync/fdata-events-*").stdout
-        assert "the running daemon is still the old version" in install(node, "/root/corosyncd.deb")
+        assert "the running daemon is still the old version" in install(node, *BOTH)
         assert restart_policy(node) == "no"
         node.run("apt-get", "purge", "--yes", "corosync")
         node.run("corosync-cfgtool", "-R", check=False)  # The old daemon may refuse, but must survive the new files.
@@ -200,11 +193,43 @@ def test_upgrade_from_the_previous_package_keeps_configuration_and_state(release
         node.run("corosyncctl", "reload")
 
 
+@pytest.mark.parametrize("release", ["bookworm"], indirect=True)
+@pytest.mark.parametrize("earlier", [packages.EARLIER, packages.SINGLE])
+def test_daemon_of_a_single_package_survives_the_move_of_its_modules(release, dist, earlier):
+    def journal():
+        return node.run("journalctl", "--boot", "--unit=corosync").stdout
+
+    with stocked(release, dist) as node:
+        shutil.copy(packages.earlier_package(earlier), node.root / "root/corosyncd-previous.deb")
+        migrate(node, "/root/corosyncd-previous.deb")
+        node.boot()
+        wait_online(node)
+        daemon = running(node)
+        assert "slower pure Python" not in install(node, *BOTH)
+        assert sorted(path.name for path in node.root.glob("etc/logrotate.d/*corosync*")) == ["00-corosyncd"]
+        node.run("sh", "-ec", "corosyncctl reload; corosyncctl reopen-logs; kill -KILL $(pgrep --full '^corosyncd: .*cmap')")
+        wait_until(lambda: "Engine cmap is back" in journal(), "the engine's restart", journal)
+        assert running(node) == daemon
+        assert "Traceback" not in journal()
+        node.power_off()
+        node.boot()
+        wait_online(node)
+        assert "corosyncd runs compiled" in journal()
+
+
+def test_compiled_modules_never_outlive_their_sources(node):
+    assert node.run("dpkg", "--install", "corosyncd-next.deb", check=False).returncode != 0
+    assert "slower pure Python" in install(node, "/root/corosyncd-next.deb")
+    assert list(node.root.glob("usr/lib/python3/dist-packages/corosyncd__mypyc*")) == []
+
+
 @pytest.mark.parametrize("release", ["trixie"], indirect=True)
 def test_corosync_3_1_9_in_a_mixed_ring_survives_reloads_of_cipher_and_compression(release, dist):
     unpack = """
         apt-get satisfy --yes iproute2 nftables "$(dpkg-deb --field /root/corosyncd.deb Depends)"
-        dpkg-deb --fsys-tarfile /root/corosyncd.deb | tar -x -C / ./usr/lib/corosyncd ./usr/lib/python3
+        for package in /root/corosyncd.deb /root/corosyncd-compiled.deb; do
+            dpkg-deb --fsys-tarfile $package | tar -x -C / ./usr/lib/corosyncd ./usr/lib/python3
+        done
         cp -r tests /root
     """  # Beside Debian's corosync, which installing would remove.
     with stocked(release, dist) as node:
