@@ -61,6 +61,8 @@ STEPS = {
     "package": Step(pytest("tests/interop/test_package.py", 2), (*LAB, *MACHINES), INSTALLED),
     "debian12": Step(release("test_debian.py -k bookworm", 4), MACHINES, INSTALLED),
     "debian13": Step(release("test_debian.py -k trixie", 4), MACHINES, INSTALLED),
+    "fresh-host": Step([*release("test_fresh_host.py", 2), *release("test_sudo.py")], (*LAB, *MACHINES), (*INSTALLED, "docs/")),
+    "dist-upgrade": Step(release("test_dist_upgrade.py", 2), MACHINES, (*INSTALLED, "docs/")),
     "install": Step(release("test_install.py", 5), (*COMPILER, *MACHINES, "python3-venv", "micromamba"), EVERYTHING),
     "pythons": Step(["make pythons"], COMPILER, EVERYTHING),
     "python3.14": Step(release("test_pythons.py -k conda", 2), (*COMPILER, "micromamba"), EVERYTHING),
