@@ -110,3 +110,13 @@ def test_our_former_logrotate_rule_makes_way_for_debian_s(tmp_path, content, sta
     former.write_text(content)
     assert main(["install", "--root", str(tmp_path), "--yes"]) == 0
     assert former.exists() == stays
+
+
+def test_conffiles_are_the_same_in_every_environment(tmp_path):
+    """Otherwise dpkg would stop at a prompt when the package replaces a virtual environment."""
+    assert main(["install", "--root", str(tmp_path), "--yes"]) == 0
+    files = [path for path in tmp_path.glob("etc/**/*") if path.is_file()]
+    assert {path.name: f"{sys.prefix}/bin" in path.read_text() for path in files} == {
+        "00-corosyncd": False,
+        "corosyncd.conf": False,
+    }
