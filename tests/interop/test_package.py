@@ -30,7 +30,7 @@ mv dist/corosyncd_*.deb /root/corosyncd.deb
 STOCK = f"""
 cd /root
 dpkg-deb --raw-extract corosyncd.deb next
-sed -i 's/^Version: /&1:/' next/DEBIAN/control
+sed -i "s/$(dpkg-deb --field corosyncd.deb Version)/1:&/g" next/DEBIAN/control
 dpkg-deb -Znone --build next corosyncd-next.deb
 rm -r next
 apt-get install --yes --reinstall --download-only corosync
