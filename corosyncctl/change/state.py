@@ -51,6 +51,8 @@ class State(Message):
     """The host's boot id. This field and the next are not reported before version 1.0.0rc5."""
     refused: Sequence[str] = ()
     """The entries of ``pending`` that are reasons for refusing a reload."""
+    has_only_example: bool = False
+    """Whether the one file in ``files`` is a distribution's unedited example. Older agents do not report it."""
 
     @property
     def outdated(self) -> bool:

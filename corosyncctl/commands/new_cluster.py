@@ -18,6 +18,7 @@ from corosyncctl.cluster.timers import LINK_TIMERS as LINK_TIMERS
 from corosyncctl.cluster.timers import PROFILES, STANDARD, Profile
 from corosyncctl.tool import listed
 from corosyncd.config import conf_file, source, yaml_file
+from corosyncd.config.packaged_example import is_packaged_example
 from corosyncd.config.problems import Problems
 from corosyncd.config.resolver import is_numeric
 from corosyncd.config.typos import address_fault
@@ -82,7 +83,7 @@ def new(options: argparse.Namespace) -> int:
     text = configuration(options.node, options.name, os.path.abspath(options.key_file), timers=timers)
     if not fault and source.is_corosync_conf(output):
         text, fault = _as_corosync_conf(output, text)
-    if not fault and not options.force and (existing := list(filter(os.path.lexists, [output, *superseded]))):
+    if not fault and not options.force and (existing := list(filter(_is_configuration, [output, *superseded]))):
         fault = f"{existing[0]} exists; add --force to overwrite it, or specify another file with -o"
     if fault:
         print(fault, file=sys.stderr)
@@ -115,9 +116,13 @@ def _as_corosync_conf(path: str, text: str) -> tuple[str, str]:
 def _print_format_notices(output: str, tools: tuple[str, ...]) -> None:
     if tools:
         print(format_notice(tools, is_corosync_conf=output == source.DEFAULT_FILES[1]))
-    other = next((file for file in source.DEFAULT_FILES if file != output and os.path.exists(file)), "")
+    other = next((file for file in source.DEFAULT_FILES if file != output and _is_configuration(file)), "")
     if other and output in source.DEFAULT_FILES:
         print(f"Remove {other}: a node does not start with two configurations that differ.")
+
+
+def _is_configuration(path: str) -> bool:
+    return os.path.lexists(path) and not is_packaged_example(path)
 
 
 def format_notice(tools: Iterable[str], *, is_corosync_conf: bool) -> str:
