@@ -18,7 +18,7 @@ from corosyncd.engines.engine import Client, Host, MulticastClass
 from corosyncd.engines.votequorum import votes as arithmetic
 from corosyncd.engines.votequorum import wire
 from corosyncd.engines.votequorum.configuration import Settings
-from corosyncd.engines.votequorum.votes import DEVICE_NODE_ID, NodeFlag, NodeState, NodeVotes, TieBreaker, Votes
+from corosyncd.engines.votequorum.votes import DEVICE_FLAGS, DEVICE_NODE_ID, NodeFlag, NodeState, NodeVotes, TieBreaker, Votes
 from corosyncd.totem.events import RingId
 from libvotequorum import messages
 
@@ -177,6 +177,9 @@ class VoteCount:
         leaving = node.state is NodeState.LEAVING
         self.votes = self.votes.with_nodes(node)
         self._check_last_man_standing(node)
+        if source == self.votes.own_id and (info.flags ^ node.flags) & DEVICE_FLAGS:
+            # A round's messages overtake queued ones, so this stale message may be the last that the peers have applied.
+            self.send_own_info()
         if known != node or source == self.votes.own_id or node.has(NodeFlag.FIRST):
             self.recalculate(allow_decrease=leaving or quorate_peer, by_nodes=leaving)
         # Use the node's flags from before the recalculation, even for the local node: during a round, quorum can be lost

@@ -321,6 +321,19 @@ def test_the_vote_of_a_poll_during_the_round_leaves_before_the_barrier() -> None
     assert node.host.said == ["sync_process_done"]
 
 
+@pytest.mark.parametrize("vote", [True, False])
+def test_peers_learn_the_current_vote_after_an_older_message_was_overtaken(vote: bool) -> None:
+    ring = registered_and_alive()
+    poll(ring, not vote)
+    us = ring.vote_count(1).votes.us
+    older = encode(wire.NodeInfo(1, us.votes, us.expected_votes, us.flags))
+    poll(ring, vote)
+    for node in (1, 2, 3):
+        ring[node].engine.deliver(1, 0, older)
+    ring.run()
+    assert [bool(ring.info(node, about=1).flags & InfoFlag.QDEVICE_CAST_VOTE) for node in (1, 2, 3)] == [vote] * 3
+
+
 def test_a_round_goes_on_when_the_device_was_silent_for_the_sync_timeout() -> None:
     ring = registered_and_alive()
     half = ring.install([1, 2])
