@@ -33,11 +33,12 @@ DEPARTURES: Final = {
     Kind.PAUSE_NODE: ("not scheduled",),
     Kind.ONE_WAY: ("network", "broken pair", "firewall"),
     **dict.fromkeys((Kind.UNPLUG, Kind.SPLIT, Kind.CUT_INBOUND, Kind.REJECT_ALL), ("network", "cut off", "firewall")),
+    Mistake.MISSING_KEY: ("exited with error",),
     Situation.FENCED: ("network",),
     Situation.SWITCH_OUTAGE: ("network",),
     Situation.POWER_OUTAGE: ("host failed",),
 }
-"""What ``explain`` may give as the cause of a departure that has healed."""
+"""What ``explain`` may give as the cause of a departure, in an incident whose faults have healed."""
 
 
 class Verdict(StrEnum):

@@ -132,7 +132,7 @@ def test_inbound_firewall(cluster, verdict):
     cluster[3].wait_members({3})
     for number, options in ((1, ""), (1, "--ssh"), (3, ""), (3, "--ssh")):
         explain(cluster, number, options, "a firewall")
-    doctor(cluster, 1, firewall=("fail", "ours do not arrive there"))
+    doctor(cluster, 1, firewall=("fail", "ours are not answered"))
     doctor(cluster, 3, firewall=("warn", "answers ping"))
     assert "quorum expect" not in shown(cluster, 3, "explain quorum --ssh")[1]
     assert "quorum expect" not in shown(cluster, 3, "status")[1]
@@ -175,13 +175,14 @@ def test_a_ring_whose_token_is_held_up_is_stalled():
 
 
 @on_demand
-def test_stalled_ring(cluster):
-    """The membership and the token are intact, but no large packet reaches node3."""
-    cluster[3].faults.rule("meta length > 500 drop")
-    cluster[1].popen(sys.executable, "-c", SENDER)
-    status = wait_until(lambda: (each := cluster.json(3, "status"))["stalled"] and each, "status to report the stall")
+def test_stalled_ring():
+    """The membership and the token are intact, but no large packet reaches node3. The settings make that state last."""
+    with operated(totem={"stall_recovery": "no", "fail_recv_const": 10_000_000}) as cluster:
+        cluster.lab.start()
+        cluster[3].faults.rule("meta length > 500 drop")
+        cluster[1].popen(sys.executable, "-c", SENDER)
+        status = wait_until(lambda: (each := cluster.json(3, "status"))["stalled"] and each, "status to report the stall")
     assert "the ring is stalled: messages are not being delivered" in status["problems"]
-    cluster[3].faults.clear()
 
 
 @on_demand

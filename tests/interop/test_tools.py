@@ -7,6 +7,7 @@ Intentional differences are listed with their reasons, and an obsolete entry fai
 from __future__ import annotations
 
 import contextlib
+import json
 import re
 import subprocess
 import sys
@@ -31,6 +32,8 @@ SCRIPTS = Path(sys.executable).parent
 KEYS_OF_A_CONNECTION = 13
 LONG_KEY = "lab." + "k" * 252
 LONG_VALUE = "v" * 16385
+NEWER_KEY = re.compile(r"^runtime\.config\.totem\.interface\.\d\.mcastport .*\n", re.MULTILINE)
+"""Corosync has this key since 3.1.10."""
 
 
 @dataclass(frozen=True)
@@ -206,7 +209,7 @@ COMMANDS = [
 @pytest.mark.parametrize("command", COMMANDS, ids=lambda command: command[:60])
 def test_a_command_cannot_tell_the_rings_apart(pair: Pair, command: str) -> None:
     upstream, corosyncd = pair.both(lambda node: run(node, words(command)))
-    assert corosyncd == upstream
+    assert NEWER_KEY.sub("", corosyncd) == NEWER_KEY.sub("", upstream)
 
 
 OWN_WORDS = ("-h", f"{CFG}", f"{QUORUM} -Z")
@@ -239,14 +242,24 @@ def test_corosyncctl_shows_the_same_on_either_daemon(pair: Pair) -> None:
 
 
 def test_the_doctor_finds_the_same_on_either_daemon(pair: Pair) -> None:
-    def findings(node: Node) -> str:
-        text = run(node, own(("corosyncctl", "doctor", "-c", str(node.file))))
-        return re.sub(r"/\S+ is valid|(?:round trip|priority|memory|losses) .*|\d+ MiB", "", text)
+    def findings(node: Node) -> dict[str, tuple[str, str]]:
+        report = json.loads(node.run(*own(("corosyncctl", "doctor", "--json", "-c", str(node.file))), check=False).stdout)
+        return {
+            each["rule"]: (each["result"], re.sub(r"/\S+ is valid|round trip .*|\d+ MiB", "", each["measured"]))
+            for each in report["findings"]
+            if each["rule"] not in ("priority", "memory", "losses")
+        }
 
     upstream, corosyncd = pair.both(findings)
-    assert "configuration  , and in effect" in upstream
-    expected = upstream.replace("this daemon has none", "in force: no_new_privs, landlock, capabilities and seccomp")
-    assert corosyncd == re.sub(r"Corosync 3\.[\d.]+ is running", f"corosyncd {VERSION} is running", expected)
+    assert upstream["configuration"] == ("pass", ", and in effect")
+    assert corosyncd.pop("confinement") == ("pass", "in force: no_new_privs, landlock, capabilities and seccomp")
+    assert "this daemon has none" in upstream.pop("confinement")[1]
+    assert corosyncd.pop("version")[1].startswith(f"corosyncd {VERSION} is running")
+    assert re.match(r"Corosync 3\.[\d.]+ is running", upstream.pop("version")[1])
+    assert corosyncd.pop("quarantine")[0] == "pass"
+    assert "Corosync does not know" in upstream.pop("quarantine")[1]
+    assert (corosyncd.pop("log")[0], upstream.pop("log")[0]) == ("pass", "unknown")  # The lab's Corosync has no log file.
+    assert corosyncd == upstream
 
 
 def test_without_a_daemon_the_commands_of_both_projects_say_the_same() -> None:
