@@ -7,6 +7,7 @@ import sys
 
 from corosyncctl.change.conversion import Converted, convert
 from corosyncctl.tool import FAILURE
+from corosyncd.config.packaged_example import is_packaged_example
 
 __all__ = ["Converted", "convert", "write_converted"]  # Earlier releases defined ``Converted`` and ``convert`` in this module.
 
@@ -20,8 +21,9 @@ def write_converted(options: argparse.Namespace) -> int:
     if options.output is None:
         sys.stdout.write(converted.text)
     else:
+        mode = "w" if options.force or is_packaged_example(options.output) else "x"
         try:
-            with open(options.output, "w" if options.force else "x", errors="surrogateescape") as file:
+            with open(options.output, mode, errors="surrogateescape") as file:
                 file.write(converted.text)
         except FileExistsError:
             print(f"{options.output} exists; add --force to overwrite it", file=sys.stderr)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -15,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from coroipc.server.local_group import MONITOR_GROUP, LocalGroup
+from corosyncctl.cluster import programs
 from corosyncctl.commands.arguments import parser
 from corosyncctl.tool import Failed
 
@@ -181,12 +183,19 @@ def items(root: Path, *, openrc: bool) -> Iterator[Item]:
         for name in ("corosync.service", "corosync-serve.service"):
             yield Item(root / units / name, template(name))
         yield Item(root / ("usr/lib/sysusers.d" if packaging else "etc/sysusers.d") / "corosyncd.conf", template("sysusers.conf"))
-    yield Item(root / "etc/logrotate.d/00-corosyncd", template("logrotate"))
+    rotation = template("logrotate")
+    yield Item(root / "etc/logrotate.d/00-corosyncd", rotation if packaging else _for_this_logrotate(rotation))
     yield Item(root / "etc/needrestart/conf.d/corosyncd.conf", template("needrestart.conf"))
     yield Item(root / ("usr/lib/tmpfiles.d" if packaging else "etc/tmpfiles.d") / "corosync.conf", template("tmpfiles.conf"))
     for name in COMMANDS:
         yield Item(root / "usr/sbin" / name, prefix / "bin" / name)
     yield from _documentation(root)
+
+
+def _for_this_logrotate(rule: str) -> str:
+    """Omit the directive that versions before 3.21 reject."""
+    found = re.match(r"logrotate (\d+)\.(\d+)", programs.output_of(["logrotate", "--version"]) or "")
+    return rule.replace("\tignoreduplicates\n", "") if found and tuple(map(int, found.groups())) < (3, 21) else rule
 
 
 def _documentation(root: Path) -> Iterator[Item]:

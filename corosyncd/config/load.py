@@ -68,6 +68,9 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
         )
     elif other:
         _compare(document, path, other)
+    elif is_packaged_example(path):
+        advice = "on it, this host is a quorate cluster of its own. If the host belongs to a cluster, restore its configuration"
+        problems.warning(Place(path), "", f"this is the corosync package's unedited example: {advice}")
     _read_users_directory(document, path)
     grant(document, {"uid": host.user_id, "gid": host.group_id})
     rules.check(document, nodes_on_link_0(document))

@@ -52,6 +52,7 @@ def test_example_alone_is_used_as_by_corosync(conf, tmp_path):
     conf.with_suffix(".yaml").unlink()
     loaded = load(host=host(tmp_path))
     assert (loaded.errors, loaded.settings["file"]) == ([], str(conf))
+    assert any("cluster of its own" in each.message for each in loaded.warnings)
 
 
 def test_pipe_is_not_opened(tmp_path):

@@ -122,6 +122,12 @@ def test_config_new_takes_no_notice_of_a_packaged_example(etc, example, capsys):
     assert new(etc, "-o", str(example)) == 1
 
 
+def test_convert_replaces_a_packaged_example_but_nothing_else(etc, example):
+    assert new(etc) == 0
+    convert = ["config", "convert", str(etc / "corosync.yaml"), "-o", str(example)]
+    assert (main(convert), main(convert)) == (0, 1)
+
+
 @pytest.mark.extensive
 @pytest.mark.parametrize(("tools", "name"), [([], "corosync.yaml"), (["pcs"], "corosync.conf")])
 def test_setup_needs_no_force_for_a_packaged_example(etc, example, monkeypatch, tools, name):

@@ -11,7 +11,7 @@ import pytest
 
 from coroipc.server.local_group import MONITOR_GROUP
 from corosyncctl.__main__ import main
-from corosyncctl.commands.install import COMMANDS, Item, package_of
+from corosyncctl.commands.install import COMMANDS, Item, items, package_of
 
 
 def test_everything_is_put_in_place_and_removed_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -110,6 +110,13 @@ def test_our_former_logrotate_rule_makes_way_for_debian_s(tmp_path, content, sta
     former.write_text(content)
     assert main(["install", "--root", str(tmp_path), "--yes"]) == 0
     assert former.exists() == stays
+
+
+@pytest.mark.parametrize(("output", "has_it"), [("logrotate 3.18.0\n", False), ("logrotate 3.21.0\n", True), (None, True)])
+def test_older_logrotate_gets_only_directives_that_it_knows(monkeypatch, output, has_it):
+    monkeypatch.setattr("corosyncctl.cluster.programs.output_of", lambda _command: output)
+    (rule,) = (item.content for item in items(Path("/"), openrc=False) if item.path.parent.name == "logrotate.d")
+    assert ("\tignoreduplicates\n" in rule) == has_it
 
 
 def test_conffiles_are_the_same_in_every_environment(tmp_path):
