@@ -83,22 +83,25 @@ def read_line(process: subprocess.Popen[str]) -> str:
 
 
 @contextmanager
-def dictionary(lab: Lab, group: str, node: int) -> Iterator[tuple[ReplicatedDictionary, dict[int, subprocess.Popen[str]]]]:
+def dictionary(
+    lab: Lab, group: str, node: int, folder: Path | None = None
+) -> Iterator[tuple[ReplicatedDictionary, dict[int, subprocess.Popen[str]]]]:
     """Run one replica here and two in other processes. Node 1 leads."""
+    extra = [f"--directory={folder}"] if folder else []
     with ExitStack() as stack:
-        others = {number: lab[number].popen(*MODULE, "--replica", group) for number in NODES if number != node}
+        others = {number: lab[number].popen(*MODULE, "--replica", group, *extra) for number in NODES if number != node}
         for process in others.values():
             stack.callback(process.wait)
             stack.callback(process.kill)
-        replica = stack.enter_context(lab[node].connect(ReplicatedDictionary, group, NODES, create=True))
+        replica = stack.enter_context(lab[node].connect(ReplicatedDictionary, group, NODES, create=True, state_directory=folder))
         replica.wait_ready(60)
         for process in others.values():
             read_line(process)
         yield replica, others
 
 
-def measure_dictionary(lab: Lab, node: int, seconds: float) -> Figures:
-    with dictionary(lab, os.urandom(8).hex(), node) as (replica, others):
+def measure_dictionary(lab: Lab, node: int, seconds: float, folder: Path | None = None) -> tuple[float, ...]:
+    with dictionary(lab, os.urandom(8).hex(), node, folder) as (replica, others):
         assert replica.status.leader == 1
 
         def write(key: str, done: Callable[[bool], None]) -> None:
@@ -126,9 +129,9 @@ def measure_join(lab: Lab, megabytes: int) -> float:
         return float(seconds)
 
 
-def run_replica(group: str) -> None:
+def run_replica(group: str, directory: str | None) -> None:
     start = time.perf_counter()
-    with ReplicatedDictionary(group, NODES) as replica:
+    with ReplicatedDictionary(group, NODES, state_directory=directory) as replica:
         size = replica.read(lambda state: len(state.data), timeout=120)
         print(time.perf_counter() - start, size, flush=True)
         sys.stdin.read()
@@ -197,11 +200,12 @@ def main() -> None:
     parser.add_argument("--repeats", type=int, default=3, help="report the medians of this many runs (3)")
     parser.add_argument("--megabytes", type=int, default=100, help="of state to join with (100)")
     parser.add_argument("--replica", help=argparse.SUPPRESS)
+    parser.add_argument("--directory", help=argparse.SUPPRESS)
     parser.add_argument("--follower", nargs=1 + len(NODES), help=argparse.SUPPRESS)
     options = parser.parse_args()
     logging.disable()  # Without batching, PySyncObj logs each truncation of its log.
     if options.replica:
-        run_replica(options.replica)
+        run_replica(options.replica, options.directory)
     elif options.follower:
         run_follower(*options.follower)
     else:

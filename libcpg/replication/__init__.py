@@ -1,4 +1,4 @@
-"""Replicated state machines for long-running services with in-memory state.
+"""Replicated state machines for long-running services whose state fits in memory.
 
 Example::
 
@@ -11,7 +11,7 @@ from libcpg.replication.async_replica import AsyncReplica
 from libcpg.replication.core import Core
 from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedDictionary
 from libcpg.replication.dictionary_state import Change, Entry
-from libcpg.replication.errors import CommandFailed, NotApplied, OutcomeUnknown, StateLost
+from libcpg.replication.errors import CommandFailed, LockLost, NotApplied, OutcomeUnknown, StateLost
 from libcpg.replication.lock import AsyncLock, Lock
 from libcpg.replication.log import StateMachine
 from libcpg.replication.replica import Replica
@@ -29,6 +29,7 @@ __all__ = [
     "Core",
     "Entry",
     "Lock",
+    "LockLost",
     "NotApplied",
     "OutcomeUnknown",
     "Replica",

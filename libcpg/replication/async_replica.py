@@ -21,6 +21,7 @@ from coroipc.layouts import encode
 from libcpg.async_api import AsyncCpg
 from libcpg.messages import McastRequest
 from libcpg.replication.core import FAILURE_TIMEOUT, Core
+from libcpg.replication.disk_thread import DiskThread
 from libcpg.replication.log import StateMachine, logger
 from libcpg.replication.peers import check_settings
 from libcpg.replication.status import State, Status
@@ -86,6 +87,7 @@ class AsyncReplica(Generic[M]):
         self._exclusive: AbstractContextManager[object] = nullcontext()
         """A context that is entered whenever the state machine may change."""
         self._core: Core | None = None
+        self._disk: DiskThread | None = None
         self._node = 0
         self._claim: socket.socket | None = None
         self._connection: _CallbackCpg | None = None
@@ -118,8 +120,10 @@ class AsyncReplica(Generic[M]):
         try:
             await self._join()
         except BaseException:
-            self._claim.close()
-            self._claim = None
+            with self._claim:
+                self._claim = None
+                if self._core is None:
+                    await self._close_disk()
             raise
 
     def submit(self, command: bytes, timeout: float | None = TIMEOUT) -> asyncio.Future[bytes]:
@@ -187,8 +191,7 @@ class AsyncReplica(Generic[M]):
             await connection.connect()
             node = await connection.local_nodeid()
             if self._core is None:
-                storage = StateDirectory(self._directory, self._group, node, self._replicas) if self._directory else None
-                self._core, self._node = self._make_core((node, self._pid), storage=storage), node
+                self._core, self._node = self._open(node), node
             elif node != self._node:
                 raise InvalidParameter(f"the daemon's node id has changed from {self._node} to {node}")
             await connection.join(self._group)
@@ -198,6 +201,18 @@ class AsyncReplica(Generic[M]):
         self._connection = connection
         self._loop.add_reader(connection.fileno(), self._turn)
         self._wake()
+
+    def _open(self, node: int) -> Core:
+        if self._directory is None:
+            return self._make_core((node, self._pid))
+        storage = StateDirectory(self._directory, self._group, node, self._replicas)
+        self._disk = DiskThread(storage, self._turn)
+        return self._make_core((node, self._pid), storage=storage, writer=self._disk)
+
+    async def _close_disk(self) -> None:
+        disk, self._disk = self._disk, None
+        if disk is not None:
+            await disk.aclose()
 
     async def _reconnect(self, broken: _CallbackCpg) -> None:
         reported = ""
@@ -305,11 +320,9 @@ class AsyncReplica(Generic[M]):
             if connection is not None:
                 await connection.aclose()
         finally:
-            # Save the state after leaving the group, so that the other replicas need not wait, but before a new process can take
-            # this replica's place.
+            # The last write must end before a new process can take this replica's place.
             with self._claim or nullcontext():
-                if self._core is not None and self._failure is None:
-                    self._core.save()
+                await self._close_disk()
 
 
 class _Confirmation(asyncio.Future[bytes]):

@@ -2,24 +2,29 @@
 
 A leader numbers the entries, and an entry is confirmed once a majority reports it. Safety does not depend on the group's
 guarantees: messages may be lost, since logs have gaps after a transitional configuration and Corosync drops multicasts under
-overload. The group provides multicast and fast failure detection. ``election`` has the rules for changing the leader.
+overload. The group provides multicast and fast failure detection. ``election`` has the rules for changing the leader, and
+``journal`` those for the disk.
 """
 
 from __future__ import annotations
 
 import math
 import os
+import time
 from collections.abc import Callable, Collection
+from functools import partial
 from typing import Final
 
 from coroipc.errors import BadHandle, BadOperation, InvalidParameter
 from libcpg.messages import ConfigurationChange, Deliver, TotemConfiguration
 from libcpg.replication import wire
 from libcpg.replication.echo import Echo
-from libcpg.replication.election import Ballot, Quorums, Reports
+from libcpg.replication.election import Ballot, Quorums, Reports, covers
 from libcpg.replication.errors import StateLost
+from libcpg.replication.journal import DiskJournal, Journal, Vote, Writer, write_now
 from libcpg.replication.log import Log, StateMachine, logger
 from libcpg.replication.peers import Peers, check_settings
+from libcpg.replication.read_index import ReadIndex
 from libcpg.replication.status import State, Status
 from libcpg.replication.storage import StateDirectory
 from libcpg.replication.submissions import Outcome, Submission, Submissions, check_command
@@ -31,6 +36,10 @@ FAILURE_TIMEOUT: Final = 3.0
 """Default seconds of silence after which a replica that is still in the group counts as failed."""
 _TICKS_PER_TIMEOUT: Final = 6
 """The number of heartbeats and retransmissions per failure timeout."""
+_CHANGING_LIST: Final = (
+    "the list of replicas has changed, and the service resumes once all of them run, among them at least half of the former list "
+    "with their state. If that cannot be, go back to the former list, recover there, and change one replica at a time"
+)
 
 
 class Managed:
@@ -38,6 +47,9 @@ class Managed:
 
     def manage(self, core: Core, now: float) -> None:
         """Submit any housekeeping commands. Called by every ``advance``, and once more when the replica is closed."""
+
+    def skip_ahead(self, microseconds: int) -> None:
+        """Advance the counters that must never repeat to a value from the clock, since their last values may be lost."""
 
 
 class Core:
@@ -58,13 +70,17 @@ class Core:
         random_bytes: Callable[[int], bytes] = os.urandom,
         sizes: Sizes = Sizes(),  # noqa: B008 - immutable
         storage: StateDirectory | None = None,
+        writer: Writer | None = None,
+        clock: Callable[[], float] = time.time,
     ) -> None:
         """Create at most one per node and group. See :class:`Replica` for other parameters. Raises InvalidParameter, OSError.
 
         :param address: This member's node id and pid.
         :param random_bytes: The source of random ids, which simulations can replace.
         :param sizes: The buffer sizes, which simulations can reduce.
-        :param storage: The StateDirectory in which to persist epochs and state, if any.
+        :param storage: The StateDirectory in which to keep the log, if any.
+        :param writer: Runs ``storage.write`` in the background. By default, ``advance`` waits for the disk.
+        :param clock: The time of day, which a forced recovery reads.
         """
         check_settings(replicas, failure_timeout)
         if address[0] not in replicas:
@@ -93,12 +109,33 @@ class Core:
         self._now = self._tick_at = -math.inf
         self._ballot_sent_at = self._batch_sent_at = -math.inf
         self._announced: Report | None = None
-        self._lingering = self._cannot_promise = False
-        self._storage = storage
-        self._traits = wire.EXTENDED | (wire.RESTARTED if storage and storage.used else 0)
+        self._lingering = False
+        self._reads: ReadIndex | None = None
+        """Set while the batch in flight is confirmed without a log entry."""
+        self._clock = clock
+        self._storage, self._journal = storage, Journal(self._log)
+        self._traits = wire.EXTENDED | wire.GUARDS
+        self._former: Collection[int] = ()
+        """The list of replicas that this replica's state belongs to, if that is not the present one."""
         if storage is not None:
-            # Do not restore the leader: even with a current snapshot, a new process can be admitted only by an election.
-            self._promised, self._history, self._log_epoch = storage.load(self._log)
+            self._restore(storage, writer or partial(write_now, storage.write), replicas)
+
+    def _restore(self, storage: StateDirectory, writer: Writer, replicas: Collection[int]) -> None:
+        stored = storage.stored_bytes
+        # Do not restore the leader: a new process can be admitted only by an election.
+        self._promised, self._history, self._log_epoch = storage.load(self._log)
+        self._snapshots.trim_log()
+        # Replicas compact at different times, so that a majority's disks are rarely busy with it together.
+        compaction = self._sizes.log * (1 + sorted(replicas).index(self._node) / len(replicas)) / 2
+        self._journal = DiskJournal(self._log, writer, stored, compaction, self._interval)
+        self._traits |= wire.RESTARTED if storage.used else 0
+        self._former = storage.former_replicas
+        if self._former:
+            self._traits |= wire.FORMER
+            enough = len(set(self._former).intersection(replicas)) >= Quorums(len(self._former)).witnesses
+            (logger.warning if enough else logger.error)(
+                "%s (from %s to %s)", _CHANGING_LIST, list(self._former), sorted(replicas)
+            )
 
     @property
     def has_state(self) -> bool:
@@ -108,12 +145,12 @@ class Core:
     @property
     def deadline(self) -> float:
         """When ``advance`` must next be called."""
-        return -math.inf if self._lingering else min(self._tick_at, self._submissions.expiry)
+        return -math.inf if self._lingering or self._journal.progressed else min(self._tick_at, self._submissions.expiry)
 
     @property
     def congested(self) -> bool:
         """Whether ``send`` has refused a message. If so, call ``advance`` again after a short delay."""
-        return bool(self._peers.outbox)
+        return bool(self._peers.outbox) and not self._journal.held
 
     def submit(self, command: bytes, done: Callable[[Outcome], object], deadline: float = math.inf) -> Submission:
         """Queue a command. ``advance`` calls ``done`` with its result or error. Raises TooBig, QueueFull, BadHandle."""
@@ -125,9 +162,14 @@ class Core:
         return self._queue(Submission(b"", done, deadline))
 
     def force_recovery(self) -> None:
-        """Continue from the newest state present. Raises BadOperation unless the state is LOST or WAITING."""
+        """Continue from the newest state present.
+
+        Raises BadOperation unless the state is LOST or WAITING, and while the list of replicas is being changed.
+        """
         if self.status.state not in (State.LOST, State.WAITING):
             raise BadOperation(f"force_recovery: expected the state LOST or WAITING, got {self.status.state.name}")
+        if self._former or any(report.flags & wire.FORMER for report in self._peers.reports.values()):
+            raise BadOperation(f"force_recovery: {_CHANGING_LIST}")
         self._flags |= wire.FORCE
 
     def disconnected(self) -> None:
@@ -144,7 +186,7 @@ class Core:
             self._managed.manage(self, self._now)
 
     def save(self) -> None:
-        """After ``close``, write the state to the storage. Do not call it if ``advance`` has raised. Raises OSError."""
+        """After ``close``, compact the storage, which is optional. Do not call it if ``advance`` has raised. Raises OSError."""
         if self.status.state is not State.CLOSED:
             raise BadOperation("save: the replica is still running")
         if self._storage is not None and self.has_state:
@@ -155,7 +197,7 @@ class Core:
         if self.status.state is State.CLOSED:
             return
         if isinstance(event, Deliver):
-            if self._peers.joined and (received := self._peers.receive(event, now)):
+            if self._peers.joined and (received := self._peers.receive(event, now)) and not self._journal.failed:
                 try:
                     self._receive(event, *received, now)
                 except wire.MALFORMED as error:
@@ -175,21 +217,25 @@ class Core:
         """
         if self.status.state is State.CLOSED:
             return
-        self._now = now
+        self._now, self._journal.progressed = now, False
         if now >= self._tick_at:
             self._tick_at = now + self._interval
             self._announced = None
             self._snapshots.expire(now)
-            if self._cannot_promise:
-                self._record(self._promised)
         present = self._peers.alive(now)
-        if self._peers.joined:
+        if self._former:
+            can_change = covers(self._former, {**present, self._node: self._report()})
+            self._traits = self._traits & ~wire.CHANGE | (wire.CHANGE if can_change else 0)
+        if self._peers.joined and not self._journal.failed:
             self._follow(present, now)
+            self._write(now)
             self._flush(send)  # Acknowledge before applying, which can take a while.
             self._commit()
             self._elect(present, now)
             self._commit()
         self._update_status(present)
+        if self._reads and self.status.state is State.READY:
+            self._confirm_reads(self._reads)
         if self._managed is not None:
             self._managed.manage(self, now)
         if now >= self._submissions.expiry:
@@ -201,18 +247,23 @@ class Core:
             self._submissions.fail_queue(lambda: StateLost(State.LOST.value))
         if self._peers.joined:
             self._flush(send)
+        self._write(now)
         had_results = bool(self._submissions.finished)
         self._submissions.report()
         if self._managed is not None and had_results and self.status.state is State.READY:
             self._managed.manage(self, now)
             self._lingering |= self._submissions.has_queue and not self._submissions.batch
 
+    def _write(self, now: float) -> None:
+        if self._storage is not None:
+            self._journal.flush(Vote(self._promised, self._history, self._log_epoch), now)
+
     # Sending and receiving messages
 
     def _report(self) -> Report:
         log = self._log
         promise = self._incarnation, self._history, self._promised, self._leader
-        return Report(*promise, self._log_epoch, log.last, log.commit, log.digest, self._flags | self._traits)
+        return Report(*promise, self._log_epoch, self._journal.acknowledged, log.commit, log.digest, self._flags | self._traits)
 
     def _post(self, kind: Kind, *body: bytes | memoryview) -> None:
         self._announced = self._report()
@@ -220,8 +271,10 @@ class Core:
 
     def _flush(self, send: Callable[[bytes], object]) -> None:
         """Send the queued messages, and a report if anything changed besides the commit index, which peers can derive."""
-        if self._cannot_promise and self.status.state is not State.READY:
+        if self._journal.failed:
             self._peers.clear_outbox()  # Stay silent, or the other replicas would wait for this one to stand for election.
+            return
+        if self._journal.held:
             return
         self._peers.flush(send)
         before, report = self._announced, self._report()
@@ -236,7 +289,7 @@ class Core:
             self._transfer.retry()
 
     def _is_overdue(self, sent_at: float, now: float) -> bool:
-        return sent_at == -math.inf or (now - sent_at >= self._interval and not self.congested)
+        return sent_at == -math.inf or (now - sent_at >= self._interval and not self._peers.outbox)
 
     def _is_lost(self, sent_at: float, now: float) -> bool:
         """Return whether a request to the leader was lost. If it is only overdue, probe the leader to find out."""
@@ -254,6 +307,11 @@ class Core:
                 self._promise(ballot)
         elif (sender.promised, sender.leader) != (self._promised, self._leader) or kind == Kind.REPORT:
             return
+        elif kind == Kind.READ:
+            self._post(Kind.READ_REPLY, data[HEADER.size : HEADER.size + ENTRY.size])
+        elif kind == Kind.READ_REPLY:
+            if self._reads is not None:
+                self._reads.answered(message.nodeid, sender, data[HEADER.size :])
         elif self._leads():
             if kind == Kind.REQUEST:
                 wire.list_bounds(data, HEADER.size + ENTRY.size)
@@ -298,8 +356,7 @@ class Core:
             voters = {node: (report.incarnation, report.promised) for node, report in present.items()}
             epoch = max(report.promised for report in present.values()) + 1
             ballot = Ballot(epoch, self._incarnation, self._random_id() if nomination.creates else 0, voters)
-            if not self._promise(ballot):
-                return
+            self._promise(ballot)
             missing = list(peers)
         if missing and self._is_overdue(self._ballot_sent_at, now):
             self._ballot_sent_at = now
@@ -307,24 +364,18 @@ class Core:
         supporters = {node: report for node, report in present.items() if node not in missing}
         if not self._leads() and self._quorums.nominate(supporters) == (self._node, bool(ballot.creates)):
             if ballot.creates:
-                logger.warning("starting a new history from %s", "this replica's state" if self._log_epoch else "an empty state")
+                self._begin_history(forced=any(report.flags & wire.FORCE for report in supporters.values()))
             self._enter_epoch(ballot.creates or self._history)
+            self._journal.voted(new_state=bool(ballot.creates))
 
-    def _record(self, epoch: int) -> bool:
-        try:
-            if self._storage is not None:
-                self._storage.promise(epoch)
-        except OSError as error:
-            if not self._cannot_promise:
-                logger.error("this replica cannot take part in elections: %s", error)
-            self._cannot_promise = True
-            return False
-        self._cannot_promise = False
-        return True
+    def _begin_history(self, *, forced: bool) -> None:
+        logger.warning("starting a new history from %s", "this replica's state" if self._log_epoch else "an empty state")
+        if forced and self._managed is not None:
+            # This needs no command, because every other replica starts the history from a snapshot of this one.
+            self._managed.skip_ahead(int(self._clock() * 1e6))
+        self._snapshots.release()
 
-    def _promise(self, ballot: Ballot) -> bool:
-        if not self._record(ballot.epoch):
-            return False
+    def _promise(self, ballot: Ballot) -> None:
         self._promised, self._leader = ballot.epoch, ballot.candidate
         self._ballot = ballot if ballot.candidate == self._incarnation else None
         self._flags &= ~wire.READY
@@ -333,12 +384,13 @@ class Core:
         self._peers.clear_outbox()
         self._backlog.clear()
         self._retransmit()
-        return True
+        self._journal.voted()
 
     def _enter_epoch(self, history: int) -> None:
         self._history, self._log_epoch = history, self._promised
         self._flags &= ~(wire.CREATE | wire.FORCE)
-        self._transfer = None
+        self._traits &= ~(wire.FORMER | wire.CHANGE)
+        self._transfer, self._former = None, ()
 
     # The leader's role
 
@@ -416,18 +468,22 @@ class Core:
 
     def _install(self, transfer: Transfer, history: int) -> None:
         log = self._log
-        if self._log_epoch != self._promised:
+        is_new_epoch = self._log_epoch != self._promised
+        if is_new_epoch:
             log.discard_uncommitted()
+        kept = log.last
         foreign = self.has_state and history != self._history
         if foreign:
             logger.warning("replacing this replica's state after a forced recovery; confirmed commands may be lost")
-        if transfer.has_snapshot and (foreign or not self.has_state or transfer.snapshot_index > log.last):
+        if restores := transfer.has_snapshot and (foreign or not self.has_state or transfer.snapshot_index > log.last):
             self._snapshots.release()
             log.restore(transfer.snapshot_index, transfer.snapshot)
         first = transfer.last - len(transfer.entries) + 1
         for entry in transfer.entries[log.last + 1 - first :]:
             log.append(entry)
         self._enter_epoch(history)
+        if is_new_epoch or restores:
+            self._journal.voted(kept=kept, new_state=restores)
 
     # Committing entries
 
@@ -438,7 +494,8 @@ class Core:
             each for each in self._peers.reports.values() if (each.history, each.log_epoch) == (self._history, self._log_epoch)
         ]
         if log.commit < log.last:
-            lengths = sorted([log.last, *(report.last for report in alike)])
+            own = 0 if self._journal.held else self._journal.acknowledged
+            lengths = sorted([own, *(report.last for report in alike)])
             confirmed = max([lengths[-majority] if len(lengths) >= majority else 0, *(report.commit for report in alike)])
             log.apply_up_to(min(confirmed, log.last))
             self._snapshots.trim_log()
@@ -455,8 +512,10 @@ class Core:
 
     def _send_batches(self, now: float) -> None:
         submissions = self._submissions
-        while self._must_resend(now) if submissions.batch else submissions.start_batch(self._sizes.batch):
+        while self._must_resend(now) if submissions.batch else self._start_batch():
             self._batch_sent_at = now
+            if self._asks_for_reports():
+                continue
             entry = ENTRY.pack(self._node, self._incarnation, submissions.number) + submissions.encode_batch()
             if self._leads():
                 self._append(entry)
@@ -464,7 +523,32 @@ class Core:
             else:
                 self._post(Kind.REQUEST, entry)
 
+    def _start_batch(self) -> bool:
+        submissions = self._submissions
+        if not submissions.start_batch(self._sizes.batch):
+            return False
+        if self._storage is not None and submissions.only_reads:
+            self._reads = ReadIndex(*self._owner, submissions.number, self._quorums.majority)
+        return True
+
+    def _asks_for_reports(self) -> bool:
+        """Start to confirm a batch of reads, unless it is none or too few replicas would reply. Return whether it was started."""
+        able = sum(bool(report.flags & wire.GUARDS) for report in self._peers.alive(self._now).values()) if self._reads else 0
+        if self._reads is None or able + 1 < self._quorums.majority:
+            self._reads = None
+            return False
+        self._post(Kind.READ, self._reads.request)
+        self._confirm_reads(self._reads)  # A single replica is its own majority.
+        return True
+
+    def _confirm_reads(self, reads: ReadIndex) -> None:
+        if reads.is_reached(self._report()):
+            self._submissions.confirm_batch([b""] * len(self._submissions.batch))
+            self._reads = None
+
     def _must_resend(self, now: float) -> bool:
+        if self._reads is not None:
+            return self._is_overdue(self._batch_sent_at, now)
         # While this replica catches up, the batch may be among the entries that it lacks.
         can_tell = self._transfer is None and not self._leads()
         if self._batch_sent_at > -math.inf and not (can_tell and self._is_lost(self._batch_sent_at, now)):
@@ -477,6 +561,7 @@ class Core:
         following = sum((each.leader, each.promised, each.log_epoch) == (self._leader, epoch, epoch) for each in peers.values())
         # A ready replica stays ready while it fills a brief gap in its log, but a replica that was absent must catch up first.
         current = self._log_epoch == epoch and (self._transfer is None or self.status.state is State.READY)
+        current = current and not self._journal.failed and not self._journal.held
         if self._peers.joined and leader is not None and current and following + 1 >= self._quorums.majority:
             self.status = Status(State.READY, leader, leader == self._node, epoch, self._history)
             self._flags = wire.READY
@@ -489,6 +574,8 @@ class Core:
         nomination = self._quorums.nominate(present)
         if nomination is None or not nomination.creates:
             self._flags &= ~wire.FORCE  # The situation for which recovery was forced is over.
+        if self._journal.failed:
+            return State.DISK_FAILED
         if not self._peers.joined:
             return State.DISCONNECTED
         if len(present) < self._quorums.majority:

@@ -5,12 +5,14 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Collection
 from functools import partial
+from typing import TYPE_CHECKING
 
 from coroipc.errors import InvalidParameter, NotSupported
 from coroipc.handshake import Daemon
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica
 from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.dictionary_state import (
+    NOT_HELD,
     NOT_UPGRADED,
     SUCCEEDED,
     DictionaryState,
@@ -20,12 +22,18 @@ from libcpg.replication.dictionary_state import (
     swap_command,
     write_command,
 )
-from libcpg.replication.errors import CommandFailed
+from libcpg.replication.errors import CommandFailed, LockLost
 from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.replica import Replica
 from libcpg.replication.status import State, Status
 from libcpg.replication.watch import AsyncWatch, Watch, close_watches
 from libcpg.session import Group
+
+if TYPE_CHECKING:
+    from libcpg.replication.lock import AsyncLock, Lock
+
+_UPGRADE_NEEDED = NOT_UPGRADED.partition("ephemeral keys")[2]
+"""The part of that message that earlier releases share."""
 
 
 class DictionaryOptions(Daemon, total=False):
@@ -39,7 +47,8 @@ class DictionaryOptions(Daemon, total=False):
 class ReplicatedDictionary(Replica[DictionaryState]):
     """A linearizable map from text to bytes. Writes raise as ``Replica.submit`` does, and reads as ``Replica.read`` does.
 
-    Revisions and ephemeral keys raise NotSupported while a replica still runs version 0.6 or older.
+    A write with ``lock`` is applied only if that lock is still held when the write's turn comes, and otherwise raises LockLost.
+    Such writes, revisions and ephemeral keys raise NotSupported while a replica runs a version that lacks them.
     """
 
     def __init__(
@@ -82,28 +91,44 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         """Return a key's value with its revision, or None if it is absent."""
         return self.read(lambda state: state.entry(key), local=local, timeout=timeout)
 
-    def set(self, key: str, value: bytes, timeout: float | None = TIMEOUT, *, ephemeral: bool = False) -> None:
+    def set(
+        self, key: str, value: bytes, timeout: float | None = TIMEOUT, *, ephemeral: bool = False, lock: Lock | None = None
+    ) -> None:
         """Set a key. An ``ephemeral`` key is deleted when this replica exits or fails, unless it has been overwritten by then."""
-        self._write(_set_command(key, value), timeout, ephemeral)
+        self._write(_set_command(key, value), timeout, ephemeral, lock)
 
-    def delete(self, key: str, timeout: float | None = TIMEOUT) -> bool:
+    def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Lock | None = None) -> bool:
         """Delete a key, and return whether it existed."""
-        return self.submit(write_command(key, None), timeout) == SUCCEEDED
+        return self._write(write_command(key, None), timeout, False, lock)
 
     def compare_and_set(
-        self, key: str, expected: bytes | None, value: bytes | None, timeout: float | None = TIMEOUT, *, ephemeral: bool = False
+        self,
+        key: str,
+        expected: bytes | None,
+        value: bytes | None,
+        timeout: float | None = TIMEOUT,
+        *,
+        ephemeral: bool = False,
+        lock: Lock | None = None,
     ) -> bool:
         """Set a key if it has the expected value, and return whether it was set.
 
         In both values, None stands for an absent key.
         """
-        return self._write(swap_command(key, expected, value), timeout, ephemeral)
+        return self._write(swap_command(key, expected, value), timeout, ephemeral, lock)
 
     def replace(
-        self, key: str, revision: int, value: bytes | None, timeout: float | None = TIMEOUT, *, ephemeral: bool = False
+        self,
+        key: str,
+        revision: int,
+        value: bytes | None,
+        timeout: float | None = TIMEOUT,
+        *,
+        ephemeral: bool = False,
+        lock: Lock | None = None,
     ) -> bool:
         """Like ``compare_and_set``, but compare the key's revision, which is 0 if it is absent."""
-        return self._write(write_command(key, value), timeout, ephemeral, _checked(revision))
+        return self._write(write_command(key, value), timeout, ephemeral, lock, _checked(revision))
 
     def watch(self, prefix: str = "", *, local: bool = False, timeout: float | None = TIMEOUT) -> Watch:
         """Read the items whose keys start with ``prefix``, and follow their confirmed changes in order.
@@ -114,9 +139,11 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         watch._check_may_wait = self._check_may_wait
         return watch
 
-    def _write(self, command: bytes, timeout: float | None, ephemeral: bool, revision: int | None = None) -> bool:
+    def _write(
+        self, command: bytes, timeout: float | None, ephemeral: bool, lock: Lock | None, revision: int | None = None
+    ) -> bool:
         try:
-            return self.submit(_extended(self._replica, command, ephemeral, revision), timeout) == SUCCEEDED
+            return _succeeded(self.submit(_extended(self._replica, command, ephemeral, revision, lock), timeout))
         except CommandFailed as error:
             raise _refusal(error) from None
 
@@ -164,42 +191,75 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         """``ReplicatedDictionary.entry`` for asyncio."""
         return await self.read(lambda state: state.entry(key), local=local, timeout=timeout)
 
-    async def set(self, key: str, value: bytes, timeout: float | None = TIMEOUT, *, ephemeral: bool = False) -> None:
+    async def set(
+        self, key: str, value: bytes, timeout: float | None = TIMEOUT, *, ephemeral: bool = False, lock: AsyncLock | None = None
+    ) -> None:
         """``ReplicatedDictionary.set`` for asyncio."""
-        await self._write(_set_command(key, value), timeout, ephemeral)
+        await self._write(_set_command(key, value), timeout, ephemeral, lock)
 
-    async def delete(self, key: str, timeout: float | None = TIMEOUT) -> bool:
+    async def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: AsyncLock | None = None) -> bool:
         """``ReplicatedDictionary.delete`` for asyncio."""
-        return await self.submit(write_command(key, None), timeout) == SUCCEEDED
+        return await self._write(write_command(key, None), timeout, False, lock)
 
     async def compare_and_set(
-        self, key: str, expected: bytes | None, value: bytes | None, timeout: float | None = TIMEOUT, *, ephemeral: bool = False
+        self,
+        key: str,
+        expected: bytes | None,
+        value: bytes | None,
+        timeout: float | None = TIMEOUT,
+        *,
+        ephemeral: bool = False,
+        lock: AsyncLock | None = None,
     ) -> bool:
         """``ReplicatedDictionary.compare_and_set`` for asyncio."""
-        return await self._write(swap_command(key, expected, value), timeout, ephemeral)
+        return await self._write(swap_command(key, expected, value), timeout, ephemeral, lock)
 
     async def replace(
-        self, key: str, revision: int, value: bytes | None, timeout: float | None = TIMEOUT, *, ephemeral: bool = False
+        self,
+        key: str,
+        revision: int,
+        value: bytes | None,
+        timeout: float | None = TIMEOUT,
+        *,
+        ephemeral: bool = False,
+        lock: AsyncLock | None = None,
     ) -> bool:
         """``ReplicatedDictionary.replace`` for asyncio."""
-        return await self._write(write_command(key, value), timeout, ephemeral, _checked(revision))
+        return await self._write(write_command(key, value), timeout, ephemeral, lock, _checked(revision))
 
     async def watch(self, prefix: str = "", *, local: bool = False, timeout: float | None = TIMEOUT) -> AsyncWatch:
         """``ReplicatedDictionary.watch`` for asyncio."""
         return await self.read(lambda state: AsyncWatch(state, prefix), local=local, timeout=timeout)
 
-    async def _write(self, command: bytes, timeout: float | None, ephemeral: bool, revision: int | None = None) -> bool:
+    async def _write(
+        self, command: bytes, timeout: float | None, ephemeral: bool, lock: AsyncLock | None, revision: int | None = None
+    ) -> bool:
         try:
-            return await self.submit(_extended(self, command, ephemeral, revision), timeout) == SUCCEEDED
+            return _succeeded(await self.submit(_extended(self, command, ephemeral, revision, lock), timeout))
         except CommandFailed as error:
             raise _refusal(error) from None
 
 
-def _extended(replica: AsyncReplica[DictionaryState], command: bytes, ephemeral: bool, revision: int | None) -> bytes:
-    if not ephemeral and revision is None:
+def _extended(
+    replica: AsyncReplica[DictionaryState], command: bytes, ephemeral: bool, revision: int | None, lock: Lock | AsyncLock | None
+) -> bytes:
+    if ephemeral or revision is not None:
+        owner = replica._open_core()._owner if ephemeral else (0, 0)
+        command = extended_command(Operation.WRITE, owner, revision is not None, revision or 0, command)
+    if lock is None:
         return command
-    owner = replica._open_core()._owner if ephemeral else (0, 0)
-    return extended_command(Operation.WRITE, owner, revision is not None, revision or 0, command)
+    if not hasattr(lock, "_guard"):
+        raise TypeError(f"lock: expected a Lock or an AsyncLock, got {type(lock).__name__}")
+    command = lock._guard(replica, command)
+    if not replica._machine.has_guards:
+        raise NotSupported(NOT_UPGRADED)  # An older replica would fail the command with another error.
+    return command
+
+
+def _succeeded(result: bytes) -> bool:
+    if result == NOT_HELD:
+        raise LockLost("the lock was lost before the write could be applied")
+    return result == SUCCEEDED
 
 
 def _checked(revision: int) -> int:
@@ -213,7 +273,7 @@ def _refusal(error: CommandFailed) -> Exception:
 
     A replica of version 0.6 fails to decode an extended command, and that result may reach this replica in a snapshot.
     """
-    return NotSupported(NOT_UPGRADED) if NOT_UPGRADED in str(error) or "UnicodeDecodeError" in str(error) else error
+    return NotSupported(NOT_UPGRADED) if _UPGRADE_NEEDED in str(error) or "UnicodeDecodeError" in str(error) else error
 
 
 def _set_command(key: str, value: bytes) -> bytes:

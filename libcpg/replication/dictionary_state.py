@@ -18,6 +18,8 @@ DICTIONARY_LIMIT: Final = 512 << 20
 """The size limit for all keys and values, plus 8 bytes per key. It ensures that the snapshot can be transferred."""
 
 SUCCEEDED: Final = b"\1"
+NOT_HELD: Final = b"\2"
+"""The result of a guarded write whose lock was not held."""
 _COMMAND: Final = struct.Struct("<Hii")
 """Lengths of the key, the expected value and the new value, which follow."""
 _ABSENT: Final = -1
@@ -32,18 +34,26 @@ _EXTENDED: Final = struct.Struct("<BIQQQ")
 
 A lock's name or a plain command follows.
 """
-NOT_UPGRADED: Final = "locks, revisions and ephemeral keys need all replicas to have run this version at the same time"
+_TOKENS_PER_REVISION: Final = 1024
+_LOCKS: Final = ("locks", "guarding locks")
+NOT_UPGRADED: Final = (
+    "locks, guarded writes, revisions and ephemeral keys need all replicas to have run this version at the same time"
+)
 
 
 class Operation(IntEnum):
     """The operations of extended commands, which version 0.6 and earlier lack."""
 
     UPGRADE = 0
+    """Enables the operations up to EXPIRE, and with request number 1 also the later ones."""
     WRITE = 1
     """A write. An owner makes the key ephemeral, and request number 1 makes the write conditional on the key's revision."""
     ACQUIRE = 2
     RELEASE = 3
     EXPIRE = 4
+    TRY = 5
+    GUARDED = 6
+    """Another command, which is applied only if the owner's request holds its lock."""
 
 
 class Entry(NamedTuple):
@@ -65,7 +75,7 @@ class Change(NamedTuple):
     previous: bytes | None
     """The previous value; None if the key is new."""
     revision: int
-    """Counts the dictionary's changes, and is the same on all replicas."""
+    """Counts the dictionary's changes, and is the same on all replicas. A forced recovery makes it skip ahead."""
 
 
 def write_command(key: str, value: bytes | None) -> bytes:
@@ -112,6 +122,8 @@ class DictionaryState:
         self.observers: tuple[Callable[[Change], object], ...] = ()
         self.upgraded = False
         """Whether extended commands are enabled. Until then, commands and snapshots use the format of version 0.6."""
+        self.has_guards = False
+        """Whether TRY and GUARDED are enabled."""
         self.locks = LockTable()
         self.ephemeral: dict[Owner, set[str]] = {}
         self._owners: dict[str, Owner] = {}
@@ -130,11 +142,18 @@ class DictionaryState:
             return self._write(command, None)
         operation, node, incarnation, number, counter = _EXTENDED.unpack_from(command, len(_ESCAPE))
         owner, rest = (node, incarnation), command[len(_ESCAPE) + _EXTENDED.size :]
-        if not self.upgraded and operation != Operation.UPGRADE:
+        if not (self.has_guards if operation >= Operation.TRY else self.upgraded or operation == Operation.UPGRADE):
             raise NotSupported(NOT_UPGRADED)
         match Operation(operation):
-            case Operation.UPGRADE if not self.upgraded:
-                self.upgraded, self._revisions = True, dict.fromkeys(self.data, self.revision)
+            case Operation.UPGRADE:
+                self._revisions = self._revisions if self.upgraded else dict.fromkeys(self.data, self.revision)
+                if number and not self.has_guards:
+                    self._raise_tokens()
+                self.upgraded, self.has_guards = True, self.has_guards or bool(number)
+            case Operation.GUARDED:
+                return DictionaryState.apply(self, rest) if self.locks.holds(owner, number) else NOT_HELD
+            case Operation.TRY:
+                return NUMBER.pack(self.locks.try_acquire(rest.decode(), owner, number, counter))
             case Operation.WRITE:
                 return self._write(rest, owner if node else None, counter if number else None)
             case Operation.ACQUIRE:
@@ -147,6 +166,10 @@ class DictionaryState:
                 for key in sorted(self.ephemeral.get(owner, ())):
                     self._write(write_command(key, None), None)
         return b""
+
+    def _raise_tokens(self) -> None:
+        """Make the tokens skip ahead with the revision, as after a forced recovery. Otherwise their epoch is the higher bound."""
+        self.locks.token = max(self.locks.token, self.revision * _TOKENS_PER_REVISION)
 
     def _write(self, command: bytes, owner: Owner | None, revision: int | None = None) -> bytes:
         key_length, expected_length, value_length = _COMMAND.unpack_from(command)
@@ -192,13 +215,14 @@ class DictionaryState:
     def snapshot(self) -> bytes:
         """Serialise the state.
 
-        The extensions go in the first item, so that version 0.6 fails on them rather than ignoring them.
+        The extensions go in the first item, so that version 0.6 fails on them rather than ignoring them. For the same
+        reason, the key of the locks changes with the operations that they support.
         """
         head = NUMBER.pack(self.revision)
         if self.upgraded:
             owners = [[place, *self._owners[key]] for place, key in enumerate(self.data) if key in self._owners]
             head += struct.pack(f"<{len(self.data)}Q", *map(self._revisions.__getitem__, self.data))
-            head += json.dumps({"owners": owners, "locks": self.locks.as_json()}).encode()
+            head += json.dumps({"owners": owners, _LOCKS[self.has_guards]: self.locks.as_json()}).encode()
         return pack_list([head, *map(str.encode, self.data), *self.data.values()])
 
     def restore(self, snapshot: bytes) -> None:
@@ -214,13 +238,14 @@ class DictionaryState:
                 self._notify(Change(key, self.data.get(key), before.get(key), self.revision))
 
     def _restore_extensions(self, data: bytes) -> None:
-        self.upgraded, self.locks = bool(data), LockTable()
+        self.upgraded, self.has_guards, self.locks = bool(data), False, LockTable()
         self.ephemeral, self._owners, self._revisions = {}, {}, {}
         if data:
             keys = list(self.data)
             self._revisions = dict(zip(keys, struct.unpack_from(f"<{len(keys)}Q", data), strict=True))
             rest = json.loads(data[NUMBER.size * len(keys) :])
-            self.locks = LockTable.from_json(rest["locks"])
+            self.has_guards = _LOCKS[True] in rest
+            self.locks = LockTable.from_json(rest[_LOCKS[self.has_guards]])
             for place, node, incarnation in rest["owners"]:
                 self._assign(keys[place], (node, incarnation))
 

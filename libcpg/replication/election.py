@@ -11,10 +11,12 @@ The rules are those of Viewstamped Replication Revisited (Liskov and Cowling, 20
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from functools import reduce
+from operator import or_
 from typing import NamedTuple
 
-from libcpg.replication.wire import CREATE, FORCE, NUMBER, RESTARTED, VOTER, Report
+from libcpg.replication.wire import CHANGE, CREATE, FORCE, FORMER, NUMBER, RESTARTED, VOTER, Report
 
 Reports = Mapping[int, Report]
 """Replicas' reports, by node id."""
@@ -69,10 +71,12 @@ class Quorums:
         for node in ranking:
             if present[node].log_epoch and self.count_witnesses(present, present[node].history) >= self.witnesses:
                 return Nomination(node, creates=False)
-        all_new = len(present) == self.replicas and not any(each.log_epoch or each.flags & RESTARTED for each in present.values())
-        if any(report.flags & (FORCE | CREATE if all_new else FORCE) for report in present.values()):
-            return Nomination(ranking[0], creates=True)
-        return None
+        flags = reduce(or_, (report.flags for report in present.values()))
+        if len(present) == self.replicas:
+            all_new = not flags & RESTARTED and not any(each.log_epoch for each in present.values())
+            if flags & CHANGE or (all_new and flags & CREATE):
+                return Nomination(ranking[0], creates=True)
+        return Nomination(ranking[0], creates=True) if flags & FORCE and not flags & FORMER else None
 
     def rank(self, report: Report) -> tuple[int, int, bool]:
         """Return a candidate's sort key: the newest log wins, and the incumbent wins a tie."""
@@ -84,6 +88,14 @@ class Quorums:
 
     def is_lost(self, present: Reports) -> bool:
         """Return whether no history could continue, even if all absent replicas came back intact."""
+        if any(report.flags & FORMER for report in present.values()):
+            return False
         absent = self.replicas - len(present)
         survivors = [self.count_witnesses(present, report.history) for report in present.values() if report.log_epoch]
         return max(survivors) + absent < self.witnesses if survivors else absent == 0
+
+
+def covers(former: Collection[int], present: Reports) -> bool:
+    """Return whether the replicas present include one of every majority of a former list, with all that it acknowledged."""
+    intact = [report for node, report in present.items() if node in former and report.log_epoch]
+    return sum(bool(report.flags & FORMER or report.history) for report in intact) >= Quorums(len(former)).witnesses

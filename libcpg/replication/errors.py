@@ -25,3 +25,9 @@ class CommandFailed(FailedOperation):
     """The command was confirmed, and ``apply`` raised an exception."""
 
     advice = "the state machine rejected the command"
+
+
+class LockLost(FailedOperation):
+    """A write was guarded by a lock that was not held when its turn came. The write was not applied."""
+
+    advice = "acquire the lock again, and reread the state before writing"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from queue import Empty, SimpleQueue
 from typing import Any
@@ -14,10 +14,11 @@ from coroipc.caller import deadline_after, remaining
 from coroipc.errors import BadOperation, InvalidParameter
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
 from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedDictionary
-from libcpg.replication.dictionary_state import encode_key
-from libcpg.replication.errors import NotApplied
+from libcpg.replication.dictionary_state import Operation, encode_key, extended_command
+from libcpg.replication.errors import LockLost, NotApplied
 from libcpg.replication.log import logger
 from libcpg.replication.managed_state import ManagedState, Request
+from libcpg.replication.status import State
 
 
 class _Lock:
@@ -39,7 +40,8 @@ class _Lock:
         if request is None or request.ended or self._replica._is_inherited:
             return None
         # Latch the expiry: the replica may be about to extend the validity, but a lock seen as lost must stay lost.
-        request.overdue |= bool(request.token) and self._replica._loop.time() >= request.valid_until
+        if not request.overdue and request.token and self._replica._loop.time() >= request.valid_until:
+            request.overdue = True
         return None if request.overdue else request.token or None
 
     @property
@@ -52,7 +54,7 @@ class _Lock:
 
     def release(self) -> None:
         """Give up the lock without waiting for a confirmation. It does nothing if the lock is not held."""
-        if self._request is not None and not self._replica._is_inherited:
+        if self._request is not None and not self._request.ended and not self._replica._is_inherited:
             self._request.ended = True
             self._wake()
 
@@ -62,7 +64,7 @@ class _Lock:
     def _signal(self) -> None:
         raise NotImplementedError
 
-    def _begin(self) -> Request:
+    def _begin(self, waits: bool) -> Request:
         self._replica._open_core()
         in_use = BadOperation(f"the lock {self._name!r} is held or awaited through this object; each user needs its own")
         if not self._beginning.acquire(blocking=False):
@@ -73,7 +75,7 @@ class _Lock:
             self.release()
             self._replica._warn_without_directory()
             state: ManagedState = self._replica._machine
-            request = self._request = state.request(self._name, self._grace, self._changed)
+            request = self._request = state.request(self._name, self._grace, self._changed, waits=waits)
         finally:
             self._beginning.release()
         self._wake()
@@ -86,8 +88,32 @@ class _Lock:
             if self._on_lost is not None:
                 self._on_lost()
 
-    def _is_decided(self, request: Request, wait: bool) -> bool:
-        return request.ended or bool(request.token) or (request.queued and not wait)
+    def _phases(self, request: Request, timeout: float | None) -> Iterator[tuple[Callable[[], bool], float | None]]:
+        """Yield the conditions to wait for in turn, each with its time limit.
+
+        ``timeout`` limits the wait in the queue, and that for a majority. The round trips before and after it are not counted.
+        """
+
+        def is_decided() -> bool:
+            return request.ended or bool(request.token) or (request.queued and not request.waits)
+
+        def is_answered() -> bool:
+            return is_decided() or request.queued or self._replica.status.state is not State.READY
+
+        if timeout is not None:
+            yield is_answered, self._replica._failure_timeout
+        yield is_decided, timeout
+        if request.claiming and self._replica.status.state is State.READY:
+            yield is_decided, self._replica._failure_timeout
+
+    def _guard(self, replica: AsyncReplica[Any], command: bytes) -> bytes:
+        """Return a command that applies ``command`` only while this lock is held. Raises LockLost, InvalidParameter."""
+        if replica is not self._replica:
+            raise InvalidParameter(f"lock: expected a lock of this dictionary, got {self._name!r} of another")
+        core, request = replica._open_core(), self._request
+        if request is None or not self.held:
+            raise LockLost(f"the lock {self._name!r} is not held")
+        return extended_command(Operation.GUARDED, core._owner, request.number, 0, command)
 
     def _outcome(self, request: Request, wait: bool) -> int | None:
         if request.token:
@@ -127,13 +153,17 @@ class Lock(_Lock):
         self._signals: SimpleQueue[None] = SimpleQueue()  # Unlike an Event, a SimpleQueue is safe in a signal handler.
 
     def acquire(self, timeout: float | None = None) -> int:
-        """Wait for the lock, and return its token. Raises NotApplied (timeout), NotSupported, StateLost, QueueFull, BadHandle."""
+        """Wait for the lock, and return its token. Raises NotApplied (timeout), NotSupported, StateLost, QueueFull, BadHandle.
+
+        ``timeout`` limits the wait in the queue, so a free lock is acquired even with 0. Asking for the lock and claiming it may
+        each add up to ``failure_timeout``.
+        """
         token = self._acquire(timeout, wait=True)
         assert token is not None
         return token
 
     def try_acquire(self, timeout: float | None = TIMEOUT) -> int | None:
-        """Like ``acquire``, but return None if the lock is already held or has waiters."""
+        """Like ``acquire``, but return None if the lock is already held or has waiters. It never joins the queue."""
         return self._acquire(timeout, wait=False)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
@@ -149,9 +179,10 @@ class Lock(_Lock):
     def _acquire(self, timeout: float | None, wait: bool) -> int | None:
         self._dictionary._check_may_wait()
         deadline_for(timeout, time.monotonic())
-        request, token = self._begin(), None
+        request, token = self._begin(waits=wait and timeout != 0), None
         try:
-            self._wait(lambda: self._is_decided(request, wait), timeout, poll=1.0)
+            for condition, limit in self._phases(request, timeout):
+                self._wait(condition, limit, poll=1.0)
             token = self._outcome(request, wait)
         finally:
             if token is None:
@@ -215,9 +246,10 @@ class AsyncLock(_Lock):
 
     async def _acquire(self, timeout: float | None, wait: bool) -> int | None:
         deadline_for(timeout, time.monotonic())
-        request, token = self._begin(), None
+        request, token = self._begin(waits=wait and timeout != 0), None
         try:
-            await self._wait(lambda: self._is_decided(request, wait), timeout)
+            for condition, limit in self._phases(request, timeout):
+                await self._wait(condition, limit)
             token = self._outcome(request, wait)
         finally:
             if token is None:

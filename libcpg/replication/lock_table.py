@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, Final
 
 Owner = tuple[int, int]
@@ -19,21 +20,35 @@ class LockTable:
         self.requests: dict[Owner, dict[int, str]] = {}
         """Each owner's lock names by request number."""
         self._queues: dict[str, dict[tuple[Owner, int], None]] = {}
+        self.on_change: Callable[[Owner, int], object] = lambda owner, number: None
+        """Called with each request that enters or leaves a queue, or becomes its first."""
 
     def acquire(self, name: str, owner: Owner, number: int, epoch: int) -> int:
         """Queue a request unless it is already queued. Return a new token if it is first in the queue, and otherwise 0."""
         self.requests.setdefault(owner, {})[number] = name
         self._queues.setdefault(name, {})[owner, number] = None
+        self.on_change(owner, number)
         if not self.is_first(name, owner, number):
             return 0
         self.token = max(self.token + 1, epoch << TOKEN_BITS)
         return self.token
 
+    def try_acquire(self, name: str, owner: Owner, number: int, epoch: int) -> int:
+        """Like ``acquire``, but never queue behind another request."""
+        return self.acquire(name, owner, number, epoch) if name not in self._queues or self.is_first(name, owner, number) else 0
+
+    def holds(self, owner: Owner, number: int) -> bool:
+        name = self.requests.get(owner, {}).get(number)
+        return name is not None and self.is_first(name, owner, number)
+
     def release(self, owner: Owner, number: int) -> None:
         if (name := self.requests.get(owner, {}).pop(number, None)) is None:
             return
         del self._queues[name][owner, number]
-        if not self._queues[name]:
+        self.on_change(owner, number)
+        if self._queues[name]:
+            self.on_change(*next(iter(self._queues[name])))
+        else:
             del self._queues[name]
         if not self.requests[owner]:
             del self.requests[owner]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import struct
 from collections import deque
+from collections.abc import Iterable
 from contextlib import suppress
 from itertools import islice
 from typing import Final, NamedTuple, Protocol
@@ -51,6 +52,12 @@ class Session(NamedTuple):
     results: list[bytes]
 
 
+def _from(entries: deque[bytes], start: int) -> Iterable[bytes]:
+    """Return the entries from an index on, without walking through a long log to reach its last few."""
+    count = max(len(entries) - start, 0)
+    return list(islice(reversed(entries), count))[::-1] if count < start else islice(entries, start, None)
+
+
 class Log:
     """The entries after index ``base``, up to ``last``. Those up to ``commit`` have been applied."""
 
@@ -84,7 +91,7 @@ class Log:
         entries: list[bytes] = []
         start = index - self.base
         for part in (self._applied, self._pending):
-            for entry in islice(part, start, None):
+            for entry in _from(part, start):
                 size_limit -= len(entry) + 4
                 if size_limit < 0 and entries:
                     return entries
@@ -96,6 +103,11 @@ class Log:
     def pending(self) -> list[bytes]:
         """The entries after ``commit``."""
         return list(self._pending)
+
+    @property
+    def is_suspect(self) -> bool:
+        """Whether ``apply`` has raised an exception that may have occurred only on this replica."""
+        return self._suspect is not None
 
     def discard_uncommitted(self) -> None:
         self._pending.clear()

@@ -1,13 +1,15 @@
 """A dictionary's state, with the local replica's housekeeping: upgrading the format, acquiring locks and expiring dead owners.
 
-Each call of ``manage`` compares the desired state with the replicated state, and submits the difference. So a command that was
-lost, failed or rolled back by a forced recovery needs no special handling. This module does no I/O.
+``manage`` compares the desired state with the replicated state, and submits the difference. So a command that was lost, failed or
+rolled back by a forced recovery needs no special handling. It visits only the requests for which something has changed, so that
+held locks do not slow down writes. This module does no I/O.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Collection
 from functools import partial
 from itertools import count
 from typing import Final
@@ -20,7 +22,7 @@ from libcpg.replication.lock_table import Owner
 from libcpg.replication.log import logger
 from libcpg.replication.status import State
 from libcpg.replication.submissions import Internal, Outcome
-from libcpg.replication.wire import NUMBER
+from libcpg.replication.wire import EXTENDED, GUARDS, NUMBER
 
 REQUEST_LIMIT: Final = 1024
 """The maximum number of locks that one replica can hold or wait for."""
@@ -30,12 +32,39 @@ _TRANSIENT: Final = (State.READY, State.RECOVERING, State.NO_MAJORITY)
 class Request:
     """A request for a lock, valid until it is released or lost. Any thread may read it, and set ``overdue`` and ``ended``."""
 
-    def __init__(self, name: str, number: int, grace: float, notify: Callable[[Request], object]) -> None:
-        self.name, self.number, self.grace, self.notify = name, number, grace, notify
+    def __init__(self, state: ManagedState, name: str, grace: float, notify: Callable[[Request], object], waits: bool) -> None:
+        self._state, self.number = state, next(state._numbers)
+        self.name, self.grace, self.notify, self.waits = name, grace, notify, waits
         self.token = self.history = 0
-        self.valid_until = -math.inf
-        self.queued = self.overdue = self.ended = self.lost = False
+        self.granted_until = -math.inf
+        self.queued = False
+        """Whether the lock was found to be taken. Unless the request ``waits``, it is not in the queue."""
+        self.claiming = False
+        """Whether the request has reached the head of the queue, and only its token is outstanding."""
+        self._overdue = self._ended = self.lost = False
         self.error: CorosyncError | None = None
+
+    @property
+    def valid_until(self) -> float:
+        return max(self.granted_until, self._state._contact + self.grace)
+
+    @property
+    def ended(self) -> bool:
+        return self._ended
+
+    @ended.setter
+    def ended(self, value: bool) -> None:
+        self._ended = value
+        self._state._due.append(self.number)
+
+    @property
+    def overdue(self) -> bool:
+        return self._overdue
+
+    @overdue.setter
+    def overdue(self, value: bool) -> None:
+        self._overdue = value
+        self._state._due.append(self.number)
 
 
 class ManagedState(DictionaryState, Managed):
@@ -46,39 +75,75 @@ class ManagedState(DictionaryState, Managed):
         self._wanted: dict[int, Request] = {}
         self._numbers = count(1)
         self._in_flight: set[tuple[Operation, Owner, int]] = set()
+        self._due: deque[int] = deque()
+        """The numbers of the requests to visit. Any thread may add to it."""
+        self._situation: object = None
+        """What every request depends on. When it changes, all are visited."""
+        self._contact = -math.inf
+        """When this replica was last ready and in touch with a majority."""
+        self._shortest_grace = math.inf
+        """A lower bound for the locks that are held."""
 
-    def request(self, name: str, grace: float, notify: Callable[[Request], object]) -> Request:
+    def request(self, name: str, grace: float, notify: Callable[[Request], object], *, waits: bool = True) -> Request:
         """Request a lock. Any thread may call this; the replica acts on the request when it next runs. Raises QueueFull."""
-        if sum(not each.ended for each in list(self._wanted.values())) >= REQUEST_LIMIT:
+        if len(self._wanted) >= REQUEST_LIMIT and sum(not each.ended for each in list(self._wanted.values())) >= REQUEST_LIMIT:
             raise QueueFull(f"this replica holds or awaits {REQUEST_LIMIT} locks")
-        request = Request(name, next(self._numbers), grace, notify)
+        request = Request(self, name, grace, notify, waits)
         self._wanted[request.number] = request
+        self._due.append(request.number)
         return request
+
+    def skip_ahead(self, microseconds: int) -> None:
+        self.revision = max(self.revision, microseconds)
+        if self.upgraded:  # Otherwise the snapshot has no locks, and the upgrade does this.
+            self._raise_tokens()
 
     def manage(self, core: Core, now: float) -> None:
         status = core.status
-        if not self.upgraded and status.state not in (State.LOST, State.CLOSED) and core._peers.all_extended:
-            # Submit the upgrade early, so that it precedes the first writes.
-            self._submit(core, Operation.UPGRADE, (0, 0), 0, math.inf)
-        if self.upgraded and not core._peers.requires_extended:
-            # Discard any snapshot from before the upgrade: an older replica could restore it, and would then skip the extended
-            # commands.
+        self._upgrade(core)
+        # The table counts as well, because a snapshot replaces it.
+        situation = status, core._peers.has_majority, self.upgraded, self.locks
+        if situation != self._situation or now >= self._contact + self._shortest_grace:
+            self._situation, self._shortest_grace = situation, math.inf
+            self.locks.on_change = partial(self._table_changed, core._owner)
+            self._due.extend([*self._wanted, *self.locks.requests.get(core._owner, ())])
+        if self._due:
+            self._visit(core, dict.fromkeys(self._due.popleft() for _ in range(len(self._due))), now)
+        if status.state is State.READY and self._wanted:
+            self._contact = core._peers.majority_heard(now)
+        for owner in {*self.locks.requests, *self.ephemeral} if status.is_leader else ():
+            if owner != core._owner and core._peers.is_gone(*owner):
+                self._submit(core, Operation.EXPIRE, owner, 0, now)
+
+    def _upgrade(self, core: Core) -> None:
+        """Enable the commands that all replicas can apply. This is submitted early, so that it precedes the first writes."""
+        if not self.has_guards and core.status.state not in (State.LOST, State.CLOSED):
+            if core._peers.all_have(GUARDS):
+                self._submit(core, Operation.UPGRADE, (0, 0), 1, math.inf)
+            elif not self.upgraded and core._peers.all_have(EXTENDED):
+                self._submit(core, Operation.UPGRADE, (0, 0), 0, math.inf)
+        required = EXTENDED * self.upgraded | GUARDS * self.has_guards
+        if required & ~core._peers.required:
+            # Discard any snapshot from before the upgrade: an older replica could restore it, and then skip the new commands.
             core._snapshots.release()
-        core._peers.requires_extended = self.upgraded
+        core._peers.required = required
+
+    def _table_changed(self, own: Owner, owner: Owner, number: int) -> None:
+        if owner == own:
+            self._due.append(number)
+
+    def _visit(self, core: Core, numbers: Collection[int], now: float) -> None:
         # Releases go first, so that a new request does not queue behind its predecessor.
-        requests = list(self._wanted.values())
+        requests = [request for number in numbers if (request := self._wanted.get(number))]
         for request in requests:
             if request.token or request.ended:
                 self._follow(core, request, now)
-        for number in self.locks.requests.get(core._owner, ()) if status.state is State.READY else ():
-            if number not in self._wanted:
+        for number in numbers if core.status.state is State.READY else ():
+            if number not in self._wanted and number in self.locks.requests.get(core._owner, ()):
                 self._submit(core, Operation.RELEASE, core._owner, number, now)
         for request in requests:
             if not request.token and not request.ended:
                 self._follow(core, request, now)
-        for owner in {*self.locks.requests, *self.ephemeral} if status.is_leader else ():
-            if owner != core._owner and core._peers.is_gone(*owner):
-                self._submit(core, Operation.EXPIRE, owner, 0, now)
 
     def _follow(self, core: Core, request: Request, now: float) -> None:
         state, first = core.status.state, self.locks.is_first(request.name, core._owner, request.number)
@@ -88,16 +153,20 @@ class ManagedState(DictionaryState, Managed):
             in_touch = state in _TRANSIENT and core._peers.has_majority and now < request.valid_until and not request.overdue
             if not (first and in_touch and request.history == core.status.history):
                 self._end(request, None)
-            elif state is State.READY:
-                request.valid_until = max(request.valid_until, core._peers.majority_heard(now) + request.grace)
+            else:
+                self._shortest_grace = min(self._shortest_grace, request.grace)
         elif state in (State.CLOSED, State.LOST):
             self._end(request, BadHandle("the replica was closed") if state is State.CLOSED else StateLost(state.value))
         elif state is State.READY and not self.upgraded:
             if not self._in_flight:
                 self._end(request, NotSupported(NOT_UPGRADED))
         elif state is State.READY and (first or request.number not in self.locks.requests.get(core._owner, ())):
+            if request.queued and not request.waits:
+                return
+            request.claiming = first
+            operation = Operation.TRY if self.has_guards and not request.waits else Operation.ACQUIRE
             done = partial(self._acquired, core, request, core.status.history)
-            self._submit(core, Operation.ACQUIRE, core._owner, request.number, now, request.name, done)
+            self._submit(core, operation, core._owner, request.number, now, request.name, done)
 
     def _acquired(self, core: Core, request: Request, history: int, result: bytes) -> None:
         (token,) = NUMBER.unpack(result)
@@ -109,7 +178,7 @@ class ManagedState(DictionaryState, Managed):
         if not token:
             request.queued = True
         elif self.locks.is_first(request.name, core._owner, request.number) and now < valid_until:
-            request.history, request.valid_until, request.token = history, valid_until, token
+            request.history, request.granted_until, request.token = history, valid_until, token
         _notify(request)
 
     def _end(self, request: Request, error: CorosyncError | None) -> None:
@@ -127,10 +196,11 @@ class ManagedState(DictionaryState, Managed):
         name: str = "",
         then: Callable[[bytes], object] | None = None,
     ) -> None:
-        key = operation, owner, number
+        key = Operation.ACQUIRE if operation is Operation.TRY else operation, owner, number
 
         def done(outcome: Outcome) -> None:
             self._in_flight.discard(key)
+            self._due.extend(self._wanted.copy() if operation is Operation.UPGRADE else [number])
             if then is not None and isinstance(outcome, bytes):
                 then(outcome)
 

@@ -12,7 +12,7 @@ from zlib import crc32
 from coroipc.errors import InvalidParameter, TryAgain
 from libcpg.messages import ConfigurationChange, Deliver
 from libcpg.replication.log import logger
-from libcpg.replication.wire import EXTENDED, HEADER, MAGIC, Report
+from libcpg.replication.wire import HEADER, MAGIC, Report
 
 REPLICA_LIMIT: Final = 32
 OUTBOX_LIMIT: Final = 16 << 20
@@ -38,8 +38,8 @@ class Peers:
         self._replicas = frozenset(replicas)
         self._checksum = crc32(struct.pack(f"<{len(self._replicas)}I", *sorted(self._replicas)))
         self.failure_timeout = failure_timeout
-        self.requires_extended = False
-        """Whether to ignore replicas that have state but are too old to support extended commands.
+        self.required = 0
+        """The flags without which a replica that has state is ignored, because it could not apply every command.
 
         An older replica without state stops when it receives the snapshot.
         """
@@ -59,10 +59,9 @@ class Peers:
         """Whether this process is in the group, and is the longest-standing member on its node."""
         return (self._node, self._pid) in self._members and not self._predecessors
 
-    @property
-    def all_extended(self) -> bool:
-        """Whether all other replicas are present and support the extended commands."""
-        return sum(bool(report.flags & EXTENDED) for report in self.reports.values()) == len(self._replicas) - 1
+    def all_have(self, flag: int) -> bool:
+        """Return whether all other replicas are present and report this flag."""
+        return sum(bool(report.flags & flag) for report in self.reports.values()) == len(self._replicas) - 1
 
     @property
     def has_majority(self) -> bool:
@@ -125,8 +124,8 @@ class Peers:
             self.warn(message, f"its list of replicas differs from {sorted(self._replicas)}")
             return None
         report = Report(*fields)
-        if self.requires_extended and report.log_epoch and not report.flags & EXTENDED:
-            self.warn(message, "it cannot apply locks or ephemeral keys, and must be upgraded")
+        if self.required & ~report.flags and report.log_epoch:
+            self.warn(message, "it cannot apply all of this version's commands, and must be upgraded")
             return None
         if now - self._received_at >= self.failure_timeout / 2:
             self.excuse_silence(now)

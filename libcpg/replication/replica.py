@@ -70,7 +70,7 @@ class Replica(Generic[M]):
         :param create: Whether to start from the initial state if all replicas are present and none has state.
         :param failure_timeout: Seconds of silence after which the other replicas consider a replica failed.
         :param on_change: Called with each new Status.
-        :param state_directory: Directory in which the replica records each epoch, and saves its state when it is closed.
+        :param state_directory: Directory for the replica's log. With it, a command is confirmed only once it is on disk.
         :param instance: Name of the daemon instance. Default: ``COROSYNC_INSTANCE``, or the unnamed instance.
         :param socket_directory: Directory of the daemon's sockets, if they are in the file system. Default:
             ``COROSYNC_SOCKET_DIRECTORY``.
@@ -176,7 +176,7 @@ class Replica(Generic[M]):
     def close(self) -> None:
         """Leave the group. Pending commands raise NotApplied or OutcomeUnknown. Idempotent, and safe in a signal handler.
 
-        With a ``state_directory``, it waits until the state is saved, and raises any error from saving it, such as OSError.
+        With a ``state_directory``, it waits for the write in progress.
         """
         if os.getpid() != self._pid:
             return

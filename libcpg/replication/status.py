@@ -14,6 +14,7 @@ class State(Enum):
     RECOVERING = "electing a leader or fetching the state"
     LOST = "too few replicas have state"
     CLOSED = "closed"
+    DISK_FAILED = "cannot write to the state directory"
 
 
 class Status(NamedTuple):

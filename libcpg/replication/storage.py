@@ -1,8 +1,6 @@
-"""A replica's persistent files: a ledger with the highest epoch promised, and a snapshot from the last clean close.
+"""A replica's state directory: its last promise, a snapshot, and the log entries since.
 
-The snapshot is current only while the ledger holds its seal, a hash that identifies the file. The first promise after a start
-removes the seal, before the replica acknowledges anything new. The seal covers the file's change time, so a copy restored from a
-backup is not current either.
+Each row of the database is a ``Record`` without its snapshot. Its entries replace those of earlier rows from ``first`` on.
 """
 
 from __future__ import annotations
@@ -10,138 +8,157 @@ from __future__ import annotations
 import os
 import struct
 from collections.abc import Collection
+from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 from urllib.parse import quote
 
-from coroipc.errors import NotSupported
+from libcpg.replication.journal import Record, Vote
 from libcpg.replication.log import Log, logger
+from libcpg.replication.storage_v1 import EarlierFiles, sync_directory
 from libcpg.replication.wire import pack_list, unpack_list
 from libcpg.session import Group, group_name
 
-VERSION: Final = 1
-_FRAME: Final = struct.Struct("<4sI32s")
-"""The header of a stored record: the magic number, VERSION, and the SHA-256 of the rest."""
-_LEDGER: Final = struct.Struct("<Q32s")
-"""The ledger's contents: the promised epoch and the snapshot's seal."""
-_SLOTS: Final = (0, 4096)
-"""The offsets of the ledger's two copies. Overwriting in place works on a full disk, and a power failure tears at most one."""
-_SNAPSHOT: Final = struct.Struct("<5Q")
-"""A snapshot's header: the promised epoch, history, log epoch, commit index, and the size of the list of uncommitted entries.
+VERSION: Final = 2
+_ROW: Final = struct.Struct("<5Q?")
+"""The first item of a row: the Vote, the commit index, the index of the first entry, and ``used``.
 
-The state follows that list.
+The two replica lists of ``_Row`` are the next items, and the entries follow.
 """
-_NO_SEAL: Final = bytes(32)
+
+
+class _Row(NamedTuple):
+    record: Record
+    used: bool
+    voted_with: tuple[int, ...]
+    """The replica list under which the promise was made."""
+    logged_with: tuple[int, ...]
+    """The replica list under which the log was written."""
+
+    def encode(self) -> bytes:
+        record = self.record
+        lists = (struct.pack(f"<{len(nodes)}I", *nodes) for nodes in (self.voted_with, self.logged_with))
+        return pack_list([_ROW.pack(*record.vote, record.commit, record.first, self.used), *lists, *record.entries])
+
+    @classmethod
+    def decode(cls, data: bytes) -> _Row:
+        head, voted, logged, *entries = unpack_list(data)
+        *vote, commit, first, used = _ROW.unpack(head)
+        voted_with, logged_with = (struct.unpack(f"<{len(nodes) // 4}I", nodes) for nodes in (voted, logged))
+        return cls(Record(Vote(*vote), commit, first, entries), used, voted_with, logged_with)
 
 
 class StateDirectory:
     """The files of one replica. Several groups and nodes may share a directory. Methods raise OSError."""
 
     def __init__(self, directory: str | os.PathLike[str], group: Group, node: int, replicas: Collection[int]) -> None:
-        """Read or create the ledger. Raises NotSupported for the files of a later version."""
+        """Open or create the files, and import those of format version 1. Raises NotSupported for a later version."""
         name = quote(group_name(group), safe="")
         stem = f"{name if len(name) <= 200 else sha256(name.encode()).hexdigest()}.{node}"
-        self._folder = Path(directory).absolute()
-        self._ledger, self._snapshot = self._folder / f"{stem}.epoch", self._folder / f"{stem}.snapshot"
-        self._identity = repr((stem, sorted(replicas))).encode()
-        self._folder.mkdir(0o700, parents=True, exist_ok=True)
-        if not self._ledger.exists():
-            self._replace(self._ledger, _frame(b"RSME", _LEDGER.pack(0, _NO_SEAL)).ljust(_SLOTS[1], b"\0") * len(_SLOTS))
-            _sync(self._folder.parent)
-        data = self._ledger.read_bytes()
-        first, second = (_unframe(b"RSME", data[at : at + _FRAME.size + _LEDGER.size], self._ledger) for at in _SLOTS)
-        if not (first or second):
-            logger.error("%s is damaged, so this replica has forgotten its epoch", self._ledger)
-        epoch, self._seal = _LEDGER.unpack(first or second or bytes(_LEDGER.size))
-        self.epoch: int = epoch
-        """The highest epoch promised."""
-        self.used = bool(epoch) or not (first or second)
+        folder = Path(directory).absolute()
+        for created in reversed([each for each in (folder, *folder.parents) if not each.exists()]):
+            created.mkdir(0o700 if created == folder else 0o777, exist_ok=True)
+            sync_directory(created.parent)
+        self._replicas = tuple(sorted(replicas))
+        self.former_replicas: tuple[int, ...] = ()
+        """The replica list that the state belongs to, if the list has changed and the state is complete."""
+        earlier = EarlierFiles(folder, stem, VERSION)
+        self._snapshot, self._rows = self._open(folder / f"{stem}.db")
+        if earlier.version == 1 or not self._rows:
+            self._begin(earlier)
+        earlier.retire()
+        last = self._rows[-1]
+        self.used = last.used
         """Whether the replica has taken part in the service before."""
+        self._stored = last.record._replace(first=last.record.first + len(last.record.entries), entries=[], snapshot=None)
+        self._vote = self._under_this_list(last)
+        if not self.former_replicas:
+            self._stored = self._stored._replace(vote=self._vote)
 
-    def promise(self, epoch: int) -> None:
-        """Record a promise durably, and mark the snapshot as stale."""
-        self._write_ledger(epoch, _NO_SEAL)
+    @property
+    def epoch(self) -> int:
+        """The highest epoch promised."""
+        return self._stored.vote.promised
+
+    @property
+    def stored_bytes(self) -> tuple[int, int]:
+        """Before ``load``: the size of the snapshot, and that of the rows after it."""
+        return len(self._snapshot), sum(row.record.size for row in self._rows)
+
+    def _open(self, path: Path) -> tuple[bytearray, list[_Row]]:
+        from libcpg.replication.database import Damaged, Database  # Only replicas with a directory need SQLite.
+
+        try:
+            self._database = Database(path, VERSION)
+            snapshot, rows = self._database.read()
+        except Damaged as error:
+            logger.error("this replica has lost its state and its epoch, and keeps the file as %s.damaged: %s", path.name, error)
+            with suppress(AttributeError, OSError):
+                self._database.close()
+            for suffix in ("-wal", "-shm", ""):
+                with suppress(FileNotFoundError):
+                    os.replace(f"{path}{suffix}", f"{path}.damaged{suffix}")
+            self._database = Database(path, VERSION)
+            return bytearray(), []
+        return snapshot, list(map(_Row.decode, rows))
+
+    def _begin(self, earlier: EarlierFiles) -> None:
+        """Start the database, from the files of version 1 if there are any."""
+        record = earlier.read(self._replicas)
+        used = record is not None or (earlier.exists and earlier.version != 1)
+        row = _Row(record or Record(Vote(0, 0, 0), 0, 1, []), used, self._replicas, self._replicas)
+        self._database.replace(row.record.snapshot or b"", row.encode())
+        self._snapshot, self._rows = bytearray(row.record.snapshot or b""), [row]
+
+    def _under_this_list(self, last: _Row) -> Vote:
+        """Return the vote with which the replica starts. Its history is 0 unless it has followed it with the present list."""
+        vote = last.record.vote
+        if last.logged_with == last.voted_with == self._replicas:
+            return vote
+        # After a promise under a third list, that list's replicas may have gone on from this state.
+        if vote.history and vote.log_epoch and last.logged_with != self._replicas:
+            self.former_replicas = last.logged_with if last.voted_with in (last.logged_with, self._replicas) else ()
+        return vote._replace(history=0)
 
     def load(self, log: Log) -> tuple[int, int, int]:
-        """Restore the last snapshot, if there is an intact one. Return the promised epoch, the history and the log epoch.
+        """Restore the state, once. Return the promised epoch, the history and the log epoch.
 
         The history is 0 if the state may be stale.
         """
-        try:
-            data = self._snapshot.read_bytes()
-        except FileNotFoundError:
-            return self.epoch, 0, 0
-        if (body := _unframe(b"RSMS", data, self._snapshot)) is None:
-            logger.error("ignoring %s, which is damaged", self._snapshot)
-            return self.epoch, 0, 0
-        promised, history, log_epoch, commit, size = _SNAPSHOT.unpack_from(body)
-        if self._seal != self._seal_of(data):
-            history = 0
-            logger.warning("%s may be stale, so only force_recovery() would continue from it", self._snapshot)
-        end = _SNAPSHOT.size + size
-        log.restore(commit, bytearray(body[end:]))
-        for entry in unpack_list(bytes(body[_SNAPSHOT.size : end])):
-            log.append(entry)
-        return max(promised, self.epoch), history, log_epoch
+        rows, self._rows = self._rows, []
+        if self._snapshot:
+            base, entries = rows[0].record.commit, list[bytes]()
+            for record in (row.record for row in rows):
+                entries[record.first - base - 1 :] = record.entries
+            log.restore(base, self._snapshot)
+            for entry in entries:
+                log.append(entry)
+            log.apply_up_to(rows[-1].record.commit)
+        return self._vote
+
+    def write(self, record: Record) -> None:
+        """Store a record, and sync it. This blocks; it may run in any thread, one call at a time."""
+        former = () if record.snapshot and record.vote.history else self.former_replicas
+        if former:  # The state remains complete as of the former list, until the new list's leader replaces it.
+            record = record._replace(vote=record.vote._replace(history=self._stored.vote.history))
+        used = self.used or bool(record.vote.log_epoch)
+        row = _Row(record, used, self._replicas, former or self._replicas).encode()
+        if record.snapshot is None:
+            self._database.append(row)
+        else:
+            self._database.replace(record.snapshot, row)
+        self._stored = Record(record.vote, record.commit, record.first + len(record.entries), [])
+        self.used, self.former_replicas = used, former
+
+    def promise(self, epoch: int) -> None:
+        """Store a promise, and nothing else."""
+        self.write(self._stored._replace(vote=self._stored.vote._replace(promised=epoch)))
 
     def save(self, log: Log, promised: int, history: int, log_epoch: int) -> None:
-        """Write a snapshot, and seal it."""
-        pending = pack_list(log.pending)
-        data = _frame(b"RSMS", _SNAPSHOT.pack(promised, history, log_epoch, log.commit, len(pending)), pending, log.snapshot())
-        self._replace(self._snapshot, data)
-        self._write_ledger(promised, self._seal_of(data))
+        """Store the whole state, in place of everything stored before."""
+        self.write(Record(Vote(promised, history, log_epoch), log.commit, log.commit + 1, log.pending, log.snapshot()))
 
-    def _seal_of(self, snapshot: bytes) -> bytes:
-        return sha256(b"%d%b%b" % (self._snapshot.stat().st_ctime_ns, snapshot[: _FRAME.size], self._identity)).digest()
-
-    def _write_ledger(self, epoch: int, seal: bytes) -> None:
-        with open(self._ledger, "r+b") as file:
-            for start in _SLOTS:
-                file.seek(start)
-                file.write(_frame(b"RSME", _LEDGER.pack(epoch, seal)))
-                file.flush()
-                os.fdatasync(file.fileno())
-        self.epoch, self._seal = epoch, seal
-
-    def _replace(self, path: Path, data: bytes) -> None:
-        temporary = path.with_name(f"{path.name}.new")
-        try:
-            with open(temporary, "wb", opener=lambda name, flags: os.open(name, flags | os.O_NOFOLLOW, 0o600)) as file:
-                file.write(data)
-                file.flush()
-                os.fsync(file.fileno())
-                temporary.replace(path)
-                os.fsync(file.fileno())  # Sync again, because renaming updates the change time, which the seal covers.
-        finally:
-            temporary.unlink(missing_ok=True)
-        _sync(self._folder)
-
-
-def _frame(magic: bytes, *parts: bytes) -> bytes:
-    digest = sha256(VERSION.to_bytes(4, "little"))
-    for part in parts:
-        digest.update(part)
-    return b"".join([_FRAME.pack(magic, VERSION, digest.digest()), *parts])
-
-
-def _unframe(magic: bytes, data: bytes, path: Path) -> memoryview | None:
-    """Verify a frame and return its body, or None if it is damaged. Raises NotSupported for another format version."""
-    if len(data) < _FRAME.size:
-        return None
-    found, version, expected = _FRAME.unpack_from(data)
-    digest, body = sha256(data[4:8]), memoryview(data)[_FRAME.size :]
-    digest.update(body)
-    if (found, expected) != (magic, digest.digest()):
-        return None
-    if version != VERSION:
-        raise NotSupported(f"{path} has format version {version}, and this library reads version {VERSION}")
-    return body
-
-
-def _sync(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+    def close(self) -> None:
+        """Close the files. Everything that was written is already on disk."""
+        self._database.close()

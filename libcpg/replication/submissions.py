@@ -104,6 +104,10 @@ class Submissions:
         self.number += bool(self.batch)
         return bool(self.batch)
 
+    @property
+    def only_reads(self) -> bool:
+        return not any(submission.command for submission in self.batch)
+
     def encode_batch(self) -> bytes:
         """Return the batch's commands. Abandoned ones are blanked, so that a retry cannot apply them long after their timeout."""
         return pack_list([b"" if submission.done is None else submission.command for submission in self.batch])

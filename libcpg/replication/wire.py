@@ -21,6 +21,12 @@ EXTENDED: Final = 8
 """Report flag: the sender has locks, revisions and ephemeral keys. Versions up to 0.6 ignore this flag and the next."""
 RESTARTED: Final = 16
 """Report flag: the sender's state directory shows that the service has run before, so this is not its first start."""
+GUARDS: Final = 32
+"""Report flag: the sender answers READ, and has guarded writes and non-queueing lock attempts. It is new in 1.0.0rc5."""
+FORMER: Final = 64
+"""Report flag: the sender's state is complete, but belongs to another list of replicas."""
+CHANGE: Final = 128
+"""Report flag: enough of the sender's former list is present for a new history to lose nothing, if all replicas vote."""
 
 HEADER: Final = struct.Struct("<4sIB7QIB")
 """A message header: MAGIC, the checksum of the replica list, the Kind and the sender's Report."""
@@ -52,6 +58,10 @@ class Kind(IntEnum):
     """An index, then a list of consecutive entries."""
     FETCH = 4
     CHUNK = 5
+    READ = 6
+    """An ENTRY that identifies a batch of reads."""
+    READ_REPLY = 7
+    """The same."""
 
 
 class Report(NamedTuple):
@@ -68,6 +78,7 @@ class Report(NamedTuple):
     log_epoch: int
     """The epoch of the leader whose log this replica holds a prefix of; 0 if it has no state."""
     last: int
+    """The last index that the replica acknowledges. With a state directory, that is the last one on disk."""
     commit: int
     digest: int
     """Checksum of all results up to ``commit``."""

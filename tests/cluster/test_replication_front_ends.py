@@ -10,7 +10,16 @@ import uvloop
 
 from corosynclab import DEADLINE
 from libcpg import BadOperation, InvalidParameter, TimedOut
-from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, Entry, Lock, NotApplied, OutcomeUnknown, ReplicatedDictionary
+from libcpg.replication import (
+    AsyncLock,
+    AsyncReplicatedDictionary,
+    Entry,
+    Lock,
+    LockLost,
+    NotApplied,
+    OutcomeUnknown,
+    ReplicatedDictionary,
+)
 from libcpg.replication.dictionary_state import write_command
 
 FORKING = """import os, libcpg
@@ -38,22 +47,15 @@ def work():
     print(data.get("key", timeout=float(sys.argv[1])), flush=True)
 threading.Thread(target=work).start()
 """
-INTERRUPTED_CLOSE = """import pathlib, signal, sys, threading, time
-from libcpg.replication import Replica
-class Machine:
-    def snapshot(self):
-        time.sleep(0.1)
-        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
-        time.sleep(0.1)
-        return b""
-signal.signal(signal.SIGUSR1, signal.default_int_handler)
-replica = Replica("interrupted", Machine(), [1], create=True, state_directory=sys.argv[1])
-replica.wait_ready(None)
-try:
-    replica.close()
-except KeyboardInterrupt:
-    replica.close()
-    print(pathlib.Path(sys.argv[1], "interrupted.1.snapshot").exists())
+KILLED = """import os, signal, sys
+from libcpg.replication import ReplicatedDictionary
+data = ReplicatedDictionary("killed", [1], create=True, state_directory=sys.argv[1])
+data.set("first", b"", None)
+if (child := os.fork()) == 0:
+    sys.exit()
+os.waitpid(child, 0)
+data.set("second", b"", None)
+os.kill(os.getpid(), signal.SIGKILL)
 """
 
 
@@ -101,12 +103,32 @@ def test_state_and_tokens_outlast_the_service(node, tmp_path):
         assert data.items(timeout=DEADLINE) == {"kept": b"1"}
 
 
-def test_close_reports_that_the_state_was_not_saved(node, tmp_path):
-    data = node.connect(ReplicatedDictionary, "unsaved", [1], create=True, state_directory=tmp_path)
-    data.wait_ready(DEADLINE)
-    (tmp_path / "unsaved.1.snapshot").mkdir()
-    with pytest.raises(IsADirectoryError):
-        data.close()
+def test_free_lock_is_acquired_without_waiting(data):
+    holder, other = Lock(data, "job"), Lock(data, "job")
+    assert holder.acquire(0)
+    for timeout in (0, 0.01):
+        with pytest.raises(NotApplied):
+            other.acquire(timeout)
+    holder.release()
+    assert other.acquire(0)
+
+
+def test_guarded_writes_need_their_lock(node, data):
+    lock = Lock(data, "job")
+    writes = (
+        lambda: data.set("key", b"a", DEADLINE, lock=lock, ephemeral=True),
+        lambda: data.compare_and_set("key", b"a", b"b", DEADLINE, lock=lock),
+        lambda: data.replace("key", 2, b"c", DEADLINE, lock=lock),
+        lambda: data.delete("key", DEADLINE, lock=lock),
+    )
+    with lock:
+        assert [write() for write in writes] == [None, True, True, True]
+        with node.connect(ReplicatedDictionary, "another", [1], create=True) as another, pytest.raises(InvalidParameter):
+            another.set("key", b"", lock=lock)
+    for write in writes:
+        with pytest.raises(LockLost):
+            write()
+    assert data.items(timeout=DEADLINE) == {}
 
 
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
@@ -192,9 +214,10 @@ def test_threads_cannot_share_a_lock_request(data, monkeypatch):
     assert refusals
 
 
-def test_second_close_waits_for_snapshot(node, tmp_path):
-    program = node.popen(sys.executable, "-c", INTERRUPTED_CLOSE, tmp_path, stdout=subprocess.PIPE)
-    assert program.communicate(timeout=DEADLINE)[0].splitlines()[-1] == "True"
+def test_confirmed_writes_outlast_a_fork_and_a_kill(node, tmp_path):
+    assert node.popen(sys.executable, "-c", KILLED, tmp_path).wait(DEADLINE) < 0
+    with node.connect(ReplicatedDictionary, "killed", [1], state_directory=tmp_path) as data:
+        assert data.items(timeout=DEADLINE) == {"first": b"", "second": b""}
 
 
 def test_empty_state_directory_is_refused(node):

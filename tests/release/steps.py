@@ -136,7 +136,7 @@ STEPS = {
     "replication": Step(
         [
             "python -m tests.replication.model",
-            *seeds("tests.replication --first {first} --seeds {count}", 1, 2000, 500),
+            *seeds("tests.replication --first {first} --seeds {count}", 1, 2000, 250),
             "python -m tests.replication.chaos --minutes 2",
         ],
         LAB,

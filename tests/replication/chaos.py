@@ -13,7 +13,6 @@ from random import Random
 
 from corosynclab import Lab, faults, runner, wait_until
 from corosynclab.overrides import NO_REAL_TIME, SHORT_TOKEN
-from libcpg.replication import State
 from tests.replication.linearizability import Grant, Operation, token_violations, violations
 
 RESUME_SECONDS = 2.0
@@ -25,10 +24,6 @@ class Chaos:
         self.origin = time.monotonic()
         self.counts = Counter()
         self.clients = {}
-        self.era = 0
-        """Counts the power failures. They lose commands, so each era has its own keys."""
-        self.outages = []
-        """The start and end of each power failure."""
         self.heals = []
         """When the faults were undone, when the ring was known to be whole, and which of them had restarted."""
         self.restarted = set()
@@ -40,7 +35,7 @@ class Chaos:
     def start_client(self, node, role="join"):
         command = [sys.executable, "-Xfaulthandler", "-m", "tests.replication.client", len(self.nodes), self.origin]
         self.restarted.add(node)
-        command += [self.era, self.folder / "state", role]
+        command += [self.folder / "state", role]
         with (self.folder / f"{node}.history").open("a") as history, (self.folder / f"{node}.log").open("a") as log:
             self.clients[node] = self.lab[node].popen(*command, stdout=history, stderr=log)
 
@@ -126,19 +121,11 @@ class Chaos:
 
     def power_failure(self):
         self.counts["power_failure"] += 1
-        start, self.era = time.monotonic(), self.era + 1
         for client in self.clients.values():
             client.kill()
             client.wait()
         self.start_all()
-        first = self.clients[1]
-        wait_until(
-            lambda: any(each.get("pid") == first.pid for each in self.lines(1, "LOST")), "the state to be reported as lost"
-        )
-        first.send_signal(signal.SIGHUP)
-        self.wait_all("recovered")
-        self.outages.append((start, time.monotonic()))
-        self.restarted = set()
+        self.wait_served()
 
     def start_all(self):
         for node in self.nodes:
@@ -168,12 +155,11 @@ class Chaos:
                 elif "token" in line:
                     grants.append(Grant(**line))
                 elif line.get("state") == "LOST":
-                    if not any(start < line["at"] < end for start, end in self.outages):
-                        problems.append(f"node {node} reported lost state")
+                    problems.append(f"node {node} reported lost state")
                 elif "leads" in line and leaders.setdefault(line["leads"], line["pid"]) != line["pid"]:
                     problems.append(f"epoch {line['leads']} has two leaders")
             log = (self.folder / f"{node}.log").read_text().splitlines()
-            problems += [line for line in log if " ERROR " in line and State.LOST.value not in line]
+            problems += [line for line in log if " ERROR " in line]
         self.counts.update({"epochs": len(leaders), "locks granted": len(grants), "heals": len(self.heals)})
         problems += token_violations(grants) + self.check_resumption()
         history = []

@@ -1,7 +1,7 @@
 """One replica of the chaos run. It calls the dictionary and a lock at random, and writes each call's start and end as JSON lines.
 
 SIGUSR1 ends the workload and reads every key once more; SIGUSR2 then ends the process. SIGTERM closes the replica
-cleanly, and SIGHUP forces a recovery.
+cleanly.
 """
 
 import json
@@ -16,8 +16,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from itertools import count
 
-from libcpg import BadHandle, BadOperation, CorosyncError, Cpg
-from libcpg.replication import Lock, NotApplied, OutcomeUnknown, ReplicatedDictionary, State, StateLost
+from libcpg import BadHandle, CorosyncError, Cpg
+from libcpg.replication import Lock, NotApplied, OutcomeUnknown, ReplicatedDictionary, State
 from libcpg.replication.dictionary_state import write_command
 
 BALLAST = 24
@@ -52,9 +52,9 @@ def call(dictionary, kind, key, timeout):
         record(call=name, began=start, end=time.monotonic(), result=result)
 
 
-def work(dictionary, origin, era, stop):
+def work(dictionary, origin, stop):
     while not stop.wait(random.expovariate(1 / 0.05)):
-        key = f"{era}/{int((time.monotonic() - origin) / KEY_SECONDS + random.random())}"
+        key = str(int((time.monotonic() - origin) / KEY_SECONDS + random.random()))
         call(dictionary, random.choice(("get", "get", "set", "set", "cas", "cas", "delete")), key, random.choice((0.2, 2, 5)))
 
 
@@ -80,9 +80,7 @@ def follow_ring():
 
 
 def obey(dictionary):
-    while signal.sigwait({signal.SIGTERM, signal.SIGHUP}) == signal.SIGHUP:
-        with suppress(BadOperation):
-            dictionary.force_recovery()
+    signal.sigwait({signal.SIGTERM})
     dictionary.close()
     os._exit(0)
 
@@ -94,10 +92,10 @@ def fail(arguments):
     os._exit(1)
 
 
-def main(replicas, origin, era, directory, create):
+def main(replicas, origin, directory, create):
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(process)d %(levelname)s %(message)s")
     threading.excepthook = fail
-    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGUSR1, signal.SIGUSR2, signal.SIGTERM, signal.SIGHUP})
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGUSR1, signal.SIGUSR2, signal.SIGTERM})
 
     def changed(status):
         if status.is_leader or status.state is State.LOST:
@@ -115,17 +113,12 @@ def main(replicas, origin, era, directory, create):
     threading.Thread(target=obey, args=(dictionary,), daemon=True).start()
     threading.Thread(target=follow_ring, daemon=True).start()
     with dictionary:
-        while True:
-            try:
-                dictionary.wait_ready(None)
-                break
-            except StateLost:
-                time.sleep(0.05)
+        dictionary.wait_ready(None)
         for number in range(BALLAST if create else 0):
             dictionary.submit(write_command(f"ballast {number}", bytes(256 << 10)), None)
         record(recovered=os.getpid())
         stop = threading.Event()
-        workers = [threading.Thread(target=work, args=(dictionary, origin, era, stop)) for _ in range(THREADS)]
+        workers = [threading.Thread(target=work, args=(dictionary, origin, stop)) for _ in range(THREADS)]
         workers.append(threading.Thread(target=take_locks, args=(dictionary, stop)))
         for worker in workers:
             worker.start()
@@ -133,7 +126,7 @@ def main(replicas, origin, era, directory, create):
         stop.set()
         for worker in workers:
             worker.join()
-        keys = [f"{era}/{number}" for number in range(int((time.monotonic() - origin) / KEY_SECONDS) + 2)]
+        keys = [str(number) for number in range(int((time.monotonic() - origin) / KEY_SECONDS) + 2)]
         with ThreadPoolExecutor(16) as pool:
             list(pool.map(lambda key: call(dictionary, "get", key, None), keys))
         assert len(dictionary.items("ballast", timeout=None)) == BALLAST
@@ -142,4 +135,4 @@ def main(replicas, origin, era, directory, create):
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]), float(sys.argv[2]), sys.argv[3], sys.argv[4], sys.argv[5] == "create")
+    main(int(sys.argv[1]), float(sys.argv[2]), sys.argv[3], sys.argv[4] == "create")

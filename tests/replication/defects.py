@@ -53,4 +53,32 @@ class LongestLogWins(Core):
         self._quorums.rank = lambda report: (report.log_epoch > 0, report.last, Quorums.rank(self._quorums, report)[2])
 
 
+class SyncIsOmitted(Core):
+    """Acknowledges a write as soon as it has begun."""
+
+    def __init__(self, *arguments, writer, **options):
+        waiting = []
+
+        def write(record, done):
+            waiting.append(record)
+            if len(waiting) == 1:
+                writer(record, written)
+            done(None)
+
+        def written(_error):
+            waiting.pop(0)
+            if waiting:
+                writer(waiting[0], written)
+
+        super().__init__(*arguments, writer=write, **options)
+
+
+class ReadsSkipTheMajority(Core):
+    """With a state directory, trusts its own status instead of asking the others."""
+
+    def _confirm_reads(self, reads):
+        reads._majority = 1
+        super()._confirm_reads(reads)
+
+
 DEFECTS = {defect.__name__: defect for defect in Core.__subclasses__() if defect.__module__ == __name__}

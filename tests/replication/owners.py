@@ -8,6 +8,7 @@ from libcpg.replication.dictionary_state import Operation, extended_command, wri
 from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.wire import NUMBER
 from tests.replication.linearizability import Grant
+from tests.replication.previous import FIRST
 
 
 def expiry_of(owner):
@@ -57,7 +58,7 @@ class Owners:
         world = self.world
         if not world.run(seconds, lambda: all(each.request.ended or not self._is_running(each.process) for each in self._users)):
             return ["a waiter never got its lock"]
-        if world.old:
+        if world.old and world.release == FIRST:
             return ["a lock was granted before the upgrade"] if self.grants else []
         state, running = world[1].state, {each.core._owner for each in world.processes.values()}
         if not world.run(seconds, lambda: state.upgraded and not state.locks.requests and running >= set(state.ephemeral)):

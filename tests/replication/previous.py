@@ -1,6 +1,6 @@
-"""The protocol of the first release, for tests of rolling upgrades.
+"""The protocol of earlier releases, for tests of rolling upgrades and of their state directories.
 
-The archive is ``git archive c1725da:libcpg/replication`` of these modules, so that the tests need no git history.
+Each archive is ``git archive COMMIT:libcpg/replication`` of some modules, so that the tests need no git history.
 """
 
 import sys
@@ -9,21 +9,27 @@ from functools import cache
 from pathlib import Path
 from types import ModuleType
 
-ARCHIVE = Path(__file__).parents[1] / "data/replication-0.1.0.tar.gz"
-MODULES = ("wire", "log", "election", "peers", "submissions", "transfer", "core", "dictionary_state")
-"""In import order. The states and errors are today's, so that both versions report with the same classes."""
+FIRST, RC1 = "0.1.0", "1.0.0rc1"
+"""The releases c1725da and a56503e3."""
+MODULES = (
+    *("wire", "log", "election", "peers", "submissions", "transfer", "echo", "storage", "core"),
+    *("lock_table", "dictionary_state", "managed_state"),
+)
+"""In import order. The states and errors are today's, so that all versions report with the same classes."""
 
 
 @cache
-def previous():
-    """Return that version's ``Core`` and ``DictionaryState``."""
-    for name in MODULES:
-        path = f"{ARCHIVE}/{name}.py"
-        with tarfile.open(ARCHIVE) as archive:
+def previous(release=FIRST):
+    """Return that version's ``Core``, its dictionary's state machine, and its ``StateDirectory`` if it has one."""
+    path, prefix, found = Path(__file__).parents[1] / f"data/replication-{release}.tar.gz", f"v{release.replace('.', '_')}_", {}
+    with tarfile.open(path) as archive:
+        names = [name for name in MODULES if f"{name}.py" in archive.getnames()]
+        for name in names:
             source = archive.extractfile(f"{name}.py").read().decode()
-        source = source.replace("from libcpg.replication import wire", "import previous_wire as wire")
-        for other in MODULES:
-            source = source.replace(f"from libcpg.replication.{other} ", f"from previous_{other} ")
-        module = sys.modules[f"previous_{name}"] = ModuleType(f"previous_{name}")
-        exec(compile(source, path, "exec"), vars(module))
-    return sys.modules["previous_core"].Core, sys.modules["previous_dictionary_state"].DictionaryState
+            source = source.replace("from libcpg.replication import wire", f"import {prefix}wire as wire")
+            for other in names:
+                source = source.replace(f"from libcpg.replication.{other} ", f"from {prefix}{other} ")
+            module = sys.modules[prefix + name] = ModuleType(prefix + name)
+            exec(compile(source, f"{path}/{name}.py", "exec"), vars(module))
+            found |= vars(module)
+    return found["Core"], found.get("ManagedState", found["DictionaryState"]), found.get("StateDirectory")

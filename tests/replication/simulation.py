@@ -10,13 +10,14 @@ from libcpg.replication import Core, NotApplied, OutcomeUnknown, State, StateLos
 from libcpg.replication.dictionary_state import SUCCEEDED, swap_command, write_command
 from tests.replication.linearizability import Operation, token_violations, violations
 from tests.replication.owners import Owners
+from tests.replication.previous import FIRST, RC1
 from tests.replication.world import FAILURE_TIMEOUT, World
 
 FAULTY_SECONDS = 6.0
 CALM_SECONDS = 20.0
 RESUME_SECONDS = 2.0
 FAULTS = ("partition", "heal", "restart", "change sides", "pause", "disconnect", "congestion", "loss", "stall")
-FAULTS_WITH_DIRECTORIES = ("clean restart", "full restart", "power failure")
+FAULTS_WITH_DIRECTORIES = ("power failure", "power failure", "full disk", "lost disks")
 MEMORY = "/dev/shm" if Path("/dev/shm").is_dir() else None
 """A directory in which fsync is free, if there is one."""
 
@@ -32,25 +33,37 @@ class Simulation:
         self._calm = False
         self._minority = set()
         self._era = 0
-        """Counts the power failures. They may lose commands, so each era has its own keys."""
+        """Counts the losses of a majority's disks. They may lose commands, so each era has its own keys."""
 
     def run(self):
         """Run the simulation and return its violations."""
         with TemporaryDirectory(dir=MEMORY, prefix="replication-") as directory:
             self._build(directory)
-            return self._run()
+            try:
+                return self._run()
+            finally:
+                for process in self.world.processes.values():
+                    process.power_off()
+
+    def _has_directory(self, old):
+        return not old and self.seed % 2 == 0
 
     def _build(self, directory):
         seed = self.seed
         replicas = (3, 5, 3, 4, 3, 5, 2)[seed % 7]
         old = range(1, replicas + 1) if seed % 5 == 0 else ()
-        directory = None if old or seed % 2 else directory
+        directory = directory if self._has_directory(old) else None
         self.owners = owners = Owners(self.counts)
         options = {"core_class": self.core_class, "machine": owners.machine, "directory": directory, "old": old}
+        options["release"] = RC1 if directory or seed % 15 == 0 else FIRST
         self.world = owners.world = world = World(replicas, seed, **options)
         self.random = random = world.random
         self._faults = [*random.sample(FAULTS, random.randint(2, len(FAULTS))), "partition", "heal"]
-        self._faults += random.sample(FAULTS_WITH_DIRECTORIES, 2) if directory else ["restart"] * 2 if old else []
+        self._faults += (
+            ["restart"] * 2 if old else ["power failure", *random.sample(FAULTS_WITH_DIRECTORIES, 2)] if directory else []
+        )
+        disks = {node: random.choice((0.001, 0.01, 0.05)) for node in world.nodes}
+        world.sync_seconds = lambda node: random.uniform(0, 2 * disks[node])
         world.latency = random.choice((0.001, 0.004, 0.015))
         world.fixed_latency = random.random() < 0.3 and not old  # An old leader can livelock on it.
         world.bandwidth = random.choice((math.inf, math.inf, 200e3))
@@ -111,7 +124,7 @@ class Simulation:
         return []
 
     def _force_if_lost(self):
-        """Act as the operator. Without a power failure, nothing may be lost."""
+        """Act as the operator. Unless disks were lost, no command may be."""
         for process in self.world.processes.values():
             if process.core.status.state is State.LOST and self._era:
                 process.core.force_recovery()
@@ -156,30 +169,38 @@ class Simulation:
                 world.loss = random.choice((0.02, 0.2))
             case "stall":
                 world.stall(seconds)
-            case "clean restart" | "full restart":
-                if not self._restart(*(world.nodes if fault == "full restart" else [node]), clean=True):
-                    return
             case "power failure":
+                for each in random.sample(world.nodes, random.randint(1, len(world.nodes))):
+                    world.start(each, create=not self._era)  # With every disk lost, create would begin a new service.
+            case "full disk":
+                world[node].disk_full_until = world.now + seconds
+            case "lost disks":
                 self._era += 1
                 for each in random.sample(world.nodes, random.randint(len(world.nodes) // 2 + 1, len(world.nodes))):
-                    world.start(each, create=True)
+                    world.erase(each)
+                    world.start(each)
         self.counts[fault] += 1
 
-    def _restart(self, *nodes, clean=False):
-        """Restart replicas, unless that would lose the state. An old one is usually upgraded."""
+    def _restart(self, node):
+        """Restart a replica without its files, unless that would lose the state. An old one is usually upgraded instead."""
         world = self.world
         histories = [each.core._history for each in world.processes.values() if each.core.has_state]
-        kept = [each for each in world.processes.values() if each.core.has_state and (clean or each.node not in nodes)]
+        kept = [each for each in world.processes.values() if self._is_safe(each) and each.node != node]
         if len(set(histories)) > 1 or len(world.nodes) - len(kept) > len(world.nodes) // 2:
             return False
-        for node in nodes if clean else ():
-            world.stop(node)
-        for node in nodes:
-            if node in world.old and self.random.random() < 0.8:
+        if node in world.old:
+            if world.directory:
+                world.stop(node)
+            if self.random.random() < 0.8:
                 world.old.remove(node)
                 self.counts["upgraded replicas"] += 1
-            world.start(node, create=bool(world.directory))
+        elif world.directory:
+            world.erase(node)
+        world.start(node)
         return True
+
+    def _is_safe(self, process):
+        return process.core.has_state and (process.old or not process.core._journal.held)
 
     def _call(self, process, kind=None, key=None):
         world, random = self.world, self.random
@@ -209,3 +230,10 @@ class Simulation:
                 swap_command(key, expected, value) if kind == "cas" else write_command(key, value), done, deadline
             )
         process.wake()
+
+
+class DurableSimulation(Simulation):
+    """Every replica has a state directory. In one seed of five, they are upgraded from a56503e3 instead of losing power."""
+
+    def _has_directory(self, old):
+        return True

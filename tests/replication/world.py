@@ -4,10 +4,12 @@ Messages are lost at the sender, and at single receivers around a partition. Eac
 latency is fixed: random delays can hide a livelock.
 """
 
+import errno
 import heapq
 import math
 from collections import deque
 from itertools import count
+from pathlib import Path
 from random import Random
 
 from coroipc.errors import TryAgain
@@ -15,11 +17,13 @@ from libcpg import Address, ConfigurationChange, Deliver, TotemConfiguration
 from libcpg.replication import Core, State, StateDirectory
 from libcpg.replication.dictionary_state import DictionaryState
 from libcpg.replication.transfer import Sizes
-from tests.replication.previous import previous
+from tests.replication.previous import FIRST, previous
 
 FAILURE_TIMEOUT = 0.6
 TINY = Sizes(batch=64, chunk=48, catch_up=192, window=144, log=400, log_during_transfer=4000)
 """So that a few keys already need truncation and a snapshot of many chunks."""
+BEGINNING = 1.8e9
+"""The time of day at which a world begins."""
 RING_QUEUE = 1 << 20
 """Bytes that one sender may have waiting for a ring of limited bandwidth."""
 
@@ -30,22 +34,49 @@ class Process:
     def __init__(self, world, node, create):
         self.world, self.node, self.pid = world, node, next(world.pids)
         self.old = node in world.old
-        core_class, machine = previous() if self.old else (world.core_class, world.machine)
+        core_class, machine, directory = (
+            previous(world.release) if self.old else (world.core_class, world.machine, StateDirectory)
+        )
         self.state = machine()
         options = {"failure_timeout": world.failure_timeout, "random_bytes": world.random.randbytes, "sizes": world.sizes}
-        if world.directory and not self.old:
-            options["storage"] = StateDirectory(world.directory, "group", node, world.nodes)
+        self.storage = self._unsynced = None
+        if world.directory and directory:
+            self.storage = options["storage"] = directory(world.directory, "group", node, world.nodes)
+        if not self.old and core_class is not previous()[0]:
+            options |= {"writer": self._write, "clock": lambda: BEGINNING + world.now}
         self.core = core_class(self.state, (node, self.pid), world.nodes, create=create, **options)
         self.queued = 0
         self.inbox = deque()
         self.connected = True
         self.view = None
-        self.paused_until = self.congested_until = self.disconnected_until = 0.0
+        self.paused_until = self.congested_until = self.disconnected_until = self.disk_full_until = 0.0
         self._due = None
 
     @property
     def impaired_until(self):
-        return max(self.paused_until, self.congested_until, self.disconnected_until)
+        return max(self.paused_until, self.congested_until, self.disconnected_until, self.disk_full_until)
+
+    def _write(self, record, done):
+        self._unsynced = record
+        world = self.world
+        world.at(world.now + world.sync_seconds(self.node), self._sync, record, done)
+
+    def _sync(self, record, done):
+        if self.world.processes.get(self.node) is not self:
+            return
+        self._unsynced = None
+        fails = self.world.now < self.disk_full_until
+        if not fails or self.world.random.random() < 0.3:  # A write that reports an error may have reached the disk.
+            self.storage.write(record)
+        done(OSError(errno.ENOSPC, "No space left on device") if fails else None)
+        self.wake()
+
+    def power_off(self):
+        """End the process. A write that has not been synced may or may not survive."""
+        if self.storage and not self.old:
+            if self._unsynced and self.world.random.random() < 0.3:
+                self.storage.write(self._unsynced)
+            self.storage.close()
 
     def wake(self, delay=None):
         world = self.world
@@ -93,16 +124,18 @@ class World:
         directory=None,
         failure_timeout=FAILURE_TIMEOUT,
         old=(),
+        release=FIRST,
     ):
         self.directory, self.failure_timeout = directory, failure_timeout
-        self.old = set(old)
-        """The nodes that start the previous version."""
+        self.old, self.release = set(old), release
+        """The nodes that start an earlier release, and which one."""
         self.random = Random(seed)
         self.nodes = tuple(range(1, replicas + 1))
         self.core_class, self.machine, self.sizes = core_class, machine, sizes
         self.now = 0.0
         self.latency = 0.002
         self.fixed_latency = False
+        self.sync_seconds = lambda node: 0.004
         self.bandwidth = math.inf
         """Bytes per second, shared by all senders."""
         self.busy_until = 0.0
@@ -143,17 +176,27 @@ class World:
 
     def start(self, node, *, create=False):
         """Start a replica, replacing any that is running."""
+        if node in self.processes:
+            self[node].power_off()
+        self._sides.setdefault(node, 0), self._links.setdefault(node, 0)
         self.processes[node] = Process(self, node, create)
         self._announce()
 
     def kill(self, node):
-        del self.processes[node]
+        self.processes.pop(node).power_off()
         self._announce()
+
+    def erase(self, node):
+        """Kill a replica, and delete its files."""
+        if node in self.processes:
+            self.kill(node)
+        for file in Path(self.directory).glob(f"group.{node}.*"):
+            file.unlink()
 
     def stop(self, node):
         """Close a replica cleanly."""
         self[node].core.close()
-        if not self[node].old:
+        if self[node].old and self[node].storage:
             self[node].core.save()
         self.kill(node)
 

@@ -1,6 +1,7 @@
 """Random histories of the replicated dictionary, and the checker that judges them. `python -m tests.replication` runs more."""
 
 import math
+from contextlib import suppress
 from itertools import combinations, permutations
 from random import Random
 
@@ -12,7 +13,7 @@ from tests.replication.budgets import Budgets
 from tests.replication.defects import DEFECTS
 from tests.replication.linearizability import Grant, Operation, is_linearizable, step, token_violations
 from tests.replication.previous import previous
-from tests.replication.simulation import Simulation
+from tests.replication.simulation import DurableSimulation, Simulation
 from tests.replication.world import World
 from tests.support.series import series
 from tests.unit.libraries.test_replication_core import begin, submit
@@ -95,6 +96,23 @@ def test_history_is_linearizable_and_the_group_recovers(seed):
     simulation = Simulation(seed)
     assert simulation.run() == []
     assert simulation.counts["confirmed"] > 10
+
+
+@pytest.mark.parametrize("seed", series(range(1, 15), 0, in_ci=7))
+def test_no_confirmed_write_is_lost_in_power_failures(seed):
+    simulation = DurableSimulation(seed)
+    assert simulation.run() == []
+    assert simulation.counts["confirmed"] > 10
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize("defect", ["SyncIsOmitted", "ReadsSkipTheMajority"])
+def test_defect_with_disks_makes_the_history_non_linearizable(defect):
+    def problems(seed):
+        with suppress(IndexError):  # A log with holes may also fail to load.
+            return DurableSimulation(seed, DEFECTS[defect]).run()
+
+    assert any("not linearizable" in str(problems(seed)) for seed in range(1, 500))
 
 
 @pytest.mark.extensive

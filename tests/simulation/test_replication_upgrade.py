@@ -1,4 +1,4 @@
-"""Rolling upgrades from the real code of the first release."""
+"""Rolling upgrades from the real code of earlier releases."""
 
 import pytest
 
@@ -7,8 +7,9 @@ from libcpg.replication import CommandFailed, Entry, State
 from libcpg.replication.dictionary_state import Operation, extended_command, write_command
 from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.transfer import Sizes
+from tests.replication.previous import RC1
 from tests.replication.world import FAILURE_TIMEOUT, World
-from tests.unit.libraries.test_replication_core import begin, states, submit
+from tests.unit.libraries.test_replication_core import begin, read, states, submit
 from tests.unit.libraries.test_replication_locks import ask, write
 
 
@@ -60,3 +61,31 @@ def test_old_replica_that_returns_during_the_upgrade_gets_no_answers(caplog):
     assert states(world)[:2] == [State.READY] * 2
     assert not outcomes
     assert "must be upgraded" in caplog.text
+
+
+@pytest.mark.parametrize("order", [(1, 2, 3), (3, 2, 1)], ids=["leader first", "leader last"])
+def test_rolling_upgrade_of_state_directories_keeps_keys_and_tokens(order, tmp_path, caplog):
+    world, tokens = World(3, machine=ManagedState, old=order, release=RC1, directory=tmp_path), []
+    for node in order:
+        submit(world, node, write_command(str(node), b"value"))
+        world.stop(node)
+        world.old.remove(node)
+        world.start(node)
+        assert world[node].core.has_state
+        assert read(world, node) == b""
+        tokens.append(ask(world, node, str(node), waits=False).token)
+        assert world[node].state.has_guards == (not world.old)
+    for node in order:
+        world.start(node)
+    assert ask(world, 1).token > tokens[2] > tokens[1] > tokens[0] > 0
+    assert world[1].state.data == dict.fromkeys("123", b"value")
+    assert "not deterministic" not in caplog.text
+
+
+def test_replica_without_guards_stops_if_it_returns_after_the_upgrade():
+    world, stopped = World(3, machine=ManagedState, release=RC1), []
+    world.on_failure = lambda process, error: (stopped.append(process.node), world.kill(process.node))
+    assert ask(world, 1).token
+    world.old.add(3)
+    world.start(3)
+    assert (states(world), stopped) == ([State.READY] * 2, [3])

@@ -46,6 +46,14 @@ def submit(world, node, command, timeout=5):
     return outcomes[0]
 
 
+def read(world, node):
+    outcomes = []
+    world[node].core.barrier(outcomes.append, world.now + 5)
+    world[node].wake()
+    assert world.run(6, lambda: outcomes)
+    return outcomes[0]
+
+
 def states(world):
     world.run(3)
     return [process.core.status.state for _, process in sorted(world.processes.items())]
@@ -274,12 +282,14 @@ def test_other_replica_list_is_ignored_with_a_warning(caplog):
     assert "list of replicas differs from [1, 2, 3]" in caplog.text
 
 
-def test_damaged_messages_change_nothing(caplog):
-    world = formed()
+def test_damaged_messages_change_nothing(caplog, tmp_path):
+    world = formed(directory=tmp_path)
     seen = {}
     world.blocked = lambda sender, receiver, data: not seen.setdefault(kind_of(data), (sender, data))
+    world.erase(3)
     world.start(3)
     submit(world, 3, b"x")
+    read(world, 3)
     assert set(seen) == set(Kind)
     caplog.clear()
     for kind, (sender, data) in seen.items():

@@ -6,7 +6,7 @@ import pytest
 
 from libcpg import NotSupported, QueueFull
 from libcpg.replication import Entry, State, StateLost, managed_state, wire
-from libcpg.replication.dictionary_state import SUCCEEDED, Operation, extended_command, write_command
+from libcpg.replication.dictionary_state import NOT_HELD, SUCCEEDED, Operation, extended_command, write_command
 from libcpg.replication.managed_state import ManagedState
 from tests.replication.world import FAILURE_TIMEOUT, World
 from tests.unit.libraries.test_replication_core import begin, states, submit
@@ -18,8 +18,8 @@ def formed(**options):
     return world
 
 
-def ask(world, node, name="lock", grace=FAILURE_TIMEOUT):
-    request = world[node].state.request(name, grace, lambda _: None)
+def ask(world, node, name="lock", grace=FAILURE_TIMEOUT, waits=True):
+    request = world[node].state.request(name, grace, lambda _: None, waits=waits)
     world[node].wake()
     assert world.run(5, lambda: request.token or request.queued or request.ended)
     return request
@@ -106,18 +106,74 @@ def test_queues_and_owners_survive_a_state_transfer():
 
 
 @pytest.mark.parametrize("survivors", [(), (3,)])
-def test_tokens_increase_across_a_power_failure(tmp_path, survivors):
+def test_tokens_and_revisions_increase_across_a_forced_recovery(tmp_path, survivors):
+    world, seen = formed(directory=tmp_path), []
+    for _ in range(2):
+        world.partition({3})
+        world.start(1)  # An epoch that node 3 does not know of.
+        world.run(2)
+        submit(world, 1, write_command("key", b""))
+        seen.append((ask(world, 1, f"lock {len(seen)}").token, world[1].state.revision))
+        world.partition(detection=0)
+        for node in {*world.nodes} - {*survivors}:
+            world.erase(node)
+            world.start(node)
+        assert states(world) == [State.LOST] * 3
+        assert isinstance(ask(world, 3).error, StateLost)
+        world[3].core.force_recovery()
+        world.run(2)
+        submit(world, 2, write_command("key", b""))
+        seen.append((ask(world, 2, f"lock {len(seen)}").token, world[2].state.revision))
+    for column in zip(*seen, strict=True):
+        assert list(column) == sorted(set(column))
+    assert max(seen)[0] < 1 << 63
+
+
+def test_lock_is_granted_after_a_power_failure_without_help(tmp_path):
     world = formed(directory=tmp_path)
-    world.partition({3})
     holder = ask(world, 1)
-    world.partition(detection=0)
-    for node in {*world.nodes} - {*survivors}:
+    for node in world.nodes:
         world.start(node)
-    assert states(world) == [State.LOST] * 3
-    assert isinstance(ask(world, 3).error, StateLost)
-    world[3].core.force_recovery()
-    world.run(2)
-    assert ask(world, 3).token > holder.token
+    successor = ask(world, 2)
+    assert world.run(5, lambda: successor.token > holder.token)
+
+
+def test_failed_attempt_does_not_queue():
+    world = formed()
+    holder = ask(world, 1)
+    attempt = ask(world, 2, waits=False)
+    assert (attempt.token, attempt.queued, list(world[2].state.locks.requests)) == (0, True, [world[1].core._owner])
+    release(world, 1, holder)
+    world.run(1)
+    assert (attempt.token, ask(world, 3, waits=False).token > holder.token) == (0, True)
+
+
+def test_guarded_write_needs_the_lock_when_it_is_applied():
+    world = formed()
+    holder, waiter = ask(world, 3), ask(world, 1)
+
+    def guarded(node, request, value):
+        return extended_command(Operation.GUARDED, world[node].core._owner, request.number, 0, write_command("key", value))
+
+    assert (submit(world, 3, guarded(3, holder, b"holder")), submit(world, 1, guarded(1, waiter, b"waiter"))) == (b"", NOT_HELD)
+    world.blocked = lambda sender, receiver, data: 3 in (sender, receiver)
+    world.partition({3})
+    late = begin(world, 3, guarded(3, holder, b"late"))
+    assert world.run(5, lambda: waiter.token)
+    world.blocked = lambda *message: False
+    world.partition()
+    assert world.run(5, lambda: late)
+    assert (late, world[3].state.data) == ([NOT_HELD], {"key": b"holder"})
+
+
+def test_write_does_not_visit_held_locks(monkeypatch):
+    world, visits = formed(), []
+    held = [ask(world, 1, str(number)) for number in range(20)]
+    world.run(0.1)
+    monkeypatch.setattr(ManagedState, "_follow", lambda *arguments: visits.append(arguments))
+    submit(world, 1, write_command("key", b""))
+    world.run(3 * FAILURE_TIMEOUT)
+    assert (visits, all(each.valid_until > world.now for each in held)) == ([], True)
 
 
 def test_revision_detects_a_value_that_came_back():
@@ -133,7 +189,7 @@ def test_revision_detects_a_value_that_came_back():
 
 def test_new_features_are_refused_until_all_replicas_have_them():
     world = World(3, machine=ManagedState)
-    world[3].core._traits &= ~wire.EXTENDED
+    world[3].core._traits &= ~(wire.EXTENDED | wire.GUARDS)
     world[3].core._managed = None
     submit(world, 1, write_command("old", b""))
     assert isinstance(ask(world, 1).error, NotSupported)

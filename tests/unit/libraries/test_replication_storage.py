@@ -1,18 +1,31 @@
-"""A state directory keeps the state across planned restarts, and the epoch across all."""
+"""With a state directory, a confirmed command is on a majority's disks."""
 
+import os
 import shutil
+import sqlite3
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from libcpg import NotSupported
-from libcpg.replication import State, storage
-from tests.unit.libraries.test_replication_core import begin, formed, states, submit
+from libcpg import Address, BadOperation, ConfigurationChange, NotSupported
+from libcpg.replication import Core, Entry, State, StateDirectory
+from libcpg.replication.dictionary_state import write_command
+from libcpg.replication.log import Log
+from libcpg.replication.managed_state import ManagedState
+from tests.replication.previous import RC1, previous
+from tests.replication.world import World
+from tests.unit.libraries.test_replication_core import Journal, begin, formed, read, states, submit
+from tests.unit.libraries.test_replication_locks import ask
+
+DATA = Path(__file__).parents[2] / "data"
 
 
-def restart(world, end, nodes=(1, 2, 3), create=False):
+def restart(world, nodes=(1, 2, 3), create=False, replicas=None):
+    """Cut the power of all replicas, and start some, perhaps with another list."""
     for node in list(world.processes):
-        end(node)
+        world.kill(node)
+    world.nodes = replicas or world.nodes
     for node in nodes:
         world.start(node, create=create)
 
@@ -28,154 +41,217 @@ def world(tmp_path):
     return world
 
 
-@pytest.mark.parametrize("nodes", [(1, 2, 3), (2, 3)])
-def test_planned_restart_loses_nothing(world, nodes):
+@pytest.mark.parametrize("nodes", [(1, 2, 3), (1, 2), (1, 3), (2, 3)])
+def test_majority_resumes_after_a_power_failure(world, nodes):
     before = world[1].core.status
-    restart(world, world.stop, nodes, create=True)
-    assert submit(world, 3, b"next") == b"2"
-    after = world[3].core.status
+    restart(world, nodes, create=True)
+    assert submit(world, nodes[1], b"next") == b"2"
+    after = world[nodes[1]].core.status
     assert (after.history, after.epoch > before.epoch) == (before.history, True)
 
 
-def test_command_that_only_its_submitter_knew_to_be_confirmed_is_kept(world):
-    world.partition({3})
+def test_write_waits_for_a_majority_of_disks_but_a_read_does_not(world):
     world.run(1)
-    world.blocked = lambda sender, receiver, _: sender == 2
-    begin(world, 1, b"acknowledged")
-    assert world.run(1, lambda: len(world[2].state.data) == 2)
-    assert len(world[1].state.data) == 1
-    world.blocked = lambda *message: False
-    world.partition(detection=0)
-    restart(world, world.stop, (1, 3))
-    assert submit(world, 3, b"next") == b"3"
+    world.sync_seconds = lambda node: 0.3 if node != 2 else 0.001
+    for node in world.nodes:
+        began, last = world.now, world[node].core._log.last
+        assert read(world, node) == b""
+        assert (world.now - began < 0.1, world[node].core._log.last) == (True, last)
+    began = world.now
+    assert submit(world, 2, b"slow") == b"2"
+    assert 0.3 <= world.now - began < 0.4
 
 
-@pytest.mark.parametrize("replicas", [1, 2, 3])
-def test_snapshot_is_stale_once_the_replica_has_run_again(tmp_path, replicas):
-    world = formed(replicas, directory=tmp_path)
-    submit(world, 1, b"saved")
-    restart(world, world.stop, world.nodes)
-    submit(world, 1, b"unsaved")
-    before = world[1].core.status
-    restart(world, world.kill, world.nodes, create=True)
-    assert states(world) == [State.LOST] * replicas
-    assert not world[1].core.has_state
-    world[replicas].core.force_recovery()
-    assert states(world) == [State.READY] * replicas
-    assert data(world) == [[b"saved"]] * replicas
-    after = world[1].core.status
-    assert (after.history != before.history, after.epoch > before.epoch) == (True, True)
+def test_read_follows_the_replicas_own_earlier_commands(world):
+    begin(world, 2, b"unconfirmed")
+    read(world, 2)
+    assert world[2].state.data == [b"kept", b"unconfirmed"]
 
 
-def test_forced_recovery_takes_the_newest_stale_snapshot(world):
-    world.stop(1)
-    submit(world, 2, b"newer")
-    world.stop(3)
-    world.kill(2)
-    world.start(1)
-    assert states(world) == [State.NO_MAJORITY]
-    world.start(2)
-    world.start(3)
-    assert states(world) == [State.READY] * 3
-    restart(world, world.kill)
-    assert states(world) == [State.LOST] * 3
-    world[1].core.force_recovery()
-    assert submit(world, 1, b"next") == b"3"
+def test_slow_disk_of_the_leader_delays_nothing(world):
+    world.sync_seconds = lambda node: 60 if node == 1 else 0.001
+    began = world.now
+    assert [submit(world, 1, b"x") for _ in range(3)] == [b"2", b"3", b"4"]
+    assert world.now - began < 0.2
 
 
-def test_create_applies_only_to_the_first_start(world):
-    restart(world, world.kill, create=True)
-    assert states(world) == [State.LOST] * 3
-
-
-def test_one_saved_replica_does_not_stand_in_for_two_that_went_on(world):
-    world.stop(3)
-    submit(world, 1, b"later")
-    restart(world, world.kill)
-    assert states(world) == [State.LOST] * 3
-
-
-def test_directory_restored_from_a_backup_is_stale(world, tmp_path):
-    restart(world, world.stop, ())
-    shutil.copytree(world.directory, tmp_path / "backup")
-    restart(world, world.stop)
-    submit(world, 1, b"after the backup")
-    restart(world, world.stop, ())
-    shutil.copytree(tmp_path / "backup", world.directory, dirs_exist_ok=True)
-    restart(world, world.stop)
-    assert states(world) == [State.LOST] * 3
-
-
-@pytest.mark.parametrize("damage", [lambda old: old[:-1], lambda old: b"", lambda old: old[:60] + b"\xff" * 4 + old[64:]])
-@pytest.mark.parametrize("name", ["group.1.snapshot", "group.1.epoch"])
-def test_damaged_file_costs_only_that_replica_its_state(world, name, damage):
-    restart(world, world.stop, ())
-    file = world.directory / name
-    file.write_bytes(damage(file.read_bytes()))
-    restart(world, world.stop)
-    assert states(world) == [State.READY] * 3
-    assert data(world) == [[b"kept"]] * 3
-
-
-def test_damaged_snapshot_is_never_restored(world, caplog):
-    restart(world, world.stop, ())
-    for file in world.directory.glob("*.snapshot"):
-        file.write_bytes(file.read_bytes().replace(b"kept", b"evil"))
-    restart(world, world.stop)
-    assert (states(world), data(world)) == ([State.LOST] * 3, [[]] * 3)
-    assert "damaged" in caplog.text
-
-
-def test_replica_that_cannot_record_a_promise_makes_none(world, caplog):
-    ledger = world.directory / "group.2.epoch"
-    ledger.rename(ledger.with_suffix(".away"))
+def test_compaction_bounds_the_log_on_disk(tmp_path):
+    world = World(1, directory=tmp_path)
+    for number in range(100):
+        submit(world, 1, write_command("key", b"%d" % number))
     world.kill(1)
-    assert State.READY not in states(world)
-    assert caplog.text.count("cannot take part in elections") == 1
-    ledger.with_suffix(".away").rename(ledger)
-    assert submit(world, 2, b"next") == b"2"
+    with closing(sqlite3.connect(tmp_path / "group.1.db")) as database:
+        assert database.execute("SELECT count(*) FROM journal").fetchone()[0] < 5
+    world.start(1)
+    assert (read(world, 1), world[1].state.data) == (b"", {"key": b"99"})
+
+
+def test_every_transaction_is_synced_and_private(world):
+    assert world[1].storage._database._connection.execute("PRAGMA synchronous").fetchone() == (2,)
+    assert {file.stat().st_mode & 0o777 for file in world.directory.iterdir()} == {0o600}
 
 
 @pytest.mark.parametrize("node", [1, 2, 3])
-def test_majority_elects_around_a_replica_that_cannot_record_a_promise(world, node):
-    restart(world, world.stop)
-    ledger = world.directory / f"group.{node}.epoch"
-    ledger.rename(ledger.with_suffix(".away"))
-    assert submit(world, node % 3 + 1, b"next") == b"2"
-    ledger.with_suffix(".away").rename(ledger)
-    assert states(world) == [State.READY] * 3
+def test_replica_with_a_full_disk_stops_voting_and_returns(world, node, caplog):
+    world[node].disk_full_until = world.now + 6
+    assert submit(world, node % 3 + 1, b"second") == b"2"
+    assert states(world) == [State.DISK_FAILED if each == node else State.READY for each in world.nodes]
+    assert caplog.text.count("stops voting until it can write to its state directory: [Errno 28]") == 1
+    world.run(4)
+    assert submit(world, node, b"third") == b"3"
 
 
-def test_leader_that_cannot_record_a_promise_keeps_its_majority(world):
-    (world.directory / "group.1.epoch").unlink()
-    world.start(3)
-    assert states(world)[:2] == [State.READY] * 2
+def test_full_disks_of_a_majority_confirm_nothing(world):
+    world[1].disk_full_until = world[2].disk_full_until = world.now + 60
+    assert not isinstance(submit(world, 3, b"second", 2), bytes)
 
 
-def test_later_format_is_refused(world, monkeypatch):
-    monkeypatch.setattr(storage, "VERSION", 2)
-    world.stop(1)
-    monkeypatch.undo()
+def test_full_database_is_an_os_error(world):
+    world[1].storage._database._connection.execute("PRAGMA max_page_count = 1")
+    with pytest.raises(OSError, match="full"):
+        world[1].storage._database.append(bytes(100_000))
+
+
+@pytest.mark.parametrize("damage", [lambda old: old[:5000], lambda old: b"", lambda old: old.replace(b"kept", b"evil")])
+def test_damaged_file_costs_only_that_replica_its_state(world, damage):
+    world.run(1)
+    restart(world, ())
+    file = world.directory / "group.1.db"
+    file.write_bytes(damage(file.read_bytes()))
+    restart(world)
+    assert (world[1].core.has_state, states(world), data(world)) == (False, [State.READY] * 3, [[b"kept"]] * 3)
+
+
+def test_lost_databases_are_not_a_first_start(world):
+    restart(world, ())
+    for file in world.directory.glob("*.db"):
+        file.unlink()
+    restart(world, create=True)
+    assert states(world) == [State.LOST] * 3
+
+
+def test_forked_child_leaves_the_parents_log_alone(world):
+    if (child := os.fork()) == 0:
+        del world[1].storage._database._connection
+        os._exit(0)
+    os.waitpid(child, 0)
+    assert (world.directory / "group.1.db-wal").stat().st_size
+
+
+def test_core_waits_for_the_disk_without_a_writer(tmp_path):
+    for expected in (b"1", b"2"):
+        core, outcomes = Core(Journal(), (1, 7), [1], create=True, storage=StateDirectory(tmp_path, "group", 1, [1])), []
+        core.handle(ConfigurationChange(b"group", (Address(1, 7),), (), ()), 0)
+        core.submit(b"x", outcomes.append)
+        for _ in range(5):
+            if core.deadline <= 0:
+                core.advance(0, len)
+        assert outcomes == [expected]
+        core.close()
+        core.save()
+    storage = StateDirectory(tmp_path, "group", 1, [1])
+    storage.promise(9)
+    assert StateDirectory(tmp_path, "group", 1, [1]).load(log := Log(Journal()))[0] == 9
+    assert log.commit == 2
+
+
+# Changing the list of replicas
+
+
+@pytest.fixture
+def lagging(world):
+    """Only nodes 2 and 3 have the second command."""
+    world.kill(1)
+    assert submit(world, 2, b"second") == b"2"
+    return world
+
+
+@pytest.mark.parametrize("replicas", [(1, 2, 4), (1, 2), (1, 2, 3, 4), (1, 2, 3, 4, 5)])
+def test_changed_list_resumes_once_all_of_it_runs(lagging, replicas):
+    world, epoch = lagging, lagging[2].core.status.epoch
+    early = [node for node in replicas if node != 2]
+    restart(world, early, create=True, replicas=replicas)
+    assert set(states(world)) <= {State.WAITING, State.NO_MAJORITY}
+    for node in early:
+        with pytest.raises(BadOperation):
+            world[node].core.force_recovery()
+    world.start(2)
+    assert submit(world, replicas[-1], b"third") == b"3"
+    assert world[replicas[-1]].core.status.epoch > epoch
+    world.run(1)
+    restart(world, replicas[-(len(replicas) // 2 + 1) :])
+    assert submit(world, replicas[-1], b"fourth") == b"4"
+
+
+def test_change_that_could_miss_a_majority_is_refused(lagging, caplog):
+    world = lagging
+    restart(world, (1, 4, 5), create=True, replicas=(1, 4, 5))
+    assert states(world) == [State.WAITING] * 3
+    assert "go back to the former list" in caplog.text
+    with pytest.raises(BadOperation, match="one replica at a time"):
+        world[4].core.force_recovery()
+    restart(world, (1, 2), replicas=(1, 2, 3))
+    assert submit(world, 1, b"third") == b"3"
+
+
+def test_former_list_cannot_continue_after_the_change(world):
+    restart(world, (1, 2, 4), replicas=(1, 2, 4))
+    assert world.run(5, lambda: world[2].storage.epoch > 1)
+    restart(world, (2, 3), replicas=(1, 2, 3))
+    assert State.READY not in states(world)
+
+
+@pytest.mark.parametrize("seconds", [number / 200 for number in range(1, 10)])
+def test_change_survives_a_power_failure_at_any_moment(lagging, seconds):
+    restart(lagging, (1, 2, 4), replicas=(1, 2, 4))
+    lagging.run(seconds)
+    restart(lagging, (1, 2, 4))
+    assert submit(lagging, 4, b"third") == b"3"
+
+
+# Format version 1
+
+
+def test_cleanly_closed_directories_of_version_1_resume(tmp_path):
+    world = World(3, machine=ManagedState, old=(1, 2, 3), release=RC1, directory=tmp_path)
+    submit(world, 1, write_command("key", b"value"))
+    before = world[1].core.status
+    for node in world.nodes:
+        world.stop(node)
+    world.old.clear()
+    for _ in range(2):
+        restart(world)
+        assert (read(world, 2), world[2].state.entry("key")) == (b"", Entry(b"value", 1, None))
+        assert (world[2].core.status.history, world[2].core.status.epoch > before.epoch) == (before.history, True)
     with pytest.raises(NotSupported, match="format version 2"):
+        previous(RC1)[2](tmp_path, "group", 1, world.nodes)
+
+
+def test_copied_directories_of_version_1_are_imported_whole(tmp_path):
+    """The files are from a56503e3. Version 1 regards a copy as possibly stale."""
+    shutil.copytree(DATA / "replication-1.0.0rc1", tmp_path, dirs_exist_ok=True)
+    world = World(3, seed=2, machine=ManagedState, directory=tmp_path)  # Seed 1 would repeat the owners' ids.
+    state = world[2].state
+    assert {key: state.entry(key) for key in state.data} == {"büro": Entry(b"new", 3, None), "own": Entry(b"\0\xff", 2, 2)}
+    assert (state.locks.token, [list(names.values()) for names in state.locks.requests.values()]) == (1 << 40, [["job"], ["job"]])
+    assert states(world) == [State.LOST] * 3
+    world[1].core.force_recovery()
+    world.run(2)
+    assert ask(world, 1, "job").token > 1 << 40
+    assert data(world) == [{"büro": b"new"}] * 3
+
+
+def test_later_format_is_refused(world):
+    world.kill(1)
+    with closing(sqlite3.connect(world.directory / "group.1.db")) as database:
+        database.execute("PRAGMA user_version = 3")
+    with pytest.raises(NotSupported, match="format version 3"):
         world.start(1)
 
 
-def test_format_version_1_opens(tmp_path):
-    shutil.copytree(Path(__file__).parents[2] / "data/replication-1", tmp_path, dirs_exist_ok=True)
-    world = formed(1, directory=tmp_path / "unused")
-    world.directory = tmp_path
-    world.start(1)
+def test_first_files_of_version_1_open(tmp_path):
+    shutil.copytree(DATA / "replication-1", tmp_path, dirs_exist_ok=True)
+    world = World(1, machine=Journal, directory=tmp_path)
     assert states(world) == [State.LOST]
     world[1].core.force_recovery()
-    assert states(world) == [State.READY]
-    assert (data(world), world[1].core.status.epoch) == ([[b"kept"]], 2)
-
-
-@pytest.mark.parametrize("node", [1, 2])
-def test_forced_recovery_from_stale_snapshots_does_not_report_the_loss_again(world, node):
-    restart(world, world.stop)
-    assert states(world) == [State.READY] * 3
-    restart(world, world.kill)
-    assert states(world) == [State.LOST] * 3
-    world[node].core.force_recovery()
-    assert submit(world, node, b"next") == b"2"
+    assert (states(world), data(world), world[1].core.status.epoch) == ([State.READY], [[b"kept"]], 2)
