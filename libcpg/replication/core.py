@@ -80,7 +80,7 @@ class Core:
         :param sizes: The buffer sizes, which simulations can reduce.
         :param storage: The StateDirectory in which to keep the log, if any.
         :param writer: Runs ``storage.write`` in the background. By default, ``advance`` waits for the disk.
-        :param clock: The time of day, which a forced recovery reads.
+        :param clock: The time of day, which a forced recovery and a change of the list read.
         """
         check_settings(replicas, failure_timeout)
         if address[0] not in replicas:
@@ -364,13 +364,13 @@ class Core:
         supporters = {node: report for node, report in present.items() if node not in missing}
         if not self._leads() and self._quorums.nominate(supporters) == (self._node, bool(ballot.creates)):
             if ballot.creates:
-                self._begin_history(forced=any(report.flags & wire.FORCE for report in supporters.values()))
+                self._begin_history(skips=any(report.flags & (wire.FORCE | wire.CHANGE) for report in supporters.values()))
             self._enter_epoch(ballot.creates or self._history)
             self._journal.voted(new_state=bool(ballot.creates))
 
-    def _begin_history(self, *, forced: bool) -> None:
+    def _begin_history(self, *, skips: bool) -> None:
         logger.warning("starting a new history from %s", "this replica's state" if self._log_epoch else "an empty state")
-        if forced and self._managed is not None:
+        if skips and self._managed is not None:
             # This needs no command, because every other replica starts the history from a snapshot of this one.
             self._managed.skip_ahead(int(self._clock() * 1e6))
         self._snapshots.release()
@@ -448,7 +448,9 @@ class Core:
             self._install(transfer, leader.history)
             transfer = None
         in_epoch = self._log_epoch == self._promised
-        if in_epoch and self._log.last >= leader.last:
+        # The leader reports only what is on its own disk, so a follower may show more of its log.
+        last = max(each.last for each in peers.values() if (each.history, each.log_epoch) == (leader.history, leader.log_epoch))
+        if in_epoch and self._log.last >= last:
             self._backlog.clear()
             return
         if transfer is None or transfer.source != (leader.incarnation, leader.history):
@@ -456,7 +458,7 @@ class Core:
         if transfer.epoch != self._promised:
             shares_history = self.has_state and self._history == leader.history
             held = self._log.last if in_epoch else self._log.commit if shares_history else -1
-            transfer.begin_epoch(self._promised, leader.last, held)
+            transfer.begin_epoch(self._promised, last, held)
             self._extend(1, [])  # Drain the backlog.
         if transfer.complete:
             self._install(transfer, leader.history)
@@ -474,7 +476,7 @@ class Core:
         kept = log.last
         foreign = self.has_state and history != self._history
         if foreign:
-            logger.warning("replacing this replica's state after a forced recovery; confirmed commands may be lost")
+            logger.warning("replacing this replica's state; if a recovery was forced, confirmed commands may be lost")
         if restores := transfer.has_snapshot and (foreign or not self.has_state or transfer.snapshot_index > log.last):
             self._snapshots.release()
             log.restore(transfer.snapshot_index, transfer.snapshot)
@@ -499,7 +501,8 @@ class Core:
             confirmed = max([lengths[-majority] if len(lengths) >= majority else 0, *(report.commit for report in alike)])
             log.apply_up_to(min(confirmed, log.last))
             self._snapshots.trim_log()
-        log.compare([report.digest for report in alike if report.commit == log.commit])
+        digests = [report.digest for report in alike if report.commit == log.commit]
+        log.compare(digests if self._quorums.replicas > 1 else [log.digest])
         session = log.sessions.get(self._node)
         if self._submissions.batch and session is not None and session[:2] == (self._incarnation, self._submissions.number):
             self._submissions.confirm_batch(session.results)

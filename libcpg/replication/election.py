@@ -68,6 +68,11 @@ class Quorums:
         if len(present) < self.majority:
             return None
         ranking = sorted(present, key=lambda node: (self.rank(present[node]), -node), reverse=True)
+        newest = present[ranking[0]]
+        if newest.flags & FORMER:
+            # Only the list of the newest log matters. A replica that was removed and is back may have any older one.
+            can_change = newest.flags & CHANGE and len(present) == self.replicas
+            return Nomination(ranking[0], creates=True) if can_change else None
         for node in ranking:
             if present[node].log_epoch and self.count_witnesses(present, present[node].history) >= self.witnesses:
                 return Nomination(node, creates=False)

@@ -111,7 +111,8 @@ class DiskJournal(Journal):
         self._acknowledged = self._log.last
 
     def flush(self, vote: Vote, now: float) -> None:
-        if self._busy or not (self.held or self._written < self._log.last) or (self.failed and now < self._retry_at):
+        is_due = now >= self._retry_at if self.failed else self.held or self._written < self._log.last
+        if self._busy or not is_due:
             return
         self._retry_at = now + self._retry_seconds
         try:

@@ -88,10 +88,11 @@ class _Lock:
             if self._on_lost is not None:
                 self._on_lost()
 
-    def _phases(self, request: Request, timeout: float | None) -> Iterator[tuple[Callable[[], bool], float | None]]:
+    def _phases(self, request: Request, timeout: float | None, wait: bool) -> Iterator[tuple[Callable[[], bool], float | None]]:
         """Yield the conditions to wait for in turn, each with its time limit.
 
-        ``timeout`` limits the wait in the queue, and that for a majority. The round trips before and after it are not counted.
+        ``timeout`` limits the wait in the queue, and that for a majority. The round trips before and after it are not counted,
+        except for ``try_acquire``, which has nothing else to limit.
         """
 
         def is_decided() -> bool:
@@ -100,7 +101,7 @@ class _Lock:
         def is_answered() -> bool:
             return is_decided() or request.queued or self._replica.status.state is not State.READY
 
-        if timeout is not None:
+        if timeout == 0 or (wait and timeout is not None):
             yield is_answered, self._replica._failure_timeout
         yield is_decided, timeout
         if request.claiming and self._replica.status.state is State.READY:
@@ -163,7 +164,10 @@ class Lock(_Lock):
         return token
 
     def try_acquire(self, timeout: float | None = TIMEOUT) -> int | None:
-        """Like ``acquire``, but return None if the lock is already held or has waiters. It never joins the queue."""
+        """Like ``acquire``, but return None if the lock is already held or has waiters. It never joins the queue.
+
+        A positive ``timeout`` limits the round trip.
+        """
         return self._acquire(timeout, wait=False)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
@@ -181,7 +185,7 @@ class Lock(_Lock):
         deadline_for(timeout, time.monotonic())
         request, token = self._begin(waits=wait and timeout != 0), None
         try:
-            for condition, limit in self._phases(request, timeout):
+            for condition, limit in self._phases(request, timeout, wait):
                 self._wait(condition, limit, poll=1.0)
             token = self._outcome(request, wait)
         finally:
@@ -248,7 +252,7 @@ class AsyncLock(_Lock):
         deadline_for(timeout, time.monotonic())
         request, token = self._begin(waits=wait and timeout != 0), None
         try:
-            for condition, limit in self._phases(request, timeout):
+            for condition, limit in self._phases(request, timeout, wait):
                 await self._wait(condition, limit)
             token = self._outcome(request, wait)
         finally:

@@ -67,7 +67,9 @@ class StateDirectory:
         self._snapshot, self._rows = self._open(folder / f"{stem}.db")
         if earlier.version == 1 or not self._rows:
             self._begin(earlier)
-        earlier.retire()
+        elif self._database.lost_writes:
+            self._mark_stale()
+        self._earlier: EarlierFiles | None = earlier
         last = self._rows[-1]
         self.used = last.used
         """Whether the replica has taken part in the service before."""
@@ -87,7 +89,7 @@ class StateDirectory:
         return len(self._snapshot), sum(row.record.size for row in self._rows)
 
     def _open(self, path: Path) -> tuple[bytearray, list[_Row]]:
-        from libcpg.replication.database import Damaged, Database  # Only replicas with a directory need SQLite.
+        from libcpg.replication.database import SUFFIXES, Damaged, Database  # Only replicas with a directory need SQLite.
 
         try:
             self._database = Database(path, VERSION)
@@ -96,7 +98,7 @@ class StateDirectory:
             logger.error("this replica has lost its state and its epoch, and keeps the file as %s.damaged: %s", path.name, error)
             with suppress(AttributeError, OSError):
                 self._database.close()
-            for suffix in ("-wal", "-shm", ""):
+            for suffix in SUFFIXES:
                 with suppress(FileNotFoundError):
                     os.replace(f"{path}{suffix}", f"{path}.damaged{suffix}")
             self._database = Database(path, VERSION)
@@ -110,6 +112,13 @@ class StateDirectory:
         row = _Row(record or Record(Vote(0, 0, 0), 0, 1, []), used, self._replicas, self._replicas)
         self._database.replace(row.record.snapshot or b"", row.encode())
         self._snapshot, self._rows = bytearray(row.record.snapshot or b""), [row]
+
+    def _mark_stale(self) -> None:
+        logger.error("this replica's database has lost its last writes, so it does not count until it has fetched the state")
+        last = self._rows[-1]
+        vote, following = last.record.vote._replace(history=0), last.record.first + len(last.record.entries)
+        self._rows.append(last._replace(record=Record(vote, last.record.commit, following, []), used=True))
+        self._database.append(self._rows[-1].encode())
 
     def _under_this_list(self, last: _Row) -> Vote:
         """Return the vote with which the replica starts. Its history is 0 unless it has followed it with the present list."""
@@ -139,6 +148,9 @@ class StateDirectory:
 
     def write(self, record: Record) -> None:
         """Store a record, and sync it. This blocks; it may run in any thread, one call at a time."""
+        if self._earlier is not None:  # Until the first vote, the import can be repeated, such as with a corrected list.
+            self._earlier.retire()
+            self._earlier = None
         former = () if record.snapshot and record.vote.history else self.former_replicas
         if former:  # The state remains complete as of the former list, until the new list's leader replaces it.
             record = record._replace(vote=record.vote._replace(history=self._stored.vote.history))

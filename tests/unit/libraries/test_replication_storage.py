@@ -11,8 +11,10 @@ import pytest
 from libcpg import Address, BadOperation, ConfigurationChange, NotSupported
 from libcpg.replication import Core, Entry, State, StateDirectory
 from libcpg.replication.dictionary_state import write_command
+from libcpg.replication.journal import DiskJournal, Vote
 from libcpg.replication.log import Log
 from libcpg.replication.managed_state import ManagedState
+from libcpg.replication.wire import ENTRY, pack_list
 from tests.replication.previous import RC1, previous
 from tests.replication.world import World
 from tests.unit.libraries.test_replication_core import Journal, begin, formed, read, states, submit
@@ -75,6 +77,41 @@ def test_slow_disk_of_the_leader_delays_nothing(world):
     assert world.now - began < 0.2
 
 
+def test_follower_fills_a_gap_while_the_leaders_disk_hangs(world):
+    world.run(1)
+    world.sync_seconds = lambda node: 600 if node == 1 else 0.001
+    world.disconnect(3, 0.5)
+    begin(world, 1, b"missed")
+    world.run(1)
+    assert submit(world, 2, b"next", 2) == b"3"
+
+
+def test_single_replica_compacts_after_an_exception(tmp_path):
+    class Failing(Journal):
+        def apply(self, command):
+            if command == b"deep":
+                raise RecursionError
+            return b""
+
+    world = World(1, machine=Failing, directory=tmp_path)
+    for command in [b"deep", *[b"x"] * 100]:
+        submit(world, 1, command)
+    assert len(world[1].storage._database.read()[1]) < 10
+
+
+def test_failed_compaction_is_repeated_without_new_entries():
+    log, writes = Log(Journal()), []
+    journal = DiskJournal(log, lambda record, done: writes.append((record, done)), (0, 1000), 10, retry_seconds=1)
+    log.append(ENTRY.pack(1, 1, 1) + pack_list([b"x"]))
+    log.apply_up_to(1)
+    for now, error in enumerate([OSError("full"), None]):
+        journal.flush(Vote(1, 1, 1), now)
+        record, done = writes.pop()
+        assert record.snapshot
+        done(error)
+    assert (journal.failed, journal.acknowledged) == (False, 1)
+
+
 def test_compaction_bounds_the_log_on_disk(tmp_path):
     world = World(1, directory=tmp_path)
     for number in range(100):
@@ -120,6 +157,20 @@ def test_damaged_file_costs_only_that_replica_its_state(world, damage):
     file.write_bytes(damage(file.read_bytes()))
     restart(world)
     assert (world[1].core.has_state, states(world), data(world)) == (False, [State.READY] * 3, [[b"kept"]] * 3)
+
+
+@pytest.mark.parametrize("damage", [lambda old: old[:-100], lambda old: old[:-100] + b"\xff" + old[-99:], lambda old: b""])
+def test_replica_whose_write_ahead_log_is_damaged_is_no_witness(lagging, tmp_path, damage):
+    world, crashed = lagging, tmp_path / "crashed"
+    shutil.copytree(world.directory, crashed)  # Closing a database would empty its log.
+    restart(world, ())
+    (file := crashed / "group.2.db-wal").write_bytes(damage(file.read_bytes()))
+    world.directory = crashed
+    for _ in range(2):
+        restart(world, (1, 2))
+        assert states(world) == [State.WAITING] * 2
+    world.start(3)
+    assert submit(world, 1, b"third") == b"3"
 
 
 def test_lost_databases_are_not_a_first_start(world):
@@ -201,6 +252,34 @@ def test_former_list_cannot_continue_after_the_change(world):
     assert State.READY not in states(world)
 
 
+def test_removed_replica_cannot_bring_back_its_old_state(tmp_path):
+    world = formed(2, directory=tmp_path)
+    for number, replicas in enumerate([(1, 2), (1,), (1, 2)], 1):
+        restart(world, replicas, replicas=replicas)
+        assert submit(world, 1, b"x") == b"%d" % number
+
+
+def test_removed_replica_cannot_vouch_for_a_later_list(world):
+    restart(world, (1, 2, 4), replicas=(1, 2, 4))
+    assert submit(world, 1, b"second") == b"2"
+    world.run(1)
+    world.kill(1)
+    assert submit(world, 2, b"third") == b"3"
+    restart(world, (1, 3, 5), replicas=(1, 3, 5))
+    assert states(world) == [State.WAITING] * 3
+
+
+def test_halves_of_a_list_share_no_token(tmp_path):
+    """Neither half can know of the other."""
+    world, tokens = World(2, machine=ManagedState, directory=tmp_path), []
+    for replicas in [(1, 2), (1,), (2,)]:
+        restart(world, replicas, create=True, replicas=replicas)
+        world.run(2)
+        tokens.append(ask(world, replicas[0], "job").token)
+        world.run(1)
+    assert 0 < tokens[0] < tokens[1] < tokens[2]
+
+
 @pytest.mark.parametrize("seconds", [number / 200 for number in range(1, 10)])
 def test_change_survives_a_power_failure_at_any_moment(lagging, seconds):
     restart(lagging, (1, 2, 4), replicas=(1, 2, 4))
@@ -219,8 +298,10 @@ def test_cleanly_closed_directories_of_version_1_resume(tmp_path):
     for node in world.nodes:
         world.stop(node)
     world.old.clear()
+    restart(world, replicas=(1, 2, 3, 4))  # A mistake, which must not spoil the import.
+    assert State.READY not in states(world)
     for _ in range(2):
-        restart(world)
+        restart(world, replicas=(1, 2, 3))
         assert (read(world, 2), world[2].state.entry("key")) == (b"", Entry(b"value", 1, None))
         assert (world[2].core.status.history, world[2].core.status.epoch > before.epoch) == (before.history, True)
     with pytest.raises(NotSupported, match="format version 2"):
