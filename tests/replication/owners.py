@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from itertools import count
 
 from libcpg.replication.dictionary_state import Operation, extended_command, write_command
-from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.wire import NUMBER
 from tests.replication.linearizability import Grant
 from tests.replication.previous import FIRST
@@ -34,14 +33,17 @@ class Owners:
         """The process, start time and history of each confirmed ephemeral key."""
         self._numbers = count()
         self._applied_at = {}
+
+    def observed(self, machine):
+        """Return a subclass that notes when each command is applied."""
         owners = self
 
-        class Machine(ManagedState):
+        class Machine(machine):
             def apply(self, command):
                 owners._applied_at[command[: -NUMBER.size]] = owners.world.now
                 return super().apply(command)
 
-        self.machine = Machine
+        return Machine
 
     def act(self, process):
         choice = self.world.random.random()

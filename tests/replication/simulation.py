@@ -8,6 +8,7 @@ from tempfile import TemporaryDirectory
 
 from libcpg.replication import Core, NotApplied, OutcomeUnknown, State, StateLost
 from libcpg.replication.dictionary_state import SUCCEEDED, swap_command, write_command
+from libcpg.replication.managed_state import ManagedState
 from tests.replication.linearizability import Operation, token_violations, violations
 from tests.replication.owners import Owners
 from tests.replication.previous import FIRST, RC1
@@ -54,7 +55,8 @@ class Simulation:
         old = range(1, replicas + 1) if seed % 5 == 0 else ()
         directory = directory if self._has_directory(old) else None
         self.owners = owners = Owners(self.counts)
-        options = {"core_class": self.core_class, "machine": owners.machine, "directory": directory, "old": old}
+        options = {"core_class": self.core_class, "machine": ManagedState, "directory": directory, "old": old}
+        options["observed"] = owners.observed
         options["release"] = RC1 if directory or seed % 15 == 0 else FIRST
         self.world = owners.world = world = World(replicas, seed, **options)
         self.random = random = world.random
@@ -171,7 +173,8 @@ class Simulation:
                 world.stall(seconds)
             case "power failure":
                 for each in random.sample(world.nodes, random.randint(1, len(world.nodes))):
-                    world.start(each, create=not self._era)  # With every disk lost, create would begin a new service.
+                    # If no disk has a trace of the service, create begins a new one.
+                    world.start(each, create=world[each].storage.used)
             case "full disk":
                 world[node].disk_full_until = world.now + seconds
             case "lost disks":

@@ -37,7 +37,7 @@ class Process:
         core_class, machine, directory = (
             previous(world.release) if self.old else (world.core_class, world.machine, StateDirectory)
         )
-        self.state = machine()
+        self.state = world.observed(machine)()
         options = {"failure_timeout": world.failure_timeout, "random_bytes": world.random.randbytes, "sizes": world.sizes}
         self.storage = self._unsynced = None
         if world.directory and directory:
@@ -119,6 +119,7 @@ class World:
         *,
         core_class=Core,
         machine=DictionaryState,
+        observed=lambda machine: machine,
         sizes=TINY,
         create=True,
         directory=None,
@@ -132,6 +133,8 @@ class World:
         self.random = Random(seed)
         self.nodes = tuple(range(1, replicas + 1))
         self.core_class, self.machine, self.sizes = core_class, machine, sizes
+        self.observed = observed
+        """Wraps the state machine's class, of any release."""
         self.now = 0.0
         self.latency = 0.002
         self.fixed_latency = False
