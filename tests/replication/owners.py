@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from itertools import count
 
 from libcpg.replication.dictionary_state import Operation, extended_command, write_command
-from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.wire import NUMBER
 from tests.replication.linearizability import Grant
+from tests.replication.previous import FIRST
 
 
 def expiry_of(owner):
@@ -33,14 +33,17 @@ class Owners:
         """The process, start time and history of each confirmed ephemeral key."""
         self._numbers = count()
         self._applied_at = {}
+
+    def observed(self, machine):
+        """Return a subclass that notes when each command is applied."""
         owners = self
 
-        class Machine(ManagedState):
+        class Machine(machine):
             def apply(self, command):
                 owners._applied_at[command[: -NUMBER.size]] = owners.world.now
                 return super().apply(command)
 
-        self.machine = Machine
+        return Machine
 
     def act(self, process):
         choice = self.world.random.random()
@@ -57,7 +60,7 @@ class Owners:
         world = self.world
         if not world.run(seconds, lambda: all(each.request.ended or not self._is_running(each.process) for each in self._users)):
             return ["a waiter never got its lock"]
-        if world.old:
+        if world.old and world.release == FIRST:
             return ["a lock was granted before the upgrade"] if self.grants else []
         state, running = world[1].state, {each.core._owner for each in world.processes.values()}
         if not world.run(seconds, lambda: state.upgraded and not state.locks.requests and running >= set(state.ephemeral)):
