@@ -86,7 +86,7 @@ def read_line(process: subprocess.Popen[str]) -> str:
 def dictionary(
     lab: Lab, group: str, node: int, folder: Path | None = None
 ) -> Iterator[tuple[ReplicatedDictionary, dict[int, subprocess.Popen[str]]]]:
-    """Run one replica here and two in other processes. Node 1 leads."""
+    """Run one replica here and two in other processes. Node 1 normally leads."""
     extra = [f"--directory={folder}"] if folder else []
     with ExitStack() as stack:
         others = {number: lab[number].popen(*MODULE, "--replica", group, *extra) for number in NODES if number != node}
@@ -101,14 +101,15 @@ def dictionary(
 
 
 def measure_dictionary(lab: Lab, node: int, seconds: float, folder: Path | None = None) -> tuple[float, ...]:
-    with dictionary(lab, os.urandom(8).hex(), node, folder) as (replica, others):
-        assert replica.status.leader == 1
+    def write(key: str, done: Callable[[bool], None]) -> None:
+        replica.submit_with_callback(write_command(key, VALUE), lambda outcome: done(isinstance(outcome, bytes)))
 
-        def write(key: str, done: Callable[[bool], None]) -> None:
-            replica.submit_with_callback(write_command(key, VALUE), lambda outcome: done(isinstance(outcome, bytes)))
-
-        daemons = [pid for each in lab for pid in each.processes()]
-        return measure(write, [os.getpid(), *(process.pid for process in others.values()), *daemons], seconds)
+    for _ in range(5):  # A second election can go to a replica whose disk is ahead.
+        with dictionary(lab, os.urandom(8).hex(), node, folder) as (replica, others):
+            if replica.status.leader == 1:
+                daemons = [pid for each in lab for pid in each.processes()]
+                return measure(write, [os.getpid(), *(process.pid for process in others.values()), *daemons], seconds)
+    raise RuntimeError("node 1 did not become the leader")
 
 
 def measure_join(lab: Lab, megabytes: int) -> float:
