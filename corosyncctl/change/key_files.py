@@ -65,14 +65,15 @@ class KeyFiles:
     def install(self, key: bytes) -> None:
         """Replace the key file with the staged key, and keep the previous one."""
         path, old = self._key, self._old
-        self._run(f"{self._verify(key)}; rm -f {old}; ln {path} {old}; mv -f {self._new} {path}; sync {self._directory}")
+        replace = f"mv -f {self._new} {path} || {{ rm -f {old}; exit 1; }}"
+        self._run(f"{self._verify(key)}; rm -f {old}; ln {path} {old}; {replace}; sync {self._directory}")
 
     def roll_back(self, unwanted: Collection[str]) -> None:
         """Discard the staged key, and restore the previous one wherever the key file has one of these checksums."""
         key, old = self._key, self._old
         self._run(
             f"rm -f {self._new}; case $(digest {key}) in {'|'.join(map(quote, unwanted))}) mv -f {old} {key};; esac; "
-            f"sync {self._directory}",
+            f"if test {old} -ef {key}; then rm -f {old}; fi; sync {self._directory}",
             needs_lock=False,
         )
 
