@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Collection
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import Any, Protocol
 
 from coroipc.errors import InvalidParameter, NotSupported
 from coroipc.handshake import Daemon
@@ -29,8 +29,11 @@ from libcpg.replication.status import State, Status
 from libcpg.replication.watch import AsyncWatch, Watch, close_watches
 from libcpg.session import Group
 
-if TYPE_CHECKING:
-    from libcpg.replication.lock import AsyncLock, Lock
+
+class Guard(Protocol):
+    """A ``Lock`` or an ``AsyncLock``."""
+
+    def _guard(self, replica: AsyncReplica[Any], command: bytes) -> bytes: ...
 
 _UPGRADE_NEEDED = NOT_UPGRADED.partition("ephemeral keys")[2]
 """The part of that message that earlier releases share."""
@@ -92,12 +95,12 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         return self.read(lambda state: state.entry(key), local=local, timeout=timeout)
 
     def set(
-        self, key: str, value: bytes, timeout: float | None = TIMEOUT, *, ephemeral: bool = False, lock: Lock | None = None
+        self, key: str, value: bytes, timeout: float | None = TIMEOUT, *, ephemeral: bool = False, lock: Guard | None = None
     ) -> None:
         """Set a key. An ``ephemeral`` key is deleted when this replica exits or fails, unless it has been overwritten by then."""
         self._write(_set_command(key, value), timeout, ephemeral, lock)
 
-    def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Lock | None = None) -> bool:
+    def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard | None = None) -> bool:
         """Delete a key, and return whether it existed."""
         return self._write(write_command(key, None), timeout, False, lock)
 
@@ -109,7 +112,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Lock | None = None,
+        lock: Guard | None = None,
     ) -> bool:
         """Set a key if it has the expected value, and return whether it was set.
 
@@ -125,7 +128,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Lock | None = None,
+        lock: Guard | None = None,
     ) -> bool:
         """Like ``compare_and_set``, but compare the key's revision, which is 0 if it is absent."""
         return self._write(write_command(key, value), timeout, ephemeral, lock, _checked(revision))
@@ -140,7 +143,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         return watch
 
     def _write(
-        self, command: bytes, timeout: float | None, ephemeral: bool, lock: Lock | None, revision: int | None = None
+        self, command: bytes, timeout: float | None, ephemeral: bool, lock: Guard | None, revision: int | None = None
     ) -> bool:
         try:
             return _succeeded(self.submit(_extended(self._replica, command, ephemeral, revision, lock), timeout))
@@ -192,12 +195,12 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         return await self.read(lambda state: state.entry(key), local=local, timeout=timeout)
 
     async def set(
-        self, key: str, value: bytes, timeout: float | None = TIMEOUT, *, ephemeral: bool = False, lock: AsyncLock | None = None
+        self, key: str, value: bytes, timeout: float | None = TIMEOUT, *, ephemeral: bool = False, lock: Guard | None = None
     ) -> None:
         """``ReplicatedDictionary.set`` for asyncio."""
         await self._write(_set_command(key, value), timeout, ephemeral, lock)
 
-    async def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: AsyncLock | None = None) -> bool:
+    async def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard | None = None) -> bool:
         """``ReplicatedDictionary.delete`` for asyncio."""
         return await self._write(write_command(key, None), timeout, False, lock)
 
@@ -209,7 +212,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: AsyncLock | None = None,
+        lock: Guard | None = None,
     ) -> bool:
         """``ReplicatedDictionary.compare_and_set`` for asyncio."""
         return await self._write(swap_command(key, expected, value), timeout, ephemeral, lock)
@@ -222,7 +225,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: AsyncLock | None = None,
+        lock: Guard | None = None,
     ) -> bool:
         """``ReplicatedDictionary.replace`` for asyncio."""
         return await self._write(write_command(key, value), timeout, ephemeral, lock, _checked(revision))
@@ -232,7 +235,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         return await self.read(lambda state: AsyncWatch(state, prefix), local=local, timeout=timeout)
 
     async def _write(
-        self, command: bytes, timeout: float | None, ephemeral: bool, lock: AsyncLock | None, revision: int | None = None
+        self, command: bytes, timeout: float | None, ephemeral: bool, lock: Guard | None, revision: int | None = None
     ) -> bool:
         try:
             return _succeeded(await self.submit(_extended(self, command, ephemeral, revision, lock), timeout))
@@ -241,7 +244,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
 
 
 def _extended(
-    replica: AsyncReplica[DictionaryState], command: bytes, ephemeral: bool, revision: int | None, lock: Lock | AsyncLock | None
+    replica: AsyncReplica[DictionaryState], command: bytes, ephemeral: bool, revision: int | None, lock: Guard | None
 ) -> bytes:
     if ephemeral or revision is not None:
         owner = replica._open_core()._owner if ephemeral else (0, 0)

@@ -73,12 +73,4 @@ class SyncIsOmitted(Core):
         super().__init__(*arguments, writer=write, **options)
 
 
-class ReadsSkipTheMajority(Core):
-    """With a state directory, trusts its own status instead of asking the others."""
-
-    def _confirm_reads(self, reads):
-        reads._majority = 1
-        super()._confirm_reads(reads)
-
-
 DEFECTS = {defect.__name__: defect for defect in Core.__subclasses__() if defect.__module__ == __name__}

@@ -64,6 +64,26 @@ def test_write_waits_for_a_majority_of_disks_but_a_read_does_not(world):
     assert 0.3 <= world.now - began < 0.4
 
 
+@pytest.mark.parametrize("node", [1, 3])
+def test_replica_that_is_cut_off_answers_no_read(world, node):
+    world.run(1)
+    world.blocked = lambda sender, receiver, data: node in (sender, receiver)
+    outcomes = []
+    assert world[node].core.status.state is State.READY
+    world[node].core.barrier(outcomes.append)
+    world[node].wake()
+    assert (submit(world, 2, b"second"), outcomes) == (b"2", [])
+
+
+def test_read_waits_for_a_write_that_only_the_others_have(world):
+    world.run(1)
+    world.blocked = lambda sender, receiver, data: receiver == 3
+    assert submit(world, 1, b"second") == b"2"
+    world.blocked = lambda sender, receiver, data: False
+    assert world[3].state.data == [b"kept"]
+    assert (read(world, 3), world[3].state.data) == (b"", [b"kept", b"second"])
+
+
 def test_read_follows_the_replicas_own_earlier_commands(world):
     begin(world, 2, b"unconfirmed")
     read(world, 2)
