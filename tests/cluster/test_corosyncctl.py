@@ -22,7 +22,8 @@ from tests.support.json_shapes import checked
 NODES = [("node1", True, 1), ("node2", True, 1), ("node3", True, 1)]
 NO_KEY = "corosyncctl: there is no key example.answer; corosyncctl map list shows all\n"
 NEXT_STEP = """\
-  Next: Quorum returns with node2 or with node3. Only if you have confirmed that they are powered off (risk of split brain):
+  Next: Quorum returns with node2 or with node3. \
+Only if you have confirmed that node2 and node3 are powered off (risk of split brain):
     corosyncctl quorum expect 1
 """
 
