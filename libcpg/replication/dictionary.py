@@ -35,6 +35,7 @@ class Guard(Protocol):
 
     def _guard(self, replica: AsyncReplica[Any], command: bytes) -> bytes: ...
 
+
 _UPGRADE_NEEDED = NOT_UPGRADED.partition("ephemeral keys")[2]
 """The part of that message that earlier releases share."""
 
