@@ -106,10 +106,11 @@ def test_no_confirmed_write_is_lost_in_power_failures(seed):
 
 
 @pytest.mark.extensive
-def test_omitted_sync_makes_the_history_non_linearizable():
+@pytest.mark.parametrize("defect", ["SyncIsOmitted"])
+def test_defect_with_disks_makes_the_history_non_linearizable(defect):
     def problems(seed):
         with suppress(IndexError):  # A log with holes may also fail to load.
-            return DurableSimulation(seed, DEFECTS["SyncIsOmitted"]).run()
+            return DurableSimulation(seed, DEFECTS[defect]).run()
 
     assert any("not linearizable" in str(problems(seed)) for seed in range(1, 500))
 
