@@ -58,7 +58,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
     """Return this host's state."""
     status, snapshot = daemon(request.probe)
     if snapshot and not request.details:  # A change must find the same file whether or not the daemon is running.
-        config = config or snapshot.config_file
+        config = source.specified(config) or snapshot.config_file
     paths = [path for path in source.choose(config) if path]
     loaded = load(config, hint=str(snapshot.node) if snapshot else "", host=portable.host_facts())
     pending = DryRun()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from corosyncctl.cluster.node_list import setting
 from corosyncctl.cluster.reload_preview import KEY, Change, DryRun, differences, predict
+from corosyncd.config import source
 from corosyncd.config.load import load
 from corosyncd.icmap.runtime_keys import FILE_KEY
 from libcfg import Cfg
@@ -16,5 +17,5 @@ __all__ = ["KEY", "Change", "DryRun", "differences", "dry_run", "predict"]
 def dry_run(path: str = "") -> DryRun:
     """Compare a file (default: the daemon's) with the running daemon. Raises CorosyncError."""
     with Cfg() as cfg, Cmap() as cmap:
-        own, path = cfg.local_nodeid(), path or str(setting(cmap, FILE_KEY) or "")
+        own, path = cfg.local_nodeid(), source.specified(path) or str(setting(cmap, FILE_KEY) or "")
     return predict(load(path, hint=str(own)))

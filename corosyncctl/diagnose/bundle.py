@@ -67,7 +67,7 @@ def write_bundle(path: str, members: dict[str, str]) -> None:
 def collect(config: str) -> dict[str, str]:
     """Return this host's files for a bundle, by name. This works even if the daemon is down or hung."""
     case = thoroughly(config)
-    config = config or (case.snapshot.config_file if case.snapshot else "")
+    config = source.specified(config) or (case.snapshot.config_file if case.snapshot else "")
     found = facts.gather(config, case)
     observed = {
         "node": case.here,

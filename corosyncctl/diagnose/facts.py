@@ -122,7 +122,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
     """
     case = case or thoroughly(path)
     snapshot = case.snapshot
-    path = path or (snapshot.config_file if snapshot else "")
+    path = source.specified(path) or (snapshot.config_file if snapshot else "")
     known = _from_maps() if snapshot else {}
     running = known.get("running", {})
     loaded = case.loaded or load(path)

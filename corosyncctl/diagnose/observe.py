@@ -46,6 +46,7 @@ def quickly(config: str = "") -> Case:
 def thoroughly(config: str = "") -> Case:
     """Probe the network, read the whole record, and compare the files with the daemon. Raises CorosyncError."""
     from corosyncctl.diagnose.files import files_of
+    from corosyncd.config import source
     from corosyncd.config.load import load
 
     try:
@@ -58,7 +59,7 @@ def thoroughly(config: str = "") -> Case:
     else:  # The daemon is Corosync, so any flight record is left over from an earlier corosyncd.
         with Cmap() as cmap:
             events = _log(partial(setting, cmap))
-    loaded = load(config or snapshot.config_file, hint=str(case.here))
+    loaded = load(source.specified(config) or snapshot.config_file, hint=str(case.here))
     files = files_of(loaded, snapshot)
     return replace(case, records={case.here: events} if events else {}, files={case.here: files} if files else {}, loaded=loaded)
 

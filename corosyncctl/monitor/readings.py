@@ -147,7 +147,7 @@ class DaemonMonitor:
 
 def compare_files(config: str, snapshot: Snapshot) -> tuple[Files | None, list[str]]:
     """Compare the configuration and key file with the daemon. Return the result, and the paths of the files."""
-    config = config or snapshot.config_file
+    config = source.specified(config) or snapshot.config_file
     loaded = load(config, hint=str(snapshot.node))
     key_file = str(next((value.python() for key, value in loaded.keys if key == "totem.keyfile"), KEY_FILE))
     paths = [*filter(None, source.choose(config)), key_file]

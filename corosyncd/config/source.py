@@ -22,6 +22,11 @@ _SECTION = re.compile(rb"^[ \t]*[A-Za-z0-9._/-]+[ \t]*\{[ \t\r]*$", re.MULTILINE
 """Matches a line that opens a corosync.conf section, which does not occur in YAML."""
 
 
+def specified(path: str = "") -> str:
+    """Return the file that the caller has named, as ``path`` or in the environment; "" if there is none."""
+    return path or os.environ.get(FILE_VARIABLE, "")
+
+
 def choose(path: str = "") -> tuple[str, str]:
     """Return the file to read, and a second file that must be equivalent to it ("" if there is none).
 
@@ -36,7 +41,7 @@ def candidates(path: str = "") -> tuple[str, str]:
 
     The order of precedence is ``path``, the environment, and the first of DEFAULT_FILES that exists.
     """
-    named = path or os.environ.get(FILE_VARIABLE, "")
+    named = specified(path)
     if named:
         return named, ""
     existing = [file for file in DEFAULT_FILES if os.path.lexists(file)]

@@ -82,6 +82,7 @@ def lab():
     with Lab(2, namespaces=True, upstream=[2], totem={"token": 60_000, "token_retransmit": 200, "interface": pings}) as lab:
         lab.configure(lab[1], uidgid=[{"uid": str(TRUSTED)}], system={"state_dir": "/var/lib/corosync", "run_dir": "/run"})
         give_group_file(lab[1], ENTRY)
+        lab[1].folder.parent.chmod(0o711)  # The tools read the file at the path that the daemon was given.
         lab.start()
         yield lab
 
@@ -318,6 +319,13 @@ def test_metrics_compare_the_configuration_without_the_key(node):
         assert 'corosync_config_in_force{cluster_name="lab"} 0' in ctl(node, "metrics").stdout
     finally:
         node.file.write_text(written)
+
+
+def test_a_file_in_the_environment_overrides_the_daemons(node, tmp_path):
+    (other := tmp_path / "other.yaml").write_text(node.file.read_text().replace("token: 60000", "token: 61000"))
+    command = ("env", f"COROSYNC_MAIN_CONFIG_FILE={other}", sys.executable, "-m", "corosyncctl")
+    assert "61000" in node.run(*command, "reload", "--dry-run", check=False).stdout
+    assert 'corosync_config_in_force{cluster_name="lab"} 0' in node.run(*command, "metrics", check=False).stdout
 
 
 def test_a_file_of_users_that_a_member_cannot_read_is_no_difference(node):
