@@ -6,7 +6,6 @@ Source: docs/protocol/knet.md §8.2 and §8.3. Only nodes that use knet import t
 from __future__ import annotations
 
 from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Final
 
 from corosyncd.icmap.runtime_keys import HANDSHAKES
@@ -74,7 +73,7 @@ def _link_keys(prefix: str, link: Link) -> dict[str, Value]:
     return keys | {prefix + name: counter32(value) for name, value in u32.items()}
 
 
-def settings_keys(config: KnetConfig, ports: Mapping[int, int] = MappingProxyType({})) -> dict[str, Value]:
+def settings_keys(config: KnetConfig, ports: Mapping[int, int]) -> dict[str, Value]:
     """Return the ``runtime.config.totem.`` keys of the running knet."""
     keys = {
         "knet_compression_level": int32(config.compression_level),

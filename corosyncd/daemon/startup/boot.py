@@ -23,7 +23,7 @@ from corosyncd import UPSTREAM_RELEASE, VERSION
 from corosyncd.config.helper import run_beside
 from corosyncd.config.key_pipe import KeyPipe
 from corosyncd.config.problems import Outcome
-from corosyncd.config.source import FILE_VARIABLE
+from corosyncd.config.source import specified
 from corosyncd.confinement import core_dumps
 from corosyncd.daemon.children import persistent_counter
 from corosyncd.daemon.children.engine_links import EngineLinks
@@ -83,7 +83,7 @@ class Boot:
         self._key_pipe = key_pipe
         self._settings = outcome.settings
         self._node_id = outcome.local.node_id
-        named = config_file or os.environ.get(FILE_VARIABLE, "")
+        named = specified(config_file)
         self._named_file = named and os.path.abspath(named)
         self._read_configuration = partial(run_beside, config_file, strict, str(self._node_id))
         self._pid_file = start_steps.pid_file(outcome.settings, lock_file)
