@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Sequence
 from contextlib import closing
 from typing import Self
 
-from coroipc.channel import EVENT_BATCH, HARD_STOP, LIVENESS_INTERVAL, SOFT_STOP, Channel
+from coroipc.channel import EVENT_BATCH, HARD_STOP, LIVENESS_INTERVAL, SEND_BATCH, SOFT_STOP, Channel
 from coroipc.errors import BadHandle, LibraryError, TimedOut, check
 from coroipc.handshake import BACKLOG_PAUSE, LARGE_MESSAGES, Daemon, locate, shake_hands
 from coroipc.messages import status_of
@@ -90,7 +91,7 @@ class AsyncCaller:
             async with asyncio.timeout(timeout), self._call_lock:
                 while self._owed_responses:
                     await self._next_response()
-                self._open_channel().put(request, flow_limit)
+                self._open_channel().put((request,), flow_limit)
                 self._owed_responses += 1
                 self._wake()
                 return await self._next_response()
@@ -99,14 +100,24 @@ class AsyncCaller:
 
     def send(self, request: bytes, flow_limit: int = SOFT_STOP) -> None:
         """Send a request that has no response. Raises TryAgain, LibraryError, TooBig, BadHandle."""
-        self._open_channel().put(request, flow_limit)
+        self.send_many((request,), flow_limit)
+
+    def send_many(self, requests: Sequence[bytes], flow_limit: int = SOFT_STOP) -> int:
+        """``BlockingCaller.send_many`` for asyncio. It never waits."""
+        if not requests:
+            return 0
+        sent = self._open_channel().put(requests[:SEND_BATCH], flow_limit)
         self._wake()
+        return sent
 
     async def next_event(self, timeout: float | None = None) -> bytes | None:
         """Return the next event, including its header, or None after ``timeout`` seconds. A timeout of None waits indefinitely.
 
         Raises LibraryError once the daemon has disconnected and all events are read, and BadHandle if the connection is closed.
         """
+        channel = self._channel
+        if channel is not None and channel.read_ahead and not channel.lost and time.monotonic() < self._yield_at:
+            return channel.read_ahead.popleft()
         events = await self.next_events(timeout, 1)
         return events[0] if events else None
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Generic, Self, TypeVar, Unpack
 
@@ -11,7 +12,7 @@ from coroipc.async_caller import AsyncCaller
 from coroipc.caller import CLOSE_TIMEOUT, deadline_after, remaining
 from coroipc.errors import BadHandle, CorosyncError, NoSections, TimedOut, TryAgain
 from coroipc.handshake import SMALL_MESSAGES, Daemon
-from coroipc.library import LONGEST_PAUSE, Call, Deadline, OneWay, Operation, Sleep, Step, was_refused
+from coroipc.library import LONGEST_PAUSE, Call, Deadline, Operation, Sleep, Step, was_refused
 
 R = TypeVar("R")
 E = TypeVar("E")
@@ -21,6 +22,9 @@ CANCELLED_CLOSE_TIMEOUT = 0.25
 
 It is short because the daemon may be unresponsive.
 """
+
+SEND_SLICE = 0.0001
+"""Seconds for which a task may send without yielding. It is a tenth of a reader's slice, so that a reader keeps up."""
 
 
 class AsyncLibrary(Generic[E]):
@@ -45,6 +49,7 @@ class AsyncLibrary(Generic[E]):
         self._closing = closing
         self._opening = opening
         self._service = service
+        self._yield_at = 0.0
         self.timeout = timeout
         self._caller = AsyncCaller(service, max_message_size=max_message_size, **daemon)
 
@@ -137,18 +142,31 @@ class AsyncLibrary(Generic[E]):
         finally:
             await self._caller.aclose()
 
+    async def _send(self, requests: Sequence[bytes], flow_limit: int, timeout: float | None) -> int:
+        """``BlockingLibrary._send`` for asyncio. If it is cancelled, nothing has been sent."""
+        if timeout is None:
+            timeout = self.timeout
+        deadline = None if timeout is None else Deadline(self._service, timeout)
+        while True:
+            try:
+                return self._caller.send_many(requests, flow_limit)
+            except TryAgain:
+                if deadline is None:
+                    await asyncio.sleep(0)  # The caller may retry at once.
+                    raise
+            await asyncio.sleep(deadline.pause())
+
+    async def _share_loop(self) -> None:
+        """Yield if the time slice is over. Sending never blocks, so a loop of sends would starve the task that reads events."""
+        if time.monotonic() >= self._yield_at:
+            await asyncio.sleep(0)
+            self._yield_at = time.monotonic() + SEND_SLICE
+
     async def _take(self, step: Step, timeout: float | None = None) -> bytes:
         if isinstance(step, Call):
             return await self._caller.call_raw(step.request, timeout, flow_limit=step.flow_limit)
-        if isinstance(step, OneWay):
-            try:
-                self._caller.send(step.request, flow_limit=step.flow_limit)
-            finally:
-                # Sending never blocks, so yield explicitly: a loop of sends must not starve the task that reads events.
-                await asyncio.sleep(0)
-        else:
-            self._caller.check_open()
-            await asyncio.sleep(step.seconds)
+        self._caller.check_open()
+        await asyncio.sleep(step.seconds)
         return b""
 
     async def _take_before(self, deadline: Deadline, step: Step) -> bytes:

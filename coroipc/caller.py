@@ -12,11 +12,11 @@ import select
 import threading
 import time
 import warnings
-from contextlib import suppress
+from collections.abc import Sequence
 from importlib import import_module
 from typing import Self
 
-from coroipc.channel import EVENT_BATCH, HARD_STOP, LIVENESS_INTERVAL, SOFT_STOP, Channel
+from coroipc.channel import EVENT_BATCH, HARD_STOP, LIVENESS_INTERVAL, SEND_BATCH, SOFT_STOP, Channel
 from coroipc.errors import BadHandle, BadOperation, CorosyncError, LibraryError, TimedOut, check
 from coroipc.handshake import LARGE_MESSAGES
 from coroipc.messages import status_of
@@ -102,11 +102,18 @@ class BlockingCaller:
 
     def call_raw(self, request: bytes, timeout: float | None = None, *, flow_limit: int = HARD_STOP) -> bytes:
         """Like ``call``, but return the response without checking its status."""
-        return self._exchange(request, flow_limit, timeout, answered=True)
+        return self._exchange((request,), flow_limit, timeout, answered=True)[1]
 
     def send(self, request: bytes, flow_limit: int = SOFT_STOP, timeout: float | None = None) -> None:
         """Send a request that has no response. Raises TryAgain, TimedOut (not sent), LibraryError, TooBig, BadHandle."""
-        self._exchange(request, flow_limit, timeout, answered=False)
+        self._exchange((request,), flow_limit, timeout, answered=False)
+
+    def send_many(self, requests: Sequence[bytes], flow_limit: int = SOFT_STOP, timeout: float | None = None) -> int:
+        """Send the first of ``requests`` like ``send``, with as many others as fit, and return how many were sent.
+
+        At most 1,024 are sent at once.
+        """
+        return self._exchange(requests[:SEND_BATCH], flow_limit, timeout, answered=False)[0] if requests else 0
 
     def next_event(self, timeout: float | None = None) -> bytes | None:
         """Return the next event, including its header, or None after ``timeout`` seconds. A timeout of None waits indefinitely.
@@ -114,6 +121,12 @@ class BlockingCaller:
         Raises LibraryError once the daemon has disconnected and all events are read, and BadHandle if the connection is closed,
         even during the wait.
         """
+        channel = self._channel
+        if channel is not None and channel.read_ahead and not (channel.lost or self._taking):
+            try:
+                return channel.read_ahead.popleft()
+            except IndexError:
+                pass  # A signal handler or another thread has just taken the event.
         events = self.next_events(timeout, 1)
         return events[0] if events else None
 
@@ -183,22 +196,29 @@ class BlockingCaller:
                 self._unreleased = None
                 channel.close()
 
-    def _exchange(self, request: bytes, flow_limit: int, timeout: float | None, *, answered: bool) -> bytes:
+    def _exchange(
+        self, requests: Sequence[bytes], flow_limit: int, timeout: float | None, *, answered: bool
+    ) -> tuple[int, bytes]:
+        """Return the number of requests sent, and the response if there is one."""
         self._open_channel()  # Check before locking: a forked child may have inherited the lock while it was held.
         if timeout is None:
             with self._lock:
-                return self._exchange_locked(request, flow_limit, None, answered)
+                return self._exchange_locked(requests, flow_limit, None, answered)
         deadline = time.monotonic() + timeout
         try:
-            if not self._lock.acquire(timeout=min(max(timeout, 0.0), threading.TIMEOUT_MAX)):
+            if not (self._lock.acquire(False) or self._lock.acquire(timeout=min(max(timeout, 0.0), threading.TIMEOUT_MAX))):
                 raise TimedOut(self.service)
-            return self._exchange_locked(request, flow_limit, deadline, answered)
+            return self._exchange_locked(requests, flow_limit, deadline, answered)
         finally:
             # The lock may not be held. It is acquired inside the try block, or an exception from a signal handler could leak it.
-            with suppress(RuntimeError):
+            try:
                 self._lock.release()
+            except RuntimeError:
+                pass
 
-    def _exchange_locked(self, request: bytes, flow_limit: int, deadline: float | None, answered: bool) -> bytes:
+    def _exchange_locked(
+        self, requests: Sequence[bytes], flow_limit: int, deadline: float | None, answered: bool
+    ) -> tuple[int, bytes]:
         if self._calling:
             raise self._reentered()
         try:
@@ -207,13 +227,13 @@ class BlockingCaller:
             while answered and self._owed_responses:
                 self._next_response(channel, deadline)
             # A request in the ring cannot be withdrawn, and its wake-up byte must follow. So wait for room in the socket first.
-            if deadline is not None and not channel.wait_for(select.POLLOUT, remaining(deadline)):
+            if deadline is not None and channel.sends_left <= 0 and not channel.wait_for_room(remaining(deadline)):
                 raise TimedOut(self.service)
-            self._put(channel, request, flow_limit, answered)
+            sent = self._put(channel, requests, flow_limit, answered)
             # Corosync stalls if a wake-up byte is missing.
             while not channel.wake():
-                channel.wait_for(select.POLLOUT, None)
-            return self._next_response(channel, deadline) if answered else b""
+                channel.wait_for_room(None)
+            return sent, self._next_response(channel, deadline) if answered else b""
         except LibraryError:
             self._open_channel()  # Raise BadHandle instead if our own close() caused the hang-up.
             raise
@@ -222,10 +242,11 @@ class BlockingCaller:
             if self._unreleased is not None:
                 self._release(self._unreleased)
 
-    def _put(self, channel: Channel, request: bytes, flow_limit: int, responses: int) -> None:
+    def _put(self, channel: Channel, requests: Sequence[bytes], flow_limit: int, responses: int) -> int:
         try:
-            channel.put(request, flow_limit)
+            sent = channel.put(requests, flow_limit)
             self._owed_responses += responses
+            return sent
         except CorosyncError:
             raise
         except BaseException:

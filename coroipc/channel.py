@@ -10,6 +10,8 @@ import select
 import socket
 import time
 import warnings
+from collections import deque
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Unpack
 
@@ -28,14 +30,22 @@ SOFT_STOP = 2
 LIVENESS_INTERVAL = 0.5
 """Seconds between checks that the daemon is alive while waiting for a response. The C libraries use 2."""
 
+SEND_BATCH = 1024
+"""The most requests that are sent at once, so that their wake-up bytes take one send."""
 EVENT_BATCH = 64
+READ_AHEAD_BYTES = 16384
+"""The size limit of ``Channel.read_ahead``. It is small because the daemon judges by the ring whether a client is reading."""
 
 _BOTH_SIDES = 2
 _HANG_UP = select.POLLHUP | select.POLLERR | select.POLLNVAL
 _DEATH_PROBES = 4
 _DEATH_PROBE_INTERVAL = 0.01
 _FLUSH_INTERVAL = 0.001
-_DOORBELL = bytes(4096)
+_DOORBELL = bytes(SEND_BATCH)
+_SEND_COST = 4096
+"""An upper bound on the socket buffer that Linux charges for one send of wake-up bytes."""
+_NO_SIGNAL = int(socket.MSG_NOSIGNAL)
+_PEEK = int(socket.MSG_PEEK)
 
 
 class Channel:
@@ -50,8 +60,13 @@ class Channel:
         self.inherited = False
         """True in a forked child, where the socket and the rings are dummies."""
         self.max_message_size = accepted.max_message_size
+        self.read_ahead: deque[bytes] = deque()
+        """Events that have left the ring. One more is still announced on the socket, so ``fileno`` stays readable."""
+        self.sends_left = 0
+        """How many more times ``wake`` is certain to find room in the socket."""
         self._pid = os.getpid()
         self._socket = connection
+        self._send_buffer = connection.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF)
         self._accepted = accepted
         self._unsent_wakeups = 0
         self._interrupted = False
@@ -85,29 +100,32 @@ class Channel:
         """Return the socket's descriptor, which is readable if and only if events are pending or the daemon has disconnected."""
         return self._socket.fileno()
 
-    def put(self, request: bytes, flow_limit: int) -> None:
-        """Write a request to the ring buffer. The caller must then call ``wake``.
+    def put(self, requests: Sequence[bytes], flow_limit: int) -> int:
+        """Write as many requests to the ring buffer as fit, and return their number. The caller must then call ``wake``.
 
         Raises TryAgain if the flow-control word is between 1 and ``flow_limit`` or the buffer is full, TooBig, LibraryError.
         """
-        if len(request) > self.max_message_size:
-            raise TooBig(f"{self.service}: a request of {len(request)} bytes")
-        if self.lost or self._requests.reference_count != _BOTH_SIDES:
+        for request in requests:
+            if len(request) > self.max_message_size:
+                raise TooBig(f"{self.service}: a request of {len(request)} bytes")
+        ring = self._requests
+        if self.lost or ring.reference_count != _BOTH_SIDES:
             raise self.error()
-        if 0 < self._requests.user_word <= flow_limit:
+        if 0 < ring.user_word <= flow_limit:
             # A killed daemon never clears the flow-control word, so retrying would loop forever.
             self.check_alive()
             raise TryAgain(self.service)
-        # Count the wake-up byte before writing the request: Corosync hangs on a missing byte, but tolerates an extra one.
-        self._unsent_wakeups += 1
+        # Count the wake-up bytes before writing the requests: Corosync hangs on a missing byte, but tolerates extra ones.
+        self._unsent_wakeups += len(requests)
         try:
-            written = self._requests.write((request,))
+            written = ring.write_many(requests)
         except RingCorrupt as error:
             raise self._corruption(error) from error
+        self._unsent_wakeups -= len(requests) - written
         if not written:
-            self._unsent_wakeups -= 1
             self.check_alive()
             raise TryAgain(f"{self.service}: the request ring is full")
+        return written
 
     def wake(self) -> bool:
         """Send the wake-up bytes for written requests. Raises LibraryError if the daemon has disconnected.
@@ -115,12 +133,21 @@ class Channel:
         Return False if the socket is full; the caller must then retry once it is writable.
         """
         while self._unsent_wakeups > 0:
+            self.sends_left -= 1
             try:
-                self._unsent_wakeups -= self._socket.send(_DOORBELL[: self._unsent_wakeups], socket.MSG_NOSIGNAL)
+                self._unsent_wakeups -= self._socket.send(_DOORBELL[: self._unsent_wakeups], _NO_SIGNAL)
             except BlockingIOError:
                 return False
             except OSError as error:
                 raise self._loss() from error
+        return True
+
+    def wait_for_room(self, timeout: float | None) -> bool:
+        """Wait until the socket is writable, and renew ``sends_left``. Return False after ``timeout`` seconds."""
+        if not self.wait_for(select.POLLOUT, timeout):
+            return False
+        # Linux reports a Unix socket as writable while three quarters of its buffer are free.
+        self.sends_left = self._send_buffer * 3 // 4 // _SEND_COST
         return True
 
     def flush(self, timeout: float) -> None:
@@ -157,25 +184,24 @@ class Channel:
         return asleep
 
     def take_events(self, maximum: int) -> list[bytes]:
-        """Return up to ``maximum`` pending events, consuming one wake-up byte for each.
+        """Return up to ``maximum`` pending events. If more are pending, some move to ``read_ahead``, which saves system calls.
 
-        The daemon writes an event before sending its byte, so every byte has a matching event. Raises LibraryError once the
-        daemon has disconnected and all events are read.
+        The daemon writes an event before sending its wake-up byte, so every byte has a matching event. Raises LibraryError once
+        the daemon has disconnected and all events are read.
         """
         if self.lost:
             raise self.error()
+        ahead = self.read_ahead
+        events = [ahead.popleft() for _ in range(min(maximum, len(ahead)))] if ahead else []
         try:
-            count = len(self._socket.recv(maximum))
+            if not events and maximum == 1 and self._events.semaphore.value() > 2 and self._fill_read_ahead():
+                events.append(ahead.popleft())
+            if not events or len(events) < maximum:
+                events += self._take_announced(maximum - len(events))
         except BlockingIOError:
-            return []
+            pass
         except OSError as error:
             raise self._loss() from error
-        if count == 0:
-            raise self._loss()
-        try:
-            events = self._events.read_many(count, 1 << 62)
-            if len(events) != count:
-                raise RingCorrupt(f"{count} wake-ups for {len(events)} events")
         except RingCorrupt as error:
             raise self._corruption(error) from error
         return events
@@ -227,6 +253,23 @@ class Channel:
         if self._dead and not self.inherited and self._server_has_died():
             self._remove_files()
 
+    def _take_announced(self, maximum: int) -> list[bytes]:
+        count = len(self._socket.recv(maximum))
+        if count == 0:
+            raise self._loss()
+        events = self._events.read_many(count, 1 << 62)
+        if len(events) != count:
+            raise RingCorrupt(f"{count} wake-ups for {len(events)} events")
+        return events
+
+    def _fill_read_ahead(self) -> bool:
+        announced = len(self._socket.recv(EVENT_BATCH, _PEEK))
+        events = self._events.read_many(announced - 1, READ_AHEAD_BYTES)
+        if events:
+            self._socket.recv(len(events))
+            self.read_ahead.extend(events)
+        return bool(events)
+
     def _open_rings(self) -> list[RingBuffer]:
         rings: list[RingBuffer] = []
         try:
@@ -262,7 +305,8 @@ class Channel:
             poll.register(self._socket, events)
         except ValueError:
             return select.POLLNVAL
-        return next((state for _, state in poll.poll(milliseconds)), 0)
+        ready = poll.poll(milliseconds)
+        return ready[0][1] if ready else 0
 
     def _loss(self) -> LibraryError:
         self.lost = True

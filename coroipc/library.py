@@ -1,14 +1,13 @@
 """The base class of the blocking client libraries, and the operations that they share with the asyncio variants.
 
-An *operation* is a generator that does no I/O itself, but yields ``Call``, ``OneWay`` and ``Sleep`` steps for a connection to
-run.
+An *operation* is a generator that does no I/O itself, but yields ``Call`` and ``Sleep`` steps for a connection to run.
 
 Source: docs/protocol/client-api.md §1.3 and §1.4; the dispatch flags of corotypes.h.
 """
 
 import threading
 import time
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import suppress
 from enum import IntEnum
 from importlib import import_module
@@ -56,20 +55,13 @@ class Call(NamedTuple):
     """False if Corosync leaves the response's status uninitialised."""
 
 
-class OneWay(NamedTuple):
-    """A step that sends a request without a response."""
-
-    request: bytes
-    flow_limit: int = 1
-
-
 class Sleep(NamedTuple):
     """A step that pauses the operation."""
 
     seconds: float
 
 
-Step = Call | OneWay | Sleep
+Step = Call | Sleep
 Operation = Generator[Step, bytes, R]
 """A client call as a sequence of steps, which either a blocking or an asyncio connection can run."""
 
@@ -114,9 +106,9 @@ class Deadline:
         return min(seconds, left)
 
 
-def was_refused(step: Step, response: bytes) -> bool:
+def was_refused(step: Call, response: bytes) -> bool:
     """Return whether the daemon's response asks the client to retry the request."""
-    return isinstance(step, Call) and step.has_status and status_of(response) == Status.TRY_AGAIN
+    return step.has_status and status_of(response) == Status.TRY_AGAIN
 
 
 class BlockingLibrary(Generic[E]):
@@ -247,14 +239,24 @@ class BlockingLibrary(Generic[E]):
     def __exit__(self, *unused: object) -> None:
         self.close()
 
+    def _send(self, requests: Sequence[bytes], flow_limit: int, timeout: float | None) -> int:
+        """Send at least the first of some requests that have no response, and return how many were sent."""
+        if timeout is None and (timeout := self.timeout) is None:
+            return self._caller.send_many(requests, flow_limit)
+        deadline = Deadline(self._service, timeout)
+        while True:
+            try:
+                return self._caller.send_many(requests, flow_limit, timeout)
+            except TryAgain:
+                pass
+            time.sleep(deadline.pause())
+            timeout = deadline.left()
+
     def _take(self, step: Step) -> bytes:
         if isinstance(step, Call):
             return self._caller.call_raw(step.request, flow_limit=step.flow_limit)
-        if isinstance(step, OneWay):
-            self._caller.send(step.request, flow_limit=step.flow_limit)
-        else:
-            self._caller.check_open()
-            time.sleep(step.seconds)
+        self._caller.check_open()
+        time.sleep(step.seconds)
         return b""
 
     def _take_before(self, deadline: Deadline, step: Step) -> bytes:
@@ -262,9 +264,6 @@ class BlockingLibrary(Generic[E]):
             return self._take(Sleep(deadline.pause(step.seconds)))
         while True:
             with suppress(TryAgain):
-                if isinstance(step, OneWay):
-                    self._caller.send(step.request, step.flow_limit, deadline.left())
-                    return b""
                 response = self._caller.call_raw(step.request, deadline.left(), flow_limit=step.flow_limit)
                 if not was_refused(step, response):
                     return response

@@ -5,7 +5,7 @@ Source: cpg_overview(8), docs/protocol/client-api.md §3.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 
 from coroipc.handshake import LARGE_MESSAGES
@@ -14,7 +14,7 @@ from coroipc.library import BlockingLibrary, call
 from libcpg import messages, zero_copy_buffer
 from libcpg.assembly import ASSEMBLY_LIMIT
 from libcpg.messages import Address, Guarantee, Iteration, IterationNextResponse
-from libcpg.session import Event, Group, Session, SessionProperties, group_name, open_iteration
+from libcpg.session import MCAST_FLOW_LIMIT, Event, Group, Session, SessionProperties, group_name, open_iteration
 from libcpg.zero_copy_buffer import ZeroCopyBuffer
 
 _SAFE = int(Guarantee.SAFE)
@@ -93,7 +93,30 @@ class Cpg(BlockingLibrary[Event], SessionProperties):
         """
         if guarantee == _SAFE:
             self._session.warn_unless_safe()
-        self._run(self._session.mcast(data, guarantee), timeout)
+        request = self._session.mcast(data, guarantee)
+        if isinstance(request, bytes):
+            self._send((request,), MCAST_FLOW_LIMIT, timeout)
+        else:
+            self._run(request, timeout)
+
+    def mcast_many(self, messages: Collection[Buffer], guarantee: int = Guarantee.AGREED, *, timeout: float | None = None) -> int:
+        """Multicast as many of ``messages`` as the daemon accepts at once, in order, and return their number.
+
+        Each buffer is a separate message. As with ``socket.send``, the caller must send the rest, since one call takes at most
+        1,024 messages and ``ATOMIC_MESSAGE_LIMIT`` bytes::
+
+            while pending:
+                del pending[: cpg.mcast_many(pending, timeout=5)]
+
+        The call waits, like ``mcast``, only until the first message is accepted. After TryAgain, TimedOut or cancellation, none
+        has been sent.
+
+        C: cpg_mcast_joined, for each message. Raises TryAgain (only without a timeout), TimedOut, TooBig (the first message
+        needs fragmenting; use ``mcast``), InvalidParameter, NotExist (not a member), LibraryError.
+        """
+        if guarantee == _SAFE:
+            self._session.warn_unless_safe()
+        return self._send(self._session.mcast_many(messages, guarantee), MCAST_FLOW_LIMIT, timeout)
 
     def zero_copy_allocate(self, size: int) -> ZeroCopyBuffer:
         """Allocate a buffer of ``size`` bytes that is shared with the daemon.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from functools import partial
 
 from coroipc.async_library import AsyncLibrary
@@ -12,7 +12,7 @@ from coroipc.library import call
 from libcpg import messages, zero_copy_buffer
 from libcpg.assembly import ASSEMBLY_LIMIT
 from libcpg.messages import Address, Guarantee, Iteration, IterationNextResponse
-from libcpg.session import Event, Group, Session, SessionProperties, group_name, open_iteration
+from libcpg.session import MCAST_FLOW_LIMIT, Event, Group, Session, SessionProperties, group_name, open_iteration
 from libcpg.zero_copy_buffer import ZeroCopyBuffer
 
 _SAFE = int(Guarantee.SAFE)
@@ -58,7 +58,21 @@ class AsyncCpg(AsyncLibrary[Event], SessionProperties):
         """``Cpg.mcast`` for asyncio."""
         if guarantee == _SAFE:
             self._session.warn_unless_safe()
-        await self._run(self._session.mcast(data, guarantee), timeout)
+        request = self._session.mcast(data, guarantee)
+        if isinstance(request, bytes):
+            await self._send((request,), MCAST_FLOW_LIMIT, timeout)
+            await self._share_loop()
+        else:
+            await self._run(request, timeout)
+
+    async def mcast_many(
+        self, messages: Collection[Buffer], guarantee: int = Guarantee.AGREED, *, timeout: float | None = None
+    ) -> int:
+        """``Cpg.mcast_many`` for asyncio."""
+        if guarantee == _SAFE:
+            self._session.warn_unless_safe()
+        await self._share_loop()  # Yield before sending, so that cancellation cannot lose the count.
+        return await self._send(self._session.mcast_many(messages, guarantee), MCAST_FLOW_LIMIT, timeout)
 
     async def zero_copy_allocate(self, size: int) -> ZeroCopyBuffer:
         """``Cpg.zero_copy_allocate`` for asyncio."""

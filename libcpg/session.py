@@ -8,15 +8,29 @@ from __future__ import annotations
 import os
 import threading
 import warnings
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from itertools import islice
 from typing import Any, Final
 
-from coroipc.errors import Busy, CorosyncError, InvalidParameter, NameTooLong, NotExist, Status, TimedOut, TryAgain, error_for
+from coroipc.channel import SEND_BATCH
+from coroipc.errors import (
+    Busy,
+    CorosyncError,
+    InvalidParameter,
+    NameTooLong,
+    NotExist,
+    Status,
+    TimedOut,
+    TooBig,
+    TryAgain,
+    error_for,
+)
 from coroipc.layouts import Buffer, decode_event_of, describe, encode
-from coroipc.library import Call, OneWay, Operation, Sleep, call
+from coroipc.library import Call, Operation, Sleep, call
 from coroipc.messages import status_of
 from libcpg import messages
 from libcpg.assembly import ASSEMBLY_LIMIT, Assembly
+from libcpg.fast_codec import decode_deliver, encode_mcast
 from libcpg.messages import (
     ATOMIC_MESSAGE_LIMIT,
     ConfigurationChange,
@@ -76,9 +90,9 @@ class Session:
 
     def event(self, message: bytes) -> Event | None:
         """Decode an event. Return None for a non-final fragment or a repeated transitional configuration. Raises MessageError."""
+        if not self._mark_next and (deliver := decode_deliver(message)) is not None:
+            return deliver
         event: Event | PartialDeliver = decode_event_of(_WIRE_EVENTS, message)
-        if isinstance(event, Deliver) and not self._mark_next:
-            return event
         marked, self._mark_next = self._mark_next, False
         if isinstance(event, (Deliver, PartialDeliver)):
             whole = event if isinstance(event, Deliver) else self.assembly.add(event)
@@ -118,18 +132,42 @@ class Session:
         yield from _retry(messages.LeaveRequest(group_name(group), self._pid or os.getpid()), Busy, BUSY_RETRIES)
         self._join_unanswered = self._in_group = False
 
-    def mcast(self, data: Buffer | Sequence[Buffer], guarantee: int = Guarantee.AGREED) -> Operation[None]:
-        """Multicast a message, in fragments if it exceeds ``ATOMIC_MESSAGE_LIMIT``."""
+    def mcast(self, data: Buffer | Sequence[Buffer], guarantee: int = Guarantee.AGREED) -> bytes | Operation[None]:
+        """Return the request that multicasts a message or, above ``ATOMIC_MESSAGE_LIMIT``, an operation that fragments it."""
         if guarantee not in _GUARANTEES:
             raise InvalidParameter(f"cpg_mcast_joined: guarantee {guarantee}")
-        pieces = [data] if isinstance(data, (bytes, bytearray, memoryview)) else list(data)
-        total = sum(map(_length, pieces))
-        if total <= ATOMIC_MESSAGE_LIMIT:
-            if not self._in_group:
-                # The daemon would silently drop the message. The C library reports success in this case.
-                raise NotExist("cpg_mcast_joined: this connection has not joined a group")
-            yield OneWay(encode(messages.McastRequest(b"".join(pieces), guarantee)), MCAST_FLOW_LIMIT)
-            return
+        if type(data) is not bytes or len(data) > ATOMIC_MESSAGE_LIMIT:
+            pieces = [data] if isinstance(data, (bytes, bytearray, memoryview)) else list(data)
+            if (total := sum(map(_length, pieces))) > ATOMIC_MESSAGE_LIMIT:
+                return self._mcast_fragments(pieces, total, guarantee)
+            data = b"".join(pieces)
+        if not self._in_group:
+            # The daemon would silently drop the message. The C library reports success in this case.
+            raise NotExist("cpg_mcast_joined: this connection has not joined a group")
+        return encode_mcast(data, guarantee)
+
+    def mcast_many(self, messages: Collection[Buffer], guarantee: int = Guarantee.AGREED) -> list[bytes]:
+        """Return the requests for as many of the first ``messages`` as one send could take."""
+        if isinstance(messages, (bytes, bytearray, memoryview)) or not isinstance(messages, Collection):
+            # An iterator would lose the messages that are not accepted.
+            raise InvalidParameter(f"mcast_many: expected a collection of messages, got {type(messages).__name__}")
+        if guarantee not in _GUARANTEES:
+            raise InvalidParameter(f"mcast_many: guarantee {guarantee}")
+        if not self._in_group:
+            raise NotExist("mcast_many: this connection has not joined a group")
+        requests: list[bytes] = []
+        room = ATOMIC_MESSAGE_LIMIT
+        for message in islice(messages, SEND_BATCH):
+            data = message if type(message) is bytes else b"".join((message,))
+            room -= len(data)
+            if room < 0:
+                if not requests:
+                    raise TooBig(f"mcast_many: a message of {len(data)} bytes; use mcast above {ATOMIC_MESSAGE_LIMIT}")
+                break
+            requests.append(encode_mcast(data, guarantee))
+        return requests
+
+    def _mcast_fragments(self, pieces: list[Buffer], total: int, guarantee: int) -> Operation[None]:
         if total > 0xFFFFFFFF:
             raise InvalidParameter(f"cpg_mcast_joined: {total} bytes")
         while not self._fragmenting.acquire(blocking=False):

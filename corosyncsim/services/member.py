@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from corosyncsim.record.journal import ClientJournal, Place
-from corosyncsim.services.program import Park, Program, ReadEvent, Script, with_retries
+from corosyncsim.services.program import Park, Program, ReadEvent, Script, mcast, with_retries
 from corosyncsim.services.services import Services
 from libcpg.messages import ConfigurationChange, Deliver, Guarantee
 from libcpg.session import Event, Session
@@ -79,7 +79,7 @@ class Member:
     def mcast(self, data: bytes, guarantee: int = Guarantee.AGREED) -> None:
         """Multicast a message to the group."""
         self._program.journal.sends(data, safe=guarantee == Guarantee.SAFE)
-        self._do(lambda: self._session.mcast(data, guarantee))
+        self._do(lambda: mcast(self._session, data, guarantee))
 
     def leave(self) -> None:
         """Leave the group. The leave is confirmed by a ConfigurationChange that lists this member as left."""

@@ -22,7 +22,7 @@ from corosyncsim.record.history import Message, Process
 from corosyncsim.record.journal import Changed, ClientJournal, MessageReceived, Place
 from corosyncsim.services.device.qdevice import QuorumDevice
 from corosyncsim.services.member import AGAIN, Member
-from corosyncsim.services.program import Park, Program, ReadEvent, Script, with_retries
+from corosyncsim.services.program import Park, Program, ReadEvent, Script, mcast, with_retries
 from corosyncsim.services.service_faults import ServiceFaultInjector
 from corosyncsim.services.services import Services
 from corosyncsim.services.stack import Stack
@@ -148,7 +148,7 @@ class Population:
                 guarantee = self._guarantee(data)
                 try:
                     journal.sends(data, safe=guarantee == cpg.Guarantee.SAFE)
-                    yield from session.mcast(data, guarantee)
+                    yield from mcast(session, data, guarantee)
                 except (TryAgain, Interrupted, NotExist):
                     journal.not_sent()
                     break

@@ -11,11 +11,12 @@ from collections.abc import Callable, Generator
 from typing import Any, Final, NamedTuple, Protocol
 
 from coroipc.errors import CorosyncError, LibraryError, TryAgain
-from coroipc.library import Call, OneWay, Sleep, Step
+from coroipc.library import Call, Sleep, Step
 from corosyncsim.kernel import Kernel
 from corosyncsim.record.history import Process
 from corosyncsim.record.journal import ClientJournal
 from corosyncsim.services.connections import IpcConnection, Peer
+from libcpg.session import MCAST_FLOW_LIMIT, Session
 
 CONNECT_AGAIN: Final = 0.1
 """Seconds between connection attempts while the daemon is down or not accepting clients."""
@@ -25,7 +26,14 @@ class Park(NamedTuple):
     """A step that suspends the script until the client is woken. Raises LibraryError if the connection breaks first."""
 
 
-Script = Generator[Step | Park, bytes, None]
+class OneWay(NamedTuple):
+    """A step that sends a request without a response."""
+
+    request: bytes
+    flow_limit: int
+
+
+Script = Generator[Step | OneWay | Park, bytes, None]
 
 
 ReadEvent = Callable[[bytes], Any]
@@ -172,7 +180,7 @@ class Program:
             self._asked = self._parked = False
             self._go(lambda: self._script.throw(LibraryError(reason)))
 
-    def _go(self, advance: Callable[[], Step | Park]) -> None:
+    def _go(self, advance: Callable[[], Step | OneWay | Park]) -> None:
         """Run the script until it has to wait for a step to complete."""
         if self.over:
             return
@@ -221,3 +229,12 @@ def with_retries(steps: Callable[[], Generator[Any, bytes, None]], pause: float)
             return
         except TryAgain:
             yield Sleep(pause)
+
+
+def mcast(session: Session, data: bytes, guarantee: int) -> Script:
+    """Multicast a message, as ``Cpg.mcast`` does."""
+    request = session.mcast(data, guarantee)
+    if isinstance(request, bytes):
+        yield OneWay(request, MCAST_FLOW_LIMIT)
+    else:
+        yield from request

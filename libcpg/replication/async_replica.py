@@ -17,9 +17,9 @@ from typing import Any, Final, Generic, Self, TypeVar
 from coroipc.errors import BadHandle, CorosyncError, Exist, InheritedConnection, InvalidParameter, LibraryError
 from coroipc.forking import detach_in_child, detach_socket, no_fork
 from coroipc.handshake import Daemon, locate
-from coroipc.layouts import encode
 from libcpg.async_api import AsyncCpg
-from libcpg.messages import McastRequest
+from libcpg.fast_codec import encode_mcast
+from libcpg.messages import Guarantee
 from libcpg.replication.core import FAILURE_TIMEOUT, Core
 from libcpg.replication.disk_thread import DiskThread
 from libcpg.replication.log import StateMachine, logger
@@ -47,7 +47,7 @@ class _CallbackCpg(AsyncCpg):
         return [event for event in map(self._event, self._caller.pending_events()) if event is not None]
 
     def send(self, data: bytes) -> None:
-        self._caller.send(encode(McastRequest(data)), MCAST_FLOW_LIMIT)
+        self._caller.send(encode_mcast(data, Guarantee.AGREED), MCAST_FLOW_LIMIT)
 
 
 class AsyncReplica(Generic[M]):

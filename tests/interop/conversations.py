@@ -285,7 +285,7 @@ def answers(node: Node, conversation: Conversation) -> list[str]:
 
 
 def _answer(channel: Channel, service: str, body: bytes) -> str:
-    channel.put(body, 0)
+    channel.put([body], 0)
     channel.wake()
     answer = channel.take_response(DEADLINE)
     assert answer is not None, f"{service} is not responding {body[:32]!r}"

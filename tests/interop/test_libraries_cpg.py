@@ -57,6 +57,14 @@ finalize: 1
 """What zero_copy.c writes, as the upstream daemon has it."""
 
 
+def test_bulk_sends_beyond_flow_control_arrive_whole_and_in_order(clients):
+    messages = [number.to_bytes(4, "little") * (1 + number % 100) for number in range(30_000)]
+    cpg, pending = joined(clients, "bulk", timeout=DEADLINE), list(messages)
+    while pending:
+        del pending[: cpg.mcast_many(pending)]
+    assert [event_of(cpg, Deliver).data for _ in messages] == messages
+
+
 def test_safe_messages_are_delivered_and_warn_only_on_corosync(clients: Clients, recwarn: pytest.WarningsRecorder) -> None:
     cpg = joined(clients, "safe", timeout=DEADLINE)
     for data in (b"small", bytes(ATOMIC_MESSAGE_LIMIT + 1)):

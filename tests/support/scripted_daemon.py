@@ -59,8 +59,10 @@ class ScriptedCaller:
     def call_raw(self, request: bytes, timeout: float | None = None, *, flow_limit: int = 1) -> bytes:
         return self.daemon.take(request, flow_limit)
 
-    def send(self, request: bytes, flow_limit: int = 2, timeout: float | None = None) -> None:
-        self.daemon.take(request, flow_limit)
+    def send_many(self, requests, flow_limit=2, timeout=None):
+        for request in requests:
+            self.daemon.take(request, flow_limit)
+        return len(requests)
 
     def next_event(self, timeout: float | None = None) -> bytes | None:
         if self.daemon.events:

@@ -14,7 +14,7 @@ import pytest
 
 from coroipc.channel import Channel
 from coroipc.errors import BadHandle, BadOperation, InheritedConnection, TimedOut
-from coroipc.library import BlockingLibrary, Call, OneWay
+from coroipc.library import BlockingLibrary, Call
 from coroipc.messages import request, response
 from tests.data.coroipc_process import PATIENCE, SERVICE, running_server
 from tests.data.coroipc_server import COUNT, ECHO, EVENTS, SILENCE
@@ -135,7 +135,7 @@ def test_dropped_connection_is_released_with_a_warning(server, kind):
 @pytest.mark.parametrize("step", ["put", "wake", "take_response"])
 def test_signal_handler_closes_in_the_middle_of_a_call(server, monkeypatch, step):
     connection = library(server)
-    connection._run(steps(*[OneWay(request(COUNT, step[:4].encode()))] * 3))
+    assert connection._send([request(COUNT, step[:4].encode())] * 3, 1, None) == 3
     original = getattr(Channel, step)
 
     def handler(*_):
@@ -187,7 +187,7 @@ def test_blocking_timeouts_with_a_stopped_server(server):
             connection._run(steps(Call(request(ECHO))), 0.01)
         with pytest.raises(TimedOut):  # noqa: PT012 - until the socket is full
             for sent in range(100_000):  # noqa: B007
-                connection._run(steps(OneWay(request(COUNT, bytes(9)))), 0.01)
+                connection._send([request(COUNT, bytes(9))], 1, 0.01)
     connection.close()
     assert sent > 0
     server.expect("gone", counted=sent)
