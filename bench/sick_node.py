@@ -1,7 +1,8 @@
 """Measures the impact of one faulty node on the healthy ones: ``python -m bench.sick_node``. Needs root.
 
 Each row is an encrypted cluster whose highest node is sick. A client on node 1 sends five small messages per second.
-A stall is more than a second in which that client receives no message in a ring that has a majority.
+A stall is more than a second in which that client receives no message in a ring that has a majority, and "Delivering" is the
+share of the run outside stalls. "Back after" is the time from the end of the last fault until a ring of all nodes delivers.
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@ read the result.
 
 pytest collects the unit tests once, and a first run records which test calls which function. Every mutant is then a fork of this
 process that replaces the code of one function and runs the tests that call it, fastest first, until one fails. No file changes.
+A test that takes ten times longer than usual counts as a timeout, so use an idle machine. Module constants, defaults, strings,
+counters and log calls are not mutated. mutmut is not used, because it skips properties and cannot run a seeded sample in a given
+time.
 """
 
 from __future__ import annotations

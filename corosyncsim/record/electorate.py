@@ -51,7 +51,13 @@ class Electorate:
 
     @property
     def permits_two_quorums(self) -> bool:
-        """Whether disjoint memberships can stay quorate by design, as they can in Corosync."""
+        """Whether disjoint memberships can stay quorate by design, as they can in Corosync.
+
+        With ``two_node``, each node keeps quorum after a partition. With ``lms``, qnetd votes for a larger partition without
+        telling the one that had the vote. A tie breaker that moves lets the sides disagree on who is lowest or highest, or on
+        what is half. Where expected votes shrink, one side lowers them, and the other nodes form a majority of their own or adopt
+        the lower number from a node that comes straight from that side.
+        """
         options = self.options
         moving_tie_breaker = bool(options.tie_breaker) and not self._fixed_tie_breaker
         shrinks = bool(options.last_man_standing or options.expected_votes)

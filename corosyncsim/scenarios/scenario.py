@@ -7,6 +7,10 @@ clock to that time. Times need a unit, ``ms`` or ``s``.
 Every fault kind in ``corosyncsim.plan.faults`` is a verb, with hyphens for spaces. It takes the affected nodes, a duration
 ``for=`` (default: until ``heal``) and options specific to the kind. ``corosyncsim.scenarios.scenario_runner`` defines the other
 verbs.
+
+A scenario states its claim in a comment, starts with ``cluster`` and its options, and ends with ``check``, which clears all
+faults, waits for convergence and checks every property. To record the expected output of those in ``tests/simulation/scenarios``,
+run ``REWRITE=1 pytest tests/simulation/test_scenarios.py``, and review it.
 """
 
 from __future__ import annotations

@@ -2,6 +2,7 @@
 
 Resident memory is a poor measure of leaks. The daemon keeps its freed heap, so each new peak in its queues looks like a leak,
 and a real leak is invisible until it has filled the free space. Only the chunk headers of glibc's heap tell the two apart.
+Python allocates objects of up to 512 bytes outside that heap. Their free space counts as in use, so it can hide a small leak.
 """
 
 from __future__ import annotations

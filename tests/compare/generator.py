@@ -1,4 +1,8 @@
-"""Draws a scenario from a seed. Durations and gaps cluster around the cluster's timers, where implementations differ."""
+"""Draws a scenario from a seed. Durations and gaps cluster around the cluster's timers, where implementations differ.
+
+Corosync takes longer than corosyncd to leave the ring and exit after SIGTERM, and the order of events can decide a scenario. A
+restart's downtime therefore counts from the signal, and the next fault waits until either daemon has left.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Computes the compared metrics from the observers' events, without using any daemon code."""
+"""Computes the compared metrics from the observers' events, without using any daemon code.
+
+Besides the metrics in docs/internals/comparison.md, two only serve to excuse an excess of two quorums. "Old quorum" is the time
+in which a losing node still reports the quorum from before its interruption. "Undue overlap" is the time with two quorums, unless
+``token`` and ``consensus`` have run out and the loser merely reports its old quorum.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""Decides whether corosyncd did worse than upstream. The manual repeats the tolerances, and a test compares the two."""
+"""Decides whether corosyncd did worse than upstream. The manual repeats the tolerances, and a test compares the two.
+
+Repetition does not remove one race. With a quorum device, a fault soon after a restart can give each daemon a different order of
+events: corosyncd rejoins sooner, so it may be a member when its peer hangs, and then waits for corosync-qnetd to drop that peer.
+Corosync waits equally long if the peer hangs a little later, which a ``Control`` run shows. Read the logs of the seeds that it
+excuses after a change to startup or joining.
+"""
 
 from __future__ import annotations
 

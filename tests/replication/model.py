@@ -4,6 +4,9 @@ Every decision is made by the real ``Ballot`` and ``Quorums``. The rest is an ab
 any replica with state may call a ballot for any higher epoch at any time, and every message may be lost, duplicated, reordered or
 delayed beyond its sender's restart. Abandoned ballots are dropped, since a promise to one only makes a replica refuse more.
 Forced recoveries, which may lose commands, and the parts of a transfer are left to the simulation.
+
+The model must fail without the incarnation check. The last-promise check is redundant for three replicas, because a recovery
+needs both others; without it, the model fails for four.
 """
 
 import argparse
