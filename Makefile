@@ -31,7 +31,7 @@ ON_BUILD := $(if $(BUILD), and not pure)
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo lab test extensive pythons compiled lint types imports docs man check interop packages release-check release-status incidents changes monitoring chaos soak replication compare reconfigure bounds fuzz mutate bench failover deb wheel format clean diagnosis
+.PHONY: help setup demo lab test extensive pythons compiled lint types imports docs man samples check interop packages release-check release-status incidents changes monitoring chaos soak replication compare reconfigure bounds fuzz mutate bench failover deb wheel format clean diagnosis
 
 # List the targets that have a ## comment, then the names of the others.
 help:
@@ -90,6 +90,10 @@ docs: $(STAMP)  ## build the manual in build/docs/html (FRESH= for changes only)
 
 man: $(STAMP)  ## regenerate the committed man pages
 	$(SPHINX) $(FRESH) --builder man docs corosyncctl/data/man
+
+# Regenerate the sample output in the README and the manual on booted machines. Needs the interop setup.
+samples: $(STAMP)
+	$(BIN)/python -m tests.release.samples
 
 check: lint types imports docs test extensive  ## lint, types, imports, docs, test and extensive (needs groff)
 

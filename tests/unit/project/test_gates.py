@@ -17,8 +17,8 @@ from tests.release.steps import STEPS, pieces
 pytestmark = pytest.mark.extensive
 
 ROOT = Path(__file__).parents[3]
-NOT_TESTS = {"tests.release", "tests.mutation"}
-"""The gate itself, and a tool whose output needs judgement."""
+NOT_TESTS = {"tests.release", "tests.mutation", "tests.release.samples"}
+"""The gate itself, a tool whose output needs judgement, and the generator of the manual's samples."""
 COLLECT = """
 import json, sys, pytest
 

@@ -1,0 +1,34 @@
+"""The pages show the samples that ``make samples`` generates."""
+
+import re
+
+import pytest
+
+from corosyncctl.cluster.timers import STANDARD
+from tests.release.samples import ADDRESSES, PAGES, PROMPT, SETUP, with_sample
+from tests.support.checkout import ROOT
+
+
+def sample(command):
+    return (ROOT / PAGES[command]).read_text().partition(f"{PROMPT}{command}\n")[2].partition("```")[0]
+
+
+@pytest.mark.parametrize("command", PAGES)
+def test_sample_has_output_with_only_documentation_addresses(command):
+    assert sample(command)
+    assert set(re.findall(r"\d+\.\d+\.\d+\.\d+", sample(command))) <= set(ADDRESSES.values())
+    assert not re.search(r"/(tmp|home|root|src)/", sample(command))
+
+
+def test_setup_sample_shows_the_default_timers():
+    assert STANDARD.notice() in sample(SETUP), "run make samples"
+
+
+def test_only_the_command_s_block_is_rewritten():
+    page = f"```console\n{PROMPT}first\nold\n```\ntext\n```console\n{PROMPT}second\nold\n```\n"
+    assert with_sample(page, "first", "new \\1\n") == page.replace("old", "new \\1", 1)
+
+
+def test_missing_block_is_an_error():
+    with pytest.raises(ValueError, match="got 0"):
+        with_sample("text\n", "first", "new\n")
