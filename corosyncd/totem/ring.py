@@ -156,7 +156,10 @@ class Ring:
         state = self._state
         if self._silent:
             return None
-        if state.effects.loopback or state.delivery.due or state.drop_joins or self._deliver_later:
+        if state.effects.loopback or state.drop_joins or self._deliver_later:
+            return self._now
+        # With nothing left to deliver, the next step resumes the delivery soon enough. That saves a wake-up for each barrier.
+        if state.delivery.due and (state.delivery.installing or state.queue.high_delivered != state.queue.aru):
             return self._now
         nearest = state.nearest()
         return None if nearest == STOPPED else nearest

@@ -264,7 +264,7 @@ class VoteQuorumEngine(Engine):
             self.host.logger.crit("quorum_config_rejected", reason=str(conflict))
             return
         self._log(reading.notices)
-        self._reread = True
+        self._reread, self._last_saved = True, None
         vote_count.apply(reading.settings, configuration.listed_nodes(self.host))
 
     def _log(self, notices: tuple[tuple[str, str], ...]) -> None:
@@ -274,18 +274,19 @@ class VoteQuorumEngine(Engine):
     def _publish_and_save(self) -> None:
         """Publish changed runtime keys and save changed state. Called after every event that can affect them."""
         vote_count = self._vote_count
+        extra_info = self._extra_info.of(self.host.node_id).hex()
+        state = SavedState(
+            vote_count.votes, vote_count.settings, self._device.name, vote_count.window_open, vote_count.removed, extra_info
+        )
+        if state == self._last_saved:
+            return  # The keys follow from the state. In a round, nearly every node's message ends here.
         keys = runtime_keys(vote_count.votes, vote_count.settings, self._shown, reread=self._reread)
         changed = {name: value for name, value in keys.items() if self._shown.get(name) != value}
         self._shown |= changed
         if changed:
             self.host.change_keys([KeyOperation("set", name, value, permission=False) for name, value in changed.items()])
-        extra_info = self._extra_info.of(self.host.node_id).hex()
-        state = SavedState(
-            vote_count.votes, vote_count.settings, self._device.name, vote_count.window_open, vote_count.removed, extra_info
-        )
-        if state != self._last_saved:
-            self._last_saved = state
-            self.host.save_state(state.encode())
+        self._last_saved = state
+        self.host.save_state(state.encode())
 
 
 def runtime_keys(votes: Votes, settings: Settings, shown: Mapping[str, Value], *, reread: bool) -> dict[str, Value]:

@@ -69,7 +69,8 @@ class NodeVotes:
 
     def has(self, flags: int) -> bool:
         """Return whether all of these flags are set."""
-        return self.flags & flags == flags
+        mask = int(flags)  # IntFlag's operators run Python code.
+        return int(self.flags) & mask == mask
 
 
 class TieBreaker(IntEnum):
