@@ -174,6 +174,10 @@ class LinkEnd:
         incoming.user_word = 0
         return False
 
+    def sleep_cancel(self) -> None:
+        """Withdraw ``sleep_prepare``, so that the peer does not ring the doorbell for its next frame."""
+        self._incoming.user_word = 0
+
     def read_doorbell(self) -> None:
         """Consume one doorbell notification. Set ``peer_gone`` at end-of-file."""
         try:

@@ -60,7 +60,11 @@ class LinkLoop:
     def set_polled(self, polled: bool) -> None:
         """Switch polling on or off. While it is on, the owner calls ``poll`` regularly and the peer rings no doorbell."""
         self._polled = polled
-        if not polled and self._descriptor >= 0:
+        if self._descriptor < 0:
+            return
+        if polled:
+            self.end.sleep_cancel()
+        else:
             self._schedule()
 
     def poll(self) -> list[Frame]:
