@@ -12,19 +12,18 @@ from typing import Any
 from setuptools import Extension, setup
 from setuptools.command.build_ext import build_ext
 
-# The modules that run for every packet, token or message, according to profiles of busy nodes. Membership code is omitted,
-# since it takes minutes to compile and gains nothing. So is engines/engine.py: plug-in engines subclass Engine, and an
-# interpreted class cannot inherit from a compiled one.
+# The modules that run for every packet, token, join or message, according to profiles of busy nodes and large rings.
+# engines/engine.py is omitted: plug-in engines subclass Engine, and an interpreted class cannot inherit from a compiled one.
 HOT = {
-    # Token handling, message ordering and packing.
+    # Token handling, membership, message ordering and packing.
     "corosyncd": "wire_layout",
     "corosyncd/totem": "config effects ring sequence statistics wire",
-    "corosyncd/totem/srp": "mcast operational ordering state timers token",
+    "corosyncd/totem/srp": "commit gather mcast membership operational ordering recovery state timers token",
     "corosyncd/totem/messages": "assembly delivery packing runs sort_queue",
     "corosyncd/totem/traffic": "congestion control loss pacing",
-    "corosyncd/totem/guards": "early_gather guards node_list stall view",
+    "corosyncd/totem/guards": "early_gather exclusion guards health_wire join_flood list_mismatch node_list stall view",
     # Packet handling, encryption and sockets.
-    "corosyncd/knet": "compression crypto defragmenter host keyring knet link monitor packets quality survey",
+    "corosyncd/knet": "compression crypto defragmenter host keyring knet link monitor packets path_mtu quality survey",
     "corosyncd/transport": "datagrams knet udp udpu",
     # The executive and the engine links.
     "corosyncd/executive": "config_map_owner control_messages driver engine_state executive flow_control router state "

@@ -17,7 +17,7 @@ from corosyncd.knet.config import KnetConfig, LinkMode
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.host import KnetHost
 from corosyncd.knet.link import Link
-from corosyncd.knet.monitor import RECONNECT_PINGS, Datagrams, LinkMonitor
+from corosyncd.knet.monitor import RECONNECT_PINGS, LinkMonitor, make_datagrams
 from corosyncd.knet.packets import (
     NUMBER_AT,
     PAYLOAD_AT,
@@ -31,7 +31,6 @@ from corosyncd.knet.packets import (
     read_common,
     read_data,
 )
-from corosyncd.named_tuples import maker
 
 COUNTER_PING: Final = 8191
 """Messages between extra pings, which carry the sequence number to peers that receive none of those messages."""
@@ -62,9 +61,6 @@ def _by_message(packets: list[bytes]) -> list[list[bytes]]:
             head = packet[:NUMBER_AT]
             runs.append([packet])
     return runs
-
-
-_datagrams: Final = maker(Datagrams)
 
 
 class Knet(LinkMonitor):
@@ -215,7 +211,7 @@ class Knet(LinkMonitor):
 
     def _put(self, link: Link, what: str, packets: list[bytes]) -> None:
         link.count(what, packets)
-        self.datagrams.append(_datagrams((link.number, link.address, packets)))
+        self.datagrams.append(make_datagrams((link.number, link.address, packets)))
 
     def receive(self, datagrams: list[bytes], address: str, now: float) -> list[tuple[bytes, int]]:
         """Process datagrams from ``address``; return the completed Totem frames, each with its sender's node id."""

@@ -32,6 +32,7 @@ from corosyncd.knet.quality import BURST
 from corosyncd.knet.survey import Survey
 from corosyncd.log.api import make_logger
 from corosyncd.log.event import LogEvent
+from corosyncd.named_tuples import maker
 
 TICK: Final = 0.2
 """Seconds between heartbeat ticks, at which pings are sent and link timeouts are checked."""
@@ -53,6 +54,9 @@ class Datagrams(NamedTuple):
     link: int
     address: str
     packets: list[bytes]
+
+
+make_datagrams: Final = maker(Datagrams)
 
 
 class LinkMonitor:
@@ -173,7 +177,7 @@ class LinkMonitor:
         packets = self._keyring.current.seal([packet]) if self._keyring.current else [packet]
         if what:  # Upstream does not count its probe replies.
             link.count(what, packets)
-        self.datagrams.append(Datagrams(link.number, link.address, packets))
+        self.datagrams.append(make_datagrams((link.number, link.address, packets)))
 
     def _ping(self, link: Link, now: float, *, timed: bool) -> None:
         time = TIME.pack(int(now), int(now % 1 * 1e9))

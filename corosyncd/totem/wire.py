@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from enum import IntEnum, StrEnum
 from itertools import pairwise
-from struct import Struct
+from struct import Struct, unpack_from
 from typing import Final, NamedTuple
 
 from corosyncd.named_tuples import maker
@@ -370,7 +370,7 @@ def decode_token_hold_cancel(frame: bytes, swapped: bool = False) -> TokenHoldCa
 
 
 def _nodes(frame: bytes, offset: int, count: int, swapped: bool) -> tuple[int, ...]:
-    return Struct(f"{'>' if swapped else '<'}{count}I").unpack_from(frame, offset)
+    return unpack_from(f"{'>' if swapped else '<'}{count}I", frame, offset)
 
 
 def encode_orf_token(token: OrfToken) -> bytes:

@@ -42,7 +42,8 @@ class ListMismatch:
     @property
     def isolated(self) -> bool:
         """Whether this node withholds its multicasts."""
-        return Silence.NODE_LIST in self._effects.silenced
+        silenced = self._effects.silenced
+        return bool(silenced) and Silence.NODE_LIST in silenced  # Hashing an enum runs Python code.
 
     def check_join(self, view: View, join: MembJoin, now: float) -> Checked:
         """Check a join against the node list. Unlisted nodes are removed from a leave."""

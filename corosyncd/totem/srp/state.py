@@ -9,6 +9,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Final
 
+from corosyncd.named_tuples import maker
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.diagnostics import Diagnostics
 from corosyncd.totem.effects import EffectQueue
@@ -26,6 +27,8 @@ from corosyncd.totem.srp.token import TokenSlot
 from corosyncd.totem.statistics import Statistics
 from corosyncd.totem.traffic.control import Traffic
 from corosyncd.totem.wire import CommitToken, ring_id
+
+_view: Final = maker(View)
 
 
 class State(IntEnum):
@@ -135,7 +138,7 @@ class RingState:
 
     def view(self) -> View:
         """Return all that the guards may know of this state."""
-        return View(
+        fields = (
             self.node_id,
             self.config,
             self.memb_state is State.OPERATIONAL,
@@ -146,3 +149,4 @@ class RingState:
             tuple(self.membership.proc),
             frozenset(self.membership.failed),
         )
+        return _view(fields)
