@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from corosyncd.config.problems import Place
+from corosyncd.data_classes import dataclass
 
 MAXIMUM_ENTRIES = 25_000
 """The limit on values and sections per file. 384 nodes with every key need fewer than 5,000."""

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from corosyncd.config.settings import DaemonSettings
+from corosyncd.data_classes import dataclass
 from corosyncd.link.link import RING_BYTES, SMALL_RING_BYTES
 
 

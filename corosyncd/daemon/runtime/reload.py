@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from coroipc.errors import Status
@@ -17,6 +17,7 @@ from corosyncd.config.problems import Outcome
 from corosyncd.config.schema import setting_of
 from corosyncd.daemon.runtime.member_removal import POLL_SECONDS, remove_members
 from corosyncd.daemon.runtime.transports import TransportControl, announce_links, set_socket_options
+from corosyncd.data_classes import dataclass
 from corosyncd.executive.executive import SETTINGS, Executive
 from corosyncd.executive.reload_plan import plan, refusals
 from corosyncd.executive.reload_wait import ReloadWait
