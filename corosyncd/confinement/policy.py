@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import cache
-from pathlib import Path
 from typing import Final, NamedTuple
 
-from corosyncd.confinement import capabilities, core_dumps, landlock, seccomp, syscalls
+from corosyncd.confinement import capabilities, core_dumps, landlock, syscalls
 from corosyncd.confinement.kernel import call
 
 _PR_GET_SECCOMP: Final = 21
@@ -57,10 +56,24 @@ def _code_paths(secrets: Sequence[str], modules: Sequence[str]) -> list[str]:
     packages = [sys.modules.get(module.partition(".")[0]) for module in modules]
     paths = [*_LIBRARIES, f"{sys.base_prefix}/lib", *sys.path]
     paths += [path for package in packages for path in getattr(package, "__path__", ())]
-    exposing = {str(parent) for secret in secrets for parent in Path(os.path.realpath(secret)).parents}
-    return [
-        path for path in dict.fromkeys(os.path.realpath(path) for path in paths if os.path.isabs(path)) if path not in exposing
-    ]
+    exposing = {_inode(parent) for secret in set(secrets) for parent in _parents(os.path.realpath(secret))}
+    inodes = {_inode(path): path for path in paths if os.path.isabs(path)}
+    return [path for inode, path in inodes.items() if inode is not None and inode not in exposing]
+
+
+def _parents(path: str) -> Iterator[str]:
+    while path != "/":
+        path = path.rpartition("/")[0] or "/"
+        yield path
+
+
+def _inode(path: str) -> tuple[int, int] | None:
+    """Identify a file as Landlock does, whichever path leads to it. Return None if it does not exist."""
+    try:
+        status = os.stat(path)
+    except (OSError, ValueError):
+        return None
+    return status.st_dev, status.st_ino
 
 
 def _no_new_privs(_policy: Policy) -> None:
@@ -85,7 +98,7 @@ _MECHANISMS: Final[dict[str, Callable[[Policy], None]]] = {
     "no_new_privs": _no_new_privs,
     "landlock": _landlock,
     "capabilities": lambda policy: capabilities.keep_only(policy.capabilities),
-    "seccomp": lambda policy: seccomp.install(syscalls.permitted(policy.calls)),
+    "seccomp": lambda policy: syscalls.restrict(policy.calls),
 }
 """The mechanisms in the order applied, since each may forbid calls that the earlier ones need."""
 _OF_A_SANDBOX: Final = ("landlock", "seccomp")

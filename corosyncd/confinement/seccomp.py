@@ -37,22 +37,37 @@ Rule = tuple[str, tuple[Condition, ...]]
 """A call is permitted if all conditions of one of its rules hold."""
 
 
-def install(rules: Iterable[Rule]) -> None:
-    """Install a filter under which all calls not matched by ``rules`` fail. Needs no_new_privs. Raises OSError."""
+def _architecture() -> tuple[int, int]:
     machine = os.uname().machine if ctypes.sizeof(ctypes.c_void_p) == 8 else "32-bit systems"
     if machine not in ARCHITECTURES:
         raise OSError(errno.ENOTSUP, f"no filter for {machine}")
-    column, audit_architecture = ARCHITECTURES[machine]
-    program = [_statement(_LOAD, _ARCHITECTURE), _statement(_JUMP_IF_EQUAL, audit_architecture, 1)]
-    program += [_statement(_RETURN, _FAIL | errno.ENOSYS), _statement(_LOAD, _NUMBER)]
+    return ARCHITECTURES[machine]
+
+
+def assemble(rules: Iterable[Rule]) -> bytes:
+    """Return the BPF code that allows the calls matched by ``rules``. Raises OSError."""
+    column, _ = _architecture()
+    program = []
     for name, conditions in rules:
         if (number := NUMBERS[name][column]) is not None:
             block = _block(conditions)
             program += [_statement(_JUMP_IF_EQUAL, number, 0, len(block)), *block]
+    return b"".join(program)
+
+
+def install(rules: Iterable[Rule], assembled: bytes = b"") -> None:
+    """Install a filter under which all calls fail that neither ``assembled`` nor ``rules`` allow.
+
+    Needs no_new_privs. Raises OSError.
+    """
+    column, audit_architecture = _architecture()
+    program = [_statement(_LOAD, _ARCHITECTURE), _statement(_JUMP_IF_EQUAL, audit_architecture, 1)]
+    program += [_statement(_RETURN, _FAIL | errno.ENOSYS), _statement(_LOAD, _NUMBER), assembled, assemble(rules)]
     program += [_statement(_JUMP_IF_AT_LEAST, _FIRST_RECENT_CALL, 1)]
     program += [_statement(_RETURN, _FAIL | errno.EPERM), _statement(_RETURN, _FAIL | errno.ENOSYS)]
-    code = ctypes.create_string_buffer(b"".join(program))
-    header = struct.pack("HP", len(program), ctypes.addressof(code))
+    code = b"".join(program)
+    buffer = ctypes.create_string_buffer(code)
+    header = struct.pack("HP", len(code) // _INSTRUCTION.size, ctypes.addressof(buffer))
     call("syscall", NUMBERS["seccomp"][column], _SET_MODE_FILTER, _FLAG_SPEC_ALLOW, header)
 
 

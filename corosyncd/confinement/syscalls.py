@@ -6,9 +6,10 @@ import fcntl
 import os
 import socket
 from collections.abc import Iterable
+from functools import cache
 from typing import Final
 
-from corosyncd.confinement.seccomp import Condition, Rule
+from corosyncd.confinement.seccomp import Condition, Rule, assemble, install
 
 
 def _any(names: str) -> list[Rule]:
@@ -67,7 +68,13 @@ GROUPS: Final[dict[str, list[Rule]]] = {
 }
 
 
-def permitted(groups: Iterable[str]) -> list[Rule]:
-    """Return the rules for this process. They also allow it to signal itself, as abort(3) does."""
+@cache
+def assembled_base() -> bytes:
+    """Return the code for the calls that every process may make. Children inherit the cached result. Raises OSError."""
+    return assemble(_BASE)
+
+
+def restrict(groups: Iterable[str]) -> None:
+    """Allow only the base and these groups, and signals to the process itself, as abort(3) sends. Raises OSError."""
     own = [_only(name, Condition(0, (os.getpid(),))) for name in ("kill", "tkill", "tgkill")]
-    return [*_BASE, *own, *(rule for group in groups for rule in GROUPS[group])]
+    install([*own, *(rule for group in groups for rule in GROUPS[group])], assembled_base())

@@ -32,6 +32,8 @@ def main(arguments: list[str] | None = None) -> int:
     gc.disable()
     with needs("daemon"):
         preload_structlog()
+        import setproctitle  # noqa: F401 - imported before the first fork, since every process needs it
+
         from corosyncd.daemon.startup import command
 
     return command.run(words)

@@ -24,6 +24,7 @@ from msgpack import packb, unpackb
 
 from coroipc.liveness import is_dead
 from coroipc.server import files
+from coroipc.server.local_group import MONITOR_GROUP, LocalGroup
 from coroipc.syscalls import memfd_create, pidfd_open
 from corosyncd.confinement.policy import Policy, Result
 from corosyncd.daemon.children.socket_copies import SocketCopies
@@ -257,6 +258,7 @@ class _Server:
         ignore_stop_signals()
         die_with_parent(self._parent)
         self._set_up("fork server", ["fork server"], policy)
+        LocalGroup(MONITOR_GROUP)  # Puts its pattern in re's cache, so that each engine need not compile it.
         _keep_pages_shared()
         self._poll.register(self._control, select.POLLIN)
         self._poll.register(self._clients, select.POLLIN)

@@ -11,6 +11,7 @@ from coroipc.server.local_group import GROUP_FILE
 from corosyncd.config.problems import Outcome
 from corosyncd.confinement.capabilities import Capability, is_held
 from corosyncd.confinement.policy import Policy, fatal_mechanisms
+from corosyncd.confinement.syscalls import assembled_base
 from corosyncd.daemon.children.engine_specs import EngineSpec
 from corosyncd.daemon.system.watchdog_marker import WatchdogMarker
 from corosyncd.icmap.values import text_of
@@ -36,8 +37,10 @@ class Policies:
         self._specs = specs
         self._secrets = (outcome.settings["file"], KEY_FILE, text_of(keys.get("totem.keyfile")) or KEY_FILE)
         self._watchdog = text_of(keys.get("resources.watchdog_device")) or "off"
-        if self._enabled:
-            fatal_mechanisms()  # Children inherit the cached result.
+        if self._enabled:  # Children inherit the cached results.
+            fatal_mechanisms()
+            with suppress(OSError):  # Each process reports this when it is confined.
+                assembled_base()
 
     def executive(self) -> Policy | None:
         """Return the executive's policy. The executive and the programs that it runs need the network and the configuration."""
