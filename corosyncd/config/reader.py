@@ -6,7 +6,6 @@ suggests the closest known key.
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Iterable
 from dataclasses import field
 
@@ -224,6 +223,8 @@ class Reader:
         if self.problems.overflowing:
             # There are already too many problems and fuzzy matching is slow, so look only for misspellings that would be errors.
             known = known if path.startswith("quorum") else [name for name in known if name in _QUORUM_SECTIONS]
+        import difflib  # Imported late, because a correct file never gets here.
+
         near = difflib.get_close_matches(key.text[:MAXIMUM_NAME_LENGTH], list(known), n=1)
         return f"{path}.{key.text}" if path else key.text, near[0] if near else ""
 
