@@ -8,6 +8,9 @@ import signal
 import sys
 from collections.abc import Sequence
 
+_COLLECTION_THRESHOLD = 100_000
+"""Allocations between collections. Most commands finish with fewer, and their imports create little garbage."""
+
 
 def command_line(arguments: Sequence[str] | None) -> Sequence[str]:
     """Return the arguments passed to a command's ``main``, or else those of the process.
@@ -18,6 +21,7 @@ def command_line(arguments: Sequence[str] | None) -> Sequence[str]:
     if arguments is not None:
         return arguments
     gc.freeze()  # Avoids a full collection at exit, which takes a tenth of the command's run time.
+    gc.set_threshold(_COLLECTION_THRESHOLD)
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     for name in ("stdout", "stderr"):

@@ -58,7 +58,9 @@ def parser(chosen: str | None) -> argparse.ArgumentParser:
         prog="corosyncctl", description="Inspect and operate a Corosync cluster.", parents=[common_options()]
     )
     commands = top.add_subparsers(metavar="COMMAND", required=True)
-    for name, (module, text) in COMMANDS.items():
+    # The other commands appear only in the help and in the error for an unknown one, and their parsers are slow to create.
+    for name in [chosen] if chosen in COMMANDS else COMMANDS:
+        module, text = COMMANDS[name]
         command = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
         if chosen in (name, None):
             getattr(import_module(f"corosyncctl.{module}"), f"add_{name.replace('-', '_')}")(command)

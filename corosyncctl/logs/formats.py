@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from corosyncctl.cluster.flight_record import Entry, read_entry
+from corosyncctl.logs.lazy_pattern import LazyPattern
 from corosyncctl.logs.skipped import Reason
 from corosyncctl.logs.times import split_time
 from corosyncd.log.levels import BY_WORD, FACILITIES, WORDS
@@ -21,23 +22,23 @@ _LEVELS: Final = {word: WORDS[number] for word, number in BY_WORD.items()} | {"w
 _LEVEL: Final = "|".join(_LEVELS)
 _PROGRAM: Final = r"corosyncd?"
 _HOST: Final = r"(?P<host>\w[\w.:%-]{0,254})"
-_PRIORITY: Final = re.compile(r"<(\d{1,3})>(1 )?")
-_RFC_5424: Final = re.compile(
+_PRIORITY: Final = LazyPattern(r"<(\d{1,3})>(1 )?")
+_RFC_5424: Final = LazyPattern(
     rf'(?:-|{_HOST}) {_PROGRAM} (?:(?P<pid>\d{{1,10}})|\S++) \S++ (?:-|(?:\[(?:[^]"]|"(?:[^"\\]|\\.)*+")*+\])++) \ufeff?'
 )
-_SYSLOG: Final = re.compile(
+_SYSLOG: Final = LazyPattern(
     rf"(?:{_HOST} +)??(?:(?:{'|'.join(FACILITIES)})\.(?P<level>{_LEVEL}) +)?"  # BusyBox adds the priority.
     rf"(?:\S{{1,255}}/)?{_PROGRAM}(?:\.service)?(?:\[(?P<pid>\d{{1,10}})\])?:"
 )
-_LOG_FILE: Final = re.compile(rf"\[(?P<pid>\d{{1,10}})\] {_HOST} corosync(?= |{_LEVEL})")
-_MESSAGE: Final = re.compile(
+_LOG_FILE: Final = LazyPattern(rf"\[(?P<pid>\d{{1,10}})\] {_HOST} corosync(?= |{_LEVEL})")
+_MESSAGE: Final = LazyPattern(
     rf"\s*+(?P<level>{_LEVEL})?\s*+\[(?P<subsystem>\w{{1,32}}) *+\] "
     r"(?P<origin>[\w./-]{1,255}\.(?:c|py):(?:[\w<>]{1,64}:)?\d+ )?"
 )
-_REPEATED: Final = re.compile(r" *message repeated \d+ times: \[(.*)\]")
-_BOOT: Final = re.compile(r"-- Boot ([0-9a-f]{32}) --")
-_COLOUR: Final = re.compile(r"\x1b\[[\d;:]{0,32}m")
-_OURS: Final = re.compile(rf"\b{_PROGRAM}(?:\[\d+\]| +(?:{_LEVEL}) )|\[(?:TOTEM|QUORUM|KNET|MAIN|SERV|VOTEQ|CPG|CFG) *\]")
+_REPEATED: Final = LazyPattern(r" *message repeated \d+ times: \[(.*)\]")
+_BOOT: Final = LazyPattern(r"-- Boot ([0-9a-f]{32}) --")
+_COLOUR: Final = LazyPattern(r"\x1b\[[\d;:]{0,32}m")
+_OURS: Final = LazyPattern(rf"\b{_PROGRAM}(?:\[\d+\]| +(?:{_LEVEL}) )|\[(?:TOTEM|QUORUM|KNET|MAIN|SERV|VOTEQ|CPG|CFG) *\]")
 _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 
 

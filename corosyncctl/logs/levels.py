@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
+
+from corosyncctl.logs.lazy_pattern import LazyPattern
 
 UNKNOWN: Final = "unknown"
 ROUTINE: Final = ("notice", "info", "debug", "trace")
@@ -40,7 +41,7 @@ _OPENINGS: Final = {
     "debug": (r"got proc(?:join|leave) message|joinlist_messages\[|left_list\[",),
     "trace": (r"got (?:fragmented |ZC )?mcast request",),
 }
-_LEVEL: Final = re.compile("|".join(f"(?P<{level}>{'|'.join(openings)})" for level, openings in _OPENINGS.items()))
+_LEVEL: Final = LazyPattern("|".join(f"(?P<{level}>{'|'.join(openings)})" for level, openings in _OPENINGS.items()))
 
 
 def level_of(text: str) -> str:

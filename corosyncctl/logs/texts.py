@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
+from corosyncctl.logs.lazy_pattern import LazyPattern
 from corosyncd.log.event import Fields
 
 _MS: Final = r"\d+(?:\.\d+)?"
@@ -53,11 +54,12 @@ _PATTERNS: Final = (
     ("resource_failed", r"resource (?P<resource>\S+) has failed; recovery: (?P<recovery>\w*)"),
     ("watchdog_keepalive_skipped", r"The executive took .*(?:skipping the watchdog keepalive|no sign of life for the watchdog)"),
 )
-PATTERNS: Final = tuple((name, re.compile(pattern)) for name, pattern in _PATTERNS)
+PATTERNS: Final = tuple((name, LazyPattern(pattern)) for name, pattern in _PATTERNS)
 """The patterns, matched against the start of a text. The first match wins, and its groups become the event's fields."""
 _VERSION_MISMATCH: Final = "Received config version ("
-_ANY: Final = re.compile("|".join(re.sub(r"\(\?P<\w+>", "(?:", pattern) for _, pattern in _PATTERNS))
-_REQUIRED: Final = {name: tuple(pattern.groupindex) for name, pattern in PATTERNS}
+_GROUP: Final = re.compile(r"\(\?P<(\w+)>")
+_ANY: Final = LazyPattern("|".join(_GROUP.sub("(?:", pattern) for _, pattern in _PATTERNS))
+_REQUIRED: Final = {name: tuple(_GROUP.findall(pattern)) for name, pattern in _PATTERNS}
 
 
 def _convert(field: str, value: Any) -> object:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import re
 import time
 from calendar import isleap
 from datetime import UTC, datetime, timedelta, timezone
 from typing import Final, NamedTuple
 
+from corosyncctl.logs.lazy_pattern import LazyPattern
 from corosyncctl.logs.skipped import Reason
 
 NO_YEAR: Final = 4
@@ -17,7 +17,7 @@ DISORDER_DAYS: Final = 62
 
 _CLOCK: Final = r"(?P<clock>\d\d:\d\d:\d\d(?:[.,]\d{1,9})?)"
 _STAMPS: Final = tuple(
-    re.compile(rf"{pattern}[ \t]+")
+    LazyPattern(rf"{pattern}[ \t]+")
     for pattern in (
         rf"(?:\w{{3}} )?(?P<month>[^\W\d]{{3,5}}|\d\d?月)\.? +(?P<day>\d\d?) {_CLOCK}(?: (?P<year>20\d\d)(?= ))?",
         rf"(?:[^\W\d]{{2,4}}\.? )?(?P<date>\d{{4}}-\d\d-\d\d)[T ]{_CLOCK}"

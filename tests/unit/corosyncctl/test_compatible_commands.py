@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from coroipc.errors import Status, TryAgain
+from corosyncctl.commands.arguments import parser
 from corosyncctl.compat import cfgtool, cmapctl, cpgtool, quorumtool
 from corosyncctl.compat.cmapctl import parse_value
 from corosyncctl.compat.conventions import LARGEST_U32, error_name, whole_number
@@ -141,3 +142,20 @@ except AttributeError as error:
 """
     said = subprocess.run([sys.executable, "-c", program], text=True, stdout=subprocess.PIPE, check=True, timeout=60).stdout
     assert said == "module 'libcfg' has no attribute 'Another'\n"
+
+
+@pytest.mark.extensive
+def test_status_compiles_no_pattern_for_text_logs() -> None:
+    program = """
+import re
+compiled, compile_pattern = [], re.compile
+re.compile = lambda pattern, *flags: compiled.append(str(pattern)) or compile_pattern(pattern, *flags)
+import corosyncctl.commands.status
+print([pattern for pattern in compiled if re.search("starting up|FAILED TO RECEIVE|message repeated|<clock>", pattern)])
+"""
+    assert subprocess.run([sys.executable, "-c", program], text=True, capture_output=True, timeout=60).stdout == "[]\n"
+
+
+def test_parser_for_one_command_omits_the_others() -> None:
+    assert "quarantine" not in parser("status").format_help()
+    assert "quarantine" in parser("--help").format_help()

@@ -17,7 +17,7 @@ from corosyncd.log.levels import WORDS
 from corosyncd.log.template import fill
 
 SOURCE = Path(__file__).parents[3] / "corosyncd"
-DIAGNOSED = {name: set(pattern.groupindex) for name, pattern in PATTERNS if name != "node_killed"}
+DIAGNOSED = {name: set(re.compile(pattern.source).groupindex) for name, pattern in PATTERNS if name != "node_killed"}
 
 
 @cache
