@@ -1,0 +1,108 @@
+"""A start and the frequent commands import only what they need, and a running daemon imports nothing."""
+
+import re
+import sys
+from collections import Counter
+
+import pytest
+
+from corosynclab import Lab
+from corosynclab.lab import ENCRYPTED_KNET
+from tests.support.replaced_files import use_everything
+
+pytestmark = pytest.mark.extensive
+
+TRACE = """
+import os, sys
+
+class Trace:
+    def find_spec(self, name, path=None, target=None):
+        if sys._getframe(2).f_code.co_name == "_find_and_load_unlocked":  # Not a mere search for a package.
+            os.write(2, f"import {os.getpid()} {name}\\n".encode())
+
+if "corosyncd.config.helper" not in sys.orig_argv:  # The helper of a reload is a new interpreter.
+    sys.meta_path.insert(0, Trace())
+"""
+UNUSED = {"argparse", "difflib", "pickle", "rich", "shutil", "structlog.dev", "structlog.stdlib", "uuid"}
+ENGINE = """
+from corosyncd.engines.api import Description, Engine
+
+class Toy(Engine):
+    description = Description(name="toy", service_id=8, load_name="toy", title="toy")
+"""
+
+
+def imports(text):
+    """Return the pid and the module of each import in a traced program's output."""
+    return [(int(pid), name) for pid, name in re.findall(r"^import (\d+) (\S+)$", text, re.MULTILINE)]
+
+
+def modules(text):
+    return {name for _, name in imports(text)}
+
+
+def test_daemon_imports_only_at_the_start_and_without_duplicating_work(customize):
+    customize(TRACE)
+    with Lab(2, totem=ENCRYPTED_KNET) as lab:
+        lab.start()
+        node = lab[1]
+        at_start = imports(node.written())
+        names = modules(node.written())
+        assert {"bz2", "cryptography", "lzma", "structlog.processors", "yaml"} <= names
+        assert names & UNUSED == set()
+        importers = Counter(name for _, name in set(at_start) if name.partition(".")[0] not in sys.stdlib_module_names)
+        # Only the helper's result tells the executive that it needs this small module.
+        assert [name for name, count in importers.items() if count > 1] == ["corosyncd.config.knet_settings"]
+        roles = node.processes()
+        assert {roles.get(pid, "helper") for pid, _ in at_start} == {"executive", "fork server", "helper"}
+        use_everything(lab)
+        assert imports(node.written()) == at_start
+
+
+@pytest.mark.parametrize(
+    ("totem", "unused"),
+    [({"transport": "udpu"}, "corosyncd.knet.knet"), ({"transport": "knet", "crypto_cipher": "none"}, "zstandard")],
+)
+def test_unencrypted_node_does_not_import_cryptography(customize, totem, unused):
+    customize(TRACE)
+    with Lab(1, totem=totem) as lab:
+        lab.start()
+        assert modules(lab[1].written()) & {"yaml", "cryptography", unused} == {"yaml"}
+
+
+def test_all_of_structlog_is_imported_before_a_loadable_engine_is_confined(customize, tmp_path):
+    customize(TRACE)
+    (tmp_path / "toy.py").write_text(ENGINE)
+    with Lab(1, engines=[{"name": "toy", "import": "toy:Toy", "id": 8, "confinement": "yes"}]) as lab:
+        lab.start()
+        assert (lab[1].pid_of("executive"), "structlog.stdlib") in imports(lab[1].written())
+
+
+@pytest.mark.parametrize(
+    ("module", "settings", "message"),
+    [
+        ("cryptography.hazmat.primitives.hmac", {}, "totem.crypto_hash: sha256 does not work on this host"),
+        ("bz2", {"knet_compression_model": "bzip2"}, "totem.knet_compression_model: bzip2 does not work on this host"),
+    ],
+)
+def test_start_with_a_broken_library_names_the_setting(customize, module, settings, message):
+    customize(f"import sys; sys.modules[{module!r}] = None")
+    with Lab(1, totem=ENCRYPTED_KNET | settings) as lab:
+        lab[1].start()
+        assert lab[1].wait_end() == 8
+        assert re.search(rf"corosync\.yaml:\d+:\d+: {message}", lab[1].written())
+
+
+@pytest.mark.parametrize(
+    ("words", "unused"),
+    [
+        (["corosyncctl.compat.cmapctl", "-g", "totem.cluster_name"], {"argparse", "dataclasses", "libquorum", "pathlib"}),
+        (["corosyncctl.compat.quorumtool", "-s"], {"argparse", "dataclasses", "libcfg", "pathlib"}),
+        (["corosyncctl", "status"], {"corosyncd.config.load", "subprocess"}),
+    ],
+    ids=["cmapctl", "quorumtool", "status"],
+)
+def test_command_imports_only_what_it_uses(cluster, customize, words, unused):
+    customize(TRACE)
+    done = cluster[1].run(sys.executable, "-m", *words)
+    assert modules(done.stderr) & {"libcmap", "asyncio", "msgpack", "rich", "structlog", "yaml", *unused} == {"libcmap"}
