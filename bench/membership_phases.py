@@ -43,7 +43,11 @@ def phases(lab: Lab, members: Collection[int], action: Callable[[], object], fir
     time.sleep(SETTLE)
     nodes = [lab[number] for number in members]
     committed = min(path.stat().st_mtime for node in nodes for path in node.folder.rglob(f"ringid_{node.number}"))
-    ends = min(logged_at(nodes, first_line, began)), committed, *(max(logged_at(nodes, text, began)) for text in (FORMED, SYNCHRONISED))
+    ends = (
+        min(logged_at(nodes, first_line, began)),
+        committed,
+        *(max(logged_at(nodes, text, began)) for text in (FORMED, SYNCHRONISED)),
+    )
     return [later - earlier for earlier, later in pairwise((began, *ends))]
 
 
@@ -62,7 +66,9 @@ def main() -> None:
     """Print the table of medians, in milliseconds."""
     parser = argparse.ArgumentParser(prog="bench.membership_phases", description=(__doc__ or "").splitlines()[0])
     command_line.add_comparison_options(parser)
-    parser.add_argument("--sizes", type=int, nargs="+", choices=range(3, 129), default=[8, 16, 32], metavar="NODES", help="(8 16 32)")
+    parser.add_argument(
+        "--sizes", type=int, nargs="+", choices=range(3, 129), default=[8, 16, 32], metavar="NODES", help="(8 16 32)"
+    )
     command_line.add_scheduling_option(parser)
     options = parser.parse_args()
     command_line.require_lab()

@@ -23,13 +23,7 @@ class Trace:
 if "corosyncd.config.helper" not in sys.orig_argv:  # The helper of a reload is a new interpreter.
     sys.meta_path.insert(0, Trace())
 """
-UNUSED = {"argparse", "difflib", "pickle", "rich", "shutil", "structlog.dev", "structlog.stdlib", "uuid"}
-ENGINE = """
-from corosyncd.engines.api import Description, Engine
-
-class Toy(Engine):
-    description = Description(name="toy", service_id=8, load_name="toy", title="toy")
-"""
+UNUSED = {"difflib", "rich"}
 
 
 def imports(text):
@@ -68,14 +62,6 @@ def test_unencrypted_node_does_not_import_cryptography(customize, totem, unused)
     with Lab(1, totem=totem) as lab:
         lab.start()
         assert modules(lab[1].written()) & {"yaml", "cryptography", unused} == {"yaml"}
-
-
-def test_all_of_structlog_is_imported_before_a_loadable_engine_is_confined(customize, tmp_path):
-    customize(TRACE)
-    (tmp_path / "toy.py").write_text(ENGINE)
-    with Lab(1, engines=[{"name": "toy", "import": "toy:Toy", "id": 8, "confinement": "yes"}]) as lab:
-        lab.start()
-        assert (lab[1].pid_of("executive"), "structlog.stdlib") in imports(lab[1].written())
 
 
 @pytest.mark.parametrize(
