@@ -18,8 +18,6 @@ from coroipc.errors import BadHandle, CorosyncError, Exist, InheritedConnection,
 from coroipc.forking import detach_in_child, detach_socket, no_fork
 from coroipc.handshake import Daemon, locate
 from libcpg.async_api import AsyncCpg
-from libcpg.fast_codec import encode_mcast
-from libcpg.messages import Guarantee
 from libcpg.replication.core import FAILURE_TIMEOUT, Core
 from libcpg.replication.disk_thread import DiskThread
 from libcpg.replication.log import StateMachine, logger
@@ -46,8 +44,8 @@ class _CallbackCpg(AsyncCpg):
     def pending_events(self) -> list[Event]:
         return [event for event in map(self._event, self._caller.pending_events()) if event is not None]
 
-    def send(self, data: bytes) -> None:
-        self._caller.send(encode_mcast(data, Guarantee.AGREED), MCAST_FLOW_LIMIT)
+    def send(self, messages: Collection[bytes]) -> int:
+        return self._caller.send_many(self._session.mcast_many(messages), MCAST_FLOW_LIMIT)
 
 
 class AsyncReplica(Generic[M]):
@@ -274,13 +272,14 @@ class AsyncReplica(Generic[M]):
             self._lose_connection(core, error)
         for event in events:
             core.handle(event, now)
-        core.advance(now, self._send, linger=True)
+        core.advance_in_bulk(now, self._send, linger=True)
 
-    def _send(self, data: bytes) -> None:
+    def _send(self, messages: Collection[bytes]) -> int:
         assert self._connection is not None  # The core sends only while it is in the group.
         # Ignore a lost connection here: its descriptor becomes readable, so the loss is handled when events are next read.
         with suppress(LibraryError):
-            self._connection.send(data)
+            return self._connection.send(messages)
+        return len(messages)
 
     def _lose_connection(self, core: Core, error: CorosyncError) -> None:
         logger.warning("reconnecting: %s", error)

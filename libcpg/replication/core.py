@@ -23,7 +23,7 @@ from libcpg.replication.election import Ballot, Quorums, Reports, covers
 from libcpg.replication.errors import StateLost
 from libcpg.replication.journal import DiskJournal, Journal, Vote, Writer, write_now
 from libcpg.replication.log import Log, StateMachine, logger
-from libcpg.replication.peers import Peers, check_settings
+from libcpg.replication.peers import Peers, SendMany, check_settings, one_at_a_time
 from libcpg.replication.read_index import ReadIndex
 from libcpg.replication.status import State, Status
 from libcpg.replication.storage import StateDirectory
@@ -215,6 +215,10 @@ class Core:
         With ``linger``, a call that reports results leaves the next batch to the next call, which is due immediately. Clients
         that wake in between then share that batch.
         """
+        self.advance_in_bulk(now, one_at_a_time(send), linger=linger)
+
+    def advance_in_bulk(self, now: float, send: SendMany, *, linger: bool = False) -> None:
+        """Like ``advance``, for a ``send`` that takes several messages, as ``Cpg.mcast_many`` does."""
         if self.status.state is State.CLOSED:
             return
         self._now, self._journal.progressed = now, False
@@ -269,7 +273,7 @@ class Core:
         self._announced = self._report()
         self._peers.post(kind, self._announced, *body)
 
-    def _flush(self, send: Callable[[bytes], object]) -> None:
+    def _flush(self, send: SendMany) -> None:
         """Send the queued messages, and a report if anything changed besides the commit index, which peers can derive."""
         if self._journal.failed:
             self._peers.clear_outbox()  # Stay silent, or the other replicas would wait for this one to stand for election.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import struct
 from collections import deque
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from typing import Final
 from zlib import crc32
 
@@ -17,6 +17,19 @@ from libcpg.replication.wire import HEADER, MAGIC, Report
 REPLICA_LIMIT: Final = 32
 OUTBOX_LIMIT: Final = 16 << 20
 """The size limit of the outbox in bytes. Further messages are dropped, and the protocol retransmits them."""
+
+SendMany = Callable[[Sequence[bytes]], int]
+"""Multicasts one or more of the first messages and returns their number, or raises TryAgain."""
+
+
+def one_at_a_time(send: Callable[[bytes], object]) -> SendMany:
+    """Adapt a function that multicasts a single message."""
+
+    def send_first(messages: Sequence[bytes]) -> int:
+        send(messages[0])
+        return 1
+
+    return send_first
 
 
 def check_settings(replicas: Collection[int], failure_timeout: float) -> None:
@@ -144,14 +157,15 @@ class Peers:
             self.outbox.append(b"".join([HEADER.pack(MAGIC, self._checksum, kind, *report), *body]))
             self._outbox_bytes += len(self.outbox[-1])
 
-    def flush(self, send: Callable[[bytes], object]) -> None:
+    def flush(self, send: SendMany) -> None:
         """Send queued messages until ``send`` raises TryAgain."""
         while self.outbox:
             try:
-                send(self.outbox[0])
+                sent = send(self.outbox)
             except TryAgain:
                 return
-            self._outbox_bytes -= len(self.outbox.popleft())
+            for _ in range(sent):
+                self._outbox_bytes -= len(self.outbox.popleft())
 
     def clear_outbox(self) -> None:
         self.outbox.clear()

@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from libcpg import BadHandle, BadOperation, Deliver, InvalidParameter, TooBig
+from libcpg import BadHandle, BadOperation, Deliver, InvalidParameter, TooBig, TryAgain
 from libcpg.replication import CommandFailed, Core, NotApplied, OutcomeUnknown, State, StateLost, submissions
 from libcpg.replication.wire import HEADER, Kind
 from tests.replication.world import FAILURE_TIMEOUT, World
@@ -320,3 +320,21 @@ def test_limits_and_closing(monkeypatch):
 def test_invalid_replica_lists_are_rejected(replicas):
     with pytest.raises(InvalidParameter, match="replicas"):
         Core(Journal(), (1, 7), replicas)
+
+
+def test_bulk_send_keeps_the_messages_that_were_not_accepted():
+    sent, answers = [], [2, 1, TryAgain, 2]
+
+    def send(messages):
+        if (count := answers.pop(0)) is TryAgain:
+            raise TryAgain
+        sent.extend(message[-1:] for message in list(messages)[:count])
+        return count
+
+    core = formed().processes[1].core
+    for body in b"abcde":
+        core._post(Kind.REPORT, bytes([body]))
+    core._peers.flush(send)
+    assert (b"".join(sent), core.congested) == (b"abc", True)
+    core._peers.flush(send)
+    assert (b"".join(sent), core.congested, core._peers._outbox_bytes) == (b"abcde", False, 0)
