@@ -203,7 +203,6 @@ class Ring:
         state.traffic.pacing.count(len(messages))
         if state.ordering.held and not self._silent:
             operational.cancel_hold(state)
-            state.token.release_idle()  # The representative need not wait for its own hold cancel to loop back.
 
     def deliver_runs(self) -> None:
         """From now on, deliver consecutive small messages together, as ``Group.RUN``."""

@@ -160,12 +160,6 @@ class TokenSlot:
             self.forward_at = STOPPED
             self._retransmit(now)
 
-    def release_idle(self) -> None:
-        """Forward a token that is held here now, exactly as the end of the hold would."""
-        if self._idle and self.forward_at != STOPPED:
-            self.forward_at = STOPPED
-            self.transmit()
-
     def is_away(self) -> bool:
         """Return whether the token is with other nodes."""
         return self.forward_at == STOPPED and self.deferred is None

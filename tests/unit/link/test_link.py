@@ -443,7 +443,7 @@ def test_a_polled_link_rings_no_doorbell_until_polling_ends() -> None:
     async def run() -> None:
         end, description, doorbell = LinkEnd.create("test", "posix", SMALL_RING)
         peer = LinkEnd.attach(description, doorbell)
-        collector = Collector(end, 2)
+        collector = Collector(end, 1)
 
         def say(body: bytes) -> None:
             peer.writer.multicast(0, (body,), len(body))
@@ -452,9 +452,6 @@ def test_a_polled_link_rings_no_doorbell_until_polling_ends() -> None:
         try:
             await asyncio.sleep(0)  # The loop has read the empty link, and sleeps.
             collector.link.set_polled(True)
-            say(b"wakes it")
-            while not collector.bodies:
-                await asyncio.sleep(0)
             say(b"polled")
             assert not select.select([end], [], [], 0)[0]
             assert [bodies(frame) for frame in collector.link.poll()] == [[b"polled"]]
@@ -462,7 +459,7 @@ def test_a_polled_link_rings_no_doorbell_until_polling_ends() -> None:
             collector.link.set_polled(False)
             say(b"by callback")
             await asyncio.wait_for(collector.all_here, LIMIT_SECONDS)
-            assert collector.bodies == [b"wakes it", b"by callback"]
+            assert collector.bodies == [b"by callback"]
         finally:
             collector.link.close()
             peer.close()

@@ -448,7 +448,8 @@ def test_statistics_follow_the_traffic() -> None:
 # The barrier
 
 
-def test_delivery_stops_behind_a_barrier_until_the_outputs_are_handled() -> None:
+@pytest.mark.parametrize("together", [True, False])
+def test_delivery_stops_behind_a_barrier_until_the_outputs_are_handled(together) -> None:
     """Else the frame behind the last barrier would be assembled as if the round still ran."""
     cluster = formed(2)
     cluster[1].ring.force_gather(cluster.now)
@@ -464,15 +465,19 @@ def test_delivery_stops_behind_a_barrier_until_the_outputs_are_handled() -> None
     last = queue.aru
     engines, sync = b"\x01\x00\x01\x00a", b"\x01\x00\x04\x00sync"
     train = [frame(last + 1, sync + b"last barrier"), frame(last + 2, engines + b"one"), frame(last + 3, engines + b"two")]
-    for item in train:
+    for item in train if together else train[:1]:
         ring.receive(item, 0, cluster.now)
     (delivery,) = [output for output in ring.outputs() if isinstance(output, Deliver)]
     assert delivery.messages == [(2, Group.SYNC, b"last barrier")]
     ring.synchronization_complete()
     deadline = ring.next_timer()
     assert deadline is not None
-    assert deadline <= cluster.now
-    ring.handle_timer(cluster.now)
+    assert (deadline <= cluster.now) is together  # With nothing to deliver, the barrier costs no wake-up.
+    if together:
+        ring.handle_timer(cluster.now)
+    else:
+        for item in train[1:]:
+            ring.receive(item, 0, cluster.now)
     (delivery,) = [output for output in ring.outputs() if isinstance(output, Deliver)]
     assert delivery.messages == [(2, Group.ENGINES, b"one"), (2, Group.ENGINES, b"two")]
 
