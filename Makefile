@@ -163,14 +163,16 @@ fuzz: $(STAMP)
 mutate: $(STAMP)
 	$(BIN)/python -m tests.mutation --module '$(MODULE)' --seconds $(SECONDS) --seed $(or $(SEED),1)
 
-bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root, gcc)
+bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root, gcc, perf)
 	$(BIN)/python -m bench --compiled $(COMPILED) --rings udpu knet encrypted wide --sched-rr no
 	$(BIN)/python -m bench --compiled $(COMPILED) --rings encrypted --sched-rr auto
 	$(BIN)/python -m bench --compiled $(COMPILED) --rings encrypted --sched-rr yes
 	$(BIN)/python -m bench.startup --compiled $(COMPILED)
+	$(BIN)/python -m bench.message_stages --compiled $(COMPILED) --sched-rr no
 	$(BIN)/python -m bench.packet_loss --compiled $(COMPILED)
 	$(BIN)/python -m bench.cluster_size --compiled $(COMPILED) --sched-rr no
 	$(BIN)/python -m bench.cluster_size --compiled $(COMPILED) --sizes 32 --sched-rr auto
+	$(BIN)/python -m bench.membership_phases --compiled $(COMPILED) --sched-rr no
 	$(BIN)/python -m bench.pacemaker --compiled $(COMPILED)
 
 # Compare failover times with Corosync.

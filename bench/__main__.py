@@ -41,7 +41,9 @@ def main() -> None:
     table = list(rows(samples, plan.sides))
     report.show(table, facts)
     if options.json is not None:
-        chosen = {name: value for name, value in vars(options).items() if name not in ("json", "profile", "compiled")}
+        chosen = {
+            name: value for name, value in vars(options).items() if name not in ("json", "profile", "compiled", "libraries")
+        }
         options.json.write_text(json.dumps(report.as_json(table, facts, chosen), indent=2, ensure_ascii=False) + "\n")
 
 
@@ -57,6 +59,9 @@ def _options() -> argparse.Namespace:
         type=command_line.compiled_build,
         metavar="FOLDER",
         help="where the compiled build is (make bench: build/compiled); else it is left out",
+    )
+    parser.add_argument(
+        "--libraries", type=_checkout, metavar="FOLDER", help="also run the Python client with the libraries of this checkout"
     )
     parser.add_argument("--only", nargs="+", choices=SIDES, default=(), help="measure only these sides")
     parser.add_argument(
@@ -102,7 +107,15 @@ def _plan(options: argparse.Namespace) -> Plan:
         load_seconds=options.seconds,
         idle_seconds=IDLE_SECONDS[options.quick],
         round_trips=max(FEWEST_ROUND_TRIPS, round(options.seconds * ROUND_TRIPS_A_SECOND)),
+        libraries=options.libraries,
     )
+
+
+def _checkout(text: str) -> Path:
+    path = Path(text).absolute()
+    if not (path / "libcpg").is_dir():
+        raise argparse.ArgumentTypeError(f"{text} does not contain libcpg")
+    return path
 
 
 def _writable(text: str) -> Path:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from bench.figures import AT_REST, COMPILED, ENCRYPTED, PURE, UDPU, UPSTREAM, Window
-from bench.programs import BenchError, Client, Programs
+from bench.programs import SOURCES, BenchError, Client, Programs
 from bench.usage import processor_share, processor_time, proportional_set_size
 from corosynclab import DEADLINE, Lab, Node, wait_until
 from corosynclab.node import PACKAGES
@@ -44,6 +44,8 @@ class Plan:
     load_seconds: float
     idle_seconds: float
     round_trips: int
+    libraries: Path | None = None
+    """Another checkout, whose client libraries are measured too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,9 +132,10 @@ def measure(ring: Cluster, programs: Programs, plan: Plan) -> Measured:
         "round_trip_p99": round_trip["p99_us"],
     }
     if ring.window is ENCRYPTED:
-        output = programs.folder / f"{ring.lab.name}-python"
-        python = Client(ring.lab[SENDER], output, sys.executable, "-m", "bench.python_load", str(plan.load_seconds))
-        figures["python_rate"] = python.result(DEADLINE + plan.load_seconds)["per_second"]
+        figures["python_rate"] = run_python(ring, programs, plan.load_seconds, PACKAGES)
+        figures["python_bulk_rate"] = run_python(ring, programs, plan.load_seconds, PACKAGES, "bulk")
+        if plan.libraries is not None:
+            figures["other_python_rate"] = run_python(ring, programs, plan.load_seconds, plan.libraries)
         figures["all_rate"] = run_all_senders(ring, programs, SMALL, plan.load_seconds)
         figures["safe_p50"] = run_load(ring, programs, "safe-latency", SMALL, plan.round_trips)["p50_us"]
     return Measured(figures, realtime | ring.realtime())
@@ -165,6 +168,13 @@ def run_load(ring: Cluster, programs: Programs, mode: str, size: int, amount: fl
                 f"than the sender\nsender: {sent}\nnode {number}: {seen}"
             )
     return sent
+
+
+def run_python(ring: Cluster, programs: Programs, seconds: float, libraries: Path, *mode: str) -> float:
+    """Return the messages per second of the Python client, with the client libraries in the directory ``libraries``."""
+    command = ("env", f"PYTHONPATH={libraries}", sys.executable, "-P", str(SOURCES / "python_load.py"), str(seconds), *mode)
+    client = Client(ring.lab[SENDER], programs.folder / f"{ring.lab.name}-python", *command)
+    return float(client.result(DEADLINE + seconds)["per_second"])
 
 
 def run_all_senders(ring: Cluster, programs: Programs, size: int, seconds: float) -> float:
