@@ -84,7 +84,7 @@ class LibraryReplica(Replica):
         return self.expect(f"{key} is now") == "b'value'"
 
 
-BUILDS = {PREVIOUS: Replica, "c1725da": LibraryReplica}
+BUILDS = {PREVIOUS: Replica, "c1725da": LibraryReplica, "a56503e3": LibraryReplica}
 """The builds from which upgrades are tested, each with its example client."""
 
 
