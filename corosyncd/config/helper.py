@@ -103,22 +103,16 @@ async def _attempt(path: str, strict: bool, local_node: str, key_pipe: KeyPipe) 
 
 
 def run(
-    path: str,
-    strict: bool = False,
-    local_node: str = "",
-    *,
-    starting: bool = False,
-    key_pipe: KeyPipe | None = None,
-    trust_libraries: bool = False,
+    path: str, strict: bool = False, local_node: str = "", *, starting: bool = False, key_pipe: KeyPipe | None = None
 ) -> Outcome:
     """Load a configuration file in a forked child. Call this before starting an event loop or a thread.
 
-    Blocks for at most TIMEOUT_SECONDS. Failures are reported in the outcome rather than raised. See ``load`` for ``starting``
-    and ``trust_libraries``. With a ``key_pipe``, the encryption key goes to the pipe instead of the outcome.
+    Blocks for at most TIMEOUT_SECONDS. Failures are reported in the outcome rather than raised. See ``load`` for ``starting``.
+    With a ``key_pipe``, the encryption key goes to the pipe instead of the outcome.
     """
     try:
         with key_pipe.writer() if key_pipe else nullcontext(-1) as key_writer:
-            answer, status = in_child(partial(_answer, path, strict, local_node, starting, key_writer, trust_libraries))
+            answer, status = in_child(partial(_answer, path, strict, local_node, starting, key_writer))
     except OSError as error:
         return failed(path, NOT_STARTED.format(error.strerror))
     if status != -signal.SIGALRM:
@@ -166,15 +160,13 @@ def in_child(work: Callable[[], bytes]) -> tuple[bytes, int]:
     return answer, status
 
 
-def _answer(
-    path: str, strict: bool, local_node: str, starting: bool = False, key_writer: int = -1, trust_libraries: bool = False
-) -> bytes:
+def _answer(path: str, strict: bool, local_node: str, starting: bool = False, key_writer: int = -1) -> bytes:
     """Load the configuration in the helper, and return the encoded outcome or a traceback."""
     try:
         # Imported here to keep the parsers out of the daemon's process.
         from corosyncd.config.load import load
 
-        document = asdict(load(path, strict=strict, hint=local_node, starting=starting, trust_libraries=trust_libraries))
+        document = asdict(load(path, strict=strict, hint=local_node, starting=starting))
         if not starting:  # A running daemon of an earlier release rejects unknown fields.
             del document["awaited"], document["unresolved"]
         if key_writer >= 0:

@@ -12,6 +12,7 @@ from typing import Final
 
 from corosyncd.config.document import Document
 from corosyncd.extras import how_to_install
+from corosyncd.knet import compression, crypto
 from corosyncd.knet.key import KEY_FILE, LARGEST_KEY, SMALLEST_KEY
 
 NODE_ID_LIMIT: Final = 1 << 16
@@ -58,8 +59,6 @@ def check(document: Document) -> None:
 
 def check_libraries(document: Document) -> None:
     """Check that this Python can encrypt and compress as configured. Settings that ``check`` has rejected are skipped."""
-    from corosyncd.knet import compression  # Imported late, like crypto: a starting daemon imports them itself.
-
     cipher, digest = encryption(document)
     if digest != "none" and find_spec("cryptography") is None:
         message = f"cipher and hash need the Python package cryptography; {how_to_install('knet')}"
@@ -76,8 +75,6 @@ def check_libraries(document: Document) -> None:
 
 
 def _try_encryption(document: Document, cipher: str, digest: str) -> None:
-    from corosyncd.knet import crypto
-
     if reason := crypto.why_unusable("none", digest):
         message = f"{digest} does not work on this host ({reason}); choose a hash that its OpenSSL allows"
         document.error("totem.crypto_hash", message, "sha256, sha384, sha512", found=digest)

@@ -49,20 +49,11 @@ class HostFacts:
 THIS_HOST = HostFacts()
 
 
-def load(
-    path: str = "",
-    *,
-    strict: bool = False,
-    hint: str = "",
-    host: HostFacts = THIS_HOST,
-    starting: bool = False,
-    trust_libraries: bool = False,
-) -> Outcome:
+def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFacts = THIS_HOST, starting: bool = False) -> Outcome:
     """Read, validate and resolve a configuration file. Without a path, ``source.choose`` selects the file.
 
     ``hint`` selects the local node, overriding ``system.local_node``. With ``starting``, names and addresses that may still
-    become available are reported in ``Outcome.awaited`` rather than as errors. With ``trust_libraries``, the caller must try
-    the encryption and compression libraries itself if the outcome has no errors and awaits nothing.
+    become available are reported in ``Outcome.awaited`` rather than as errors.
     """
     problems = Problems(strict=strict, starting=starting)
     path, other = source.candidates(path)
@@ -83,6 +74,8 @@ def load(
     _read_users_directory(document, path)
     grant(document, {"uid": host.user_id, "gid": host.group_id})
     rules.check(document, nodes_on_link_0(document))
+    if knet.used(document):
+        host.check_libraries(document)
     state_directory = document.text("system.state_dir") or host.state_directory()
     rules.check_files(document, state_directory)
     resolver = host.resolver(ip_version(document))
@@ -97,8 +90,6 @@ def load(
     key = knet.read_key(document) if knet.used(document) else b""
     port = port_of_link(document, next(iter(local.links))) if local else 0
     multicast = udp.settings(document, local.address, port, groups.get(0, "")) if udp.used(document) and local else None
-    if knet.used(document) and (not trust_libraries or problems.errors or problems.awaited):
-        host.check_libraries(document)
     settings = _settings(document, state_directory, nodes, port, multicast)
     if not problems.errors:
         ineffective.check(document, settings)

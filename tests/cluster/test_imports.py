@@ -44,10 +44,12 @@ def test_daemon_imports_only_at_the_start_and_without_duplicating_work(customize
         names = modules(node.written())
         assert {"bz2", "cryptography", "lzma", "structlog.processors", "yaml"} <= names
         assert names & UNUSED == set()
-        importers = Counter(name for _, name in set(at_start) if name.partition(".")[0] not in sys.stdlib_module_names)
-        # Only the helper's result tells the executive that it needs this small module.
-        assert [name for name, count in importers.items() if count > 1] == ["corosyncd.config.knet_settings"]
         roles = node.processes()
+        # The configuration helper also tries the encryption library, so that one that crashes cannot take the daemon with it.
+        lasting = Counter(name for pid, name in set(at_start) if pid in roles)
+        assert [
+            name for name, count in lasting.items() if count > 1 and name.partition(".")[0] not in sys.stdlib_module_names
+        ] == []
         assert {roles.get(pid, "helper") for pid, _ in at_start} == {"executive", "fork server", "helper"}
         use_everything(lab)
         assert imports(node.written()) == at_start
@@ -77,6 +79,15 @@ def test_start_with_a_broken_library_names_the_setting(customize, module, settin
         lab[1].start()
         assert lab[1].wait_end() == 8
         assert re.search(rf"corosync\.yaml:\d+:\d+: {message}", lab[1].written())
+
+
+def test_start_with_a_crashing_library_is_a_configuration_error(customize, tmp_path):
+    (tmp_path / "cryptography.py").write_text("import os; os.abort()")
+    customize(f"import resource, sys; resource.setrlimit(resource.RLIMIT_CORE, (0, 0)); sys.path.insert(0, {str(tmp_path)!r})")
+    with Lab(1, totem=ENCRYPTED_KNET) as lab:
+        lab[1].start()
+        assert lab[1].wait_end() == 8
+        assert "killed by SIGABRT" in lab[1].written()
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ from typing import Final
 
 from coroipc.server.listener import close_listener
 from corosyncd import UPSTREAM_RELEASE, VERSION
-from corosyncd.config.helper import run, run_beside
+from corosyncd.config.helper import run_beside
 from corosyncd.config.key_pipe import KeyPipe
 from corosyncd.config.problems import Outcome
 from corosyncd.config.source import specified
@@ -86,7 +86,6 @@ class Boot:
         named = specified(config_file)
         self._named_file = named and os.path.abspath(named)
         self._read_configuration = partial(run_beside, config_file, strict, str(self._node_id))
-        self._validate = partial(run, self._named_file, strict, str(self._node_id))
         self._pid_file = start_steps.pid_file(outcome.settings, lock_file)
         self._stack = ExitStack()
         self._log: LogProcess | None = None
@@ -169,8 +168,6 @@ class Boot:
         # Preload before the first fork, so that children share the modules. Loadable engines are imported later, once their
         # errors can be logged.
         fork_server.load(["corosyncd.log.sink", *[spec.module for spec in UPSTREAM_ENGINES]])
-        # Only after the fork: with these libraries mapped, every later fork would take longer.
-        start_steps.check_libraries(settings, self._validate)
         log = self._log = self._open_log(fork_server, policies)
         logger = log.logger
         if not self._waited:

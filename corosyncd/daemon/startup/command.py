@@ -50,7 +50,7 @@ def _test(outcome: Outcome, lock_file: Path | None) -> int:
 def _start(options: command_line.Options) -> int:
     key_pipe = KeyPipe()
     read = partial(helper.run, options.file, options.strict, starting=True, key_pipe=key_pipe)
-    outcome = read(trust_libraries=True)  # ``Boot`` tries them, so that only one process imports them.
+    outcome = read()
     _print_problems(outcome)
     log = EarlyLog(outcome, options.file, options.lock_file)
     caller = None if options.foreground or outcome.errors else background.become_daemon()

@@ -17,7 +17,7 @@ from coroipc.liveness import is_dead
 from coroipc.mapping import shortage
 from coroipc.server import files, listener, shared_file
 from coroipc.syscalls import memfd_create, pidfd_open
-from corosyncd.config.problems import STATUS_CONFIGURATION, Outcome
+from corosyncd.config.problems import Outcome
 from corosyncd.config.settings import DaemonSettings
 from corosyncd.daemon.children.engine_specs import EngineSpec, uses_votequorum
 from corosyncd.daemon.system.pid_lock import EXIT_RUNNING
@@ -83,22 +83,6 @@ def sweep_leftovers() -> None:
     segments.sweep(seconds=SWEEP_SECONDS)
     files.sweep(is_dead, seconds=SWEEP_SECONDS)
     shared_file.sweep()
-
-
-def check_libraries(settings: DaemonSettings, validate: Callable[[], Outcome]) -> None:
-    """Check that this process can encrypt and compress as configured. Raises StartError.
-
-    After a failure, ``validate`` loads the file again, to report the setting's position and the remedy.
-    """
-    knet = settings["knet"]
-    if knet is None:
-        return
-    from corosyncd.knet import compression, crypto  # Imported late to save memory with other transports.
-
-    reason = "" if knet["hash"] == "none" else crypto.why_unusable(knet["cipher"], knet["hash"])
-    if reason := reason or compression.why_unusable(knet["compression"]):
-        problem = next(iter(validate().errors), f"the configured encryption or compression does not work ({reason})")
-        raise StartError(str(problem), STATUS_CONFIGURATION)
 
 
 def tracks_expected_votes(outcome: Outcome) -> bool:
