@@ -104,9 +104,10 @@ class AsyncCaller:
 
     def send_many(self, requests: Sequence[bytes], flow_limit: int = SOFT_STOP) -> int:
         """``BlockingCaller.send_many`` for asyncio. It never waits."""
+        channel = self._open_channel()
         if not requests:
             return 0
-        sent = self._open_channel().put(requests[:SEND_BATCH], flow_limit)
+        sent = channel.put(requests[:SEND_BATCH], flow_limit)
         self._wake()
         return sent
 

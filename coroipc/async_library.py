@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Generic, Self, TypeVar, Unpack
@@ -22,9 +21,6 @@ CANCELLED_CLOSE_TIMEOUT = 0.25
 
 It is short because the daemon may be unresponsive.
 """
-
-SEND_SLICE = 0.0001
-"""Seconds for which a task may send without yielding. It is a tenth of a reader's slice, so that a reader keeps up."""
 
 
 class AsyncLibrary(Generic[E]):
@@ -49,7 +45,6 @@ class AsyncLibrary(Generic[E]):
         self._closing = closing
         self._opening = opening
         self._service = service
-        self._yield_at = 0.0
         self.timeout = timeout
         self._caller = AsyncCaller(service, max_message_size=max_message_size, **daemon)
 
@@ -143,7 +138,10 @@ class AsyncLibrary(Generic[E]):
             await self._caller.aclose()
 
     async def _send(self, requests: Sequence[bytes], flow_limit: int, timeout: float | None) -> int:
-        """``BlockingLibrary._send`` for asyncio. If it is cancelled, nothing has been sent."""
+        """``BlockingLibrary._send`` for asyncio. If it is cancelled, nothing has been sent.
+
+        Sending never blocks, so the caller must yield: a loop of sends would otherwise starve the task that reads events.
+        """
         if timeout is None:
             timeout = self.timeout
         deadline = None if timeout is None else Deadline(self._service, timeout)
@@ -152,15 +150,8 @@ class AsyncLibrary(Generic[E]):
                 return self._caller.send_many(requests, flow_limit)
             except TryAgain:
                 if deadline is None:
-                    await asyncio.sleep(0)  # The caller may retry at once.
                     raise
             await asyncio.sleep(deadline.pause())
-
-    async def _share_loop(self) -> None:
-        """Yield if the time slice is over. Sending never blocks, so a loop of sends would starve the task that reads events."""
-        if time.monotonic() >= self._yield_at:
-            await asyncio.sleep(0)
-            self._yield_at = time.monotonic() + SEND_SLICE
 
     async def _take(self, step: Step, timeout: float | None = None) -> bytes:
         if isinstance(step, Call):

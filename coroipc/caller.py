@@ -113,7 +113,10 @@ class BlockingCaller:
 
         At most 1,024 are sent at once.
         """
-        return self._exchange(requests[:SEND_BATCH], flow_limit, timeout, answered=False)[0] if requests else 0
+        if not requests:
+            self.check_open()
+            return 0
+        return self._exchange(requests[:SEND_BATCH], flow_limit, timeout, answered=False)[0]
 
     def next_event(self, timeout: float | None = None) -> bytes | None:
         """Return the next event, including its header, or None after ``timeout`` seconds. A timeout of None waits indefinitely.

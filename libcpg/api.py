@@ -103,13 +103,13 @@ class Cpg(BlockingLibrary[Event], SessionProperties):
         """Multicast as many of ``messages`` as the daemon accepts at once, in order, and return their number.
 
         Each buffer is a separate message. As with ``socket.send``, the caller must send the rest, since one call takes at most
-        1,024 messages and ``ATOMIC_MESSAGE_LIMIT`` bytes::
+        1,024 messages (64 with asyncio) and ``ATOMIC_MESSAGE_LIMIT`` bytes::
 
             while pending:
                 del pending[: cpg.mcast_many(pending, timeout=5)]
 
         The call waits, like ``mcast``, only until the first message is accepted. After TryAgain, TimedOut or cancellation, none
-        has been sent.
+        has been sent. Sending this way can be faster than receiving, so limit how many of your messages are undelivered.
 
         C: cpg_mcast_joined, for each message. Raises TryAgain (only without a timeout), TimedOut, TooBig (the first message
         needs fragmenting; use ``mcast``), InvalidParameter, NotExist (not a member), LibraryError.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Collection, Sequence
 from functools import partial
 
@@ -16,6 +17,8 @@ from libcpg.session import MCAST_FLOW_LIMIT, Event, Group, Session, SessionPrope
 from libcpg.zero_copy_buffer import ZeroCopyBuffer
 
 _SAFE = int(Guarantee.SAFE)
+_SEND_BATCH = 64
+"""Messages per bulk send. A task that reads them back must keep up in its time slice of 1 ms."""
 
 
 class AsyncCpg(AsyncLibrary[Event], SessionProperties):
@@ -60,8 +63,10 @@ class AsyncCpg(AsyncLibrary[Event], SessionProperties):
             self._session.warn_unless_safe()
         request = self._session.mcast(data, guarantee)
         if isinstance(request, bytes):
-            await self._send((request,), MCAST_FLOW_LIMIT, timeout)
-            await self._share_loop()
+            try:
+                await self._send((request,), MCAST_FLOW_LIMIT, timeout)
+            finally:
+                await asyncio.sleep(0)
         else:
             await self._run(request, timeout)
 
@@ -71,8 +76,8 @@ class AsyncCpg(AsyncLibrary[Event], SessionProperties):
         """``Cpg.mcast_many`` for asyncio."""
         if guarantee == _SAFE:
             self._session.warn_unless_safe()
-        await self._share_loop()  # Yield before sending, so that cancellation cannot lose the count.
-        return await self._send(self._session.mcast_many(messages, guarantee), MCAST_FLOW_LIMIT, timeout)
+        await asyncio.sleep(0)  # Yield before sending, so that cancellation cannot lose the count.
+        return await self._send(self._session.mcast_many(messages, guarantee, _SEND_BATCH), MCAST_FLOW_LIMIT, timeout)
 
     async def zero_copy_allocate(self, size: int) -> ZeroCopyBuffer:
         """``Cpg.zero_copy_allocate`` for asyncio."""

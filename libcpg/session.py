@@ -146,9 +146,9 @@ class Session:
             raise NotExist("cpg_mcast_joined: this connection has not joined a group")
         return encode_mcast(data, guarantee)
 
-    def mcast_many(self, messages: Collection[Buffer], guarantee: int = Guarantee.AGREED) -> list[bytes]:
-        """Return the requests for as many of the first ``messages`` as one send could take."""
-        if isinstance(messages, (bytes, bytearray, memoryview)) or not isinstance(messages, Collection):
+    def mcast_many(self, messages: Collection[Buffer], guarantee: int = Guarantee.AGREED, limit: int = SEND_BATCH) -> list[bytes]:
+        """Return the requests for as many of the first ``messages`` as one send could take, at most ``limit``."""
+        if isinstance(messages, (str, bytes, bytearray, memoryview)) or not isinstance(messages, Collection):
             # An iterator would lose the messages that are not accepted.
             raise InvalidParameter(f"mcast_many: expected a collection of messages, got {type(messages).__name__}")
         if guarantee not in _GUARANTEES:
@@ -157,7 +157,7 @@ class Session:
             raise NotExist("mcast_many: this connection has not joined a group")
         requests: list[bytes] = []
         room = ATOMIC_MESSAGE_LIMIT
-        for message in islice(messages, SEND_BATCH):
+        for message in islice(messages, limit):
             data = message if type(message) is bytes else b"".join((message,))
             room -= len(data)
             if room < 0:

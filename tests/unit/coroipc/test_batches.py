@@ -75,6 +75,8 @@ def test_events_read_ahead_are_not_returned_in_a_child_or_after_close(server):
         assert caller.next_event(0) == expected[1]
     with pytest.raises(BadHandle):
         caller.next_event(0)
+    with pytest.raises(BadHandle):
+        caller.send_many([])
 
 
 def test_bulk_send_takes_a_prefix_in_order(server):

@@ -3,13 +3,15 @@
 import asyncio
 from array import array
 from collections import deque
+from contextlib import suppress
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 import libcpg
-from coroipc.errors import CorosyncError, InvalidParameter, NotExist, TooBig
+from coroipc.channel import EVENT_BATCH
+from coroipc.errors import CorosyncError, InvalidParameter, LibraryError, NotExist, TooBig, TryAgain
 from coroipc.layouts import decode, decode_event_of, encode
 from libcpg.fast_codec import decode_deliver, encode_mcast
 from libcpg.messages import ATOMIC_MESSAGE_LIMIT, Deliver, Guarantee, McastRequest
@@ -69,6 +71,7 @@ def test_one_call_takes_a_limited_prefix(daemon, cpg, sizes, accepted):
     ("arguments", "error"),
     [
         ((b"one buffer",), InvalidParameter),
+        (("text",), InvalidParameter),
         ((iter([b"a"]),), InvalidParameter),
         (([b"a"], 9), InvalidParameter),
         (([bytes(ATOMIC_MESSAGE_LIMIT + 1)],), TooBig),
@@ -87,21 +90,36 @@ def test_bulk_send_needs_a_group(daemon):
         libcpg.Cpg().mcast_many([b"a"])
 
 
-@pytest.mark.parametrize("send", [lambda cpg: cpg.mcast(b"a"), lambda cpg: cpg.mcast_many([b"a"])], ids=["single", "bulk"])
-def test_a_loop_of_asyncio_sends_lets_other_tasks_run(monkeypatch, send):
+@pytest.mark.parametrize("error", [None, LibraryError, TryAgain])
+@pytest.mark.parametrize("method", ["mcast", "mcast_many"])
+def test_every_asyncio_send_lets_other_tasks_run(monkeypatch, method, error):
+    """Even one that fails: another task may be the one that reconnects."""
     sleep = asyncio.sleep
-    install(monkeypatch)
+    daemon = install(monkeypatch)
     monkeypatch.setattr("asyncio.sleep", sleep)
+
+    def refuse(request):
+        raise error
 
     async def program():
         async with libcpg.AsyncCpg() as cpg:
             await cpg.join("group")
-            for _ in range(3):
-                other = asyncio.create_task(sleep(0))
-                for _ in range(100_000):
-                    if other.done():
-                        break
-                    await send(cpg)
-                assert other.done()
+            if error:
+                daemon.answer = refuse
+            turns = []
+            for number in range(10):
+                asyncio.get_running_loop().call_soon(turns.append, number)
+                with suppress(CorosyncError):
+                    await getattr(cpg, method)([b"a"], timeout=0)
+                assert turns[-1:] == [number]
 
     asyncio.run(program())
+
+
+def test_asyncio_bulk_send_is_no_larger_than_a_reader_s_batch(daemon):
+    async def program():
+        async with libcpg.AsyncCpg() as cpg:
+            await cpg.join("group")
+            return await cpg.mcast_many([b"a"] * 1024)
+
+    assert asyncio.run(program()) == EVENT_BATCH
