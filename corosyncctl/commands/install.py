@@ -19,6 +19,8 @@ from coroipc.server.local_group import MONITOR_GROUP, LocalGroup
 from corosyncctl.cluster import programs
 from corosyncctl.commands.arguments import parser
 from corosyncctl.tool import Failed
+from corosyncd.config.packaged_example import is_packaged_example
+from corosyncd.config.source import DEFAULT_FILES
 
 MARK: Final = "Installed by corosyncctl."
 """A marker in every installed file. Files without it are never replaced or removed."""
@@ -107,10 +109,19 @@ def install(options: argparse.Namespace) -> int:
             if shutil.which(command[0]):
                 subprocess.run(command, check=False, stderr=subprocess.DEVNULL)  # systemd may not be running.
     if not options.remove and not packaging:
-        start = "rc-service corosync start" if options.openrc else "systemctl enable --now corosync"
-        print("\nNext, once every node has the software: corosyncctl setup NAME=ADDRESS ...")
-        print(f"Or run corosyncctl config new, copy the configuration and the key to every node, then: {start}")
+        print(f"\n{next_steps(openrc=options.openrc)}")
     return 0
+
+
+def next_steps(*, openrc: bool) -> str:
+    """Return what to do after an installation. A host that has a configuration is being upgraded or migrated."""
+    if any(os.path.isfile(file) and not is_packaged_example(file) for file in DEFAULT_FILES):
+        return "This host is already configured. A running daemon keeps its software until it restarts: corosyncctl restart NODE"
+    start = "rc-service corosync start" if openrc else "systemctl enable --now corosync"
+    return (
+        "Next, once every node has the software: corosyncctl setup NAME=ADDRESS ...\n"
+        f"Or run corosyncctl config new, copy the configuration and the key to every node, then: {start}"
+    )
 
 
 def _plan(root: Path, *, openrc: bool, remove: bool) -> Iterator[tuple[str, Callable[[], None] | None]]:

@@ -11,7 +11,7 @@ import pytest
 
 from coroipc.server.local_group import MONITOR_GROUP
 from corosyncctl.__main__ import main
-from corosyncctl.commands.install import COMMANDS, Item, items, package_of
+from corosyncctl.commands.install import COMMANDS, Item, items, next_steps, package_of
 
 
 def test_everything_is_put_in_place_and_removed_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -127,3 +127,16 @@ def test_conffiles_are_the_same_in_every_environment(tmp_path):
         "00-corosyncd": False,
         "corosyncd.conf": False,
     }
+
+
+@pytest.mark.parametrize(
+    ("exists", "example", "command"), [(False, False, "setup"), (True, True, "setup"), (True, False, "restart")]
+)
+def test_only_an_unconfigured_host_is_advised_to_run_setup(tmp_path, monkeypatch, exists, example, command):
+    file = tmp_path / "corosync.conf"
+    if exists:
+        file.touch()
+    monkeypatch.setattr("corosyncctl.commands.install.DEFAULT_FILES", [str(file)])
+    monkeypatch.setattr("corosyncctl.commands.install.is_packaged_example", lambda _: example)
+    advice = next_steps(openrc=False)
+    assert [each for each in ("setup", "restart") if f"corosyncctl {each}" in advice] == [command]
