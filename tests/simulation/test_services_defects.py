@@ -20,7 +20,7 @@ from tests.support.series import series
 
 SEEDS = {
     "hand messages over before the round is complete": 6,
-    "keep the sync data of an aborted round": 2,
+    "keep the sync data of an aborted round": 11,
     "forget a leave": 7,
     "swap two messages of a group": 2,
     "claim quorum always": 1,
