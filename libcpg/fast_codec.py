@@ -1,4 +1,4 @@
-"""Direct encoding and decoding of the two messages that carry nearly all traffic. The generic codec takes five times as long."""
+"""Direct encoding and decoding of the two messages that carry nearly all traffic. Tests compare them with the generic codec."""
 
 from __future__ import annotations
 
