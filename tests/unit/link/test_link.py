@@ -264,21 +264,12 @@ def test_a_sweep_passes_over_names_that_others_have_put_there_to_trip_it(tmp_pat
     assert not (tmp_path / "sem.corosyncd-4194305-cpg-abcdef-e").exists()
 
 
-def left_system_v_segment(size: int, content: bytes = b"") -> sysv_ipc.SharedMemory:
-    """A segment of our range whose creator has ended."""
-    readable, writable = os.pipe()
-    pid = os.fork()
-    if pid == 0:
-        key = segments.KEY_PREFIX | int.from_bytes(os.urandom(2), "little")
-        memory = sysv_ipc.SharedMemory(key, sysv_ipc.IPC_CREX, mode=0o600, size=size)
-        memory.write(content)
-        os.write(writable, b"%d" % key)
-        os._exit(0)
-    os.waitpid(pid, 0)
-    key = int(os.read(readable, 20))
-    os.close(readable)
-    os.close(writable)
-    memory = sysv_ipc.SharedMemory(key)
+def left_system_v_segment(monkeypatch, size: int, content: bytes = b"") -> sysv_ipc.SharedMemory:
+    """A segment of our range whose creator is dead only to this process. Daemons of concurrent tests would sweep it otherwise."""
+    monkeypatch.setattr(segments, "is_dead", lambda pid: pid == os.getpid())
+    key = segments.KEY_PREFIX | int.from_bytes(os.urandom(2), "little")
+    memory = sysv_ipc.SharedMemory(key, sysv_ipc.IPC_CREX, mode=0o600, size=size)
+    memory.write(content)
     memory.detach()
     return memory
 
@@ -291,8 +282,8 @@ def precious() -> Iterator[SystemVSemaphore]:
     semaphore.unlink()
 
 
-def test_a_sweep_removes_a_dead_executives_segment_that_an_exiting_engine_still_maps() -> None:
-    memory = left_system_v_segment(8)
+def test_a_sweep_removes_a_dead_executives_segment_that_an_exiting_engine_still_maps(monkeypatch) -> None:
+    memory = left_system_v_segment(monkeypatch, 8)
     key = memory.key
     memory.attach()
     try:
@@ -304,8 +295,8 @@ def test_a_sweep_removes_a_dead_executives_segment_that_an_exiting_engine_still_
         memory.detach()
 
 
-def test_a_sweep_leaves_a_segment_that_is_too_short_to_name_semaphores() -> None:
-    memory = left_system_v_segment(4)
+def test_a_sweep_leaves_a_segment_that_is_too_short_to_name_semaphores(monkeypatch) -> None:
+    memory = left_system_v_segment(monkeypatch, 4)
     try:
         segments.sweep()
     finally:
@@ -315,7 +306,7 @@ def test_a_sweep_leaves_a_segment_that_is_too_short_to_name_semaphores() -> None
 def test_a_sweep_removes_no_semaphore_that_another_users_segment_names(
     precious: SystemVSemaphore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    memory = left_system_v_segment(8, segments.KEY_WORDS.pack(precious.key, 0))
+    memory = left_system_v_segment(monkeypatch, 8, segments.KEY_WORDS.pack(precious.key, 0))
     user = os.geteuid()
     monkeypatch.setattr("corosyncd.link.segments.os.geteuid", lambda: user + 1)
     try:
