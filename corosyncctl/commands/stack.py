@@ -166,7 +166,7 @@ def _check(cluster: Cluster, hosts: list[TargetHost], maintenance: bool) -> None
     cycle.require_startable(cluster, untouched)
     if untouched == hosts:  # Otherwise a vote is missing until the first node is back.
         for host in hosts:
-            cycle.require_stoppable(cluster, host)
+            cycle.require_stoppable(cluster, host, maintenance=maintenance)
 
 
 def _restart_each(cluster: Cluster, hosts: list[TargetHost], purpose: str, options: argparse.Namespace) -> None:

@@ -76,6 +76,13 @@ def test_maintenance_mode_is_restored_as_found(cluster, found):
     assert (cluster.properties, cluster.transient[2]) == (found, {"master-db": "1000"})
 
 
+def test_a_node_in_maintenance_is_restarted_in_maintenance_mode(cluster):
+    cluster.permanent[3] = {"maintenance": "true"}
+    assert main(["restart", "--all", "--maintenance"]) == 0
+    assert sorted(cluster.stops) == [(1, True), (2, True), (3, True)]
+    assert (cluster.properties, cluster.permanent[3]) == ({}, {"maintenance": "true"})
+
+
 def test_transient_standby_survives_without_a_gap(cluster):
     cluster.transient[2], cluster.permanent[3] = {"standby": "on", "master-db": "1"}, {"standby": "on"}
     assert main(["restart", "--all"]) == 0
