@@ -52,7 +52,7 @@ class _Node:
     token_due: float = inf
     token_seq: int = -1
     hears_others: bool = False
-    """Whether the node has received a join or a foreign frame."""
+    """Whether the node has received a join, a foreign frame, or another node's commit token for a later ring."""
     resumed_at: float = -inf
     withdrawn: bool = False
 
@@ -101,6 +101,9 @@ class ExclusionDeadlines:
                 self.renew(node_id, now, clock)
         elif kind == wiretap.JOIN:
             self._join(node, wiretap.join(frame), now)
+        elif kind == wiretap.COMMIT:
+            later = wiretap.commit_ring_id(frame).sequence > node.ring_id.sequence
+            node.hears_others |= later and wiretap.sender(frame) != node_id
         elif kind in (wiretap.MCAST, wiretap.MERGE_DETECT) and wiretap.ring_of(frame) != node.ring_id:
             node.hears_others = True
             node.ring.corosync_gathers_at = min(node.ring.corosync_gathers_at, now)

@@ -277,7 +277,7 @@ def test_a_defect_breaks_the_rule(rule, monkeypatch):
         rule()
 
 
-@pytest.mark.parametrize("seed", [158, 313, *series(range(1, 9), 0, in_ci=0)])
+@pytest.mark.parametrize("seed", [158, 217, 313, *series(range(1, 9), 0, in_ci=0)])
 def test_the_rules_hold_in_a_generated_run(seed):
     assert sick_nodes.played(seed).broken == {}
 
