@@ -2,7 +2,9 @@
 
 import re
 import sys
+import tempfile
 import tomllib
+from pathlib import Path
 
 import pytest
 
@@ -23,10 +25,18 @@ def run_tests(python, *paths, markers="not exhaustive"):
     shell(command, PYTHON=python, MARKERS=markers, PATHS=" ".join(paths))
 
 
+@pytest.fixture
+def readable():
+    """A directory that the tests which drop root can read, unlike ``tmp_path``."""
+    with tempfile.TemporaryDirectory(prefix="corosyncd-python-") as name:
+        Path(name).chmod(0o755)
+        yield Path(name)
+
+
 @pytest.mark.parametrize("suite", ["tests/unit", "tests/cluster"])  # Signals, forks and imports differ most between versions.
-def test_conda_forge_python_3_14(tmp_path, suite):
-    python = environment(conda_forge("3.14"), tmp_path)
-    install(python, tmp_path, "./source[test]")
+def test_conda_forge_python_3_14(readable, suite):
+    python = environment(conda_forge("3.14"), readable)
+    install(python, readable, "./source[test]")
     assert encrypted_ring(python) == "pure"
     run_tests(python, suite, markers="")
 
