@@ -41,6 +41,7 @@ def test_a_request_is_changing_unless_its_engine_says_otherwise():
     assert verdicts == [Admission.SERVE, Admission.DENY, Admission.DENY, Admission.INVALID]
 
 
+@pytest.mark.pure  # The compiled build rejects the stand-in for EngineHost.
 @pytest.mark.parametrize("reading", [set(), {0}])
 def test_an_engine_without_reading_requests_admits_no_monitor(monkeypatch, reading):
     """It might send events to every client that connects."""

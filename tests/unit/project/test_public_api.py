@@ -69,6 +69,7 @@ def public_api():
                 )
 
 
+@pytest.mark.pure  # A compiled function has no signature to inspect.
 def test_no_pinned_name_or_signature_has_changed():
     assert set(PINNED.read_text().splitlines()) - set(public_api()) == set()
 
