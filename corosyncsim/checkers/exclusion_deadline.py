@@ -5,9 +5,10 @@
   visit.
 - The member itself gives up the ring no later, if it hears nothing. A timeout that expires during a pause is due when the node
   resumes.
+- The delivery of a reload takes the token's place, and a token that then waits for the node to read its files does not count.
 
 This is not a lease: a node that exchanges joins with others may keep its ring for longer. The checker uses only the frames that
-were received and the rings that were installed. Source: docs/internals/membership.md.
+were received, the rings that were installed and the times of reloads. Source: docs/internals/membership.md.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import Final
 
+from corosyncd.executive.reload_wait import LONGEST_WAIT
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import RingId
 from corosyncsim.checkers.violation import Property, Violation
@@ -67,10 +69,13 @@ class ExclusionDeadlines:
         self._parameters = parameters
         self._rings: dict[Ring, _Members] = {}
         self._nodes: dict[int, _Node] = {}
+        self._unread_reloads: dict[int, float] = {}
+        """When each node that has yet to read its files last delivered a reload, on its own clock."""
 
     def ended(self, node_id: int) -> None:
         """Forget a node whose process has exited."""
         self._nodes.pop(node_id, None)
+        self._unread_reloads.pop(node_id, None)
 
     def resumed(self, node_id: int, paused_at: float, clock: float) -> None:
         """Record that a node did not run from ``paused_at`` until ``clock``."""
@@ -89,6 +94,16 @@ class ExclusionDeadlines:
         if (node := self._nodes.get(node_id)) is not None:
             node.withdrawn = True
 
+    def reloads(self, node_id: int, now: float, clock: float) -> None:
+        """Record the delivery of a reload."""
+        self._unread_reloads[node_id] = clock
+        self._renew(node_id, now, clock)
+
+    def reloaded(self, node_id: int, began: float) -> None:
+        """Record that a node has read its files, which covers the reloads that it had delivered when it ``began``."""
+        if self._unread_reloads.get(node_id, inf) <= began:
+            del self._unread_reloads[node_id]
+
     def read(self, node_id: int, frame: bytes, now: float, clock: float) -> None:
         """Record a received frame. Raises BadFrame."""
         node, kind = self._nodes.get(node_id), wiretap.frame_type(frame)
@@ -98,7 +113,8 @@ class ExclusionDeadlines:
             token = wiretap.token(frame, self._parameters.first_sequence)
             if token.ring_id == node.ring_id and token.token_seq > node.token_seq:
                 node.token_seq = token.token_seq
-                self.renew(node_id, now, clock)
+                if clock >= self._unread_reloads.get(node_id, -inf) + self._parameters.token * LONGEST_WAIT:
+                    self._renew(node_id, now, clock)
         elif kind == wiretap.JOIN:
             self._join(node, wiretap.join(frame), now)
         elif kind == wiretap.COMMIT:
@@ -108,8 +124,7 @@ class ExclusionDeadlines:
             node.hears_others = True
             node.ring.corosync_gathers_at = min(node.ring.corosync_gathers_at, now)
 
-    def renew(self, node_id: int, now: float, clock: float) -> None:
-        """Record a fresh token, or a reload, which takes the token's place on every member while the token waits."""
+    def _renew(self, node_id: int, now: float, clock: float) -> None:
         node = self._nodes.get(node_id)
         if node is not None and clock < node.token_due:
             node.ring.token_at[node_id] = now
@@ -133,7 +148,7 @@ class ExclusionDeadlines:
             self._check_not_early(node_id, node.ring, members, now)
             self._check_not_late(node_id, node, now, clock)
         self._nodes[node_id] = _Node(ring_id, self._rings.setdefault(ring, _Members(members)))
-        self.renew(node_id, now, clock)
+        self._renew(node_id, now, clock)
 
     def _check_not_early(self, node_id: int, ring: _Members, members: tuple[int, ...], now: float) -> None:
         silent = set(ring.nodes).difference(members, ring.responded, self.odd_nodes)

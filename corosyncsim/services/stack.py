@@ -214,11 +214,12 @@ class Stack:
             random = salts(0, f"{node.process} after a rotation")
             self.key_change = CryptoKeyChange(node.now, random, core, node.links.knet, self.key_file, self.executive.state.logger)
         self._wait = ReloadWait(node.now, core) if isinstance(core, Ring) else None
+        self._reading_began = 0.0
         self.executive.router.watchers["cfg"] = [each.delivered for each in (self._wait, self.key_change) if each is not None]
 
         def record_reload(source: int, function: int, message: bytes) -> None:
             if function == Function.RELOAD_CONFIG:
-                services.deadlines.renew(node.node_id, services.kernel.now, node.now())
+                services.deadlines.reloads(node.node_id, services.kernel.now, node.now())
 
         self.executive.router.watchers["cfg"].append(record_reload)
 
@@ -400,6 +401,7 @@ class Stack:
             case Ready():
                 services.trace.write(str(self.process), f"serves programs on ring {self.executive.ring_id}")
             case ReloadConfiguration():
+                self._reading_began = self.clock()
                 if self._wait is not None:
                     self._wait.reading_begins()
                 services.kernel.after(services.start_delay(), self._apply_settings, True)
@@ -459,6 +461,7 @@ class Stack:
                     self.key_change.file_read(self.key_file)
                 if self._wait is not None:
                     self._wait.reading_ends()
+                services.deadlines.reloaded(self.node.node_id, self._reading_began)
                 self.executive.configuration_read(STATUS_OK, now)
             self.node.step()
 
