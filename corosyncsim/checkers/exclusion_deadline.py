@@ -6,6 +6,7 @@
 - The member itself gives up the ring no later, if it hears nothing. A timeout that expires during a pause is due when the node
   resumes.
 - The delivery of a reload takes the token's place, and a token that then waits for the node to read its files does not count.
+  So a member that the token has visited since can be excluded sooner, by the time that the token had waited.
 
 This is not a lease: a node that exchanges joins with others may keep its ring for longer. The checker uses only the frames that
 were received, the rings that were installed and the times of reloads. Source: docs/internals/membership.md.
@@ -17,7 +18,6 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import Final
 
-from corosyncd.executive.reload_wait import LONGEST_WAIT
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import RingId
 from corosyncsim.checkers.violation import Property, Violation
@@ -29,6 +29,8 @@ INSTANT: Final = 1e-6
 """Tolerance for floating-point error when comparing times, in seconds."""
 PACING: Final = 0.01
 """Seconds by which a token's visit may follow its arrival."""
+RELOAD_WAIT: Final = 0.45
+"""The longest time that a token may wait for a reload, as a fraction of the token timeout."""
 
 
 @dataclass(slots=True)
@@ -113,7 +115,7 @@ class ExclusionDeadlines:
             token = wiretap.token(frame, self._parameters.first_sequence)
             if token.ring_id == node.ring_id and token.token_seq > node.token_seq:
                 node.token_seq = token.token_seq
-                if clock >= self._unread_reloads.get(node_id, -inf) + self._parameters.token * LONGEST_WAIT:
+                if clock >= self._unread_reloads.get(node_id, -inf) + self._parameters.token * RELOAD_WAIT:
                     self._renew(node_id, now, clock)
         elif kind == wiretap.JOIN:
             self._join(node, wiretap.join(frame), now)

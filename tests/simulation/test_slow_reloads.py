@@ -1,4 +1,4 @@
-"""The token waits while the nodes read their files for a reload. That must not overlap quorums or lose the token."""
+"""The token waits while the nodes read their files for a reload. That must not lose the token, or overlap quorums for longer."""
 
 from functools import partialmethod
 from itertools import count
@@ -56,6 +56,18 @@ def test_cutting_off_the_node_that_holds_the_token_does_not_overlap_quorums(read
     cluster.run(4 * TOKEN)
     assert configurations(cluster, victim)[-1] == (victim,)
     assert quorum_overlap(cluster.recorder.history, len(seconds), cluster.kernel.now) < 0.01
+
+
+@pytest.mark.parametrize("waited", [0.2, 0.8, 1.6])
+def test_cutting_off_a_node_that_the_token_has_passed_overlaps_quorums_for_at_most_the_wait(reading, waited):
+    """The token waits at node 2, passes node 3 and waits again at node 1, so only node 3 restarts its timeout."""
+    cluster = reading((TOKEN, waited, 0))
+    cluster.programs.submit(1, RELOAD_SIZE)
+    cluster.run(waited + 0.02)
+    cluster.partition([3], [1, 2])
+    cluster.run(4 * TOKEN)
+    assert configurations(cluster, 3)[-1] == (3,)
+    assert quorum_overlap(cluster.recorder.history, 3, cluster.kernel.now) < waited + 0.01
 
 
 @pytest.mark.parametrize("senders", [(1, 2), (1, 2, 3), (1, 3, 2), (5, 1, 3)])
