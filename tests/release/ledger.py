@@ -50,7 +50,10 @@ class Ledger:
         return f"{changed[0]}{f' and {len(changed) - 1} more' * (len(changed) > 1)} changed since {entry.commit}"
 
     def state(self, piece: Piece, tree: Tree) -> str:
-        return f"stale: {why}" if (why := self.why_stale(piece, tree)) else self.entries[piece.name].result
+        if (why := self.why_stale(piece, tree)) is None:
+            return self.entries[piece.name].result
+        failed = piece.name in self.entries and self.entries[piece.name].result == FAILED
+        return f"stale: {why}{'; its last run failed' * failed}"
 
     def record(self, piece: Piece, tree: Tree, passed: bool, seconds: float) -> None:
         result = FAILED if not passed else FLAKY if self.state(piece, tree) in (FAILED, FLAKY) else PASSED

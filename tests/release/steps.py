@@ -29,7 +29,7 @@ SIMULATED = "--level cluster --links 1-2 --encrypted --nodes 2-5 --minutes 0.5"
 
 class Step(NamedTuple):
     commands: list[str]
-    """Each is a piece that takes at most ten minutes on two cores. ``python`` stands for the environment's interpreter."""
+    """Each is a piece that should fit into ten minutes on two cores. ``python`` stands for the environment's interpreter."""
     needs: tuple[str, ...] = ()
     """Debian packages, programs of NOT_IN_DEBIAN, and VARIABLES."""
     reads: tuple[str, ...] = ()

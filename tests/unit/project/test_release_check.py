@@ -78,6 +78,14 @@ def test_failure_runs_again_and_is_remembered(check, capfd):
     assert "failed before on the same inputs" in capfd.readouterr().out
 
 
+def test_status_still_shows_a_failure_after_an_edit(check, tmp_path, capfd):
+    check(second="1 / 0")
+    (tmp_path / "corosyncd/ring.py").write_text("# changed")
+    capfd.readouterr()
+    assert check("--status") == (3, "")
+    assert [line.split()[0] for line in capfd.readouterr().out.splitlines() if "its last run failed" in line] == ["a/2"]
+
+
 def test_piece_is_not_recorded_after_a_timeout_or_an_edit(check, tmp_path):
     assert check("a/2", "--minutes", "0.01", second="time.sleep(60)")[0] == 3
     assert check("a/2", second="open('corosyncd/ring.py', 'w').write('#')") == (3, "2")
