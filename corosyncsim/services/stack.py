@@ -342,7 +342,7 @@ class Stack:
             link.process.die(reason)
 
     def reload(self) -> None:
-        """Reload the configuration file, as a cfg request would."""
+        """Apply the configuration file on this node alone. Unlike a cfg request, this does not hold the token."""
         self.services.kernel.after(self.services.start_delay(), self._apply_settings)
 
     # Performing the executive's actions.
