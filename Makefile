@@ -166,7 +166,6 @@ mutate: $(STAMP)
 bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root, gcc, perf)
 	$(BIN)/python -m bench --compiled $(COMPILED) --rings udpu knet encrypted wide --sched-rr no
 	$(BIN)/python -m bench --compiled $(COMPILED) --rings encrypted --sched-rr auto
-	$(BIN)/python -m bench --compiled $(COMPILED) --rings encrypted --sched-rr yes
 	$(BIN)/python -m bench.startup --compiled $(COMPILED)
 	$(BIN)/python -m bench.message_stages --compiled $(COMPILED) --sched-rr no
 	$(BIN)/python -m bench.packet_loss --compiled $(COMPILED)

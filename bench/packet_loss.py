@@ -51,8 +51,6 @@ def compare(sides: Sequence[tuple[str, Path]], options: argparse.Namespace) -> d
             for side, packages in sides[::-1] if repeat % 2 else sides:
                 with cluster(side, ENCRYPTED, options.sched_rr, packages) as ring:
                     ring.wait_formed()
-                    if options.sched_rr == "auto":
-                        ring.wait_steady()
                     runs[side].append(measure(ring, programs, options.seconds))
     columns = {}
     for side, packages in sides:

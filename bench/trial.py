@@ -13,7 +13,7 @@ from typing import Any, Final
 from bench.figures import AT_REST, COMPILED, ENCRYPTED, PURE, UDPU, UPSTREAM, Window
 from bench.programs import SOURCES, BenchError, Client, Programs
 from bench.usage import processor_share, processor_time, proportional_set_size
-from corosynclab import DEADLINE, Lab, Node, wait_until
+from corosynclab import DEADLINE, Lab, Node
 from corosynclab.node import PACKAGES
 
 SENDER: Final = 1
@@ -63,11 +63,6 @@ class Cluster:
         for node in self.lab:
             node.wait_logged(kind)
 
-    def wait_steady(self) -> None:
-        """Wait until corosyncd, with ``sched_rr: auto``, has left the real-time phase that follows a start. Raises LabError."""
-        if self.side != UPSTREAM:
-            wait_until(lambda: True not in self.realtime(), "ordinary scheduling")
-
     def daemon(self, number: int) -> frozenset[int]:
         """Return the pids of a node's daemon processes."""
         return frozenset(self.lab[number].processes())
@@ -88,7 +83,7 @@ class Measured:
 
 
 def scheduling(sched_rr: str | None) -> dict[str, str]:
-    """Return the ``system`` section for a mode. With ``auto``, each daemon uses its default, which is ``yes`` for upstream."""
+    """Return the ``system`` section for a mode. With ``auto``, each daemon uses its default, which is ``yes``."""
     return {"sched_rr": sched_rr} if sched_rr in ("yes", "no") else {}
 
 
@@ -113,8 +108,6 @@ def measure(ring: Cluster, programs: Programs, plan: Plan) -> Measured:
         figures = {"start_cpu": start * 1000} | _idle(ring, plan.idle_seconds)
     if ring.window is UDPU:
         figures |= _map(ring, programs, plan.load_seconds)
-    if plan.sched_rr == "auto":
-        ring.wait_steady()
     daemons = [pid for number in NODES for pid in ring.daemon(number)]
     before = processor_time(daemons)
     small = run_load(ring, programs, "throughput", SMALL, plan.load_seconds)

@@ -19,7 +19,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from bench import command_line, conditions
-from bench.pacemaker.cluster import CLUSTERS, Cluster, started
+from bench.pacemaker.cluster import CLUSTERS, started
 from bench.pacemaker.hosts import history, now
 from bench.report import median_and_range
 from corosynclab import DEADLINE
@@ -51,11 +51,6 @@ def load(busy: bool) -> Iterator[None]:
         yield
 
 
-def in_real_time(cluster: Cluster) -> bool:
-    """Return whether any daemon's main process has real-time priority."""
-    return any(os.sched_getscheduler(host.main_pid()) & ~os.SCHED_RESET_ON_FORK == os.SCHED_RR for host in cluster.hosts)
-
-
 def measure(fault: str, busy: bool, upstream: bool, packages: Path) -> float:
     """Return the seconds from the fault to the resource's start on another node. Raises LabError."""
     with TemporaryDirectory() as logs, started(CLUSTERS["three"], upstream, Path(logs), packages) as cluster:
@@ -63,7 +58,6 @@ def measure(fault: str, busy: bool, upstream: bool, packages: Path) -> float:
             cluster.victim.node.wait_logged(
                 "corosyncd runs as pure Python" if packages == PACKAGES else "corosyncd runs compiled"
             )
-            cluster.wait(lambda: not in_real_time(cluster), "the end of the real-time phase that follows a start")
         with load(busy):
             if fault == "crash":
                 struck = cluster.strike("kill")

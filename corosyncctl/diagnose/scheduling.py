@@ -14,7 +14,7 @@ PAUSES_SECONDS: Final = 86400.0
 _UNKNOWN_PROCESS: Final = Result(Severity.SKIP, "the daemon's process is not known")
 _GRANTED: Final = {
     "always": "real time",
-    "on demand": "real-time priority is permitted, and used when the host is overloaded",
+    "on demand": "real-time priority is permitted, and used when the host is overloaded",  # Up to 1.0.0rc6.
     "off": "normal priority, as system.sched_rr asks",
 }
 
@@ -22,8 +22,7 @@ _GRANTED: Final = {
 def priority(facts: Facts) -> Result:
     """On a busy host, a daemon without real-time priority can be starved of CPU time until the other nodes remove it.
 
-    Corosync always requests real-time priority, and corosyncd does with ``system.sched_rr: yes``. By default corosyncd uses it
-    only while the host is overloaded. Container cgroups and kernels with RT_GROUP_SCHED refuse it.
+    Both daemons request it unless ``system.sched_rr`` is no. Container cgroups and kernels with RT_GROUP_SCHED refuse it.
     """
     if facts.snapshot is None:
         return NO_DAEMON

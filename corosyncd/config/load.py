@@ -235,7 +235,7 @@ def _settings(
         "link_semaphores": text("system.link_semaphores", "posix"),
         "client_queue_limit": number("system.client_queue_limit") or None,
         "user_connection_limit": number("system.user_connection_limit") or None,
-        "sched_rr": text("system.sched_rr", "auto"),
+        "sched_rr": "no" if text("system.sched_rr", "yes") == "no" else "yes",  # auto is a synonym of yes.
         "priority": text("system.priority") or None,
         "move_to_root_cgroup": text("system.move_to_root_cgroup", "auto"),
         "confinement": text("system.confinement", "yes") == "yes",

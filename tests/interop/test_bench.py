@@ -40,7 +40,7 @@ def test_a_quick_run_prints_every_row_for_both_sides_and_leaves_nothing(tmp_path
     output = tmp_path / "bench.json"
     scratch = tmp_path / "scratch"
     scratch.mkdir()
-    quick = ("--quick", "--seconds", "0.5", "--sched-rr", "no")  # With auto, each ring first waits for a minute.
+    quick = ("--quick", "--seconds", "0.5", "--sched-rr", "no")
     done = bench(*quick, "--rings", "udpu", "encrypted", "--libraries", str(ROOT), "--json", str(output), TMPDIR=str(scratch))
     assert done.returncode == 0, done.stdout + done.stderr
     assert list(scratch.iterdir()) == []

@@ -93,7 +93,6 @@ class NodeRuntime:
         self._driver = Driver(parts.ring, parts.executive, self, parts.key_change)
         self._alive_at = loop.time()
         self._watches = 0
-        self._watch_due = self._alive_at
         self._soon = False
 
     def run(self) -> int:
@@ -124,7 +123,6 @@ class NodeRuntime:
         now = self._loop.time()
         self._executive.start(now)
         self._driver.step(now)
-        self._watch_due = self._loop.time()
         self._watch()
 
     # Input callbacks.
@@ -213,15 +211,13 @@ class NodeRuntime:
         The hot path creates no reference cycles, so garbage is collected only here and never during a token visit.
         """
         now = self._now()
-        self._parts.priority.timer_came(now - self._watch_due, now)
         self._network_monitor.check(now)
         for notice in self._transport.notices():
             self._parts.log.forward(notice)
         self._driver.step(now)
         self._watches += 1
         gc.collect(2 if self._watches % FULL_COLLECTION == 0 else 1)
-        self._watch_due = now + self._pause_limit / WATCH_PERIODS
-        self._loop.call_at(self._watch_due, self._watch)
+        self._loop.call_at(now + self._pause_limit / WATCH_PERIODS, self._watch)
 
     # The driver's NodeIO.
 
@@ -248,7 +244,7 @@ class NodeRuntime:
     def ring_event(self, output: Output, now: float) -> None:
         if isinstance(output, Configuration):
             self._network_monitor.configuration(output, now)
-            self._parts.priority.configuration_changed(now, member_left=bool(output.left))
+            self._parts.priority.schedule_engines(synchronising=True)
         elif isinstance(output, PacketLoss):
             self._transport.packet_loss(output.persistent, now)
         elif isinstance(output, StoreRingSequence):
@@ -283,7 +279,7 @@ class NodeRuntime:
                 self._loop.call_soon(self._on_timer)
             case actions.Ready():
                 notify("READY=1")
-                parts.priority.node_ready(now)
+                parts.priority.schedule_engines(synchronising=False)
             case actions.ReloadConfiguration():
                 parts.reload.start(self._on_configuration_read)
             case actions.ReopenLogs():
@@ -293,7 +289,7 @@ class NodeRuntime:
                 self._driver.prepare_exit_notice()
                 token = self._ring.config.token
                 self._pause_limit = token * PAUSE_FRACTION
-                parts.delays.token_timeout = parts.priority.token_timeout = token
+                parts.delays.token_timeout = token
                 parts.executive.set_token_timeout(token)
             case actions.StoreExpectedVotes(expected_votes):
                 if parts.votes_store is not None:

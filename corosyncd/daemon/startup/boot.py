@@ -212,7 +212,7 @@ class Boot:
         control = open_transport(self._outcome, link_delay=link_delay)
         transport = control.transport
         self._on_exit(transport.close)
-        priority = Priority(settings["sched_rr"], settings["priority"], settings["move_to_root_cgroup"], parameters.token, logger)
+        priority = Priority(settings["sched_rr"] == "yes", settings["priority"], settings["move_to_root_cgroup"], logger)
         loop = new_event_loop()
         self._on_exit(_close_loop, loop)
         log.watch(loop)

@@ -43,6 +43,7 @@ MAIN: Final[Templates] = {
     "expected_votes_not_stored": "Expected votes will not survive a restart: {reason}",
     "cgroup_move_failed": "Could not move to the root cgroup: {reason}",
     "nice_failed": "Could not set nice value {nice}: {reason}",
+    # Only in the records of versions up to 1.0.0rc6.
     "realtime_enabled": "Scheduling delay of {delay_ms:.0f} ms: using real-time priority for {seconds:.0f} s",
     "realtime_denied": "Could not set {wanted} ({reason}): a busy host can delay the token",
     "engine_realtime_denied": "Engines run at normal priority: {reason}",

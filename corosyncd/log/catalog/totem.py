@@ -42,8 +42,8 @@ TOTEM: Final[Templates] = {
             "Process pause detected for {pause_ms} ms, flushing membership messages.",
             "Scheduling pause of {pause_ms} ms.",
         ),
-        " A pause longer than the token timeout ({token_ms} ms) can get this node evicted. Give it more CPU time (set "
-        "system.sched_rr: yes, reduce the host's load, do not suspend the virtual machine), or raise totem.token.",
+        " A pause longer than the token timeout ({token_ms} ms) can get this node evicted. Give it more CPU time (allow "
+        "real-time scheduling, reduce the host's load, do not suspend the virtual machine), or raise totem.token.",
     ),
     "failed_to_receive": (
         If("local", "FAILED TO RECEIVE: "),

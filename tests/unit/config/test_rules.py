@@ -345,7 +345,7 @@ def test_settings_hold_the_defaults(tmp_path: Path) -> None:
         "link_semaphores": "posix",
         "client_queue_limit": None,
         "user_connection_limit": None,
-        "sched_rr": "auto",
+        "sched_rr": "yes",
         "priority": None,
         "move_to_root_cgroup": "auto",
         "confinement": True,
@@ -367,6 +367,10 @@ def test_a_quorum_device_turns_fast_failover_off_unless_it_is_set(line, in_force
     device = "quorum: {provider: corosync_votequorum, device: {model: net, votes: 1}}\n"
     settings = load_text(tmp_path, with_totem(line).replace(QUORUM, "") + device).settings
     assert settings["totem"]["fast_failover"] == in_force
+
+
+def test_sched_rr_auto_means_yes(tmp_path):
+    assert load_text(tmp_path, MINIMAL + "system: {sched_rr: auto}\n").settings["sched_rr"] == "yes"
 
 
 def test_settings_hold_what_the_file_says(tmp_path: Path) -> None:

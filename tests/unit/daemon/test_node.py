@@ -63,7 +63,6 @@ def test_a_step_that_fails_ends_the_node_with_the_reason_in_the_log(monkeypatch:
         watch=lambda *_: None,
         flush=lambda: None,
         send=lambda *_: None,
-        timer_came=lambda *_: None,
         next_timer=math.inf,
         notices=list,
     )

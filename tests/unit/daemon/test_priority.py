@@ -1,4 +1,4 @@
-"""The executive's scheduling priority in ``auto`` mode."""
+"""The scheduling priority of the executive and the engines."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from corosyncd.daemon.system import process
-from corosyncd.daemon.system.priority import FAILOVER_SECONDS, START_SECONDS, URGENT_SECONDS, Priority
+from corosyncd.daemon.system.priority import Priority
 from corosyncd.log.api import make_logger
 
 
@@ -19,10 +19,11 @@ class Scheduler:
         self.real_time = False
         self.engines = {}
         """Real-time engines, and how far each is below the executive."""
+        self.nice = {}
         self.log: list[str] = []
         self.permitted = permitted
         monkeypatch.setattr(process, "set_realtime", self._raise)
-        monkeypatch.setattr(os, "sched_setscheduler", self._lower)
+        monkeypatch.setattr(os, "setpriority", lambda _which, pid, value: self.nice.update({pid: value}))
 
     def _raise(self, pid: int, below_maximum: int) -> None:
         if not self.permitted:
@@ -32,131 +33,39 @@ class Scheduler:
         else:
             self.real_time = True
 
-    def _lower(self, pid: int, policy: int, parameters: os.sched_param) -> None:
-        assert policy == os.SCHED_OTHER | os.SCHED_RESET_ON_FORK
-        self.engines.pop(pid, None)
-        self.real_time = self.real_time and pid != 0
-
-    def priority(self, move_to_root_cgroup: str = "no") -> Priority:
-        return Priority("auto", None, move_to_root_cgroup, 1.0, make_logger(lambda event: self.log.append(event.text)))
+    def priority(self, move_to_root_cgroup="no", *, realtime=True, nice=None):
+        priority = Priority(realtime, nice, move_to_root_cgroup, make_logger(lambda event: self.log.append(event.text)))
+        priority.engine_pids, priority.polled_pids = (lambda: [41, 42]), (lambda: [42])
+        priority.schedule_engines(synchronising=True)
+        return priority
 
 
-def test_the_executive_runs_in_real_time_until_some_seconds_after_the_node_is_ready(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_engines_inherit_the_executives_priority_during_a_synchronisation(monkeypatch):
     scheduler = Scheduler(monkeypatch)
-    priority = scheduler.priority()
-    priority.timer_came(0.0, 0.0)
-    priority.timer_came(0.0, 200.0)
-    assert scheduler.real_time, "the start takes as long as it takes"
-    priority.node_ready(200.0)
-    priority.node_ready(210.0)
-    priority.timer_came(0.0, 199.9 + START_SECONDS)
-    assert scheduler.real_time
-    priority.timer_came(0.0, 200.0 + START_SECONDS)
-    assert not scheduler.real_time, "a later round of synchronisation is no start"
-    priority.node_ready(300.0)
-    assert not scheduler.real_time
-    assert scheduler.log == []
+    assert scheduler.priority(nice="5").status == "always"
+    assert (scheduler.real_time, scheduler.engines, scheduler.nice, scheduler.log) == (True, {41: 0, 42: 0}, {}, [])
 
 
-def test_departure_raises_priority_temporarily(monkeypatch):
+def test_only_the_engine_that_sbd_polls_keeps_the_executives_priority(monkeypatch):
     scheduler = Scheduler(monkeypatch)
-    priority = scheduler.priority()
-    priority.engine_pids = lambda: [41, 42]
-    priority.node_ready(0.0)
-    priority.timer_came(0.0, 100.0)
-    priority.configuration_changed(100.0, member_left=True)
-    priority.node_ready(100.1)
-    priority.timer_came(0.0, 99.0 + FAILOVER_SECONDS)
-    assert (scheduler.real_time, scheduler.engines) == (True, {41: 1, 42: 1})
-    priority.timer_came(0.0, 100.0 + FAILOVER_SECONDS)
-    assert (scheduler.real_time, scheduler.engines, scheduler.log) == (False, {}, [])
-
-
-def test_a_departure_changes_nothing_if_real_time_is_turned_off(monkeypatch):
-    scheduler = Scheduler(monkeypatch)
-    priority = Priority("no", None, "no", 1.0, make_logger(scheduler.log.append))
-    priority.engine_pids = lambda: [41]
-    priority.configuration_changed(100.0, member_left=True)
-    assert (scheduler.real_time, scheduler.engines) == (False, {})
-
-
-@pytest.mark.parametrize(
-    ("mode", "member_left", "afterwards"), [("yes", False, {41: 1}), ("auto", True, {41: 1}), ("auto", False, {})]
-)
-def test_engines_inherit_the_executives_priority_during_a_synchronisation(monkeypatch, mode, member_left, afterwards):
-    scheduler = Scheduler(monkeypatch)
-    priority = Priority(mode, None, "no", 1.0, make_logger(scheduler.log.append))
-    priority.engine_pids = lambda: [41]
-    priority.configuration_changed(1.0, member_left=member_left)
-    assert scheduler.engines == {41: 0}
-    priority.node_ready(2.0)
-    assert scheduler.engines == afterwards
-
-
-def test_an_overload_that_begins_during_a_synchronisation_raises_the_engines_too(monkeypatch):
-    scheduler = Scheduler(monkeypatch)
-    priority = scheduler.priority()
-    priority.engine_pids = lambda: [41]
-    priority.node_ready(0.0)
-    priority.timer_came(0.0, 100.0)
-    priority.configuration_changed(100.0, member_left=False)
-    assert (scheduler.real_time, scheduler.engines) == (False, {})
-    priority.timer_came(0.06, 101.0)
-    assert (scheduler.real_time, scheduler.engines) == (True, {41: 0})
-
-
-def test_the_engine_that_sbd_polls_always_has_the_executives_priority(monkeypatch):
-    scheduler = Scheduler(monkeypatch)
-    priority = scheduler.priority()
-    priority.engine_pids, priority.polled_pids = (lambda: [41, 42]), (lambda: [42])
-    priority.node_ready(0.0)
-    assert (scheduler.real_time, scheduler.engines) == (True, {42: 0})
-    priority.timer_came(0.0, 100.0)
-    assert (scheduler.real_time, scheduler.engines) == (False, {})
-    priority.timer_came(0.06, 101.0)
-    assert (scheduler.real_time, scheduler.engines) == (True, {42: 0})
-    priority.configuration_changed(102.0, member_left=True)
-    priority.node_ready(103.0)
+    scheduler.priority().schedule_engines(synchronising=False)
     assert scheduler.engines == {41: 1, 42: 0}
 
 
-def test_a_delay_during_the_start_counts_as_any_other(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(("nice", "expected"), [(None, {}), ("min", {0: 19, 41: 19, 42: 19})])
+def test_without_real_time_only_a_configured_nice_value_applies(monkeypatch, nice, expected):
     scheduler = Scheduler(monkeypatch)
-    priority = scheduler.priority()
-    priority.timer_came(0.06, 100.0)
-    priority.node_ready(101.0)
-    priority.timer_came(0.0, 99.0 + URGENT_SECONDS)
-    assert scheduler.real_time
-    priority.timer_came(0.0, 100.0 + URGENT_SECONDS)
-    assert not scheduler.real_time
+    assert scheduler.priority(realtime=False, nice=nice).status == "off"
+    assert (scheduler.real_time, scheduler.engines, scheduler.nice) == (False, {}, expected)
 
 
-def test_the_executive_runs_in_real_time_for_a_while_when_it_is_kept_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
-    scheduler = Scheduler(monkeypatch)
-    priority = scheduler.priority()
-    priority.node_ready(100.0)
-    priority.timer_came(0.0, 100.0 + START_SECONDS)
-    assert not scheduler.real_time
-    priority.timer_came(0.06, 200.0)
-    assert scheduler.real_time
-    assert "Scheduling delay of 60 ms" in scheduler.log[0]
-    priority.timer_came(0.0, 199.0 + URGENT_SECONDS)
-    assert scheduler.real_time
-    priority.timer_came(0.0, 200.0 + URGENT_SECONDS)
-    assert not scheduler.real_time
-
-
-def test_real_time_refusal_is_logged_once_when_starved(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+@pytest.mark.parametrize(("nice", "value"), [(None, -20), ("-5", -5), ("0", 0)])
+def test_denied_real_time_is_logged_and_replaced_by_a_nice_value(monkeypatch, nice, value):
     scheduler = Scheduler(monkeypatch, permitted=False)
-    priority = scheduler.priority()
-    priority.timer_came(0.0, 100.0)
-    assert scheduler.log == []
-    priority.timer_came(0.06, 101.0)
-    priority.timer_came(0.06, 102.0)
-    assert len(scheduler.log) == 1
-    assert "a busy host can delay the token" in scheduler.log[0]
+    assert scheduler.priority(nice=nice).status == "denied"
+    assert scheduler.nice == {0: value, 41: value, 42: value}
+    (warning,) = scheduler.log
+    assert "a busy host can delay the token" in warning
 
 
 @pytest.mark.parametrize(("files", "written"), [(("cpu/cpu.rt_runtime_us", "cpu/tasks"), "cpu/tasks"), ((), "cgroup.procs")])

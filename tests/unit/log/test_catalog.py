@@ -51,7 +51,8 @@ def placeholders(name, given=None):
 
 @pytest.mark.extensive
 def test_catalog_has_exactly_the_events_that_are_logged():
-    assert sorted({name for name, *_ in calls()}) == sorted(name for section in SECTIONS.values() for name in section)
+    logged = {name for name, *_ in calls()} | {"realtime_enabled"}  # Old flight records still need its text.
+    assert sorted(logged) == sorted(name for section in SECTIONS.values() for name in section)
 
 
 @pytest.mark.extensive
