@@ -147,7 +147,8 @@ class VotingRing:
             def voting(node_id: int, stored_sequence: int, now: float) -> Ring:
                 ring = make(node_id, stored_sequence, now)
                 assert isinstance(ring, Ring)
-                ring.set_majority(weights, sum(weights.values()) // 2 + 1, now)
+                needed = sum(weights.values()) // 2 + 1
+                ring.set_majority(weights, needed, now, fewest=needed, quorate=True)
                 prepare(ring)
                 return ring
 

@@ -134,9 +134,9 @@ class Calls:
         self.send(messages.SetQuorate(quorate, tuple(members)))
         self._writer.ring_id = self.ring_id
 
-    def set_majority(self, votes: Mapping[int, int], needed: int) -> None:
+    def set_majority(self, votes: Mapping[int, int], needed: int, fewest: int = 0, quorate: bool = False) -> None:
         """See ``Host.set_majority``."""
-        self.send(messages.SetMajority(tuple(votes.items()), needed))
+        self.send(messages.SetMajority(tuple(votes.items()), needed, fewest, quorate))
 
     def sync_process_done(self) -> None:
         """Report the end of the sync step. Ignored if the round has been aborted."""

@@ -210,8 +210,11 @@ class Host(Protocol):
     def set_quorate(self, quorate: bool, members: Sequence[int], ring_id: RingId) -> None:
         """Publish a quorum decision. ``quorate_confirmed`` is called once the quorum engine has notified its clients."""
 
-    def set_majority(self, votes: Mapping[int, int], needed: int) -> None:
-        """Supply the quarantine with each node's votes and the votes needed for a majority, or 0 if not quorate."""
+    def set_majority(self, votes: Mapping[int, int], needed: int, fewest: int = 0, quorate: bool = False) -> None:
+        """Supply the ring with each node's votes and the votes needed for a majority, or 0 if not quorate.
+
+        Members with less than ``fewest`` votes cannot have quorum, even with a quorum device or a tie-breaker.
+        """
 
     def sync_process_done(self) -> None:
         """Complete a step for which ``sync_process`` returned False, so that the barrier can be sent."""

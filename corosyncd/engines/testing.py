@@ -141,7 +141,7 @@ class FakeHost:
     def set_quorate(self, quorate: bool, members: Sequence[int], ring_id: RingId) -> None:
         self.quorate.append((quorate, tuple(members), ring_id))
 
-    def set_majority(self, votes: Mapping[int, int], needed: int) -> None:
+    def set_majority(self, votes: Mapping[int, int], needed: int, fewest: int = 0, quorate: bool = False) -> None:
         self.majority = (dict(votes), needed)
 
     def sync_process_done(self) -> None:

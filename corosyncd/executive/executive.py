@@ -270,8 +270,8 @@ class Executive:
                     # From now on the executive waits for the quorum engine's confirmation, not for this engine.
                     engine.made_progress(state.now)
                     self._quorum_handshake.decided(engine, ring_id, quorate, members, state.running())
-            case messages.SetMajority(votes, needed):
-                state.ring.set_majority(dict(votes), needed, state.now)
+            case messages.SetMajority(votes, needed, fewest, quorate):
+                state.ring.set_majority(dict(votes), needed, state.now, fewest, quorate)
             case messages.QuorumConfirmed():
                 self._quorum_handshake.confirmed(ring_id)
             case messages.SaveState(saved):

@@ -41,8 +41,8 @@ class RingPort(Protocol):
     def force_gather(self, now: float) -> None:
         """Re-form the ring with the same members."""
 
-    def set_majority(self, votes: Mapping[int, int], needed: int, now: float) -> None:
-        """Supply the votes from which the quarantine determines which nodes are not needed for quorum."""
+    def set_majority(self, votes: Mapping[int, int], needed: int, now: float, fewest: int = 0, quorate: bool = False) -> None:
+        """Supply the votes from which the ring determines which memberships can have quorum."""
 
     def release(self, node: int, now: float) -> None:
         """Release a node from quarantine."""

@@ -300,10 +300,12 @@ class SetQuorate(NamedTuple):
 
 
 class SetMajority(NamedTuple):
-    """votequorum's (node, votes) pairs and the votes needed for a majority, which is 0 if the node is not quorate."""
+    """votequorum's (node, votes) pairs and thresholds; see ``Host.set_majority``."""
 
     votes: tuple[tuple[int, int], ...]
     needed: int
+    fewest: int = 0
+    quorate: bool = False
 
 
 class QuorumConfirmed(NamedTuple):

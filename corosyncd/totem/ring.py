@@ -224,6 +224,8 @@ class Ring:
         """
         state = self._state
         state.delivery.synchronization_complete()
+        if not state.delivery.installing:  # Otherwise this was the previous ring's round.
+            state.guards.merge_wait.end(self._now)
         if state.ordering.held and state.packer.backlog() and not self._silent:
             operational.cancel_hold(state)
 
@@ -249,10 +251,10 @@ class Ring:
         if self._state.memb_state is State.OPERATIONAL and not self._silent:
             operational.request_gather(self._state, now)
 
-    def set_majority(self, votes: Mapping[int, int], needed: int, now: float) -> None:
-        """Set the nodes' votes and the strict majority ``needed`` (0 if inquorate), on which the quarantine depends."""
+    def set_majority(self, votes: Mapping[int, int], needed: int, now: float, fewest: int = 0, quorate: bool = False) -> None:
+        """Set the votes on which the quarantine and the merge wait depend. ``Majority`` describes the arguments."""
         state = self._state
-        state.guards.quarantine.set_majority(Majority(votes, needed))
+        state.guards.quarantine.set_majority(Majority(votes, needed, fewest, quorate))
         if self._nodes:
             state.guards.quarantine.restrict(self._nodes)
         self._review(now)
@@ -383,6 +385,10 @@ class Ring:
             self._end()
         if self._state.delivery.due:
             self._state.delivery.resume()
+        guards = self._state.guards
+        if guards.merge_wait.due <= now:
+            for frame, source in guards.merge_wait.take():
+                self._datagram(frame, guards.node_list.receive_from(source), now)
 
     def _end(self) -> None:
         """Deliver messages once per step, after the outgoing frames and the token."""
@@ -392,6 +398,9 @@ class Ring:
 
     def _datagram(self, frame: bytes, misnamed: bool, now: float) -> None:
         """Process a datagram. If its sender is ``misnamed``, accept only membership frames: its ring id may equal this ring's."""
+        guards = self._state.guards
+        if now < guards.merge_wait.until and guards.merge_wait.defers(frame, guards.node_list.source):
+            return
         if not misnamed or frame[TYPE_OFFSET : TYPE_OFFSET + 1] in MEMBERSHIP_TYPES:
             self._frame(frame, now)
         else:

@@ -27,6 +27,7 @@ from corosyncsim.checkers import (
     node_lists,
     process_groups,
     quorum,
+    quorum_loss,
     quorum_overlap,
     requests,
     responsiveness,
@@ -81,6 +82,7 @@ HISTORY_CHECKERS: dict[int, Checker] = {
     26: stale_replies.check,
     27: quorum_overlap.check,
     28: responsiveness.check,
+    30: quorum_loss.check,
 }
 """Checkers by property number."""
 
@@ -117,10 +119,11 @@ PROPERTIES: dict[int, str] = {
         quorum_overlap.PROPERTY,
         responsiveness.PROPERTY,
         exclusion_deadline.PROPERTY,
+        quorum_loss.PROPERTY,
     )
 }
 """Property names by number."""
-ABOVE_THE_RING: Final = (16, 17, 18, 19, 20, 21, 26, 27, 28)
+ABOVE_THE_RING: Final = (16, 17, 18, 19, 20, 21, 26, 27, 28, 30)
 """The properties that are checked against what clients observe, and so need nodes that run the executive and engines."""
 ON_BARE_RINGS: Final = frozenset(PROPERTIES).difference(ABOVE_THE_RING)
 ON_FULL_NODES: Final = frozenset(PROPERTIES) - frozenset((1, 2, 7, 8, 9, 10, 11, 12))

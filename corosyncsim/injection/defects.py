@@ -143,8 +143,8 @@ class Mutated:
     def exit_notice(self) -> bytes:
         return self.core.exit_notice()
 
-    def set_majority(self, votes: Mapping[int, int], needed: int, now: float) -> None:
-        self.core.set_majority(votes, needed, now)
+    def set_majority(self, votes: Mapping[int, int], needed: int, now: float, fewest: int = 0, quorate: bool = False) -> None:
+        self.core.set_majority(votes, needed, now, fewest, quorate)
 
     def release(self, node: int, now: float) -> None:
         self.core.release(node, now)

@@ -5,7 +5,7 @@ A defect either replaces one of a node's engines or patches its executive. Defec
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -234,6 +234,14 @@ def _give_up_late(stack: Stack) -> None:
     ring.set_parameters(replace(ring.config, consensus=10 * ring.config.consensus))
 
 
+class _HidesQuorum(Port):
+    __slots__ = ()
+
+    def set_majority(self, votes: Mapping[int, int], needed: int, now: float, fewest: int = 0, quorate: bool = False) -> None:
+        """Never tell the ring that there is a quorum to lose."""
+        super().set_majority(votes, needed, now, fewest, quorate=False)
+
+
 class _IgnoresOwnPause(Supervision):
     __slots__ = ()
 
@@ -299,6 +307,7 @@ DEFECTS: Final[dict[str, Defect]] = {
         Defect("give up a lost ring late", 27, patch=_give_up_late),
         Defect("count a device that withholds its vote", 27, (_CountsEveryPoll,)),
         Defect("withhold replies while the ring re-forms", 28, patch=_answer_only_on_a_ring),
+        Defect("merge before reporting a loss of quorum", 30, patch=_port(_HidesQuorum)),
     )
 }
 """The defects above the ring, by name."""

@@ -134,8 +134,8 @@ class Port:
     def synchronization_complete(self) -> None:
         self._core.synchronization_complete()
 
-    def set_majority(self, votes: Mapping[int, int], needed: int, now: float) -> None:
-        self._core.set_majority(votes, needed, now)
+    def set_majority(self, votes: Mapping[int, int], needed: int, now: float, fewest: int = 0, quorate: bool = False) -> None:
+        self._core.set_majority(votes, needed, now, fewest, quorate)
 
     def release(self, node: int, now: float) -> None:
         self._core.release(node, now)

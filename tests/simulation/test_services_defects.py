@@ -10,7 +10,7 @@ import pytest
 from corosyncsim.__main__ import main
 from corosyncsim.checkers import ABOVE_THE_RING, PROPERTIES
 from corosyncsim.injection.service_defects import DEFECTS
-from corosyncsim.plan.faults import CRASH, DEVICE_CUT, MACHINE_PAUSE, PARTITION, STALL, Fault, Plan, draw
+from corosyncsim.plan.faults import CRASH, DEVICE_CUT, MACHINE_PAUSE, NOT_TRANSITIVE, PARTITION, STALL, Fault, Plan, draw
 from corosyncsim.run import execute
 from corosyncsim.services.service_faults import NAMES, with_services
 from tests.simulation import quorum_scenarios
@@ -36,6 +36,7 @@ SEEDS = {
     "give up a lost ring late": 1,
     "count a device that withholds its vote": 1,
     "withhold replies while the ring re-forms": 1,
+    "merge before reporting a loss of quorum": 1,
 }
 """The first seed that shows each."""
 
@@ -74,12 +75,18 @@ def isolation_from_the_device(seed: int) -> Plan:
     return quorum_scenarios.plan(2, *events, seed=seed, device="lms", device_timeout=1.25)
 
 
+def broken_path(seed: int) -> Plan:
+    """Node 1 hears the evicted node's round, and starts a merge before its engines have replied."""
+    return quorum_scenarios.plan(3, outage(NOT_TRANSITIVE, 2, 3, length=5.0), seed=seed, wake_delay=0.0005)
+
+
 SCENARIOS = {
     "time out engines after its own pause": standstill,
     "exclude a silent member early": early_gather,
     "give up a lost ring late": isolation,
     "count a device that withholds its vote": isolation_from_the_device,
     "withhold replies while the ring re-forms": isolation,
+    "merge before reporting a loss of quorum": broken_path,
 }
 """Of the defects that the common scenario has no occasion for."""
 

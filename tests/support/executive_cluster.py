@@ -93,7 +93,7 @@ class ScriptedRing:
         for _tag, group, message in waiting:
             self.order.append((self.node_id, group, message))
 
-    def set_majority(self, votes, needed, now):
+    def set_majority(self, votes, needed, now, fewest, quorate):
         self.majority = (votes, needed)
 
     def release(self, node, now):

@@ -135,7 +135,7 @@ class VoteCount:
         self._host = host
         self._notifier = notifier
         self._logged_waiting: tuple[int, int] | None = None
-        self._majority: tuple[dict[int, int], int] | None = None
+        self._majority: tuple[dict[int, int], int, int, bool] | None = None
 
     # Sending ring messages --------------------------------------------------------------------------------------------------
 
@@ -354,7 +354,8 @@ class VoteCount:
         votes = self.votes
         shrinks = votes.rules.last_man_standing or votes.rules.allow_downscale
         needed = max(votes.quorum, votes.us.expected_votes // 2 + 1) if votes.quorate and not shrinks else 0
-        majority = ({node.node_id: node.votes for node in votes.nodes.values()}, needed)
+        by_node = {node.node_id: node.votes for node in votes.nodes.values()}
+        majority = (by_node, needed, arithmetic.fewest_votes(votes), votes.quorate)
         if majority != self._majority:
             self._majority = majority
             self._host.set_majority(*majority)

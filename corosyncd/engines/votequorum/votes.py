@@ -272,6 +272,17 @@ def _device_wins(votes: Votes) -> bool:
     return votes.rules.device_master_wins and any(node.has(wanted) for node in votes.voters)
 
 
+def fewest_votes(votes: Votes) -> int:
+    """Return the members' votes below which this node's next ring cannot be quorate, whatever the device decides."""
+    if votes.rules.device_master_wins:
+        return 0
+    if votes.rules.tie_breaker is TieBreaker.NONE:
+        return max(votes.quorum - votes.device_votes, 0)
+    alone, _ = members_changed(votes, (votes.own_id,), votes.ring_id)
+    with_tie_breaker = 0 if tie_breaker_is_here(alone) else votes.us.votes + 1
+    return min(votes.quorum, max(votes.us.expected_votes // 2, with_tie_breaker))
+
+
 def members_changed(votes: Votes, new: tuple[int, ...], ring_id: RingId) -> tuple[Votes, bool]:
     """Record a new ring and mark the departed members as dead. Return the new votes and whether any member has departed."""
     gone = [node_id for node_id in votes.members if node_id not in new]

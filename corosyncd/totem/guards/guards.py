@@ -5,6 +5,7 @@
 | ``early_gather`` | ``early_gather_wait`` and ``fast_failover`` |
 | ``list_mismatch``, with ``node_list`` | ``nodelist_check`` |
 | ``join_flood`` | only ``extensions`` |
+| ``merge_wait`` | none: it stands in for the speed of Corosync's synchronisation |
 | ``stall`` | ``stall_recovery`` |
 | ``exclusion`` and ``health``, with ``quarantine``, ``connectivity`` and the checks | ``quarantine`` |
 """
@@ -24,6 +25,7 @@ from corosyncd.totem.guards.exclusion import Exclusion
 from corosyncd.totem.guards.health import Health
 from corosyncd.totem.guards.join_flood import JoinFlood
 from corosyncd.totem.guards.list_mismatch import ListMismatch
+from corosyncd.totem.guards.merge_wait import MergeWait
 from corosyncd.totem.guards.node_list import NodeList
 from corosyncd.totem.guards.quarantine import Quarantine
 from corosyncd.totem.guards.stall import StallDetector
@@ -48,6 +50,7 @@ class Guards:
         self._statistics = statistics
         self.join_flood: Final = JoinFlood()
         self.early_gather: Final = EarlyGather()
+        self.merge_wait: Final = MergeWait()
         self.node_list: Final = NodeList(node_id)
         self.lists: Final = ListMismatch(self.node_list, effects, statistics)
         self.quarantine: Final = Quarantine(config.quarantine_hold, effects.logger)
@@ -96,6 +99,7 @@ class Guards:
             for node in self.exclusion.blame(view, self.health.size_check.verdict(view.candidates()), now):
                 if node in view.members:
                     self.early_gather.accuse(node, now + view.config.consensus)
+        self.merge_wait.end(now)
         self.early_gather.gather_began(view, cause, token_due, now)
         return self.exclusion.begin_gather(view, now)
 
@@ -129,12 +133,16 @@ class Guards:
         """Record the ring that ``token`` has formed. ``view`` shows the old one, which the ``lost`` nodes left unannounced."""
         self.exclusion.installed(view, token, {node: node in self.early_gather.exited for node in lost}, now)
         self.early_gather.installed(token)
+        majority = self.quarantine.majority
+        if majority.quorate and not majority.within_reach_of(token.addresses):
+            self.merge_wait.begin(token.addresses, view.config.consensus, now)
 
     # Timers
 
     def nearest(self) -> float:
-        """Return when ``expire`` is next due."""
-        return min(min(self.lists.retry_at, self.exclusion.late_answer_at), min(self.health.size_check_at, self.quarantine.due))
+        """Return when ``expire`` or ``merge_wait.take`` is next due."""
+        quarantine = min(self.exclusion.late_answer_at, min(self.health.size_check_at, self.quarantine.due))
+        return min(min(self.lists.retry_at, self.merge_wait.due), quarantine)
 
     def expire(self, view: View, now: float) -> Regather | None:
         """Run the expired timers."""

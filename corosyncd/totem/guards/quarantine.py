@@ -101,6 +101,13 @@ class Majority:
     votes: Mapping[int, int] = field(default_factory=dict)
     needed: int = 0
     """More than half of the expected votes; 0 while this node is not quorate."""
+    fewest: int = 0
+    """The votes below which a ring cannot have quorum, even with a quorum device or a tie-breaker."""
+    quorate: bool = False
+
+    def within_reach_of(self, nodes: Collection[int]) -> bool:
+        """Return whether a ring of these nodes could have quorum. A node that has never been a member counts as one vote."""
+        return sum(self.votes.get(node, 1) for node in nodes) >= self.fewest
 
     def held_by(self, nodes: Collection[int]) -> bool:
         """Return whether these nodes hold a strict majority, without a tie-breaker or a quorum device."""
