@@ -8,7 +8,6 @@ implements the rule.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
@@ -28,7 +27,7 @@ FIRST_BACKOFF: Final = 30.0
 def check(history: History) -> Iterator[Violation]:
     """Report needless configuration changes, and connected nodes outside the common ring. Linear in the number of events."""
     quiet, cuts = history.quiet, [fault for fault in history.faults if fault.kind == faults.NOT_TRANSITIVE]
-    if quiet is None or not cuts or not _share_a_node(cuts):
+    if quiet is None or not cuts or not _shared_nodes(cuts):
         return
     began = max(cut.time for cut in cuts)
     begin = max([began, *(fault.until for fault in history.faults if fault.kind != faults.NOT_TRANSITIVE)])
@@ -36,9 +35,16 @@ def check(history: History) -> Iterator[Violation]:
     end = min([quiet.began, *(cut.until for cut in cuts)])
     if begin >= end:
         return
-    stay = [process for process in history.incarnations() if process.node_id not in _excluded(cuts)]
-    nodes = {process.node_id for process in stay}
     allowed = CONFIGURATIONS_A_TRIAL * _trials(end - began)
+    shared = min(_shared_nodes(cuts))
+    peers = {node for cut in cuts for node in cut.nodes} - {shared}
+    # The timeouts decide which side of the broken pairs is evicted.
+    yield from min((list(_check_ring(history, excluded, allowed, begin, end)) for excluded in ({shared}, peers)), key=len)
+
+
+def _check_ring(history: History, excluded: set[int], allowed: int, begin: float, end: float) -> Iterator[Violation]:
+    stay = [process for process in history.incarnations() if process.node_id not in excluded]
+    nodes = {process.node_id for process in stay}
     rings = {}
     for process in stay:
         installed = _installed(history, process, end)
@@ -57,14 +63,8 @@ def check(history: History) -> Iterator[Violation]:
         yield PROPERTY.broken(0, end, f"{sorted(nodes)} should share one configuration: {where}")
 
 
-def _share_a_node(cuts: list[InjectedFault]) -> bool:
-    return bool(set(cuts[0].nodes).intersection(*(cut.nodes for cut in cuts)))
-
-
-def _excluded(cuts: list[InjectedFault]) -> set[int]:
-    """Return the node to exclude from each pair that cannot communicate: the node in more such pairs, or else the higher id."""
-    count = Counter(node for pair in {frozenset(cut.nodes) for cut in cuts} for node in pair)
-    return {max(cut.nodes, key=lambda node: (count[node], node)) for cut in cuts}
+def _shared_nodes(cuts: list[InjectedFault]) -> set[int]:
+    return set(cuts[0].nodes).intersection(*(cut.nodes for cut in cuts))
 
 
 def _trials(seconds: float) -> int:

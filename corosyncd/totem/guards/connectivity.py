@@ -10,11 +10,13 @@ operational ring has sent no proposal, and a node that is suspected in retaliati
 and B reaches C, but A does not reach C): B merges A and C repeatedly, and each time they fail each other.
 
 - Two consecutive suspicions by timeout, while this node heard both nodes, make them a *broken pair*.
-- The *excluded node* is the end that quorum does not need, then the end with more broken pairs, then the one with the higher
-  id. All intermediate nodes receive the same joins, so they exclude the same node.
-- If other nodes propose an excluded node three times within a quarter of its back-off, the wrong end was excluded: some other
-  node cannot reach the remaining end either. That end is excluded instead. Intermediate nodes that chose differently propose
-  each other's excluded nodes, so each change of choice doubles the number of returns needed for the next.
+- The *excluded node* is the end that the timeouts evicted first from a quorate ring. That node is being fenced, so excluding
+  the other end would cost both. Nothing overrides this rule.
+- Otherwise it is the end that quorum does not need, then the end with more broken pairs, then the one with the higher id. All
+  intermediate nodes receive the same joins, so they exclude the same node.
+- If other nodes propose a node chosen in that way three times within a quarter of its back-off, the wrong end was excluded: some
+  other node cannot reach the remaining end either. That end is excluded instead. Intermediate nodes that chose differently
+  propose each other's excluded nodes, so each change of choice doubles the number of returns needed for the next.
 - A pair is forgotten once both ends are in the same configuration.
 
 Source: docs/protocol/totem.md §3.4.
@@ -231,12 +233,15 @@ class PairStatus(NamedTuple):
 class BrokenPairs:
     """One node's record of the pairs of nodes that cannot reach each other."""
 
-    __slots__ = ("_gather", "_node_id", "_quarantine", "pairs")
+    __slots__ = ("_gather", "_last_ring", "_members", "_node_id", "_quarantine", "pairs")
 
     def __init__(self, node_id: int, quarantine: Quarantine) -> None:
         self._node_id = node_id
         self._quarantine = quarantine
         self._gather = 0
+        self._members: Collection[int] = ()
+        self._last_ring: dict[int, int] = {}
+        """For each node, the number of the last quorate ring that included it."""
         self.pairs: dict[NodePair, PairRecord] = {}
 
     def suspected(self, reporter: int, nodes: Iterable[int], window: float, now: float) -> dict[NodePair, PairRecord]:
@@ -262,6 +267,7 @@ class BrokenPairs:
         Pairs that were suspected only once also influence the choice, since other nodes may see the pairs in a different order.
         """
         quarantine = self._quarantine
+        self._record_members()
         for pair in fresh.values():
             if pair.hold is not None:
                 pair.returned(pair.hold.released_at < pair.soon_until)
@@ -271,7 +277,8 @@ class BrokenPairs:
         before = {pair.excluded for pair in active.values()}
         for ends, pair in others.items():
             if pair.broken:
-                excluded = max(ends, key=lambda end: (end != pair.needed, quarantine.majority.spares(end), count[end], end))
+                preferred = max(ends, key=lambda end: (end != pair.needed, quarantine.majority.spares(end), count[end], end))
+                excluded = self._evicted_first(ends) or preferred
                 if excluded != pair.excluded:
                     pair.excluded, pair.peer_absent_since = excluded, inf
         for node in before.difference(pair.excluded for pair in active.values()):
@@ -279,6 +286,19 @@ class BrokenPairs:
         for ends, pair in active.items():
             pair.hold = quarantine.unreachable(pair.excluded, ends.other(pair.excluded), now)
             pair.soon_until = pair.hold.held_at + SOON * pair.hold.backoff
+
+    def _record_members(self) -> None:
+        """Record the installed ring if it has quorum. A round that was cut short here may have ended on another member."""
+        majority = self._quarantine.majority
+        if majority.quorate and majority.within_reach_of(self._members):
+            self._last_ring.update(dict.fromkeys(self._members, self._gather))
+            while len(self._last_ring) > MAXIMUM_NODES:
+                del self._last_ring[min(self._last_ring, key=self._last_ring.__getitem__)]
+
+    def _evicted_first(self, ends: NodePair) -> int:
+        """Return the end that has been missing for longer from the quorate rings, or 0 if neither has."""
+        low, high = (self._last_ring.get(end, 0) for end in ends)
+        return 0 if low == high else ends.low if low < high else ends.high
 
     def release(self, timeout: float, now: float) -> None:
         """Release each excluded node whose unreachable peers have all been absent from the ring for ``timeout`` seconds."""
@@ -314,7 +334,9 @@ class BrokenPairs:
 
     def installed(self, members: Collection[int], now: float) -> None:
         """Forget each pair whose two nodes are both members of the newly installed configuration."""
+        self._record_members()
         self._gather += 1
+        self._members = members
         for ends in [ends for ends in self.pairs if ends.low in members and ends.high in members]:
             del self.pairs[ends]
         for ends, pair in self.pairs.items():

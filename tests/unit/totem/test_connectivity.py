@@ -463,3 +463,33 @@ def test_the_end_whose_votes_are_needed_is_not_the_one_excluded():
         pairs.suspected(1, [3], ROW, now)
         pairs.installed((2,), now)
     assert pairs.ignored(3.0) == {1}
+
+
+def evicting(members, votes=None, *, quorate=True):
+    """What node 2 knows when the first suspicion between nodes 1 and 3 has left these members."""
+    pairs, votes = Node(2), dict.fromkeys(range(1, 6), 1) | (votes or {})
+    pairs.quarantine.majority = Majority(votes, 5, fewest=3, quorate=True)
+    pairs.installed(tuple(votes), 0.0)
+    pairs.suspected(1, [3], ROW, 1.0)
+    pairs.installed(members, 1.0)
+    pairs.quarantine.majority.quorate = quorate
+    return pairs
+
+
+@pytest.mark.parametrize("reason", ["id", "votes", "more pairs", "a ring of one"])
+def test_nothing_excludes_a_member_in_favour_of_the_evicted_end(reason):
+    pairs = evicting((2, 3, 4, 5), {1: 2} if reason == "votes" else {})
+    if reason == "more pairs":
+        pairs.suspected(3, [4], ROW, 2.0)
+    if reason == "a ring of one":
+        pairs.installed((2,), 2.0)
+    pairs.suspected(1, [3], ROW, 2.0)
+    assert pairs.ignored(2.0) == {1}
+    assert set(excluded_nodes_after(pairs, 2.0, *[True] * 3 * RETURNS)) == {1}
+
+
+@pytest.mark.parametrize(("members", "quorate"), [((2, 3), True), ((2, 3, 4), False)])
+def test_a_ring_without_quorum_has_evicted_nobody(members, quorate):
+    pairs = evicting(members, quorate=quorate)
+    pairs.suspected(1, [3], ROW, 2.0)
+    assert pairs.ignored(2.0) == {3}

@@ -1,0 +1,115 @@
+"""What clients see when paths between nodes break, with engines that take as long to respond as real ones."""
+
+from dataclasses import replace
+from itertools import combinations
+
+import pytest
+
+from corosyncd.totem.guards import merge_wait
+from corosyncsim.checkers.quorum import beliefs_of
+from corosyncsim.plan.options import Options
+from corosyncsim.run import violations_of
+from tests.simulation.failover_scenarios import formed, plan
+from tests.support.series import series
+
+pytestmark = pytest.mark.extensive
+
+TIMERS = {"token": 1000, "token_coefficient": 0, "seqno_unchanged_const": 3}
+CONSENSUS = 1.2
+WAKE_DELAY = 0.0005
+"""A round on a ring of one then takes 10 to 15 ms."""
+
+
+def broken(size, pairs, *, seed=1, quarantine=1, **options):
+    """Return a cluster whose paths have just broken, and a function that returns the decisions made since."""
+    scenario = plan(nodes=tuple(range(1, size + 1)), seed=seed, quarantine=quarantine, **TIMERS)
+    cluster = formed(replace(scenario, services=Options(wake_delay=WAKE_DELAY, **options)))
+    began = cluster.kernel.now
+    for one, other in pairs:
+        cluster.network.cut(one, other)
+        cluster.network.cut(other, one)
+    return cluster, lambda: [belief for belief in beliefs_of(cluster.recorder.history) if belief.begins > began]
+
+
+def evicted(cluster, decisions):
+    return {node for decision in decisions if decision.quorate for node in cluster.nodes if node not in decision.members}
+
+
+def quorate_ring(decisions):
+    (members,) = {decision.members for decision in decisions if decision.quorate and decision.ends == float("inf")}
+    return members
+
+
+PATHS = dict.fromkeys([(3, (2, 3)), (3, (1, 2)), *((n, pair) for n in (3, 4, 5) for pair in combinations(range(1, n + 1), 2))])
+
+
+@pytest.mark.parametrize("path", series(PATHS, 0, in_ci=3), ids=str)
+@pytest.mark.parametrize("options", [{}, {"last_man_standing": 100.0}], ids=["health check", "trials"])
+def test_one_broken_path_evicts_at_most_one_node(path, options):
+    size, pair = path
+    cluster, decisions = broken(size, [pair], **options)
+    cluster.nodes[1].force_gather()  # The token may not cross the path, but joins do.
+    cluster.run(45.0)
+    assert evicted(cluster, decisions()) in (set(), {pair[0]}, {pair[1]})
+    assert violations_of(cluster) == ()
+
+
+@pytest.mark.parametrize("seed", series(range(1, 6), 0, in_ci=1))
+def test_a_fenced_node_that_boots_again_does_not_displace_the_other_end(seed):
+    cluster, decisions = broken(3, [(2, 3)], seed=seed)
+    assert cluster.run_until(lambda: evicted(cluster, decisions()), 10.0)
+    (victim,) = evicted(cluster, decisions())
+    cluster.run(seed)
+    cluster.nodes[victim].host_down()
+    cluster.run(10.0)
+    cluster.nodes[victim].start()
+    cluster.run(15.0)
+    assert evicted(cluster, decisions()) == {victim}
+
+
+STARS = [(n, [(node, other) for other in others]) for n in (5, 4) for node in range(1, n + 1)
+         for others in combinations(sorted(set(range(1, n + 1)) - {node}), 2)]  # fmt: skip
+
+
+@pytest.mark.parametrize("star", series(STARS, 0, in_ci=2), ids=str)
+def test_two_broken_paths_of_one_node_leave_a_quorum_of_nodes_that_were_never_evicted(star):
+    cluster, decisions = broken(*star)
+    cluster.nodes[1].force_gather()
+    cluster.run(25.0)
+    assert quorate_ring(decisions()).isdisjoint(evicted(cluster, decisions()))
+
+
+@pytest.mark.parametrize("pair", [(1, 2), (1, 3), (2, 3)], ids=str)
+def test_an_evicted_node_reports_its_first_ring_of_one(pair):
+    """Without the quarantine, as beside Corosync, the merge is attempted again and again."""
+    cluster, decisions = broken(3, [pair], quarantine=0)
+    cluster.run(8.0)
+    eviction = min((decision.begins for decision in decisions() if decision.quorate), default=cluster.kernel.now)
+    assert min(decision.begins for decision in decisions() if not decision.quorate) < eviction + CONSENSUS + 0.1
+    assert violations_of(cluster) == ()
+
+
+@pytest.mark.pure
+@pytest.mark.parametrize("options", [{"two_node": True}, {"device": "ffsplit"}, {"tie_breaker": "lowest"}], ids=str)
+def test_a_ring_that_could_have_quorum_does_not_wait(monkeypatch, options):
+    waited = []
+    monkeypatch.setattr(merge_wait.MergeWait, "begin", lambda _self, members, *_: waited.append(members))
+    cluster, _ = broken(2, [(1, 2)], **options)
+    cluster.run(3.0)
+    assert [node.core.members for node in cluster.nodes.values()] == [(1,), (2,)]
+    assert waited == ([(2,)] if "tie_breaker" in options else [])
+
+
+@pytest.mark.parametrize(("hung", "limit"), [(False, 0.05), (True, merge_wait.LONGEST_WAIT + 0.05)])
+def test_the_merge_follows_the_round_or_its_time_limit(hung, limit):
+    cluster, _ = broken(3, [])
+    cluster.partition([3])
+    lone, kernel = cluster.nodes[3], cluster.kernel
+    deadline = kernel.now + 5.0
+    while lone.core.members != (3,) and kernel.now < deadline:
+        cluster.run(0.0005)
+    assert lone.core.members == (3,)
+    lone.upper.links["votequorum"].process.stall(kernel.now + hung)
+    cluster.heal()
+    cluster.run(limit)
+    assert lone.core.members == (1, 2, 3)
