@@ -38,7 +38,7 @@ from corosyncd.daemon.runtime.node import EXIT_FAILED, NodeRuntime, Parts
 from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, process_keys, quarantine_keys, ring_keys, transport_keys
 from corosyncd.daemon.runtime.transports import NAMES, TransportControl, announce_links, open_transport
-from corosyncd.daemon.startup import background, start_steps
+from corosyncd.daemon.startup import background, former_member, start_steps
 from corosyncd.daemon.system import outdated_unit, pacemaker, process
 from corosyncd.daemon.system.event_loop import new_event_loop
 from corosyncd.daemon.system.life_cycle import crash, describe, set_up
@@ -145,6 +145,7 @@ class Boot:
 
     def _lock(self) -> PidLock:
         start_steps.check_system_calls()
+        former_member.refuse_example(self._settings, self._node_id)
         start_steps.prepare_folders(self._settings)
         lock = PidLock(self._pid_file)
         self._on_exit(lock.release)
@@ -179,6 +180,7 @@ class Boot:
         # systemd sets INVOCATION_ID for the services that it starts.
         if "INVOCATION_ID" in os.environ and (reason := outdated_unit.warning()):
             logger.warning("config_warning", reason=reason)
+        former_member.remember(settings, logger)
         marker.wait_for_reset(logger)
         confinement = Confinement(logger)
         fork_server.on_confined = confinement.record

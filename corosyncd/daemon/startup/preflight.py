@@ -19,7 +19,7 @@ from corosyncd.daemon.children import persistent_counter
 from corosyncd.daemon.children.engine_specs import UPSTREAM_ENGINES, engine_specs
 from corosyncd.daemon.engine_process.engine_host import NoEngine, load_engine
 from corosyncd.daemon.runtime.transports import open_transport
-from corosyncd.daemon.startup import start_steps
+from corosyncd.daemon.startup import former_member, start_steps
 from corosyncd.daemon.system.pid_lock import cannot_create, is_held
 from corosyncd.daemon.system.start_error import EXIT_SERVICES, StartError
 from corosyncd.engines.clients import Clients
@@ -52,13 +52,16 @@ class Preflight:
     def refusals(self) -> list[tuple[str, int]]:
         """Return the message and exit status of every failure that would abort startup, in startup order."""
         found = []
-        own_steps = (self._check_folders, self._check_numbers, self._check_sockets, self._check_engines)
+        own_steps = (self._check_example, self._check_folders, self._check_numbers, self._check_sockets, self._check_engines)
         for step in (start_steps.check_system_calls, *own_steps):
             try:
                 step()
             except start_steps.START_FAILURES as error:
                 found.append(start_steps.start_failed(error))
         return found
+
+    def _check_example(self) -> None:
+        former_member.refuse_example(self._settings, self._node_id)
 
     def _check_folders(self) -> None:
         start_steps.prepare_folders(self._settings, _could_make)
