@@ -21,7 +21,7 @@ HOT = {
     "corosyncd/totem/srp": "commit gather mcast membership operational ordering recovery state timers token",
     "corosyncd/totem/messages": "assembly delivery packing runs sort_queue",
     "corosyncd/totem/traffic": "congestion control loss pacing",
-    "corosyncd/totem/guards": "early_gather exclusion guards join_flood list_mismatch node_list stall view",
+    "corosyncd/totem/guards": "early_gather exclusion guards join_flood list_mismatch merge_wait node_list stall view",
     # Packet handling, encryption and sockets.
     "corosyncd/knet": "compression crypto defragmenter host keyring knet link monitor packets path_mtu quality survey",
     "corosyncd/transport": "datagrams knet udp udpu",

@@ -9,19 +9,13 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-import time
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from typing import Final
 
 from coroipc.syscalls import pidfd_open
 
 NOT_EXECUTED: Final = 127
 """The exit status if exec fails. The reason is on the child's standard error."""
-STARVED_SECONDS: Final = 0.04
-_WATCH_SECONDS: Final = 0.01
-_CPUCLOCK_SCHED: Final = 2
-"""The clock type in a process's CPU-time clock id, as built by clock_getcpuclockid(3)."""
 
 
 class Child:
@@ -30,7 +24,6 @@ class Child:
     def __init__(self, command: Sequence[str], environment: Mapping[str, str], outputs: Sequence[int]) -> None:
         """Start ``command``, with ``outputs`` as its descriptors 1, 2 and so on. Raises OSError."""
         self._status: int | None = None
-        self._started = time.monotonic()
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # The child must not run the parent's handlers.
         try:
             self.pid = os.fork()
@@ -45,32 +38,17 @@ class Child:
             os.waitpid(self.pid, 0)
             raise
 
-    async def wait(self, *, urgent: bool = False) -> int:
-        """Wait for the child to exit, and return its exit status or the negated signal number.
-
-        If the caller has real-time priority, an ``urgent`` child that is starved of CPU gets the lowest real-time priority.
-        """
+    async def wait(self) -> int:
+        """Wait for the child to exit, and return its exit status or the negated signal number."""
         loop, ended = asyncio.get_running_loop(), asyncio.Event()
         loop.add_reader(self._pidfd, ended.set)
         try:
-            while not ended.is_set():
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(_WATCH_SECONDS if urgent else None):
-                        await ended.wait()
-                urgent = urgent and not self._raise_if_starved()
+            await ended.wait()
         finally:
             loop.remove_reader(self._pidfd)
         if self._status is None:
             self._status = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
         return self._status
-
-    def _raise_if_starved(self) -> bool:
-        with suppress(OSError):
-            waited = time.monotonic() - self._started - time.clock_gettime(~self.pid << 3 | _CPUCLOCK_SCHED)
-            if waited > STARVED_SECONDS and os.sched_getparam(0).sched_priority:
-                os.sched_setscheduler(self.pid, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(1))
-                return True
-        return False
 
     async def __aenter__(self) -> Child:
         return self

@@ -1,44 +1,37 @@
-"""Loads the configuration in a helper process, so that the long-lived daemon never imports the parsers."""
+"""Loads the configuration at startup in a helper process, so that the daemon's other children never inherit the key.
+
+Running daemons of versions up to 1.0.0rc6 also execute this module for each reload, even after an upgrade on disk.
+"""
 
 from __future__ import annotations
 
-import asyncio
 import os
 import signal
 import sys
 import traceback
 from collections.abc import Callable
-from contextlib import closing, nullcontext
+from contextlib import nullcontext
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 
 import msgpack
 
-from coroipc.syscalls import memfd_create
 from corosyncd.config.key_pipe import KeyPipe
 from corosyncd.config.problems import STATUS_CONFIGURATION, Outcome, Problem, RingNode, UnresolvedLink
 from corosyncd.confinement import core_dumps
 from corosyncd.icmap.values import Value
-from corosyncd.spawning import NOT_EXECUTED, Child
 
 TIMEOUT_SECONDS = 60.0
 """The helper's time limit, which allows for unresponsive name servers."""
 TOO_SLOW = f"the configuration was not checked within {TIMEOUT_SECONDS:.0f} s; does name resolution work?"
-REQUESTS = frozenset({signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2})
-"""The daemon's control signals. A helper that is killed by one of them is restarted."""
 NOT_STARTED = "the process that checks the configuration cannot be started: {}"
 KEY_WRITER = "COROSYNCD_KEY_DESCRIPTOR"
 """The environment variable that holds the descriptor for the key. Daemons of earlier releases expect the key in the result."""
 
 
-def command(path: str, strict: bool, local_node: str) -> list[str]:
-    """Return the helper's command line, which runs this module with the arguments of ``_answer``."""
-    return [sys.executable, "-P", "-m", "corosyncd.config.helper", path, "strict" if strict else "", local_node]
-
-
 def environment() -> dict[str, str]:
-    """Return the helper's environment. Its PYTHONPATH includes this package and no relative directories."""
+    """Return the environment for a Python child. Its PYTHONPATH includes this package and no relative directories."""
     root = str(Path(__file__).resolve().parents[2])
     paths = [root, *filter(os.path.isabs, os.environ.get("PYTHONPATH", "").split(os.pathsep))]
     return os.environ | {"PYTHONPATH": os.pathsep.join(paths)}
@@ -65,41 +58,8 @@ def decode(path: str, answer: bytes, status: int = 0) -> Outcome:
 
 
 def failed(path: str, message: str) -> Outcome:
-    """Return an outcome that reports a failure of the helper itself."""
+    """Return an outcome that reports why the file could not be checked."""
     return Outcome(errors=[Problem(path, 0, 0, "", "", "", message, STATUS_CONFIGURATION)])
-
-
-async def run_beside(path: str, strict: bool = False, local_node: str = "") -> Outcome:
-    """Like ``run``, but without blocking the event loop.
-
-    Control signals are often sent to all of the daemon's processes, so the helper is restarted if one of them kills it.
-    """
-    with closing(KeyPipe()) as key_pipe:
-        while (outcome := await _attempt(path, strict, local_node, key_pipe)) is None:
-            pass
-        if not outcome.errors and not outcome.knet_key:  # After a downgrade on disk, the helper's result contains the key.
-            outcome.knet_key = key_pipe.take()
-    return outcome
-
-
-async def _attempt(path: str, strict: bool, local_node: str, key_pipe: KeyPipe) -> Outcome | None:
-    try:
-        with open(memfd_create("answer"), "rb") as answer, open(memfd_create("complaint"), "rb") as complaint:
-            with key_pipe.writer() as key_writer:
-                outputs = (answer.fileno(), complaint.fileno(), key_writer)
-                child = Child(command(path, strict, local_node), environment() | {KEY_WRITER: "3"}, outputs)
-            async with child, asyncio.timeout(TIMEOUT_SECONDS):
-                status = await child.wait(urgent=True)  # The node holds the token during this wait.
-            answer.seek(0)
-            complaint.seek(0)
-            said = answer.read() or complaint.read()
-    except TimeoutError:
-        return failed(path, TOO_SLOW)
-    except OSError as error:
-        return failed(path, NOT_STARTED.format(error.strerror))
-    if status == NOT_EXECUTED:
-        return failed(path, NOT_STARTED.format(said.decode(errors="replace")))
-    return None if -status in REQUESTS else decode(path, said, status)
 
 
 def run(
@@ -163,7 +123,7 @@ def in_child(work: Callable[[], bytes]) -> tuple[bytes, int]:
 def _answer(path: str, strict: bool, local_node: str, starting: bool = False, key_writer: int = -1) -> bytes:
     """Load the configuration in the helper, and return the encoded outcome or a traceback."""
     try:
-        # Imported here to keep the parsers out of the daemon's process.
+        # Imported here, so that the traceback of a broken installation becomes the result.
         from corosyncd.config.load import load
 
         document = asdict(load(path, strict=strict, hint=local_node, starting=starting))

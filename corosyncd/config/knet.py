@@ -13,7 +13,7 @@ from typing import Final
 from corosyncd.config.document import Document
 from corosyncd.extras import how_to_install
 from corosyncd.knet import compression, crypto
-from corosyncd.knet.key import KEY_FILE, LARGEST_KEY, SMALLEST_KEY
+from corosyncd.knet.key import KEY_FILE, LARGEST_KEY, SMALLEST_KEY, erase
 
 NODE_ID_LIMIT: Final = 1 << 16
 ENCRYPTION_KEYS: Final = frozenset(("totem.crypto_cipher", "totem.crypto_hash", "totem.secauth"))
@@ -83,31 +83,40 @@ def _try_encryption(document: Document, cipher: str, digest: str) -> None:
         document.error("totem.crypto_cipher", message, "aes256, aes192, aes128", found=cipher)
 
 
-def read_key(document: Document) -> bytes:
-    """Return the encryption key. It is empty if encryption is off or the key cannot be read."""
+def read_key(document: Document) -> bytearray:
+    """Return the encryption key, in a buffer that can be erased. It is empty if encryption is off or the key cannot be read."""
     if encryption(document)[1] == "none":
-        return b""
+        return bytearray()
     if "totem.keyfile" in document.values or "totem.key" not in document.values:
         key = _read_key_file(document, document.text("totem.keyfile", KEY_FILE))
     else:
-        key = os.fsencode(document.text("totem.key")) + b"\0"  # Corosync includes the terminating NUL in the key.
+        key = bytearray(os.fsencode(document.text("totem.key")) + b"\0")  # Corosync includes the terminating NUL in the key.
     if key is not None and not SMALLEST_KEY <= len(key) <= LARGEST_KEY:
         message = f"the key has {len(key)} bytes; create one with corosync-keygen and copy it to every node"
         allowed, accepted = f"{SMALLEST_KEY} to {LARGEST_KEY} bytes", len(key) > LARGEST_KEY
         document.error("totem.keyfile", message, allowed, found=str(len(key)), upstream_accepts=accepted)
-    return (key or b"")[:LARGEST_KEY]
+    if key is None:
+        return bytearray()
+    del key[LARGEST_KEY:]
+    return key
 
 
-def _read_key_file(document: Document, path: str) -> bytes | None:
+def _read_key_file(document: Document, path: str) -> bytearray | None:
     advice = "create one with corosync-keygen and copy it to every node"
+    buffer = bytearray(LARGEST_KEY + 1)
     try:
-        with open(path, "rb") as file:
+        with open(path, "rb", buffering=0) as file:
             mode = os.fstat(file.fileno()).st_mode
-            key = file.read(LARGEST_KEY + 1)
+            size = 0
+            while count := file.readinto(memoryview(buffer)[size:]):
+                size += count
+            key = buffer[:size]
     except OSError as error:
         message = f"the key file {path} cannot be read: {error.strerror}" + f"; {advice}" * isinstance(error, FileNotFoundError)
         document.error("totem.keyfile", message, "a key file", found=path)
         return None
+    finally:
+        erase(buffer)
     if mode & _OTHERS:
         message = f"the key file {path} is accessible to other users; run chmod 0400 {path}, and rotate the key"
         document.error("totem.keyfile", message, "0400", found=f"{stat.S_IMODE(mode):04o}", upstream_accepts=True)

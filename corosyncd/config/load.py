@@ -24,6 +24,7 @@ from corosyncd.config.resolver import Resolver, SystemResolver
 from corosyncd.config.settings import DaemonSettings, KnetSettings, MulticastSettings, default_state_directory
 from corosyncd.data_classes import dataclass
 from corosyncd.icmap import runtime_keys
+from corosyncd.knet.key import erase
 from corosyncd.totem.config import derive
 
 DEFAULT_RUN_DIRECTORY = "/run"
@@ -95,6 +96,8 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
         ineffective.check(document, settings)
     document.values.pop("totem.key", None)  # Keep the key out of the map, which clients can read.
     errors, warnings = problems.finished()
+    if errors:
+        erase(key)
     return Outcome(
         keys=list(document.values.items()),
         warnings=warnings,
@@ -102,7 +105,7 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
         local=local,
         nodes=nodes,
         settings=settings,
-        knet_key=b"" if errors else key,
+        knet_key=key,
         awaited=problems.awaited,
         unresolved=unresolved,
     )

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import re
+from functools import lru_cache
 from typing import Final
 
 KNOWN_DIGESTS: Final = frozenset({"887ff038dcd6ad88b4c6b9dd772bf4d2"})
@@ -31,18 +32,19 @@ def is_packaged_example(path: str) -> bool:
         return False
     if _ADDRESS.findall(data) != [b"127.0.0.1"]:
         return False
-    import hashlib  # Imported late, like subprocess: the daemon's process imports this module, but never gets here.
+    import hashlib  # Imported late, like subprocess: most commands that import this module never get here.
 
     digest = hashlib.md5(data, usedforsecurity=False).hexdigest()
-    return digest in KNOWN_DIGESTS or digest in _recorded_digests(path)
+    return digest in KNOWN_DIGESTS or _is_recorded(path, digest)
 
 
-def _recorded_digests(path: str) -> list[str]:
-    """Return the MD5 that dpkg has recorded for the package's version of a file, if there is one."""
+@lru_cache
+def _is_recorded(path: str, digest: str) -> bool:
+    """Return whether dpkg has this MD5 for the package's version of a file. The cache spares reloads the query."""
     import subprocess
 
     try:
         done = subprocess.run(_QUERY, capture_output=True, timeout=_QUERY_SECONDS, check=False)
     except (OSError, subprocess.SubprocessError):
-        return []
-    return re.findall(rf"^ {re.escape(path)} (\w+)", os.fsdecode(done.stdout), re.MULTILINE)
+        return False
+    return digest in re.findall(rf"^ {re.escape(path)} (\w+)", os.fsdecode(done.stdout), re.MULTILINE)

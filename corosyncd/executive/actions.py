@@ -55,11 +55,6 @@ class Exit(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class ReloadConfiguration:
-    """Reread the configuration file in a helper process, then call ``Executive.configuration_read``."""
-
-
-@dataclass(frozen=True, slots=True)
 class ReopenLogs:
     """Reopen the log files."""
 
@@ -84,7 +79,6 @@ Action = (
     | StartRing
     | Ready
     | Exit
-    | ReloadConfiguration
     | ReopenLogs
     | SettingsChanged
     | StoreExpectedVotes

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from corosyncd.executive.actions import Action
 from corosyncd.executive.driver_ports import DrivenRing, NodeIO, RingUser
 from corosyncd.executive.executive import Executive
+from corosyncd.executive.node_list_change import NodeListChange
 from corosyncd.link.messages import ToEngine
 from corosyncd.totem.events import (
     Configuration,
@@ -37,7 +38,14 @@ FEW_FRAMES: Final = 2
 class Driver:
     """Runs one node. Each public method handles one kind of input and all the work that it triggers."""
 
-    def __init__(self, ring: DrivenRing, user: RingUser, io: NodeIO, key_change: CryptoKeyChange | None = None) -> None:
+    def __init__(
+        self,
+        ring: DrivenRing,
+        user: RingUser,
+        io: NodeIO,
+        key_change: CryptoKeyChange | None = None,
+        node_list: NodeListChange | None = None,
+    ) -> None:
         """Datagrams stay in the sockets until ``start_ring``."""
         self.started = False
         self.tap: Callable[[Output], None] | None = None
@@ -46,6 +54,7 @@ class Driver:
         self._user = user
         self._io = io
         self._key_change = key_change
+        self._node_list = node_list
         if key_change is not None:
             key_change.on_complete = self.prepare_exit_notice
 
@@ -78,6 +87,8 @@ class Driver:
             self._ring.handle_timer(now)
         if self._user.next_timer() <= now:
             self._user.handle_timer(now)
+        if self._node_list is not None and self._node_list.due <= now:
+            self._node_list.handle_timer(now)
         if self.started and self._io.transport_timer() <= now:
             self._io.handle_transport_timer(now)
             # The key change needs no timer of its own, since knet's heartbeat timer fires often enough.
@@ -182,6 +193,8 @@ class Driver:
         due = self._user.next_timer()
         if self.started:
             due = min(due, self._io.transport_timer())
+        if self._node_list is not None:
+            due = min(due, self._node_list.due)
         ring_due = self._ring.next_timer()
         self._io.arm(inf if ring_due is None else ring_due, due, now)
 

@@ -69,6 +69,7 @@ class Executive:
         self.sync = self.round.sync
         self.keys = ConfigMapOwner(config_map, state.listening, self._keys_changed)
         self.reloads = Reloads(state, self.keys)
+        self.router.watchers["cfg"] = [self.reloads.delivered]
         self.supervision = Supervision(
             state, self.round, self.keys, self.control_messages, token_timeout, self._waits_for, self._engine_gone
         )
@@ -191,11 +192,6 @@ class Executive:
         self.reloads.requested = True
         self.reloads.forward_request(in_sync=self.sync.in_process)
 
-    def configuration_read(self, status: int, now: float) -> None:
-        """Report the result of a ReloadConfiguration action."""
-        self.state.now = now
-        self.reloads.done(status)
-
     def apply_configuration(self, keys: Sequence[tuple[str, Value]], now: float) -> None:
         """Apply all keys of a configuration file that was reloaded successfully."""
         self.state.now = now
@@ -295,7 +291,7 @@ class Executive:
             case messages.Ready():
                 self._ready(engine)
             case messages.Reload(token):
-                self.reloads.add(engine, token)
+                self.reloads.answer(engine, token)
             case messages.ReopenLogs():
                 state.act(ReopenLogs())
             case messages.RequestShutdown(reason):
@@ -365,7 +361,6 @@ class Executive:
         self.keys.engine_gone(engine)
         self.round.admission_opened(engine)
         self._snapshots.engine_gone(engine, self.state.now)
-        self.reloads.engine_gone(engine)
         self._connections.engine_gone(engine)
 
     def _keys_changed(self, changes: list[KeyChange]) -> None:

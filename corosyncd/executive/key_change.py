@@ -5,9 +5,7 @@ loaded, and switches to that key once all members have announced the same one. U
 that has a different file or reads it late delays the rotation but stays connected.
 
 An upstream node switches to its new key after its own next message, regardless of the other nodes, and drops the old key after
-the message that follows. Its first packet with the new key makes the other nodes switch too. ``reload_wait`` delays those
-messages until this node has loaded the key. An upstream node that had the token earlier has already switched, so its heartbeats
-are answered only once the key is loaded.
+the message that follows. Its first packet with the new key makes the other nodes switch too.
 
 Source: docs/protocol/knet.md §5.5, docs/protocol/services.md §6.4.
 """

@@ -1,11 +1,16 @@
-"""Serialises reload requests, and writes the result of each into the map. See ``reload_plan`` for the decisions."""
+"""Reloads the configuration at the request's place in the total order, and writes the result into the map.
+
+As in Corosync, the node does nothing else meanwhile. Otherwise the nodes would count different votes for a while, and a Corosync
+node would switch to a key that this node has not loaded. See ``reload_plan`` for the decisions.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from coroipc.errors import Status
-from corosyncd.executive.actions import ReloadConfiguration
+from coroipc.layouts import layout
+from corosyncd.engines.cfg.wire import Function, Reload
 from corosyncd.executive.config_map_owner import ConfigMapOwner
 from corosyncd.executive.engine_state import EngineState, Phase
 from corosyncd.executive.reload_plan import plan
@@ -19,47 +24,45 @@ MAXIMUM_ERROR_LENGTH = 1000
 
 
 class Reloads:
-    """Queues reload requests so that only one read of the file runs at a time.
-
-    Requests that arrive during a read share the next one, because the current read may have missed their edits.
-    """
+    """Reads the file when a reload is delivered, and gives the cfg engine the result when it asks."""
 
     def __init__(self, state: ExecutiveState, keys: ConfigMapOwner) -> None:
         self.requested = False
         """Whether a cluster-wide reload was requested on this node and has not been forwarded yet."""
+        self.read: Callable[[float], Sequence[str]] = lambda _now: ()
+        """Reads the file, and either applies it or returns the reasons for refusing it. Set by the node."""
         self._state = state
         self._keys = keys
-        self._reading: list[tuple[EngineState, int]] | None = None
-        self._next: list[tuple[EngineState, int]] = []
-        self._written: list[str] = []
-        """The keys that the current read has changed."""
+        self._read_at: tuple[float, int] | None = None
+        self._status = Status.OK
+        self._written: set[str] = set()
+        """The keys that reloads have changed, back to the last one that was answered."""
+        self._answered = False
 
-    def add(self, engine: EngineState, token: int) -> None:
-        """Queue an engine's reload request. The reply is a ``Reloaded`` with the same token."""
-        self._next.append((engine, token))
-        self._start()
+    def delivered(self, source: int, function: int, message: bytes) -> None:
+        """Handle a message of the cfg service. Reloads that are delivered together share one read."""
+        place = self._state.now, self._state.ring.delivered
+        if function == Function.RELOAD_CONFIG and len(message) >= layout(Reload).size and place != self._read_at:
+            self._read_at = place
+            self._reload()
 
-    def done(self, status: int) -> None:
-        """Reply to the requests that the finished read covers, and start another read if more have arrived.
+    def answer(self, engine: EngineState, token: int) -> None:
+        """Reply to an engine's request. For cfg, the file was read on delivery; for another engine, it is read now.
 
-        The replies wait for the affected engines. Otherwise a client's next request could overtake the reload, and be undone.
+        The reply waits for the affected engines. Otherwise a client's next request could overtake the reload, and be undone.
         """
-        answered, self._reading = self._reading or [], None
-        written, self._written = self._written, []
-        for engine, token in answered:
-            self._keys.reply_when_applied(engine, Reloaded(token, status), written)
-        self._start()
+        if engine.name != "cfg":
+            self._reload()
+        self._answered = True
+        self._keys.reply_when_applied(engine, Reloaded(token, self._status), self._written)
 
-    def engine_gone(self, engine: EngineState) -> None:
-        """Drop a dead engine's requests, since its replacement does not expect the replies."""
-        if self._reading is not None:
-            self._reading = [request for request in self._reading if request[0] is not engine]
-        self._next = [request for request in self._next if request[0] is not engine]
-
-    def _start(self) -> None:
-        if self._reading is None and self._next:
-            self._reading, self._next = self._next, []
-            self._state.act(ReloadConfiguration())
+    def _reload(self) -> None:
+        if self._answered:
+            self._written, self._answered = set(), False
+        problems = self.read(self._state.now)
+        self._status = Status.INVALID_PARAM if problems else Status.OK
+        if problems:
+            self._refuse(problems)
 
     def forward_request(self, *, in_sync: bool) -> None:
         """Have the cfg engine multicast a requested reload. The request stays pending until cfg admits requests."""
@@ -76,11 +79,11 @@ class Reloads:
         self._state.logger.notice("config_reloaded", changes=changes.summary())
         self._publish(runtime_keys.reload_progress(True, True))
         self._keys.remove([*changes.removed, runtime_keys.RELOAD_ERROR])
-        self._written += changes.removed
+        self._written.update(changes.removed)
         self._publish([*changes.changed, (runtime_keys.RELOAD_SUMMARY, text(changes.summary()))])
         self._publish([("config.reload_status", int32(1)), *runtime_keys.reload_progress(False, False)])
 
-    def refuse(self, problems: Sequence[str]) -> None:
+    def _refuse(self, problems: Sequence[str]) -> None:
         """Publish why the file was rejected.
 
         From 3.1.9 on, ``corosync-cfgtool -R`` reports a failure only if ``config.reload_error_message`` is set.
@@ -90,5 +93,5 @@ class Reloads:
         self._publish([(runtime_keys.RELOAD_ERROR, message), ("config.reload_status", int32(Status.INVALID_PARAM))])
 
     def _publish(self, pairs: Sequence[tuple[str, Value]]) -> None:
-        self._written += [name for name, _value in pairs]
+        self._written.update(name for name, _value in pairs)
         self._keys.publish(pairs)

@@ -293,14 +293,6 @@ class Ring:
             state.guards.exclusion.broken_pairs.forget()
         self._review(self._now)
 
-    def hold_token(self, until: float) -> None:
-        """Stop the token here until ``until`` or ``release_token``. Call this on delivering a reload; see ``srp.token``."""
-        self._state.token.begin_reload(until, self._state.memb_state is State.OPERATIONAL, self._now)
-
-    def release_token(self) -> None:
-        """End ``hold_token``. Idempotent."""
-        self._state.token.end_reload()
-
     @property
     def token_delay(self) -> float:
         """The throttle: seconds by which forwarding the token is delayed; see ``srp.token``."""

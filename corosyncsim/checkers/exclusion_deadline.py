@@ -5,11 +5,9 @@
   visit.
 - The member itself gives up the ring no later, if it hears nothing. A timeout that expires during a pause is due when the node
   resumes.
-- The delivery of a reload takes the token's place, and a token that then waits for the node to read its files does not count.
-  So a member that the token has visited since can be excluded sooner, by the time that the token had waited.
 
 This is not a lease: a node that exchanges joins with others may keep its ring for longer. The checker uses only the frames that
-were received, the rings that were installed and the times of reloads. Source: docs/internals/membership.md.
+were received and the rings that were installed. Source: docs/internals/membership.md.
 """
 
 from __future__ import annotations
@@ -29,8 +27,6 @@ INSTANT: Final = 1e-6
 """Tolerance for floating-point error when comparing times, in seconds."""
 PACING: Final = 0.01
 """Seconds by which a token's visit may follow its arrival."""
-RELOAD_WAIT: Final = 0.45
-"""The longest time that a token may wait for a reload, as a fraction of the token timeout."""
 
 
 @dataclass(slots=True)
@@ -71,13 +67,10 @@ class ExclusionDeadlines:
         self._parameters = parameters
         self._rings: dict[Ring, _Members] = {}
         self._nodes: dict[int, _Node] = {}
-        self._unread_reloads: dict[int, float] = {}
-        """When each node that has yet to read its files last delivered a reload, on its own clock."""
 
     def ended(self, node_id: int) -> None:
         """Forget a node whose process has exited."""
         self._nodes.pop(node_id, None)
-        self._unread_reloads.pop(node_id, None)
 
     def resumed(self, node_id: int, paused_at: float, clock: float) -> None:
         """Record that a node did not run from ``paused_at`` until ``clock``."""
@@ -96,16 +89,6 @@ class ExclusionDeadlines:
         if (node := self._nodes.get(node_id)) is not None:
             node.withdrawn = True
 
-    def reloads(self, node_id: int, now: float, clock: float) -> None:
-        """Record the delivery of a reload."""
-        self._unread_reloads[node_id] = clock
-        self._renew(node_id, now, clock)
-
-    def reloaded(self, node_id: int, began: float) -> None:
-        """Record that a node has read its files, which covers the reloads that it had delivered when it ``began``."""
-        if self._unread_reloads.get(node_id, inf) <= began:
-            del self._unread_reloads[node_id]
-
     def read(self, node_id: int, frame: bytes, now: float, clock: float) -> None:
         """Record a received frame. Raises BadFrame."""
         node, kind = self._nodes.get(node_id), wiretap.frame_type(frame)
@@ -115,8 +98,7 @@ class ExclusionDeadlines:
             token = wiretap.token(frame, self._parameters.first_sequence)
             if token.ring_id == node.ring_id and token.token_seq > node.token_seq:
                 node.token_seq = token.token_seq
-                if clock >= self._unread_reloads.get(node_id, -inf) + self._parameters.token * RELOAD_WAIT:
-                    self._renew(node_id, now, clock)
+                self._renew(node_id, now, clock)
         elif kind == wiretap.JOIN:
             self._join(node, wiretap.join(frame), now)
         elif kind == wiretap.COMMIT:

@@ -5,12 +5,13 @@ A crash can occur between any two outputs of a step. The ring's user is either `
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from enum import Enum
 from functools import partial
 from math import inf
 
 from corosyncd.executive.driver import Driver
+from corosyncd.executive.node_list_change import NodeListChange
 from corosyncd.log.event import LogEvent
 from corosyncd.totem.events import (
     Configuration,
@@ -23,6 +24,7 @@ from corosyncd.totem.events import (
     Withheld,
 )
 from corosyncd.totem.guards.node_list import contradictions
+from corosyncd.totem.ring import Ring
 from corosyncd.transport.datagrams import RECEIVE_BATCH, ends_with_token
 from corosyncsim.kernel import Kernel
 from corosyncsim.model.inspector import Inspector
@@ -75,8 +77,11 @@ class SimulatedNode:
         """The host number, which is also the node's id in the correct node list."""
         self.listing = listing
         """The active node list."""
-        self._file = listing
-        """The node list most recently read from the file."""
+        self.reload_report: Callable[[int], str] = lambda _node: "applied"
+        """Returns what a node has reported for the latest reload."""
+        self._hosts = dict(listing.hosts)
+        """The host of every node id that has been listed."""
+        self._node_list: NodeListChange | None = None
         self.power = Power.DOWN
         self.process = Process(node_id, 0)
         """The current incarnation, or the last one if the node is down."""
@@ -130,7 +135,11 @@ class SimulatedNode:
         self.core = self._make_core(self.node_id, self.stored_sequence, self.now())
         self.links = self._make_links(self)
         self.upper = self._make_upper(self, self.core)
-        self._driver = Driver(self.core, self.upper, self, self.upper.key_change)
+        if isinstance(self.core, Ring):
+            self._node_list = NodeListChange(
+                self.core, self.listing.addresses(), self._set_peers, lambda _nodes: True, lambda node: self.reload_report(node)
+            )
+        self._driver = Driver(self.core, self.upper, self, self.upper.key_change, self._node_list)
         self._driver.tap = self._record
         self.upper.start(self.now())
         self.step()
@@ -223,30 +232,19 @@ class SimulatedNode:
         """Return the time on this node's clock."""
         return self._kernel.now + self.clock_ahead
 
-    def reload(self, listing: Listing, grace_period: float) -> None:
-        """Reload the node list as the daemon does.
-
-        Current members that the new list omits stay listed for ``grace_period`` seconds.
-        """
-        if self.core is None:
+    def reload(self, listing: Listing) -> None:
+        """Reload the node list, by the daemon's rules."""
+        if self._node_list is None:
             return
-        known = self.listing.addresses()
-        refused = contradictions(known, listing.addresses(), self.core.members)
-        if refused:
+        if refused := contradictions(self._node_list.addresses, listing.addresses(), self._node_list.ring.members):
             self._recorder.note(self.process, f"does not take the node list: {refused[0]}")
             return
-        self._file = listing
-        leaving = {node: self.listing.hosts[node] for node in self.core.members if node in known and node not in listing.hosts}
-        self._take_list(self.incarnation, Listing({**listing.hosts, **leaving}))
-        if leaving:
-            # When the grace period ends, apply the list that was read most recently.
-            self._kernel.after(grace_period, lambda incarnation: self._take_list(incarnation, self._file), self.incarnation)
+        self._hosts.update(listing.hosts)
+        self._node_list.replace(listing.addresses(), self.now())
+        self.step()
 
-    def _take_list(self, incarnation: int, listing: Listing) -> None:
-        if self.core is not None and incarnation == self.incarnation:
-            self.listing = listing
-            self.core.set_nodes(listing.addresses(), self.now())
-            self.step()
+    def _set_peers(self, addresses: Mapping[int, str]) -> None:
+        self.listing = Listing({node: self._hosts[node] for node in addresses})
 
     def force_gather(self) -> None:
         """Re-form the ring, as the executive does after restarting an engine."""
@@ -262,7 +260,7 @@ class SimulatedNode:
         self._crash_after = None
         self._armed = None
         self._sockets.clear()
-        self._driver = self._announce_exit = None
+        self._driver = self._node_list = self._announce_exit = None
         upper, self.upper = self.upper, None
         if upper is not None:
             upper.end(machine=machine)

@@ -69,9 +69,9 @@ class OddNodes:
     def reload(self, fault: Fault) -> Callable[[], None]:
         """Make a member reload its wrong node list. Return a function that restores the correct one."""
         cluster = self._cluster
-        node, timeout = cluster.nodes[fault.nodes[0]], cluster.parameters.token
-        node.reload(cluster.plan.mistakes[fault.number].listing, timeout)
-        return lambda: node.reload(true_listing(cluster.hosts), timeout)
+        node = cluster.nodes[fault.nodes[0]]
+        node.reload(cluster.plan.mistakes[fault.number].listing)
+        return lambda: node.reload(true_listing(cluster.hosts))
 
     def expectations(self) -> NodeLists | None:
         """Return the input for the node list checker, or None if all lists are correct."""

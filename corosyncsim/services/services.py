@@ -43,7 +43,6 @@ class Services:
         self._cluster = cluster
         self._rotations = 0
         self.journal = cluster.recorder.history.services = Journal(electorate=Electorate(cluster.plan.node_ids, options))
-        self.deadlines = cluster.recorder.deadlines
         self.mechanisms = cluster.recorder.history.mechanisms
         self.rounds = RoundWatch(self.journal)
         self.stacks: dict[int, Stack] = {}

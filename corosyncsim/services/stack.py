@@ -10,7 +10,6 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Protocol
 
 from corosyncd.engines.cfg.engine import CfgEngine
-from corosyncd.engines.cfg.wire import Function
 from corosyncd.engines.cmap.engine import CmapEngine
 from corosyncd.engines.cpg.engine import CpgEngine
 from corosyncd.engines.engine import Engine
@@ -20,7 +19,6 @@ from corosyncd.executive.actions import (
     Exit,
     KillEngine,
     Ready,
-    ReloadConfiguration,
     ReopenLogs,
     SettingsChanged,
     SpawnEngine,
@@ -30,7 +28,6 @@ from corosyncd.executive.driver import dispatch
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.executive import Executive
 from corosyncd.executive.key_change import CryptoKeyChange
-from corosyncd.executive.reload_wait import ReloadWait
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import VOTEQUORUM_READ_ONLY_KEYS
@@ -45,7 +42,6 @@ from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import NO_RING, Configuration, ConfigurationKind, Group, Queue, RingId
 from corosyncd.totem.messages.packing import GROUP_HEADERS
 from corosyncd.totem.ring import Ring
-from corosyncsim.checkers.exclusion_deadline import ExclusionDeadlines
 from corosyncsim.kernel import Kernel
 from corosyncsim.model.knet import salts
 from corosyncsim.model.node import Power, SimulatedNode
@@ -71,7 +67,6 @@ from corosyncsim.services.round_watch import RoundWatch
 
 ENGINES: Final[tuple[type[Engine], ...]] = (CmapEngine, CfgEngine, CpgEngine, VoteQuorumEngine, QuorumEngine)
 """The engines, in load order."""
-STATUS_OK: Final = 1
 PROGRAM_KEYS: Final = "sim."
 """The prefix of the keys that simulated clients set."""
 SETTINGS_PREFIX: Final = "nodelist.sim."
@@ -157,7 +152,6 @@ class StackOwner(Protocol):
     journal: Journal
     mechanisms: set[Mechanism]
     rounds: RoundWatch
-    deadlines: ExclusionDeadlines
     addresses: Mapping[int, str]
     engine: Callable[[int, type[Engine]], type[Engine]]
 
@@ -213,15 +207,8 @@ class Stack:
         if self.key_file is not None and node.links is not None and isinstance(core, Ring):
             random = salts(0, f"{node.process} after a rotation")
             self.key_change = CryptoKeyChange(node.now, random, core, node.links.knet, self.key_file, self.executive.state.logger)
-        self._wait = ReloadWait(node.now, core) if isinstance(core, Ring) else None
-        self._reading_began = 0.0
-        self.executive.router.watchers["cfg"] = [each.delivered for each in (self._wait, self.key_change) if each is not None]
-
-        def record_reload(source: int, function: int, message: bytes) -> None:
-            if function == Function.RELOAD_CONFIG:
-                services.deadlines.reloads(node.node_id, services.kernel.now, node.now())
-
-        self.executive.router.watchers["cfg"].append(record_reload)
+            self.executive.router.watchers["cfg"].append(self.key_change.delivered)
+        self.executive.reloads.read = self._read_files
 
     # Called by the driver: see RingUser.
 
@@ -342,8 +329,8 @@ class Stack:
             link.process.die(reason)
 
     def reload(self) -> None:
-        """Apply the configuration file on this node alone. Unlike a cfg request, this does not hold the token."""
-        self.services.kernel.after(self.services.start_delay(), self._apply_settings)
+        """Apply the configuration file on this node alone."""
+        self.services.kernel.after(self.services.start_delay(), self._reload_alone)
 
     # Performing the executive's actions.
 
@@ -400,11 +387,6 @@ class Stack:
                 self.node.start_ring()
             case Ready():
                 services.trace.write(str(self.process), f"serves programs on ring {self.executive.ring_id}")
-            case ReloadConfiguration():
-                self._reading_began = self.clock()
-                if self._wait is not None:
-                    self._wait.reading_begins()
-                services.kernel.after(services.start_delay(), self._apply_settings, True)
             case Exit(status=status, reason=reason):
                 services.kernel.after(0.0, self._exit, status, reason)
             case ReopenLogs() | SettingsChanged():
@@ -446,24 +428,23 @@ class Stack:
         services.happened(self.process, Death(services.kernel.now, process.name, "killed"))
         services.kernel.after(services.start_delay() / 4, self.hear, process, None)
 
-    def _apply_settings(self, answer: bool = False) -> None:
-        if self.alive and answer and self.node.power is Power.PAUSED:
-            self.services.kernel.after(self.services.start_delay(), self._apply_settings, answer)
-        elif self.alive and self.node.power is Power.UP:
-            now = self.clock()
-            services, executive = self.services, self.executive
-            executive.apply_configuration(services.keys(self.node.node_id), now)
-            keys = tuple((name, value.python()) for name, value in executive.keys.config_map.items(SETTINGS_PREFIX))
-            services.happened(self.process, Reloaded(services.kernel.now, keys))
-            if answer:
-                if self.key_change is not None:
-                    self.key_file = services.key_file()
-                    self.key_change.file_read(self.key_file)
-                if self._wait is not None:
-                    self._wait.reading_ends()
-                services.deadlines.reloaded(self.node.node_id, self._reading_began)
-                self.executive.configuration_read(STATUS_OK, now)
+    def _reload_alone(self) -> None:
+        if self.alive and self.node.power is Power.UP:
+            self._apply_settings(self.clock())
             self.node.step()
+
+    def _read_files(self, now: float) -> Sequence[str]:
+        self._apply_settings(now)
+        if self.key_change is not None:
+            self.key_file = self.services.key_file()
+            self.key_change.file_read(self.key_file)
+        return ()
+
+    def _apply_settings(self, now: float) -> None:
+        services, executive = self.services, self.executive
+        executive.apply_configuration(services.keys(self.node.node_id), now)
+        keys = tuple((name, value.python()) for name, value in executive.keys.config_map.items(SETTINGS_PREFIX))
+        services.happened(self.process, Reloaded(services.kernel.now, keys))
 
     def _exit(self, status: int, reason: str) -> None:
         """Flush the ring's remaining output, including the leave message, and stop the node."""

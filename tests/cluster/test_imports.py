@@ -23,7 +23,7 @@ class Trace:
 if "corosyncd.config.helper" not in sys.orig_argv:  # The helper of a reload is a new interpreter.
     sys.meta_path.insert(0, Trace())
 """
-UNUSED = {"difflib", "rich"}
+UNUSED = {"rich"}
 
 
 def imports(text):

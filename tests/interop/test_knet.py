@@ -65,7 +65,6 @@ def test_a_link_is_cut_and_restored_under_load_without_a_new_membership(program:
 @pytest.mark.parametrize("upstream", [(1,), (1, 2), ()], ids=["one upstream", "two upstream", "corosyncd alone"])
 @pytest.mark.extensive
 def test_the_key_is_changed_under_load_without_a_lost_message(upstream: tuple[int, ...], program: Path) -> None:
-    """On a busy host, only real-time priority lets a node read its file within 45% of this short token timeout."""
     with Lab(3, namespaces=True, upstream=upstream, totem=ENCRYPTED) as lab:
         lab.start()
         change_the_key(lab, program, ENCRYPTED)
@@ -85,7 +84,6 @@ def test_the_token_waits_for_a_node_that_reads_its_file_a_second_late(
     (tmp_path / "sitecustomize.py").write_text(late, encoding="utf-8")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
     pings = [{"linknumber": 0, "knet_ping_interval": 200, "knet_ping_timeout": 10_000}]
-    # The token waits for up to 45% of its timeout, which must cover reading the file on a busy host.
     totem = ENCRYPTED | {"token": 20_000, "token_retransmit": 950, "interface": pings}
     with running_lab(3, upstream=upstream, totem=totem) as lab:
         at_startup = len(list(delays.iterdir()))

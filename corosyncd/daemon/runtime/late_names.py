@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
+from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Final
@@ -51,7 +52,9 @@ def with_address(outcome: Outcome, late: UnresolvedLink, address: str) -> Outcom
 class LateNames:
     """Retries unresolved names until all have resolved, or a reload has replaced the configuration."""
 
-    def __init__(self, reload: Reload, log: Logger) -> None:
+    def __init__(self, reload: Reload, log: Logger, step: Callable[[], None]) -> None:
+        """``step`` runs the node after an address has been added."""
+        self._step = step
         self._reload = reload
         self._log = log
         self._status = ""
@@ -103,13 +106,14 @@ class LateNames:
             self._reject(late, error)
             return
         try:
-            self._reload.add_addresses(outcome)
+            self._reload.add_addresses(outcome, asyncio.get_running_loop().time())
         except BindError as error:
             self._reject(late, error)
         except OSError as error:  # The callers would take it for a failed lookup, and continue.
             raise RuntimeError(f"the address of {late.host} was applied only in part") from error
         else:
             self._log.notice("name_resolved", name=late.host, address=address, link=late.link, node=late.node_id)
+            asyncio.get_running_loop().call_soon(self._step)
 
     def _reject(self, late: UnresolvedLink, error: Exception) -> None:
         now = asyncio.get_running_loop().time()

@@ -90,7 +90,7 @@ class NodeRuntime:
         )
         self._polling = LinkPolling(loop, parts.links)
         self._pause_limit = parts.ring.config.token * PAUSE_FRACTION
-        self._driver = Driver(parts.ring, parts.executive, self, parts.key_change)
+        self._driver = Driver(parts.ring, parts.executive, self, parts.key_change, parts.reload.node_list)
         self._alive_at = loop.time()
         self._watches = 0
         self._soon = False
@@ -124,6 +124,10 @@ class NodeRuntime:
         self._executive.start(now)
         self._driver.step(now)
         self._watch()
+
+    def step(self) -> None:
+        """Carry out the work that a change from outside the callbacks has caused."""
+        self._driver.step(self._now())
 
     # Input callbacks.
 
@@ -280,8 +284,6 @@ class NodeRuntime:
             case actions.Ready():
                 notify("READY=1")
                 parts.priority.schedule_engines(synchronising=False)
-            case actions.ReloadConfiguration():
-                parts.reload.start(self._on_configuration_read)
             case actions.ReopenLogs():
                 parts.reopen_logs()
             case actions.SettingsChanged(keys):
@@ -305,11 +307,6 @@ class NodeRuntime:
             self._parts.exit_notice.prepare(self._transport.exit_routes(frame) if frame else [])
         except OSError as error:
             self._parts.log.throttled(self._loop.time()).warning("exit_notice_failed", reason=error.strerror)
-
-    def _on_configuration_read(self, status: int) -> None:
-        now = self._now()
-        self._executive.configuration_read(status, now)
-        self._driver.step(now)
 
     def _stop(self, status: int, reason: str) -> None:
         if self._status is not None:

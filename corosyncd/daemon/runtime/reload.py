@@ -7,20 +7,17 @@ there is a bug that leaves the change half applied, and crashes the node.
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable, Coroutine, Iterable, Sequence
-from dataclasses import field, replace
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from coroipc.errors import Status
 from corosyncd.config.problems import Outcome
 from corosyncd.config.schema import setting_of
-from corosyncd.daemon.runtime.member_removal import POLL_SECONDS, remove_members
 from corosyncd.daemon.runtime.transports import TransportControl, announce_links, set_socket_options
 from corosyncd.data_classes import dataclass
 from corosyncd.executive.executive import SETTINGS, Executive
+from corosyncd.executive.node_list_change import NodeListChange
 from corosyncd.executive.reload_plan import plan, refusals
-from corosyncd.executive.reload_wait import ReloadWait
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, text, text_of
 from corosyncd.knet.key import erase
@@ -96,29 +93,24 @@ class Reload:
 
     outcome: Outcome
     """The configuration in effect."""
-    read: Callable[[], Coroutine[Any, Any, Outcome]]
-    """Reads the file in a helper."""
-    addresses: dict[int, str]
-    """The addresses in the current node list. The executive shares this dictionary."""
+    read: Callable[[Outcome, float], Outcome]
+    """Reads the file, given the configuration in effect and the token timeout."""
+    node_list: NodeListChange
     ring: Ring
     control: TransportControl
     executive: Executive
-    wait: ReloadWait
     key_change: CryptoKeyChange | None
     """This node's state in a key rotation; None unless the transport is knet."""
     log: Channel
-    _reading: asyncio.Lock = field(default_factory=asyncio.Lock)
     _prepared: _Prepared | None = None
     """The latest reload, until the executive asks for its settings to be applied."""
-    _removal: asyncio.Task[None] | None = None
-    _admission: asyncio.TimerHandle | None = None
-    _tasks: set[asyncio.Task[None]] = field(default_factory=set)
 
-    def start(self, answer: Callable[[int], None]) -> None:
-        """Start a reload. ``answer`` is called with the resulting ``coroipc.errors.Status``."""
-        task = asyncio.get_running_loop().create_task(self._reload(answer))
-        self._tasks.add(task)
-        task.add_done_callback(self._done)
+    def run(self, now: float) -> list[str]:
+        """Read and apply the file, or log and return the reasons for rejecting it."""
+        problems = self._read_and_apply(now)
+        for problem in problems:
+            self.log.logger.error("reload_failed", reason=problem)
+        return problems
 
     def apply_settings(self, keys: Sequence[tuple[str, Value]]) -> None:
         """Apply this process's settings after a reload, or after a client has changed a key.
@@ -173,10 +165,10 @@ class Reload:
         for complaint in logging.complaints:
             self.log.logger.warning("config_warning", reason=complaint)
 
-    def add_addresses(self, outcome: Outcome) -> None:
+    def add_addresses(self, outcome: Outcome, now: float) -> None:
         """Apply a copy of the current configuration in which more names are resolved. Raises BindError."""
         self.control.set_links(outcome)
-        self._admit(outcome.addresses, asyncio.get_running_loop().time() + self.ring.config.token)
+        self.node_list.admit(outcome.addresses, now)
         self.outcome = outcome
         self.apply_settings(list(self.executive.keys.config_map.items()))  # Clients may have overridden the file's values.
 
@@ -187,26 +179,9 @@ class Reload:
         owner.remove([name for name, _ in owner.config_map.items("runtime.config.") if name not in keys])
         owner.publish([*keys.items(), *self.executive.members.set_links(self.outcome.links)])
 
-    def _done(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        if not task.cancelled():
-            task.result()
-
-    async def _reload(self, answer: Callable[[int], None]) -> None:
-        async with self._reading:  # Serialise the reads, or an older version of the file could be applied last.
-            problems = await self._read_and_apply()
-            self.wait.reading_ends()
-            for problem in problems:
-                self.log.logger.error("reload_failed", reason=problem)
-            if problems:
-                self.executive.reloads.refuse(problems)
-            answer(Status.INVALID_PARAM if problems else Status.OK)
-
-    async def _read_and_apply(self) -> list[str]:
-        """Apply the file, or return the reasons for rejecting it."""
+    def _read_and_apply(self, now: float) -> list[str]:
         try:
-            self.wait.reading_begins()
-            outcome = await self.read()
+            outcome = self.read(self.outcome, self.ring.config.token)
             try:
                 current = dict(self.executive.keys.config_map.items())
                 if problems := refusals(outcome, current, self.outcome.links, self.ring.members):
@@ -219,10 +194,10 @@ class Reload:
         try:
             # A transport opens sockets in only one of these steps: knet for links, udpu for nodes.
             self.control.set_links(outcome)
-            self._apply_node_list(outcome.addresses)
+            self.node_list.replace(outcome.addresses, now)
         except BindError as error:
             return [str(error)]
-        self._commit(prepared)
+        self._commit(prepared, now)
         return []
 
     def _prepare(self, outcome: Outcome, current: dict[str, Value]) -> _Prepared:
@@ -236,51 +211,11 @@ class Reload:
         new_key = self.key_change.prepare(self.control.encryption(outcome)) if self.key_change else None
         return _Prepared(outcome, keys, logging, parameters, new_key)
 
-    def _commit(self, prepared: _Prepared) -> None:
+    def _commit(self, prepared: _Prepared, now: float) -> None:
         for warning in prepared.outcome.warnings:
             self.log.logger.warning("config_warning", subsystem="CFG", reason=str(warning))
         self.outcome, self._prepared = prepared.outcome, prepared
         announce_links(self.outcome, self.log.logger)
-        self.executive.apply_configuration(self.outcome.keys, asyncio.get_running_loop().time())
+        self.executive.apply_configuration(self.outcome.keys, now)
         if self.key_change and prepared.new_key:
             self.key_change.load(prepared.new_key)
-
-    def _admit(self, wanted: dict[int, str], deadline: float) -> None:
-        """Add new nodes to the ring once their links are up. A ring formed earlier would lose its token and stall."""
-        self._cancel_admission()
-        loop = asyncio.get_running_loop()
-        if loop.time() >= deadline or self.control.reaches(wanted.keys() - self.addresses.keys()):
-            self._apply_node_list(wanted)
-        else:
-            self._admission = loop.call_later(POLL_SECONDS, self._admit, wanted, deadline)
-
-    def _cancel_admission(self) -> None:
-        if self._admission is not None:
-            self._admission.cancel()
-            self._admission = None
-
-    def _apply_node_list(self, wanted: dict[int, str]) -> None:
-        """Switch to a new node list, admitting added nodes and excluding removed ones. Raises BindError.
-
-        Members of the ring stay until ``remove_members`` excludes them.
-        """
-        self._cancel_admission()
-        loop = asyncio.get_running_loop()
-        known = self.addresses
-        members = {node: known[node] for node in self.ring.members if node in known and node not in wanted}
-        self.control.transport.set_members(wanted | members)
-        self.ring.set_nodes(wanted | members, loop.time())
-        if self._removal is not None:
-            self._removal.cancel()
-        if members:
-            self._removal = loop.create_task(
-                remove_members(self.ring, self.control.transport, self.executive.keys.config_map, wanted)
-            )
-            self._removal.add_done_callback(self._done)
-        udpu = self.outcome.settings["transport"] == "udpu"
-        for node in wanted.keys() - known.keys():
-            self.log.logger.notice("member_added", node=node, address=wanted[node], udpu=udpu)
-        for node in known.keys() - wanted.keys():
-            self.log.logger.notice("member_removed", node=node, address=known[node], udpu=udpu)
-        known.clear()
-        known.update(wanted)

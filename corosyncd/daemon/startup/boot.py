@@ -13,16 +13,15 @@ import time
 import traceback
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from functools import partial
 from pathlib import Path
 from types import FunctionType
 from typing import Final
 
 from coroipc.server.listener import close_listener
 from corosyncd import UPSTREAM_RELEASE, VERSION
-from corosyncd.config.helper import run_beside
 from corosyncd.config.key_pipe import KeyPipe
 from corosyncd.config.problems import Outcome
+from corosyncd.config.reloading import Rereader
 from corosyncd.config.source import specified
 from corosyncd.confinement import core_dumps
 from corosyncd.daemon.children import persistent_counter
@@ -48,12 +47,12 @@ from corosyncd.daemon.system.start_error import EXIT_SERVICES, StartError
 from corosyncd.daemon.system.watchdog_marker import WatchdogMarker
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.executive import Executive
-from corosyncd.executive.reload_wait import ReloadWait
+from corosyncd.executive.node_list_change import NodeListChange
 from corosyncd.executive.supervision import ESSENTIAL_ENGINES
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, VOTEQUORUM_READ_ONLY_KEYS
-from corosyncd.icmap.values import Value, text, uint32
+from corosyncd.icmap.values import Value, text, text_of, uint32
 from corosyncd.knet.key import erase
 from corosyncd.log.api import Logger
 from corosyncd.log.settings import from_keys
@@ -85,7 +84,7 @@ class Boot:
         self._node_id = outcome.local.node_id
         named = specified(config_file)
         self._named_file = named and os.path.abspath(named)
-        self._read_configuration = partial(run_beside, config_file, strict, str(self._node_id))
+        self._read_configuration = Rereader(config_file, strict, self._node_id).read
         self._pid_file = start_steps.pid_file(outcome.settings, lock_file)
         self._stack = ExitStack()
         self._log: LogProcess | None = None
@@ -248,8 +247,16 @@ class Boot:
         executive.on_clear("schedmiss", delays.clear)
         change = control.key_change(self._outcome, loop.time, ring, logger)
         erase(self._outcome.knet_key)
-        wait = ReloadWait(loop.time, ring)
-        executive.router.watchers["cfg"] = [each.delivered for each in (wait, change) if each is not None]
+        if change is not None:
+            executive.router.watchers["cfg"].append(change.delivered)
+        node_list = NodeListChange(
+            ring,
+            addresses,
+            transport.set_members,
+            control.reaches,
+            lambda node: text_of(config_map.get(f"{runtime_keys.RELOAD_REPORTS}{node}.status")),
+            udpu=settings["transport"] == "udpu",
+        )
         self._announce(addresses, logger)
         parts = Parts(
             ring=ring,
@@ -260,7 +267,7 @@ class Boot:
             links=links,
             priority=priority,
             log=logger,
-            reload=Reload(self._outcome, self._read_configuration, addresses, ring, control, executive, wait, change, log),
+            reload=Reload(self._outcome, self._read_configuration, node_list, ring, control, executive, change, log),
             reopen_logs=log.reopen,
             log_crash=self._log_crash,
             delays=delays,
@@ -268,9 +275,11 @@ class Boot:
             key_change=change,
         )
         parts.reload.publish()
+        executive.reloads.read = parts.reload.run
+        runtime = NodeRuntime(loop, parts)
         if self._outcome.unresolved:
-            self._on_exit(LateNames(parts.reload, logger).start(loop).cancel)
-        return NodeRuntime(loop, parts)
+            self._on_exit(LateNames(parts.reload, logger, runtime.step).start(loop).cancel)
+        return runtime
 
     def _open_exit_notice(self) -> ExitNotice:
         path = f"{self._pid_file}{SUFFIX}"

@@ -10,6 +10,7 @@ from corosyncd import version_text
 from corosyncd.config import helper
 from corosyncd.config.key_pipe import KeyPipe
 from corosyncd.config.problems import Outcome
+from corosyncd.config.reloading import import_parsers
 from corosyncd.daemon.announce_exit import announce_exit, configured_pid_file
 from corosyncd.daemon.startup import background, waiting
 from corosyncd.daemon.startup import options as command_line
@@ -48,6 +49,7 @@ def _test(outcome: Outcome, lock_file: Path | None) -> int:
 
 
 def _start(options: command_line.Options) -> int:
+    import_parsers()
     key_pipe = KeyPipe()
     read = partial(helper.run, options.file, options.strict, starting=True, key_pipe=key_pipe)
     outcome = read()

@@ -2,17 +2,15 @@
 
 **A node gives up on the token** at ``lost_at``, the paper's Token Loss timeout. That is ``token`` seconds after the latest of:
 
-- a visit, or the arrival of a token that pacing defers, unless that token has waited for a reload;
-- sending a commit token or a ring's first token, or finding at the Consensus timeout that only the commit token is missing;
-- the delivery of a reload in OPERATIONAL, which takes the token's place on every member.
+- a visit, or the arrival of a token that pacing defers;
+- sending a commit token or a ring's first token, or finding at the Consensus timeout that only the commit token is missing.
 
 A configured ``heartbeat`` runs from each forwarding, and can only make it sooner. A scheduling pause extends nothing.
 A gather that begins for another reason, such as a join, abandons the token immediately.
 
 **Two deadlines delay the token**:
 
-- ``visit_at`` defers the visit: until this node has read its files for a reload (at most 45 % of ``token``), and for
-  pacing (at most 2.5 ms). The later time applies.
+- ``visit_at`` defers the visit for pacing, by at most 2.5 ms.
 - ``forward_at`` defers the forwarding after a visit: by ``hold`` at the representative of an idle ring, and otherwise by the
   executive's throttle. A hold cancel ends the former, and the Token Retransmission timeout cuts it short.
 
@@ -46,9 +44,6 @@ class TokenSlot:
         self.visit_at = self.forward_at = STOPPED
         self.deferred: OrfToken | None = None
         """The token that waits for ``visit_at``."""
-        self._reload_until = self._paced_until = 0.0
-        self._has_waited = False
-        """Whether the token that is here has waited for a reload."""
         self._idle = False
         self.delay = 0.0
         """The throttle, in seconds."""
@@ -84,35 +79,17 @@ class TokenSlot:
         """Stop every timer, because the token is lost or its ring has ended."""
         self._timeout_at = self._heartbeat_at = self._warn_at = self._retransmit_at = self.late_at = STOPPED
         self.visit_at = self.forward_at = STOPPED
-        self.deferred, self._has_waited = None, False
+        self.deferred = None
 
     # Delays before the visit
 
     def defers(self, token: OrfToken, paced_until: float, now: float) -> bool:
         """Return whether a valid token must wait here for ``visit_at``."""
-        if now < self._reload_until:
-            self._has_waited = True
-        elif now >= paced_until:
+        if now >= paced_until:
             return False
-        elif not self._has_waited:
-            self._restart_timeout(now)
-        self.deferred, self._paced_until = token, paced_until
-        self.visit_at = max(self._reload_until, paced_until)
+        self._restart_timeout(now)
+        self.deferred, self.visit_at = token, paced_until
         return True
-
-    def begin_reload(self, until: float, operational: bool, now: float) -> None:
-        """Defer visits. The timeout restarts now, so that it expires together on all nodes that hold the token or wait for it."""
-        self._reload_until = until
-        if operational:
-            self._restart_timeout(now)
-        if self.deferred is not None:
-            self.visit_at, self._has_waited = max(until, self._paced_until), True
-
-    def end_reload(self) -> None:
-        """Stop deferring visits for a reload."""
-        self._reload_until = 0.0
-        if self.deferred is not None:
-            self.visit_at = max(0.0, self._paced_until)
 
     def take_due(self, now: float) -> OrfToken | None:
         """Remove and return the deferred token, if its visit is due."""
@@ -138,12 +115,7 @@ class TokenSlot:
         self.forward_at = now + delay if delay else STOPPED
         if not delay:
             self._effects.unicast(self.successor, frame)
-        if self._has_waited:
-            # The other nodes' timeouts ran during the wait. Restarting this one would let it outlast them after a cut.
-            self._retransmit_at = now + config.token_retransmit
-            self._has_waited = False
-        else:
-            self._restart_timeout(now)
+        self._restart_timeout(now)
         if config.heartbeat:
             self._heartbeat_at = STOPPED if idle else now + config.heartbeat
         return not delay

@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import signal
 import subprocess
 import sys
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from corosyncd.config import helper
 from corosyncd.config.problems import RingNode
 from corosyncd.icmap.values import uint32
-from corosyncd.spawning import Child
 
 FILE = """\
 totem: {version: 2, transport: udpu}
@@ -116,47 +113,13 @@ def test_the_example_file_is_good_under_strict(tmp_path: Path) -> None:
 
 
 @pytest.mark.extensive
-def test_beside_a_running_loop_the_answer_is_the_same(file: Path) -> None:
-    assert asyncio.run(helper.run_beside(str(file))) == helper.run(str(file))
-
-
-def test_beside_a_running_loop_a_helper_that_cannot_start_is_an_error(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(helper.sys, "executable", "/no/such/program")
-    outcome = asyncio.run(helper.run_beside(str(file)))
-    assert "cannot be started: No such file or directory" in str(outcome.errors[0])
-
-
-def test_beside_a_running_loop_a_helper_that_does_not_end_is_ended(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    children: list[Child] = []
-    monkeypatch.setattr(helper, "Child", lambda *arguments: children.append(Child(*arguments)) or children[0])
-    monkeypatch.setattr(helper, "TIMEOUT_SECONDS", 0.1)
-    monkeypatch.setattr(helper, "command", lambda *_arguments: ["sleep", "1000"])
-    outcome = asyncio.run(helper.run_beside(str(file)))
-    assert "was not checked within" in str(outcome.errors[0])
-    assert children[0]._status == -signal.SIGKILL
+def test_running_daemons_of_released_versions_can_execute_the_module(file):
+    command = [sys.executable, "-P", "-m", "corosyncd.config.helper", str(file), "", "1"]
+    answer = subprocess.run(command, env=helper.environment(), capture_output=True, check=True).stdout
+    assert helper.decode(str(file), answer) == helper.run(str(file), local_node="1")
+    assert b"unresolved" not in answer
 
 
 def test_a_helper_that_was_killed_is_named_as_the_reason() -> None:
     outcome = helper.decode("f", b"", status=-signal.SIGKILL)
     assert str(outcome.errors[0]) == "f: the process that checks the configuration returned no result: it was killed by SIGKILL"
-
-
-@pytest.mark.extensive
-def test_a_signal_to_all_of_the_daemons_processes_does_not_spoil_a_reload(
-    file: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
-    struck, command = tmp_path / "struck", helper.command
-
-    def strike_once(*arguments: Any) -> list[str]:
-        if struck.exists():
-            return command(*arguments)
-        struck.touch()
-        return [
-            sys.executable,
-            "-c",
-            "import os, signal; signal.signal(signal.SIGHUP, signal.SIG_DFL); os.kill(os.getpid(), signal.SIGHUP)",
-        ]
-
-    monkeypatch.setattr(helper, "command", strike_once)
-    assert asyncio.run(helper.run_beside(str(file), local_node="1")).errors == []
-    assert struck.exists()

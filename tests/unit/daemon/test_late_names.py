@@ -19,6 +19,7 @@ from corosyncd.daemon.runtime.late_names import LateNames, with_address
 from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.daemon.startup import waiting
 from corosyncd.daemon.startup.early_log import EarlyLog
+from corosyncd.executive.node_list_change import NodeListChange
 from corosyncd.log.api import make_logger
 from corosynclab import DEADLINE
 from tests.support.config_files import MINIMAL, QUORUM, FakeResolver, load_text
@@ -74,30 +75,29 @@ def test_a_late_address_is_checked_like_any_other(tmp_path, address, words):
 @pytest.mark.parametrize("link_comes_up", [True, False])
 def test_the_ring_learns_of_a_peer_when_its_link_is_up_or_after_a_token_timeout(tmp_path, monkeypatch, link_comes_up):
     outcome = without(tmp_path, "b0", "b1")
-    loop, ring, control, executive = Mock(), Mock(members=(1,)), Mock(), Mock()
-    loop.time.return_value, ring.config.token, control.reaches.return_value = 0.0, 3.0, False
+    ring, control, executive = Mock(members=(1,)), Mock(), Mock()
+    ring.config.token, ring.config.consensus, control.reaches.return_value = 3.0, 3.6, False
     executive.keys.config_map.items.return_value = []
-    monkeypatch.setattr(asyncio, "get_running_loop", lambda: loop)
     monkeypatch.setattr(Reload, "apply_settings", Mock())
-    reload = Reload(outcome, None, outcome.addresses, ring, control, executive, None, None, Mock())
-    reload.add_addresses(with_address(outcome, outcome.unresolved[0], "10.0.0.2"))
+    node_list = NodeListChange(ring, outcome.addresses, Mock(), control.reaches, str)
+    reload = Reload(outcome, None, node_list, ring, control, executive, None, Mock())
+    reload.add_addresses(with_address(outcome, outcome.unresolved[0], "10.0.0.2"), 0.0)
     control.set_links.assert_called_once_with(reload.outcome)
     ring.set_nodes.assert_not_called()
-    loop.time.return_value, control.reaches.return_value = (1.0, True) if link_comes_up else (3.0, False)
-    _delay, poll, *arguments = loop.call_later.call_args.args
-    poll(*arguments)
-    ring.set_nodes.assert_called_once_with({1: "10.0.0.1", 2: "10.0.0.2"}, loop.time())
+    now, control.reaches.return_value = (node_list.due, True) if link_comes_up else (3.0, False)
+    node_list.handle_timer(now)
+    ring.set_nodes.assert_called_once_with({1: "10.0.0.1", 2: "10.0.0.2"}, now)
 
 
 def test_a_child_process_resolves_the_name_and_the_status_is_cleared(tmp_path, monkeypatch):
     text = MINIMAL.replace("10.84.0.2", "localhost").replace("udpu", "udpu\n  ip_version: ipv4")
     reload = SimpleNamespace(outcome=load_text(tmp_path, text, starting=True))
-    reload.add_addresses = lambda outcome: setattr(reload, "outcome", outcome)
+    reload.add_addresses = lambda outcome, _now: setattr(reload, "outcome", outcome)
     notices, events = [], []
     monkeypatch.setattr(late_names, "notify", notices.append)
 
     async def run():
-        await LateNames(reload, make_logger(events.append)).start(asyncio.get_running_loop())
+        await LateNames(reload, make_logger(events.append), Mock()).start(asyncio.get_running_loop())
 
     asyncio.run(run())
     assert reload.outcome.addresses == {1: "10.84.0.1", 2: "127.0.0.1"}

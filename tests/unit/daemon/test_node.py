@@ -73,6 +73,7 @@ def test_a_step_that_fails_ends_the_node_with_the_reason_in_the_log(monkeypatch:
         ring_store=silent,
         votes_store=None,
         key_change=None,
+        reload=SimpleNamespace(node_list=None),
         links=silent,
         priority=silent,
         log=make_logger(lambda event: lines.append(event[:3])),

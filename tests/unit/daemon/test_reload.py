@@ -9,6 +9,7 @@ import socket
 import sys
 import time
 from contextlib import closing, contextmanager
+from dataclasses import replace
 from inspect import CO_COROUTINE, CO_GENERATOR
 from itertools import count
 from types import SimpleNamespace
@@ -23,6 +24,7 @@ from corosyncd.daemon.runtime.late_names import LateNames
 from corosyncd.daemon.runtime.transports import open_transport
 from corosyncd.executive.actions import SettingsChanged
 from corosyncd.executive.executive import Executive
+from corosyncd.executive.node_list_change import NodeListChange
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.values import text, uint32
 from corosyncd.log.api import make_logger
@@ -58,12 +60,13 @@ class Node:
         self.ring = Ring(1, derive(outcome.settings["totem"], 2), 0, 0.0)
         self.control = open_transport(outcome)
         self.close = self.control.transport.close
-        self.map, self.wait = ConfigMap(()), Mock()
+        self.map = ConfigMap(())
         self.executive = Executive(1, self.ring, self.map, [], outcome.addresses, dict, 0.1, 3.0)
         self.executive.keys.publish(outcome.keys)
         self.change = self.control.key_change(outcome, time.monotonic, self.ring, self.log.logger)
-        parts = (self.ring, self.control, self.executive, self.wait, self.change, self.log)
-        self.reload = module.Reload(outcome, None, outcome.addresses, *parts)
+        parts = (self.ring, self.control, self.executive, self.change, self.log)
+        node_list = NodeListChange(self.ring, outcome.addresses, self.control.transport.set_members, self.control.reaches, str)
+        self.reload = module.Reload(outcome, None, node_list, *parts)
         self.step()
 
     def step(self):
@@ -76,21 +79,18 @@ class Node:
 
     def state(self):
         keys = {name: value for name, value in self.map.items() if not name.startswith("config.")}
-        nodes = (dict(self.reload.addresses), self.control.transport.node_ids)
+        nodes = (dict(self.reload.node_list.addresses), self.control.transport.node_ids)
         return keys, nodes, self.parameters(), self.log.settings, self.reload.outcome, self.change and self.change.complete
 
     def load(self, outcome):
         """Reload, and return the status, or None if the error reaches the crash handler."""
-
-        async def run():
-            loop = asyncio.get_running_loop()
-            result = loop.create_future()
-            loop.set_exception_handler(lambda *_: result.set_result(None))
-            self.reload.read = lambda: asyncio.sleep(0, outcome)
-            self.reload.start(lambda status: (self.step(), result.set_result(status)))
-            return await asyncio.wait_for(result, 30)
-
-        return asyncio.run(run())
+        self.reload.read = lambda *_: replace(outcome, knet_key=bytearray(outcome.knet_key))
+        try:
+            problems = self.reload.run(0.0)
+            self.step()
+        except Exception:
+            return None
+        return Status.INVALID_PARAM if problems else Status.OK
 
 
 @contextmanager
@@ -101,7 +101,7 @@ def failing(step, error):
     def trace(frame, *_):
         code, caller = frame.f_code, frame.f_back.f_code
         resumable = code.co_flags & (CO_COROUTINE | CO_GENERATOR)
-        if caller.co_filename == module.__file__ and caller.co_name != "start" and not resumable and next(calls) == step:
+        if caller.co_filename == module.__file__ and caller.co_name != "run" and not resumable and next(calls) == step:
             struck.append(code.co_name)
             raise error
 
@@ -130,7 +130,6 @@ def test_reload_fails_at_each_step(file, transport, error):
                 crashed.update(struck)
             else:
                 assert (status, node.state(), crashed) == (Status.INVALID_PARAM, before, set()), struck
-                node.wait.reading_ends.assert_called_once()
                 refused.update(struck)
     assert (status, node.ring.config.token, len(node.control.transport.node_ids)) == (Status.OK, 5.65, 3)
     assert {"refusals", "plan", "derive", "from_keys", "check_settings"} <= refused - crashed
@@ -166,7 +165,7 @@ def test_late_address_fails_at_each_step(file, error):
     old.unresolved = [late := UnresolvedLink(position=2, node_id=3, name="node3", link=0, host="late")]
 
     async def add(node):
-        LateNames(node.reload, node.log.logger)._add(late, f"{ADDRESS}.3")
+        LateNames(node.reload, node.log.logger, Mock())._add(late, f"{ADDRESS}.3")
 
     for step in range(1000):
         with closing(Node(old)) as node:
@@ -233,23 +232,6 @@ def test_socket_option_fails(file, monkeypatch, transport, hosts):
     assert status == Status.OK
 
 
-def test_of_two_reloads_the_later_one_stands(file):
-    """The file was changed between the two, and the first reader is the slower one."""
-    reads = iter([(0.05, file(OLD["udpu"], token=4000)), (0, file(OLD["udpu"], token=5000))])
-
-    async def run():
-        answers = [asyncio.get_running_loop().create_future() for _ in range(2)]
-        for answer in answers:
-            node.reload.start(answer.set_result)
-        return await asyncio.wait_for(asyncio.gather(*answers), 30)
-
-    with closing(Node(file(OLD["udpu"]))) as node:
-        node.reload.read = lambda: asyncio.sleep(*next(reads))
-        assert asyncio.run(run()) == [Status.OK, Status.OK]
-        node.step()
-        assert node.ring.config.token == 5
-
-
 @pytest.mark.parametrize(
     ("totem", "hosts", "complaint"),
     [
@@ -263,6 +245,5 @@ def test_a_refused_file_changes_nothing_not_even_the_key(file, totem, hosts, com
     with closing(Node(file(OLD["knet"]))) as node:
         before = node.state()
         assert (node.load(file(totem, hosts)), node.state()) == (Status.INVALID_PARAM, before)
-    node.wait.reading_ends.assert_called_once()
     (event,) = node.events
     assert complaint in event.text

@@ -13,7 +13,6 @@ import pytest
 from coroipc.layouts import encode
 from corosyncd.engines.cfg.wire import Function, Reload
 from corosyncd.executive.key_change import CryptoKeyChange, Encryption
-from corosyncd.executive.reload_wait import ReloadWait
 from corosyncd.log.api import make_logger
 from tests.support import knet_network
 from tests.support.series import series
@@ -56,7 +55,7 @@ class Clock:
 
 
 class Member:
-    """A node, and the process that reads its file: ``delay`` tells how long each reading takes."""
+    """A node that reads its file ``delay`` seconds after a reload, as one of an earlier version may."""
 
     def __init__(self, encrypted: EncryptedCluster, node_id: int) -> None:
         self.node = encrypted.cluster[node_id]
@@ -70,7 +69,6 @@ class Member:
             encryption("old"),
             make_logger(lambda event: self.log.append(event.text)),
         )
-        self.wait = ReloadWait(encrypted.clock.time, self.node.ring)
         self.file = "old"
         self.delay: Callable[[], float] = lambda: 0.1
         self._clock = encrypted.clock
@@ -83,20 +81,17 @@ class Member:
         messages = self.node.messages
         for source, body in messages[self._seen :]:
             function = int.from_bytes(body[:2], "little")
-            self.wait.delivered(source, function, body)
             self.change.delivered(source, function, body)
             self._wanted |= function == Function.RELOAD_CONFIG
         self._seen = len(messages)
         self.change.handle_timer(self._clock.time())
         if self._wanted and not self._reading:
             self._wanted, self._reading = False, True
-            self.wait.reading_begins()
             self._clock.call_later(self.delay(), self._read, self.file)
 
     def _read(self, content: str) -> None:
         self._reading = False
         self.change.file_read(encryption(content))
-        self.wait.reading_ends()
         self.node.act()
 
 
@@ -173,7 +168,6 @@ def test_a_ring_changes_its_key_without_a_new_membership() -> None:
 
 
 def test_a_file_that_is_read_late_holds_the_change_up_and_nobody_is_cut_off() -> None:
-    """The token waits for the reader, but not for ever."""
     ring = EncryptedCluster()
     installed = len(ring.cluster[1].configurations)
     ring.members[3].delay = lambda: 10.0

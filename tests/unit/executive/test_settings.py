@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from coroipc.errors import Status
-from corosyncd.executive.actions import ReloadConfiguration, SettingsChanged
+from coroipc.layouts import encode
+from corosyncd.engines.cfg import wire
+from corosyncd.executive.actions import SettingsChanged
 from corosyncd.executive.config_map_owner import SNAPSHOT_BYTES
 from corosyncd.icmap.changes import KeyOperation
 from corosyncd.icmap.values import text, uint8, uint32
@@ -20,13 +23,11 @@ def answers(node: ScriptedNode, engine: str) -> list[list[Any]]:
     return node.engines[engine].received(Reloaded)
 
 
-def readings(node: ScriptedNode) -> int:
-    """How often the file was to be read since the last look."""
-    while node.settle():
-        pass
-    count = sum(isinstance(action, ReloadConfiguration) for action in node.actions)
-    node.actions.clear()
-    return count
+def deliver_reloads(node, count=1, message=None):
+    node.ring.delivered += 1
+    (watcher,) = node.executive.router.watchers["cfg"]
+    for _ in range(count):
+        watcher(1, wire.Function.RELOAD_CONFIG, message or encode(wire.Reload(1, 0)))
 
 
 def ask(node: ScriptedNode, engine: str, tokens: Sequence[int]) -> None:
@@ -47,46 +48,34 @@ def test_simultaneous_setting_changes_apply_once() -> None:
     assert not node.executive.actions()
 
 
-def test_requests_to_read_the_file_again_wait_together_and_are_all_answered() -> None:
-    _cluster, node = idle_node()
-    node.actions.clear()
+def test_reloads_that_are_delivered_together_share_one_read_and_are_all_answered():
+    cluster, node = idle_node()
+    read = node.executive.reloads.read = Mock(side_effect=[[], ["a mistake"]])
+    deliver_reloads(node)
+    assert read.call_count == 1
     ask(node, "cfg", [1])
-    assert readings(node) == 1
+    deliver_reloads(node, 98)
+    deliver_reloads(node, message=bytes(16))
     ask(node, "cfg", range(2, 100))
-    assert readings(node) == 0
-    node.executive.configuration_read(Status.OK, 0.0)
-    assert readings(node) == 1
-    assert answers(node, "cfg") == [Reloaded(1, Status.OK)]
-    node.executive.configuration_read(Status.INVALID_PARAM, 0.0)
-    assert readings(node) == 0
-    assert answers(node, "cfg")[1:] == [Reloaded(token, Status.INVALID_PARAM) for token in range(2, 100)]
+    cluster.settle()
+    assert answers(node, "cfg") == [Reloaded(1, Status.OK), *(Reloaded(token, Status.INVALID_PARAM) for token in range(2, 100))]
 
 
-def test_restarted_engine_gets_no_stale_replies() -> None:
-    _cluster, node = idle_node()
-    node.actions.clear()
-    ask(node, "cfg", [1])
-    assert readings(node) == 1
-    ask(node, "cfg", [2])
-    node.kill(node.engines["cfg"])
-    assert readings(node) == 0
-    ask(node, "cfg", [3])
-    node.executive.configuration_read(Status.OK, 0.0)
-    assert readings(node) == 1
-    node.executive.configuration_read(Status.OK, 0.0)
-    assert readings(node) == 0
-    assert answers(node, "cfg") == [Reloaded(3, Status.OK)]
+def test_another_engines_request_reads_the_file():
+    cluster, node = idle_node()
+    node.executive.reloads.read = lambda _now: ["a mistake"]
+    ask(node, "cpg", [1])
+    cluster.settle()
+    assert answers(node, "cpg") == [Reloaded(1, Status.INVALID_PARAM)]
 
 
 def finish_read(node, slow, *, refused):
     """Finish a reload that changes a key of votequorum, while one engine does not confirm."""
     node.engines[slow].silent = {KeysChanged}
+    keys = [("quorum.expected_votes", uint32(7))]
+    node.executive.reloads.read = lambda now: ["a mistake"] if refused else node.executive.apply_configuration(keys, now)
+    deliver_reloads(node)
     ask(node, "cfg", [1])
-    if refused:
-        node.executive.reloads.refuse(["a mistake"])
-    else:
-        node.executive.apply_configuration([("quorum.expected_votes", uint32(7))], node.now)
-    node.executive.configuration_read(Status.INVALID_PARAM if refused else Status.OK, node.now)
 
 
 @pytest.mark.parametrize(("slow", "refused"), [("votequorum", False), ("cmap", False), ("cmap", True)])

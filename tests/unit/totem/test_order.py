@@ -601,20 +601,3 @@ def test_notices_carry_a_priority_word() -> None:
     cluster = formed(2)
     assert {notice.level for notice in cluster[1].notices} <= {"debug", "notice", "warning", "error"}
     assert all(isinstance(notice, LogEvent) for notice in cluster[1].notices)
-
-
-def test_a_token_that_is_held_goes_on_when_it_is_released_or_its_time_has_come() -> None:
-    for released in (True, False):
-        cluster = formed(3)
-        installed = len(cluster[1].configurations)
-        held_until = cluster.now + cluster.parameters.token / 2
-        cluster[2].ring.hold_token(held_until)
-        cluster[3].send(b"waits")
-        cluster.run(cluster.parameters.token / 4)
-        assert not cluster[1].messages
-        if released:
-            cluster[2].ring.release_token()
-        cluster.run_until(lambda cluster=cluster: bool(cluster[1].messages))  # type: ignore[misc]
-        assert (cluster.now < held_until) is released
-        assert cluster.now < held_until + 0.1
-        assert len(cluster[1].configurations) == installed
