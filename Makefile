@@ -168,6 +168,7 @@ bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root,
 	$(BIN)/python -m bench --compiled $(COMPILED) --rings encrypted --sched-rr auto
 	$(BIN)/python -m bench.startup --compiled $(COMPILED)
 	$(BIN)/python -m bench.message_stages --compiled $(COMPILED) --sched-rr no
+	$(BIN)/python -m bench.reload --compiled $(COMPILED)
 	$(BIN)/python -m bench.packet_loss --compiled $(COMPILED)
 	$(BIN)/python -m bench.cluster_size --compiled $(COMPILED) --sched-rr no
 	$(BIN)/python -m bench.cluster_size --compiled $(COMPILED) --sizes 32 --sched-rr auto
