@@ -144,7 +144,7 @@ class Driver:
     def _finish_visit(self, data: Multicast, token: Unicast, now: float) -> None:
         self._observe(data)
         self._observe(token)
-        if len(data.frames) <= FEW_FRAMES and not self._user.synchronising:
+        if len(data.frames) <= FEW_FRAMES and not self._user.sends_first:
             # Deliver locally before sending. A send wakes the next node's process, which on a shared host would take the CPU
             # while a local client waits.
             self._carry_out(self._ring.deliveries(), now)

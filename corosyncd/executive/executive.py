@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
+from corosyncd.engines.cfg.wire import SERVICE_ID as CFG_SERVICE
 from corosyncd.executive import published_keys
 from corosyncd.executive.actions import Action, Exit, ReopenLogs, SettingsChanged, StartRing, StoreExpectedVotes
 from corosyncd.executive.config_map_owner import ConfigMapOwner
@@ -159,6 +160,11 @@ class Executive:
     def synchronising(self) -> bool:
         """Whether a synchronization round is running, or none has completed yet."""
         return self.sync.in_process
+
+    @property
+    def sends_first(self) -> bool:
+        """Whether frames must be sent before their local delivery. A reload takes time, and may close the links."""
+        return self.sync.in_process or self.reloads.sending
 
     # Timers, operator requests and driver hooks.
 
@@ -326,6 +332,8 @@ class Executive:
 
     def _multicast(self, engine: EngineState, ring_id: RingId, kind: int, bodies: list[bytes]) -> None:
         queue, tag = Queue.NORMAL, engine.service_id
+        if tag == CFG_SERVICE:
+            self.reloads.sending = True
         if kind == MulticastClass.SYNC:
             if ring_id != self.state.ring_id or self.sync.service != engine.service_id:
                 return

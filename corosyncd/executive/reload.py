@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 
 from coroipc.errors import Status
 from coroipc.layouts import layout
-from corosyncd.engines.cfg.wire import Function, Reload
+from corosyncd.engines.cfg.wire import SERVICE_ID, Function, Reload
 from corosyncd.executive.config_map_owner import ConfigMapOwner
 from corosyncd.executive.engine_state import EngineState, Phase
 from corosyncd.executive.reload_plan import plan
@@ -29,6 +29,8 @@ class Reloads:
     def __init__(self, state: ExecutiveState, keys: ConfigMapOwner) -> None:
         self.requested = False
         """Whether a cluster-wide reload was requested on this node and has not been forwarded yet."""
+        self.sending = False
+        """Whether a message of the cfg engine, which may be a reload, has yet to leave this node."""
         self.read: Callable[[float], Sequence[str]] = lambda _now: ()
         """Reads the file, and either applies it or returns the reasons for refusing it. Set by the node."""
         self._state = state
@@ -41,6 +43,7 @@ class Reloads:
 
     def delivered(self, source: int, function: int, message: bytes) -> None:
         """Handle a message of the cfg service. Reloads that are delivered together share one read."""
+        self.sending = bool(self._state.ring.queued_bytes(SERVICE_ID))
         place = self._state.now, self._state.ring.delivered
         if function == Function.RELOAD_CONFIG and len(message) >= layout(Reload).size and place != self._read_at:
             self._read_at = place

@@ -55,6 +55,10 @@ class Bare:
         """The id of the local node."""
         return self._node.node_id
 
+    @property
+    def sends_first(self) -> bool:
+        return self.synchronising
+
     def submit(self, size: int, queue: Queue = Queue.NORMAL) -> Message | None:
         """Submit a message of ``size`` bytes and return its identity, or None if the node is not running."""
         if self._node.power is not Power.UP:

@@ -45,6 +45,8 @@ class RingUser(driver_ports.RingUser, Protocol):
     """The layer above the ring in one incarnation of a node."""
 
     @property
+    def synchronising(self) -> bool: ...
+    @property
     def key_change(self) -> CryptoKeyChange | None: ...
 
     def start(self, now: float) -> None:

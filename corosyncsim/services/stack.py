@@ -221,6 +221,10 @@ class Stack:
         return self.executive.synchronising
 
     @property
+    def sends_first(self) -> bool:
+        return self.executive.sends_first
+
+    @property
     def watches_ring(self) -> bool:
         return self.executive.watches_ring
 

@@ -121,7 +121,7 @@ def test_own_programs_come_before_a_few_frames_but_never_during_a_synchronisatio
         return taken
 
     io: Any = SimpleNamespace(run_actions=lambda now: None, send=lambda *_: seen.append("frames"))
-    executive: Any = SimpleNamespace(synchronising=in_sync, deliver=lambda *_: seen.append("message"))
+    executive: Any = SimpleNamespace(sends_first=in_sync, deliver=lambda *_: seen.append("message"))
     ring: Any = SimpleNamespace(outputs=outputs, deliveries=deliveries)
     assert Driver(ring, executive, io)._drain_ring(0.0)
     assert seen == order

@@ -1,8 +1,11 @@
-"""A reload removes a running member, and the remaining nodes read their files at different times."""
+"""Reloads on a simulated ring, most of which remove a running member."""
+
+from dataclasses import replace
 
 import pytest
 
 from corosyncsim.plan.listing import true_listing
+from corosyncsim.plan.options import Options
 from tests.simulation.failover_scenarios import configurations, formed, plan
 from tests.support.series import series
 
@@ -45,3 +48,15 @@ def test_a_report_that_never_comes_delays_the_removal_only_until_the_deadline():
     cluster, rest, rings = removing(2, (0, 0, 0), lambda _done: "reading")
     cluster.run(3 * (TOKEN + CONSENSUS) + 0.3)
     assert rings() == {(rest,)}
+
+
+def test_a_reload_leaves_its_sender_before_the_file_is_read():
+    """The read would delay the other nodes' reads, and the new file may close the links."""
+    cluster = formed(replace(plan(), services=Options()))
+    node, reads = cluster.nodes[1], []
+    node.upper.executive.reloads.read = lambda _now: cluster.partition([1])
+    cluster.nodes[2].upper.executive.reloads.read = reads.append
+    node.upper.executive.request_reload(node.now())
+    node.step()
+    cluster.run(1.0)
+    assert len(reads) == 1
