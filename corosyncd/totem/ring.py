@@ -225,7 +225,7 @@ class Ring:
         state = self._state
         state.delivery.synchronization_complete()
         if not state.delivery.installing:  # Otherwise this was the previous ring's round.
-            state.guards.merge_wait.end(self._now)
+            state.guards.merge_wait.round_ended()
         if state.ordering.held and state.packer.backlog() and not self._silent:
             operational.cancel_hold(state)
 
@@ -377,10 +377,6 @@ class Ring:
             self._end()
         if self._state.delivery.due:
             self._state.delivery.resume()
-        guards = self._state.guards
-        if guards.merge_wait.due <= now:
-            for frame, source in guards.merge_wait.take():
-                self._datagram(frame, guards.node_list.receive_from(source), now)
 
     def _end(self) -> None:
         """Deliver messages once per step, after the outgoing frames and the token."""
@@ -390,9 +386,6 @@ class Ring:
 
     def _datagram(self, frame: bytes, misnamed: bool, now: float) -> None:
         """Process a datagram. If its sender is ``misnamed``, accept only membership frames: its ring id may equal this ring's."""
-        guards = self._state.guards
-        if now < guards.merge_wait.until and guards.merge_wait.defers(frame, guards.node_list.source):
-            return
         if not misnamed or frame[TYPE_OFFSET : TYPE_OFFSET + 1] in MEMBERSHIP_TYPES:
             self._frame(frame, now)
         else:

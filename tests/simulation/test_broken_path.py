@@ -6,6 +6,8 @@ from itertools import combinations
 import pytest
 
 from corosyncd.totem.guards import merge_wait
+from corosyncd.totem.ring import State
+from corosyncd.totem.wire import encode_memb_join, memb_join
 from corosyncsim.checkers.quorum import beliefs_of
 from corosyncsim.plan.options import Options
 from corosyncsim.run import violations_of
@@ -89,27 +91,41 @@ def test_an_evicted_node_reports_its_first_ring_of_one(pair):
     assert violations_of(cluster) == ()
 
 
-@pytest.mark.pure
-@pytest.mark.parametrize("options", [{"two_node": True}, {"device": "ffsplit"}, {"tie_breaker": "lowest"}], ids=str)
-def test_a_ring_that_could_have_quorum_does_not_wait(monkeypatch, options):
-    waited = []
-    monkeypatch.setattr(merge_wait.MergeWait, "begin", lambda _self, members, *_: waited.append(members))
-    cluster, _ = broken(2, [(1, 2)], **options)
-    cluster.run(3.0)
-    assert [node.core.members for node in cluster.nodes.values()] == [(1,), (2,)]
-    assert waited == ([(2,)] if "tie_breaker" in options else [])
-
-
-@pytest.mark.parametrize(("hung", "limit"), [(False, 0.05), (True, merge_wait.LONGEST_WAIT + 0.05)])
-def test_the_merge_follows_the_round_or_its_time_limit(hung, limit):
-    cluster, _ = broken(3, [])
-    cluster.partition([3])
-    lone, kernel = cluster.nodes[3], cluster.kernel
-    deadline = kernel.now + 5.0
-    while lone.core.members != (3,) and kernel.now < deadline:
+def isolated(size, node, seed=1, **options):
+    """Return a cluster at the moment when a node that is cut off has installed its ring of one."""
+    cluster, _ = broken(size, [], seed=seed, **options)
+    cluster.partition([node])
+    for _ in range(10_000):
         cluster.run(0.0005)
-    assert lone.core.members == (3,)
-    lone.upper.links["votequorum"].process.stall(kernel.now + hung)
+        if cluster.nodes[node].core.members == (node,):
+            return cluster
+    raise AssertionError("no ring of one")
+
+
+@pytest.mark.parametrize(
+    ("options", "node", "waits"),
+    [
+        ({}, 1, True),
+        ({"votes": (2,)}, 1, False),
+        ({"two_node": True}, 2, False),
+        ({"device": "ffsplit"}, 2, False),
+        ({"tie_breaker": "lowest"}, 1, False),
+        ({"tie_breaker": "lowest"}, 2, True),
+    ],
+    ids=str,
+)
+def test_only_a_ring_that_cannot_have_quorum_waits(options, node, waits):
+    lone, peer = isolated(2, node, **options).nodes[node], 3 - node
+    lone.core.receive(encode_memb_join(memb_join(sender=peer, ring_seq=99, proc=(peer,))), 0, lone.now(), peer)
+    assert (lone.core.state is State.OPERATIONAL) is waits
+
+
+@pytest.mark.parametrize("seed", series(range(1, 13), 0, in_ci=3))
+@pytest.mark.parametrize("hung", [False, True], ids=["round ends", "engine hangs"])
+def test_an_outage_that_ends_during_the_wait_costs_no_timeout(hung, seed):
+    node = 3 - (seed - 1) % 3
+    cluster = isolated(3, node, seed)
+    cluster.nodes[node].upper.links["votequorum"].process.stall(cluster.kernel.now + hung)
     cluster.heal()
-    cluster.run(limit)
-    assert lone.core.members == (1, 2, 3)
+    cluster.run(merge_wait.LONGEST_WAIT + 0.2 if hung else merge_wait.LONGEST_WAIT)
+    assert cluster.nodes[node].core.members == (1, 2, 3)

@@ -77,13 +77,15 @@ class Guards:
     def admits_join(self, view: View, join: MembJoin, now: float) -> bool:
         """Learn from a join that has passed ``lists.check_join``, and return whether it counts."""
         self.early_gather.join_received(join, view.node_id)
-        if self.early_gather.is_premature(view, join, now):
+        if self.early_gather.is_premature(view, join, now) or self.merge_wait.ignores(view, join.system_from, now):
             self._statistics.drop(Reason.JOIN_IGNORED)
             return False
         return self._count_if_ignored(self.exclusion.observe(view, join, now))
 
     def admits_foreign(self, view: View, node: int, now: float) -> bool:
         """Return whether a frame that ``node`` has originated in another ring may start a merge."""
+        if self.merge_wait.ignores(view, node, now):
+            return False
         return self.lists.check_originator(view, node) and self._count_if_ignored(self.exclusion.observe_frame(view, node, now))
 
     def _count_if_ignored(self, admitted: bool) -> bool:
@@ -99,7 +101,6 @@ class Guards:
             for node in self.exclusion.blame(view, self.health.size_check.verdict(view.candidates()), now):
                 if node in view.members:
                     self.early_gather.accuse(node, now + view.config.consensus)
-        self.merge_wait.end(now)
         self.early_gather.gather_began(view, cause, token_due, now)
         return self.exclusion.begin_gather(view, now)
 
@@ -134,15 +135,13 @@ class Guards:
         self.exclusion.installed(view, token, {node: node in self.early_gather.exited for node in lost}, now)
         self.early_gather.installed(token)
         majority = self.quarantine.majority
-        if majority.quorate and not majority.within_reach_of(token.addresses):
-            self.merge_wait.begin(token.addresses, view.config.consensus, now)
+        self.merge_wait.installed(majority.quorate and not majority.within_reach_of(token.addresses), view.config.consensus, now)
 
     # Timers
 
     def nearest(self) -> float:
-        """Return when ``expire`` or ``merge_wait.take`` is next due."""
-        quarantine = min(self.exclusion.late_answer_at, min(self.health.size_check_at, self.quarantine.due))
-        return min(min(self.lists.retry_at, self.merge_wait.due), quarantine)
+        """Return when ``expire`` is next due."""
+        return min(min(self.lists.retry_at, self.exclusion.late_answer_at), min(self.health.size_check_at, self.quarantine.due))
 
     def expire(self, view: View, now: float) -> Regather | None:
         """Run the expired timers."""
