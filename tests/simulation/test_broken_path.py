@@ -91,6 +91,16 @@ def test_an_evicted_node_reports_its_first_ring_of_one(pair):
     assert violations_of(cluster) == ()
 
 
+@pytest.mark.parametrize("seed", series(range(1, 5), 0, in_ci=1))
+@pytest.mark.parametrize(("size", "pair"), [(3, (1, 3)), (3, (1, 2)), (5, (1, 5))], ids=str)
+def test_ends_that_time_out_together_decide_together(size, pair, seed):
+    cluster, decisions = broken(size, [pair], seed=seed)
+    assert cluster.run_until(decisions, 5.0)
+    cluster.run(0.1)
+    assert [decision.node_id in pair for decision in decisions() if not decision.quorate] == [True]
+    assert violations_of(cluster) == ()
+
+
 def isolated(size, node, seed=1, **options):
     """Return a cluster at the moment when a node that is cut off has installed its ring of one."""
     cluster, _ = broken(size, [], seed=seed, **options)

@@ -153,12 +153,26 @@ def join_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> No
         if _fail_excluded(state):
             enter_gather(state, GatherReason.JOIN_CHANGED_SETS, now)
         return
+    if _overtakes_consensus_timeout(state, join, now):
+        state.membership.add_failed(state.membership.silent())
     verdict = state.membership.process_join(join)
     if _fail_excluded(state, join) or verdict is Verdict.CHANGED:
         _gather_with(state, join, GatherReason.JOIN_CHANGED_SETS, now)
     else:
         state.guards.early_gather.follow_mark(join, state.membership.members, state.ring_id.sequence)
         follow(state, verdict, now)
+
+
+def _overtakes_consensus_timeout(state: RingState, join: MembJoin, now: float) -> bool:
+    """Return whether a member fails this node just as its own consensus timeout is due, or has been extended.
+
+    Both ends of a broken path time out together. If the join restarted the timeout, this node would keep its quorum for another
+    one after its eviction. The extension protects nobody any more, because the sender's has ended.
+    """
+    membership, sender = state.membership, join.system_from
+    same_ring = sender in membership.members and join.ring_seq == state.ring_id.sequence
+    accuses = state.node_id in join.failed and sender not in membership.failed and not membership.failed_to_receive
+    return same_ring and accuses and state.timers.unextended_consensus <= now + state.config.join
 
 
 def _gather_with(state: RingState, join: MembJoin, reason: GatherReason, now: float) -> None:
@@ -211,7 +225,7 @@ def expire_consensus(state: RingState, reason: GatherReason, now: float) -> None
     silent = membership.silent()
     not_before = state.guards.consensus_not_before(membership.members, silent, now)
     if now < not_before and not membership.failed_to_receive:
-        state.timers.await_consensus(not_before)
+        state.timers.extend_consensus(not_before, now)
         return
     state.statistics.consensus_timeouts += 1
     agreed = membership.expire_consensus()

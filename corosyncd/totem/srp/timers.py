@@ -26,6 +26,8 @@ class Timers:
     """The Join timeout, which repeats this node's join."""
     consensus: float = STOPPED
     """The Consensus timeout, which fails the nodes that have not agreed."""
+    unextended_consensus: float = STOPPED
+    """When that timeout is due in Corosync, which never extends it."""
     _send_join: float = STOPPED
     _merge: float = STOPPED
     _joins: int = 0
@@ -49,7 +51,12 @@ class Timers:
 
     def await_consensus(self, until: float) -> None:
         """Set the Consensus timeout. A gathering node has no ring to announce."""
-        self.consensus, self._merge = until, STOPPED
+        self.consensus = self.unextended_consensus = until
+        self._merge = STOPPED
+
+    def extend_consensus(self, until: float, now: float) -> None:
+        """Postpone a Consensus timeout that has just expired."""
+        self.consensus, self.unextended_consensus = until, now
 
     def visited(self, idle: bool, merge_at: float) -> None:
         """Run the timer for a merge detect while token visits show no new frames."""
@@ -72,7 +79,7 @@ class Timers:
 
     def stop(self) -> None:
         """Stop every timer."""
-        self.join = self.consensus = self._send_join = self._merge = STOPPED
+        self.join = self.consensus = self.unextended_consensus = self._send_join = self._merge = STOPPED
 
     def nearest(self) -> float:
         """Return the earliest deadline."""
