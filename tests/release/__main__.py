@@ -32,7 +32,7 @@ ENVIRONMENT = dict.fromkeys(("PYTEST_ADDOPTS", "MAKEFLAGS", "PYTHONDONTWRITEBYTE
 
 def is_present(name):
     if name in VARIABLES:
-        return os.path.isdir(os.environ.get(name, ""))
+        return os.path.isfile(os.environ.get(name, ""))
     if name in NOT_IN_DEBIAN:
         return shutil.which(name) is not None
     query = ["dpkg-query", "--show", "--showformat=${db:Status-Status}", name]

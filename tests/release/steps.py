@@ -13,8 +13,8 @@ NOT_IN_DEBIAN = {
     "herd7": "install herdtools7, for example with `opam install herdtools7`",
     "micromamba": "install it from conda-forge",
 }
-VARIABLES = {"PVE_CLUSTER": "the directory of a checkout of https://github.com/proxmox/pve-cluster, version 9"}
-"""Environment variables that name a directory outside the project, and what it must be."""
+VARIABLES = {"PVE_CLUSTER": "the path of a pve-cluster 9 package (.deb) for Debian 13, with pmxcfs and its unit"}
+"""Environment variables that name a file outside the project, and what it must be."""
 INSTALLED = ("corosyncctl/", "corosyncsim/", "README")
 EVERYTHING = ("",)
 SLOW = "-m extensive --numprocesses 3"

@@ -38,10 +38,10 @@ def image(daemon):
     """Yield the root file system of a host with this daemon."""
     pve_cluster = software.pve_cluster_package()
     with Machine(software.root_file_system()) as machine:
-        shutil.copy(pve_cluster, machine.root / "root")
+        shutil.copy(pve_cluster, machine.root / "root/pve-cluster.deb")
         shutil.copy(packages.current_package(software.RELEASE), machine.root / "root/corosyncd.deb")
         shutil.copytree(packages.corosync_archive(software.RELEASE), machine.root / "srv/debian")
-        machine.prepare(PREPARE + SSH + INSTALL[daemon], pve_cluster.parent)
+        machine.prepare(PREPARE + SSH + INSTALL[daemon], CHECKOUT)
         yield machine.root
 
 

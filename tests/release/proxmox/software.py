@@ -1,10 +1,10 @@
-"""The software of a Proxmox VE host: Debian, and a package with pmxcfs that is built from a checkout of proxmox/pve-cluster."""
+"""The software of a Proxmox VE host: Debian, and a ready-made package with pmxcfs."""
 
 import os
 from pathlib import Path
 
 from corosynclab import LabError
-from tests.release.cache import build, debian
+from tests.release.cache import debian
 from tests.release.steps import VARIABLES
 
 RELEASE = "trixie"
@@ -15,26 +15,6 @@ PACKAGES = (
     *("libsqlite3-0", "corosync", "corosync-qdevice", "corosync-qnetd", "libnss3-tools", "libatomic1"),
     *(f"python3-{name}" for name in ("cryptography", "lz4", "rich", "setproctitle", "uvloop", "yaml", "zstandard")),
 )
-BUILD = """
-apt-get update
-apt-get install --yes pkgconf libglib2.0-dev libfuse-dev librrd-dev libsqlite3-dev libqb-dev \\
-    libcpg-dev libcmap-dev libquorum-dev libcorosync-common-dev
-make -C src/pmxcfs clean
-make -C src/pmxcfs -j2 pmxcfs
-install -D src/pmxcfs/pmxcfs /root/package/usr/bin/pmxcfs
-install -D -m 644 debian/pve-cluster.service /root/package/usr/lib/systemd/system/pve-cluster.service
-mkdir /root/package/DEBIAN /root/dist
-cat >/root/package/DEBIAN/control <<END
-Package: pve-cluster
-Version: $(dpkg-parsechangelog --show-field Version)
-Architecture: $(dpkg --print-architecture)
-Maintainer: nobody <nobody@maintainers.invalid>
-Depends: $(grep --only-matching --max-count=1 'corosync (>= [^)]*)' debian/control)
-Description: pmxcfs and its unit
-END
-dpkg-deb --build /root/package /root/dist/pve-cluster.deb
-"""
-"""The package keeps the original's dependency on corosync, so apt would remove it if a migration broke that."""
 
 
 def root_file_system():
@@ -42,11 +22,8 @@ def root_file_system():
 
 
 def pve_cluster_package():
-    """Return a package with pmxcfs and its unit. Raises LabError unless VARIABLE names a checkout."""
+    """Return the path of the package with pmxcfs and its unit. Raises LabError unless VARIABLE names a file."""
     given = os.environ.get(VARIABLE, "")
-    checkout = Path(given).resolve()
-    if not given or not (checkout / "src/pmxcfs/pmxcfs.c").is_file():
+    if not Path(given).is_file():
         raise LabError(f"{VARIABLE}: expected {VARIABLES[VARIABLE]}, got {given!r}")
-    patterns = ("src/pmxcfs/*.[ch]", "src/pmxcfs/Makefile", "debian/changelog", "debian/control", "debian/pve-cluster.service")
-    sources = [file.read_bytes() for pattern in patterns for file in sorted(checkout.glob(pattern))]
-    return build("pve-cluster", RELEASE, BUILD, checkout, sources) / "pve-cluster.deb"
+    return Path(given).resolve()

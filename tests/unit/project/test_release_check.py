@@ -92,7 +92,7 @@ def test_piece_is_not_recorded_after_a_timeout_or_an_edit(check, tmp_path):
     assert not (tmp_path / "tests/release/ledger.jsonl").exists()
 
 
-def test_a_variable_that_names_no_directory_is_a_missing_requirement(monkeypatch, tmp_path):
+def test_a_variable_that_names_no_file_is_a_missing_requirement(monkeypatch, tmp_path):
     due = pieces({"a": Step(["true"], ("PVE_CLUSTER",))})
     monkeypatch.setattr("os.geteuid", lambda: 0)
     monkeypatch.setattr("shutil.which", str)
@@ -101,4 +101,7 @@ def test_a_variable_that_names_no_directory_is_a_missing_requirement(monkeypatch
     monkeypatch.setenv("PVE_CLUSTER", str(tmp_path / "absent"))
     assert len(missing(due)) == 1
     monkeypatch.setenv("PVE_CLUSTER", str(tmp_path))
+    assert len(missing(due)) == 1
+    (tmp_path / "pve-cluster.deb").touch()
+    monkeypatch.setenv("PVE_CLUSTER", str(tmp_path / "pve-cluster.deb"))
     assert missing(due) == []
