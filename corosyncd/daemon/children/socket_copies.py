@@ -84,7 +84,8 @@ class SocketCopies:
         libqb would wait 2 s for the reply to such a request. The first pass makes requests fail, but wakes no client.
         Kill the engines first, because it would wake them, and they would hang up themselves.
         """
-        copies = self.current()
+        # A woken client may preempt this loop, and sbd spins in real time on a closed cmap connection until cpg closes too.
+        copies = sorted(self.current(), key=lambda copy: copy.engine != "cpg")
         for how in (socket.SHUT_RD, socket.SHUT_RDWR):
             for copy in copies:
                 with suppress(OSError):

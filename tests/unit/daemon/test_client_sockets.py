@@ -4,12 +4,12 @@ import asyncio
 import resource
 import select
 import socket
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 
 import pytest
 
 from corosyncd.daemon.children.client_sockets import ClientSockets
-from corosyncd.daemon.children.socket_copies import register
+from corosyncd.daemon.children.socket_copies import SocketCopies, register
 from corosyncd.log.api import make_logger
 
 
@@ -94,3 +94,19 @@ def test_without_a_free_descriptor_a_connection_still_ends_with_its_engine(execu
     assert [event.level for event in executive.events] == ["warning"]
     served.close()
     assert ended(client)
+
+
+def test_a_failing_daemon_ends_cpg_connections_first():
+    """On one CPU, sbd would otherwise spin on cmap and keep the daemon from ever closing cpg."""
+    with ExitStack() as stack:
+        inbox, channel = map(stack.enter_context, socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET))
+        copies = stack.enter_context(closing(SocketCopies(inbox)))
+        poller = stack.enter_context(select.epoll())  # It reports descriptors in the order in which they became ready.
+        engines = {}
+        for engine in ("cmap", "cpg", "votequorum"):
+            client, served = map(stack.enter_context, socket.socketpair())
+            register(channel, engine, served)
+            engines[client.fileno()] = engine
+            poller.register(client, select.EPOLLIN)
+        copies.hang_up()
+        assert [engines[descriptor] for descriptor, _ in poller.poll(0)] == ["cpg", "cmap", "votequorum"]
