@@ -3,6 +3,8 @@
 The executive forks it first, before acquiring the key, an event loop, sockets or real-time priority. It then requests processes
 over a seqpacket socket, passing their descriptors and policy with each request. When that socket closes, the server kills its
 engines, ends their clients' connections, sends the exit notice, waits for its helpers to finish their pending work, and exits.
+
+Clients learn of a crash only through the server, so it takes the executive's priority once it has loaded the engines' modules.
 """
 
 from __future__ import annotations
@@ -30,6 +32,7 @@ from corosyncd.confinement.policy import Policy, Result
 from corosyncd.daemon.children.socket_copies import SocketCopies
 from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.daemon.system.life_cycle import crash, set_up
+from corosyncd.daemon.system.priority import inherit_priority
 from corosyncd.daemon.system.process import die_with_parent, ignore_stop_signals, outlive_parent, set_realtime
 
 EXIT_ENGINE_FAILED: Final = 70
@@ -175,7 +178,8 @@ class ForkServer:
     def spawn(self, engines: Sequence[NewEngine], realtime: bool = False) -> None:
         """Request one process for these engines. Each is reported with Spawned, and later with Exited.
 
-        The caller closes its copies of the sockets. With ``realtime``, the process runs one priority level below the executive.
+        The caller closes its copies of the sockets. If the first request has ``realtime``, the server runs in real time from then
+        on, and its engines and helpers one priority level below it.
         Raises OSError if the server has died or is not reading.
         """
         descriptor = memfd_create("engine options")
@@ -250,7 +254,8 @@ class _Server:
         self._sweeper_policy = sweeper_policy
         self._children: dict[int, tuple[int, list[str], int]] = {}
         """The kind, names and pid of each child, by pidfd."""
-        self._realtime_permitted = True
+        self._has_priority = False
+        self._realtime = False
         self._poll = select.poll()
 
     def run(self, engines_gone: Callable[[], None], policy: Policy | None) -> None:
@@ -289,6 +294,8 @@ class _Server:
             self._load(arguments)
         else:
             names, detail, policy = arguments
+            if kind == _ENGINE and not self._has_priority:
+                self._take_priority(realtime=detail)
             self._fork(kind, names, detail, descriptors, policy and Policy(*policy))
         return True
 
@@ -313,24 +320,32 @@ class _Server:
             descriptor = pidfd_open(pid)
             self._children[descriptor] = (kind, names, pid)
             self._poll.register(descriptor, select.POLLIN)
+            if kind != _SWEEP:
+                self._pass_priority(pid)
             if kind == _ENGINE:
                 # Until now the server had to die with the executive, because importing a loadable engine may hang.
                 outlive_parent()
-                if detail and self._realtime_permitted:
-                    self._raise_priority(pid)
                 for name in names:
                     self._report(Spawned(name, pid))
         for descriptor in descriptors:
             os.close(descriptor)
 
-    def _raise_priority(self, pid: int) -> None:
+    def _take_priority(self, *, realtime: bool) -> None:
+        self._has_priority = True
         try:
-            set_realtime(pid, below_maximum=1)
-        except ProcessLookupError:
-            pass  # The process has already exited, which is reported separately.
+            inherit_priority(self._parent, realtime=realtime)
+            self._realtime = realtime
         except OSError as error:
-            self._realtime_permitted = False
             self._report(PriorityRefused(str(error)))
+        for _kind, _names, pid in self._children.values():
+            self._pass_priority(pid)
+
+    def _pass_priority(self, pid: int) -> None:
+        with suppress(OSError):  # The child has exited, or is a helper that stayed in a cgroup without a real-time budget.
+            if self._realtime:
+                set_realtime(pid, below_maximum=1)
+            else:
+                os.setpriority(os.PRIO_PROCESS, pid, os.getpriority(os.PRIO_PROCESS, 0))
 
     def _run_child(
         self, kind: int, names: list[str], detail: Any, server: int, descriptors: list[int], policy: Policy | None
@@ -393,7 +408,7 @@ def sweep_connections() -> None:
 
     Any user can create enough files in /dev/shm to make this take seconds, so it runs in its own background process.
     """
-    os.nice(_SWEEPER_NICENESS)
+    os.nice(max(0, _SWEEPER_NICENESS - os.nice(0)))  # The inherited value may be negative.
     files.sweep(is_dead, seconds=_SWEEPER_SECONDS)
 
 

@@ -1,10 +1,13 @@
-"""The scheduling priority of the executive and the engines: real time, as upstream, unless ``system.sched_rr`` is no.
+"""The scheduling priority of the daemon's processes: real time, as upstream, unless ``system.sched_rr`` is no.
 
 Engines run one level below the executive, except during a synchronisation. The whole ring then waits for them, so they
 inherit the executive's priority; otherwise tasks at that priority could starve them while the node remains a member.
 
 The votequorum engine always has the executive's priority, because sbd resets a node if that engine does not reply, and a
 real-time executive on an overloaded host could starve it.
+
+So does the fork server, which must not lose the CPU to sbd while it ends the connections of a crashed daemon. The log process and
+the counters' writers run at the engines' level, or a busy daemon would starve them; upstream does their work in real time too.
 """
 
 from __future__ import annotations
@@ -12,6 +15,7 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Callable, Sequence
+from pathlib import Path
 from typing import Final
 
 from corosyncd.daemon.system import process
@@ -34,7 +38,6 @@ class Priority:
         """The processes that take part in a failover; set by the node."""
         self.polled_pids: Callable[[], Sequence[int]] = tuple
         """The subset of those processes whose replies clients use as a liveness check for the node."""
-        self._nice: int | None = None
         if move_to_root_cgroup == "yes":
             try:
                 process.move_to_root_cgroup()
@@ -50,22 +53,32 @@ class Priority:
                 self.status = "denied"
         if realtime or nice is not None:
             wanted = nice or "max"  # Upstream also falls back on the highest ordinary priority.
-            self._nice = int(NICE_VALUES.get(wanted, wanted))
+            value = int(NICE_VALUES.get(wanted, wanted))
             try:
-                os.setpriority(os.PRIO_PROCESS, 0, self._nice)
+                os.setpriority(os.PRIO_PROCESS, 0, value)
             except OSError as error:
                 if nice is not None:
-                    log.warning("nice_failed", nice=self._nice, reason=error.strerror)
+                    log.warning("nice_failed", nice=value, reason=error.strerror)
 
     def schedule_engines(self, *, synchronising: bool) -> None:
         """Set the engines' priorities. Call this at the start and at the end of each synchronisation."""
+        if self.status != "always":
+            return
         polled = self.polled_pids()
         for pid in self.engine_pids():
             with contextlib.suppress(OSError):  # An engine may just have died.
-                if self.status == "always":
-                    process.set_realtime(pid, below_maximum=0 if synchronising or pid in polled else 1)
-                elif self._nice is not None:
-                    os.setpriority(os.PRIO_PROCESS, pid, self._nice)
+                process.set_realtime(pid, below_maximum=0 if synchronising or pid in polled else 1)
+
+
+def inherit_priority(executive: int, *, realtime: bool) -> None:
+    """Give the calling process the priority that the executive took after forking it. Raises OSError if real time is denied."""
+    has_moved = False
+    with contextlib.suppress(OSError):
+        os.setpriority(os.PRIO_PROCESS, 0, os.getpriority(os.PRIO_PROCESS, executive))
+    with contextlib.suppress(OSError):
+        has_moved = Path(f"/proc/{executive}/cgroup").read_bytes() != Path("/proc/self/cgroup").read_bytes()
+    if realtime:
+        _set_realtime(may_move=has_moved)
 
 
 def _set_realtime(*, may_move: bool) -> None:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
 from corosyncd.daemon.system import process
-from corosyncd.daemon.system.priority import Priority
+from corosyncd.daemon.system.priority import Priority, inherit_priority
 from corosyncd.log.api import make_logger
 
 
@@ -52,7 +53,7 @@ def test_only_the_engine_that_sbd_polls_keeps_the_executives_priority(monkeypatc
     assert scheduler.engines == {41: 1, 42: 0}
 
 
-@pytest.mark.parametrize(("nice", "expected"), [(None, {}), ("min", {0: 19, 41: 19, 42: 19})])
+@pytest.mark.parametrize(("nice", "expected"), [(None, {}), ("min", {0: 19})])
 def test_without_real_time_only_a_configured_nice_value_applies(monkeypatch, nice, expected):
     scheduler = Scheduler(monkeypatch)
     assert scheduler.priority(realtime=False, nice=nice).status == "off"
@@ -63,7 +64,7 @@ def test_without_real_time_only_a_configured_nice_value_applies(monkeypatch, nic
 def test_denied_real_time_is_logged_and_replaced_by_a_nice_value(monkeypatch, nice, value):
     scheduler = Scheduler(monkeypatch, permitted=False)
     assert scheduler.priority(nice=nice).status == "denied"
-    assert scheduler.nice == {0: value, 41: value, 42: value}
+    assert scheduler.nice == {0: value}
     (warning,) = scheduler.log
     assert "a busy host can delay the token" in warning
 
@@ -81,3 +82,14 @@ def test_where_a_control_group_may_not_run_in_real_time_the_executive_leaves_it(
     assert not (tmp_path / "cgroup.procs").exists()
     scheduler.priority("auto")
     assert (tmp_path / written).read_text() == str(os.getpid())
+
+
+@pytest.mark.parametrize(("executives", "follows"), [("/", True), ("/corosync.service", False)])
+def test_the_fork_server_leaves_its_control_group_only_after_the_executive(monkeypatch, executives, follows):
+    scheduler = Scheduler(monkeypatch, permitted=False)
+    groups = {"self": "/corosync.service", "1": executives}
+    monkeypatch.setattr(Path, "read_bytes", lambda path: groups[path.parent.name].encode())
+    monkeypatch.setattr(process, "move_to_root_cgroup", lambda: setattr(scheduler, "permitted", True))
+    with nullcontext() if follows else pytest.raises(PermissionError):
+        inherit_priority(1, realtime=True)
+    assert scheduler.real_time == follows
