@@ -52,6 +52,11 @@ export PCMK_logfile=/var/log/corosync/pacemaker.log
 [ ! -e /proc/sysrq-trigger ] || mount --bind /dev/null /proc/sysrq-trigger
 exec setpriv --bounding-set -sys_boot /lib/systemd/systemd --user --unit=basic.target --log-target=console
 """
+RESET = """
+umount --lazy /dev/shm /sys/fs/cgroup /usr/sbin
+mount -t tmpfs tmpfs /run
+"""
+"""Discards a host's volatile state, and the mounts that BOOT cannot repeat."""
 POWER_OFF = """#!/usr/bin/env -S nsenter --target={outside} --mount --cgroup sh -e
 # The link goes first, because a host that loses power sends nothing more.
 ip -n {switch} link set {cable} down
@@ -103,9 +108,24 @@ class Host:
         self._cgroup = Path(hierarchy, f"{node.lab.name}-{self.name}")
 
     def __enter__(self) -> Self:
+        self._install()
+        self._boot()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        execute(self.node.folder / "power-off")
+        self._reap()
+
+    def power_on(self) -> None:
+        """Boot a fenced host again, with its disk and its packet filters. It still counts as fenced."""
+        self._reap()
+        self.node.run("sh", "-ec", RESET)
+        self.node.faults.plug()
+        self._boot()
+
+    def _boot(self) -> None:
         node, network = self.node, self.node.lab.network
         assert isinstance(network, Namespaces)
-        self._install()
         values = {"name": self.name, "folder": node.folder, "cgroup": self._cgroup, "agents": AGENTS, "deadline": DEADLINE}
         switch = node.folder / "power-off"
         switch.write_text(
@@ -119,10 +139,8 @@ class Host:
             self._systemd = subprocess.Popen(
                 [*join, *boot], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=node.environment()
             )
-        return self
 
-    def __exit__(self, *_: object) -> None:
-        execute(self.node.folder / "power-off")
+    def _reap(self) -> None:
         self._systemd.wait(DEADLINE)
         execute("find", self._cgroup, "-depth", "-type", "d", "-delete")
 

@@ -79,6 +79,7 @@ STEPS = {
     "failover": Step(pytest("-m extensive tests/interop/test_systemd.py"), (*LAB, "systemd"), INSTALLED),
     "fencing": Step(release("test_fencing.py", 6), (*LAB, *CLUSTER_STACK), INSTALLED),
     "pauses": Step(release("test_pauses.py", 2), (*LAB, *COMPILER, *CLUSTER_STACK), (*INSTALLED, "Makefile")),
+    "broken-path": Step(release("test_broken_path.py", 3), (*LAB, *COMPILER, *CLUSTER_STACK), (*INSTALLED, "Makefile")),
     "restart": Step(release("test_restart.py", 22), (*LAB, *MACHINES), INSTALLED),
     "owners": Step(release("test_owners.py", 7), (*MACHINES, "qemu-system-x86", "e2fsprogs"), INSTALLED),
     "proxmox": Step([*release("test_pvecm.py", 2), *release("test_pmxcfs.py", 2)], (*LAB, *MACHINES, "PVE_CLUSTER"), INSTALLED),

@@ -1,0 +1,50 @@
+"""Pacemaker with power fencing, on the compiled build as ``corosyncctl setup`` configures it: a broken path costs one node."""
+
+import subprocess
+
+import pytest
+
+from bench.pacemaker.cluster import CLUSTERS, booted
+from bench.pacemaker.hosts import history, now
+from corosynclab.node import PACKAGES
+from tests.release.test_pauses import runs_compiled, set_up
+
+pytestmark = pytest.mark.timeout(1800)
+
+WATCH_SECONDS = 45.0
+"""Several rounds of the token and consensus timeouts, in which the membership could turn against the other end."""
+
+
+@pytest.fixture(scope="module")
+def packages():
+    subprocess.run(["make", "build/compiled"], cwd=PACKAGES, check=True)
+    return PACKAGES / "build/compiled"
+
+
+@pytest.mark.parametrize("fence_delay", [0, 30])
+@pytest.mark.parametrize(("one", "other"), [(1, 2), (1, 3), (2, 3)])
+def test_only_one_end_is_fenced_even_if_it_boots_again(one, other, fence_delay, packages, tmp_path):
+    with booted(CLUSTERS["three"], False, tmp_path, packages) as cluster:
+        set_up(cluster)
+        cluster.start()
+        assert all(runs_compiled(host) for host in cluster.hosts)
+        delay = ("--set-parameter=pcmk_delay_base", f"--parameter-value={fence_delay}s")
+        cluster.controller.node.run("crm_resource", "--resource=switch", *delay)
+        cluster.wait(cluster.is_stable, "a healthy cluster")
+
+        cluster.lab[one].faults.block(other)
+        cluster.lab[other].faults.block(one)
+        cluster.wait(lambda: len(cluster.powered()) < len(cluster.hosts), "a fence")
+        cluster.wait(cluster.is_stable, "a healthy cluster")
+        (fenced,) = (host for host in cluster.hosts if host.is_fenced())
+        assert fenced.node.number in (one, other)
+
+        fenced.power_on()
+        fenced.start("pacemaker")
+        cluster.wait(lambda: "Ring ID" in fenced.output("corosync-quorumtool -s"), "the fenced node's daemon")
+        until = now() + WATCH_SECONDS + fence_delay
+        cluster.wait(lambda: now() >= until, "the end of the observation")
+        events = history(cluster.lab)
+        assert {event.host for event in events if event.kind != "start"} == {fenced.name}, events
+        assert cluster.running() - {fenced.name}, events
+        cluster.wait(cluster.is_stable, "a healthy cluster")
