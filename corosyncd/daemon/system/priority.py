@@ -15,7 +15,6 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Callable, Sequence
-from pathlib import Path
 from typing import Final
 
 from corosyncd.daemon.system import process
@@ -72,13 +71,11 @@ class Priority:
 
 def inherit_priority(executive: int, *, realtime: bool) -> None:
     """Give the calling process the priority that the executive took after forking it. Raises OSError if real time is denied."""
-    has_moved = False
     with contextlib.suppress(OSError):
         os.setpriority(os.PRIO_PROCESS, 0, os.getpriority(os.PRIO_PROCESS, executive))
-    with contextlib.suppress(OSError):
-        has_moved = Path(f"/proc/{executive}/cgroup").read_bytes() != Path("/proc/self/cgroup").read_bytes()
     if realtime:
-        _set_realtime(may_move=has_moved)
+        # If the executive has what this process is denied, it got it by moving to the root cgroup.
+        _set_realtime(may_move=os.sched_getparam(executive).sched_priority > 0)
 
 
 def _set_realtime(*, may_move: bool) -> None:

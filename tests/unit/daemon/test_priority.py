@@ -84,11 +84,10 @@ def test_where_a_control_group_may_not_run_in_real_time_the_executive_leaves_it(
     assert (tmp_path / written).read_text() == str(os.getpid())
 
 
-@pytest.mark.parametrize(("executives", "follows"), [("/", True), ("/corosync.service", False)])
-def test_the_fork_server_leaves_its_control_group_only_after_the_executive(monkeypatch, executives, follows):
+@pytest.mark.parametrize(("level", "follows"), [(99, True), (0, False)])
+def test_the_fork_server_leaves_its_control_group_only_if_that_helped_the_executive(monkeypatch, level, follows):
     scheduler = Scheduler(monkeypatch, permitted=False)
-    groups = {"self": "/corosync.service", "1": executives}
-    monkeypatch.setattr(Path, "read_bytes", lambda path: groups[path.parent.name].encode())
+    monkeypatch.setattr(os, "sched_getparam", lambda _pid: os.sched_param(level))
     monkeypatch.setattr(process, "move_to_root_cgroup", lambda: setattr(scheduler, "permitted", True))
     with nullcontext() if follows else pytest.raises(PermissionError):
         inherit_priority(1, realtime=True)
