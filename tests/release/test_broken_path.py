@@ -21,6 +21,12 @@ def packages():
     return PACKAGES / "build/compiled"
 
 
+def kept_quorum(node):
+    """A node that is evicted briefly may escape the fence, but would have stopped its resources."""
+    log = node.output.with_name("pacemaker.log").read_text()
+    return "Quorum acquired" in log and "Quorum lost | membership" not in log
+
+
 @pytest.mark.parametrize("fence_delay", [0, 30])
 @pytest.mark.parametrize(("one", "other"), [(1, 2), (1, 3), (2, 3)])
 def test_only_one_end_is_fenced_even_if_it_boots_again(one, other, fence_delay, packages, tmp_path):
@@ -37,7 +43,8 @@ def test_only_one_end_is_fenced_even_if_it_boots_again(one, other, fence_delay, 
         cluster.wait(lambda: len(cluster.powered()) < len(cluster.hosts), "a fence")
         cluster.wait(cluster.is_stable, "a healthy cluster")
         (fenced,) = (host for host in cluster.hosts if host.is_fenced())
-        assert fenced.node.number in (one, other)
+        (survivor,) = {one, other} - {fenced.node.number}
+        assert kept_quorum(cluster.lab[survivor])
 
         fenced.power_on()
         fenced.start("pacemaker")
@@ -47,4 +54,5 @@ def test_only_one_end_is_fenced_even_if_it_boots_again(one, other, fence_delay, 
         events = history(cluster.lab)
         assert {event.host for event in events if event.kind != "start"} == {fenced.name}, events
         assert cluster.running() - {fenced.name}, events
+        assert kept_quorum(cluster.lab[survivor])
         cluster.wait(cluster.is_stable, "a healthy cluster")
