@@ -28,7 +28,7 @@ from corosyncd.totem.guards.list_mismatch import ListMismatch
 from corosyncd.totem.guards.merge_wait import MergeWait
 from corosyncd.totem.guards.node_list import NodeList
 from corosyncd.totem.guards.quarantine import Quarantine
-from corosyncd.totem.guards.stall import StallDetector
+from corosyncd.totem.guards.stall import StallDetector, Visit
 from corosyncd.totem.guards.view import Regather, View
 from corosyncd.totem.statistics import Statistics
 from corosyncd.totem.wire import CommitToken, MembJoin, Reason
@@ -48,6 +48,7 @@ class Guards:
     ) -> None:
         self._logger = effects.logger
         self._statistics = statistics
+        self._all_corosyncd = True
         self.join_flood: Final = JoinFlood()
         self.early_gather: Final = EarlyGather()
         self.merge_wait: Final = MergeWait()
@@ -117,6 +118,10 @@ class Guards:
         waits = self.early_gather.delays_consensus(silent, (*members, *self.exclusion.invited), now)
         return self.early_gather.deadline if waits else now
 
+    def check_stall(self, view: View, visit: Visit, now: float) -> Regather | None:
+        """Decide whether the ring has stalled. The member to blame follows from who acts first, so all must run corosyncd."""
+        return self.stall.check(view, visit, now) if self._all_corosyncd else None
+
     def _accuse(self, view: View, members: Sequence[int], now: float) -> None:
         """Hold members that stall the ring, and delay the next ring until they know that they have been failed."""
         for member in members:
@@ -134,6 +139,7 @@ class Guards:
         """Record the ring that ``token`` has formed. ``view`` shows the old one, which the ``lost`` nodes left unannounced."""
         self.exclusion.installed(view, token, {node: node in self.early_gather.exited for node in lost}, now)
         self.early_gather.installed(token)
+        self._all_corosyncd = token.retrans_flg == len(token.addresses)  # Only corosyncd adds to it; see enter_commit.
         majority = self.quarantine.majority
         self.merge_wait.installed(majority.quorate and not majority.within_reach_of(token.addresses), view.config.consensus, now)
 

@@ -137,7 +137,7 @@ def _check_progress(state: RingState, arrived: OrfToken, leaving: OrfToken, queu
     visit = Visit(
         arrived, leaving, queue.members, queue.aru, ordering.standstill, ordering.aru_count, ordering.asked, ahead, waits
     )
-    return not regather(state, state.guards.stall.check(state.view(), visit, now), now)
+    return not regather(state, state.guards.check_stall(state.view(), visit, now), now)
 
 
 def _end_visit(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> None:

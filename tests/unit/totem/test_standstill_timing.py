@@ -2,6 +2,7 @@
 
 import pytest
 
+from corosyncd.totem.guards.guards import Guards
 from corosyncd.totem.ring import State
 from corosyncd.totem.wire import MembJoin, memb_join
 from tests.unit.totem.scripted_ring import Member
@@ -41,6 +42,18 @@ def test_frames_that_nobody_has_re_form_the_ring_after_a_token_timeout(idle_befo
 def test_a_slow_token_must_also_make_five_visits_more_than_miss_count_const(miss_count_const, visits):
     member = Member(miss_count_const=miss_count_const)
     assert visits_until_gather(member, 0.5, seq=member.base + 1) == visits
+
+
+@pytest.mark.pure
+def test_with_a_corosync_member_the_ring_stays(monkeypatch):
+    mark = Guards.mark
+
+    def uncounted(guards, config, token):
+        return mark(guards, config, token._replace(retrans_flg=min(token.retrans_flg, 2)))
+
+    monkeypatch.setattr(Guards, "mark", uncounted)
+    member = Member()
+    assert visits_until_gather(member, seq=member.base + 1) is None
 
 
 def test_without_stall_recovery_the_ring_stays():
