@@ -41,9 +41,9 @@ def remember(settings: DaemonSettings, log: Logger) -> None:
     """Leave the marker if the node runs on a real configuration that the example could take the place of."""
     # This also answers the question about both files for later reloads, which would otherwise wait for dpkg.
     real = [file for file in source.DEFAULT_FILES if not is_packaged_example(file)]
-    if settings["file"] not in real:
+    file, marker = settings["file"], Path(default_state_directory(), MARKER)  # The example has no system.state_dir.
+    if file not in real and (Path(settings["state_dir"]) != marker.parent or is_packaged_example(file)):
         return
-    marker = Path(default_state_directory(), MARKER)  # The example has no system.state_dir.
     try:
         marker.parent.mkdir(parents=True, exist_ok=True)
         marker.touch()

@@ -25,14 +25,20 @@ def start(tmp_path, monkeypatch):
 
 
 def test_a_fresh_host_starts_on_the_example_again_and_again(start, tmp_path):
-    for file in ("corosync.conf", "a lab's file", "corosync.conf"):
-        start(file)
+    start("corosync.conf")
+    start("a lab's file", state_dir="/elsewhere")
+    start("corosync.conf")
     assert [file.name for file in tmp_path.iterdir()] == ["ringid_1"]
 
 
 @pytest.mark.parametrize(
     ("file", "options"),
-    [("corosync.yaml", {}), ("corosync.yaml", {"state_dir": "/elsewhere"}), ("corosync.conf", {"example": ""})],
+    [
+        ("corosync.yaml", {}),
+        ("named.yaml", {}),
+        ("corosync.yaml", {"state_dir": "/elsewhere"}),
+        ("corosync.conf", {"example": ""}),
+    ],
 )
 def test_a_former_member_refuses_the_example_until_the_marker_is_removed(start, tmp_path, file, options):
     start(file, **options)
