@@ -250,17 +250,13 @@ def _read_engines(document: Document, node: Node) -> None:
 def grant(document: Document, identifiers: dict[str, Callable[[str], int]]) -> None:
     """Store a ``uidgid.config.<uid|gid>.<number>`` key for each permitted user and group.
 
-    ``identifiers`` maps "uid" and "gid" to functions that resolve a name or raise KeyError or TimeoutError.
+    ``identifiers`` maps "uid" and "gid" to functions that resolve a name or raise KeyError.
     """
     for kind, scalar in document.users:
         try:
             number = int(scalar.text) if re.fullmatch(r"[0-9]{1,10}", scalar.text, re.ASCII) else identifiers[kind](scalar.text)
         except (KeyError, ValueError):  # A NUL in the name raises ValueError.
             number = None
-        except TimeoutError:
-            message = f"the lookup of {quoted(scalar.text)} has timed out; correct the name service, or set the number"
-            document.error(f"uidgid.{kind}", message, found=scalar.text, place=scalar.place)
-            continue
         if number is None or number >= 1 << 32:
             what = "user" if kind == "uid" else "group"
             message = f"there is no {what} {quoted(scalar.text)} on this host; expected an existing name or number"

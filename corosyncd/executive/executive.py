@@ -369,6 +369,7 @@ class Executive:
         self.keys.engine_gone(engine)
         self.round.admission_opened(engine)
         self._snapshots.engine_gone(engine, self.state.now)
+        self.reloads.engine_gone(engine)
         self._connections.engine_gone(engine)
 
     def _keys_changed(self, changes: list[KeyChange]) -> None:

@@ -31,12 +31,14 @@ class Reloads:
         """Whether a cluster-wide reload was requested on this node and has not been forwarded yet."""
         self.sending = False
         """Whether a message of the cfg engine, which may be a reload, has yet to leave this node."""
-        self.read: Callable[[float], Sequence[str]] = lambda _now: ()
-        """Reads the file, and either applies it or returns the reasons for refusing it. Set by the node."""
+        self.read: Callable[[float], Sequence[str] | None] = lambda _now: ()
+        """Applies the file, or returns the reasons for refusing it, or None if ``resume`` will follow. Set by the node."""
         self._state = state
         self._keys = keys
         self._read_at: tuple[float, int] | None = None
-        self._status = Status.OK
+        self._status: Status | None = Status.OK
+        self._requests: list[tuple[EngineState, int]] = []
+        """The requests that wait for a postponed reload."""
         self._written: set[str] = set()
         """The keys that reloads have changed, back to the last one that was answered."""
         self._answered = False
@@ -56,16 +58,32 @@ class Reloads:
         """
         if engine.name != "cfg":
             self._reload()
-        self._answered = True
-        self._keys.reply_when_applied(engine, Reloaded(token, self._status), self._written)
+        self._requests.append((engine, token))
+        self._reply()
+
+    def resume(self, now: float) -> None:
+        """Repeat a read that was postponed."""
+        self._state.now = now
+        self._reload()
+
+    def engine_gone(self, engine: EngineState) -> None:
+        """Drop a dead engine's requests, since its replacement does not expect the replies."""
+        self._requests = [request for request in self._requests if request[0] is not engine]
+
+    def _reply(self) -> None:
+        while self._requests and self._status is not None:
+            engine, token = self._requests.pop(0)
+            self._answered = True
+            self._keys.reply_when_applied(engine, Reloaded(token, self._status), self._written)
 
     def _reload(self) -> None:
         if self._answered:
             self._written, self._answered = set(), False
         problems = self.read(self._state.now)
-        self._status = Status.INVALID_PARAM if problems else Status.OK
+        self._status = None if problems is None else Status.INVALID_PARAM if problems else Status.OK
         if problems:
             self._refuse(problems)
+        self._reply()
 
     def forward_request(self, *, in_sync: bool) -> None:
         """Have the cfg engine multicast a requested reload. The request stays pending until cfg admits requests."""

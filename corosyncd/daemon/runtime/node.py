@@ -129,6 +129,11 @@ class NodeRuntime:
         """Carry out the work that a change from outside the callbacks has caused."""
         self._driver.step(self._now())
 
+    def resume_reload(self) -> None:
+        """Finish a reload that has waited for lookups."""
+        self._executive.reloads.resume(self._now())
+        self.step()
+
     # Input callbacks.
 
     def _on_datagrams(self) -> None:

@@ -93,7 +93,7 @@ class Reload:
 
     outcome: Outcome
     """The configuration in effect."""
-    read: Callable[[Outcome, float], Outcome]
+    read: Callable[[Outcome, float], Outcome | None]
     """Reads the file, given the configuration in effect and the token timeout."""
     node_list: NodeListChange
     ring: Ring
@@ -105,10 +105,10 @@ class Reload:
     _prepared: _Prepared | None = None
     """The latest reload, until the executive asks for its settings to be applied."""
 
-    def run(self, now: float) -> list[str]:
-        """Read and apply the file, or log and return the reasons for rejecting it."""
+    def run(self, now: float) -> list[str] | None:
+        """Read and apply the file, or log and return the reasons for rejecting it. None means that it is postponed."""
         problems = self._read_and_apply(now)
-        for problem in problems:
+        for problem in problems or ():
             self.log.logger.error("reload_failed", reason=problem)
         return problems
 
@@ -179,9 +179,12 @@ class Reload:
         owner.remove([name for name, _ in owner.config_map.items("runtime.config.") if name not in keys])
         owner.publish([*keys.items(), *self.executive.members.set_links(self.outcome.links)])
 
-    def _read_and_apply(self, now: float) -> list[str]:
+    def _read_and_apply(self, now: float) -> list[str] | None:
         try:
             outcome = self.read(self.outcome, self.ring.config.token)
+            if outcome is None:
+                self.log.logger.warning("config_warning", subsystem="CFG", reason="the reload is waiting for name lookups")
+                return None
             try:
                 current = dict(self.executive.keys.config_map.items())
                 if problems := refusals(outcome, current, self.outcome.links, self.ring.members):

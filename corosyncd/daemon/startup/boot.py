@@ -21,7 +21,6 @@ from coroipc.server.listener import close_listener
 from corosyncd import UPSTREAM_RELEASE, VERSION
 from corosyncd.config.key_pipe import KeyPipe
 from corosyncd.config.problems import Outcome
-from corosyncd.config.reloading import Rereader
 from corosyncd.config.source import specified
 from corosyncd.confinement import core_dumps
 from corosyncd.daemon.children import persistent_counter
@@ -35,6 +34,7 @@ from corosyncd.daemon.runtime.confinement import Confinement
 from corosyncd.daemon.runtime.late_names import LateNames
 from corosyncd.daemon.runtime.node import EXIT_FAILED, NodeRuntime, Parts
 from corosyncd.daemon.runtime.reload import Reload
+from corosyncd.daemon.runtime.rereader import Rereader
 from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, process_keys, quarantine_keys, ring_keys, transport_keys
 from corosyncd.daemon.runtime.transports import NAMES, TransportControl, announce_links, open_transport
 from corosyncd.daemon.startup import background, former_member, start_steps
@@ -84,7 +84,7 @@ class Boot:
         self._node_id = outcome.local.node_id
         named = specified(config_file)
         self._named_file = named and os.path.abspath(named)
-        self._read_configuration = Rereader(config_file, strict, self._node_id).read
+        self._config_file, self._strict = config_file, strict
         self._pid_file = start_steps.pid_file(outcome.settings, lock_file)
         self._stack = ExitStack()
         self._log: LogProcess | None = None
@@ -258,6 +258,8 @@ class Boot:
             udpu=settings["transport"] == "udpu",
         )
         self._announce(addresses, logger)
+        rereader = Rereader(loop, self._config_file, self._strict, self._node_id)
+        self._on_exit(rereader.close)
         parts = Parts(
             ring=ring,
             executive=executive,
@@ -267,7 +269,7 @@ class Boot:
             links=links,
             priority=priority,
             log=logger,
-            reload=Reload(self._outcome, self._read_configuration, node_list, ring, control, executive, change, log),
+            reload=Reload(self._outcome, rereader.read, node_list, ring, control, executive, change, log),
             reopen_logs=log.reopen,
             log_crash=self._log_crash,
             delays=delays,
@@ -277,6 +279,7 @@ class Boot:
         parts.reload.publish()
         executive.reloads.read = parts.reload.run
         runtime = NodeRuntime(loop, parts)
+        rereader.on_answers = runtime.resume_reload
         if self._outcome.unresolved:
             self._on_exit(LateNames(parts.reload, logger, runtime.step).start(loop).cancel)
         return runtime

@@ -10,8 +10,8 @@ from corosyncd import version_text
 from corosyncd.config import helper
 from corosyncd.config.key_pipe import KeyPipe
 from corosyncd.config.problems import Outcome
-from corosyncd.config.reloading import import_parsers
 from corosyncd.daemon.announce_exit import announce_exit, configured_pid_file
+from corosyncd.daemon.runtime.rereader import import_parsers
 from corosyncd.daemon.startup import background, waiting
 from corosyncd.daemon.startup import options as command_line
 from corosyncd.daemon.startup.boot import Boot

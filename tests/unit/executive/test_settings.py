@@ -61,6 +61,21 @@ def test_reloads_that_are_delivered_together_share_one_read_and_are_all_answered
     assert answers(node, "cfg") == [Reloaded(1, Status.OK), *(Reloaded(token, Status.INVALID_PARAM) for token in range(2, 100))]
 
 
+def test_a_postponed_reload_is_answered_later_but_not_to_a_restarted_engine():
+    cluster, node = idle_node()
+    node.executive.reloads.read = Mock(side_effect=[None, []])
+    deliver_reloads(node)
+    ask(node, "cfg", [1])
+    node.kill(node.engines["cfg"])
+    cluster.settle()
+    ask(node, "cfg", [2])
+    cluster.settle()
+    assert answers(node, "cfg") == []
+    node.executive.reloads.resume(node.now)
+    cluster.settle()
+    assert answers(node, "cfg") == [Reloaded(2, Status.OK)]
+
+
 def test_another_engines_request_reads_the_file():
     cluster, node = idle_node()
     node.executive.reloads.read = lambda _now: ["a mistake"]
@@ -73,7 +88,7 @@ def finish_read(node, slow, *, refused):
     """Finish a reload that changes a key of votequorum, while one engine does not confirm."""
     node.engines[slow].silent = {KeysChanged}
     keys = [("quorum.expected_votes", uint32(7))]
-    node.executive.reloads.read = lambda now: ["a mistake"] if refused else node.executive.apply_configuration(keys, now)
+    node.executive.reloads.read = lambda now: ["a mistake"] if refused else node.executive.apply_configuration(keys, now) or []
     deliver_reloads(node)
     ask(node, "cfg", [1])
 

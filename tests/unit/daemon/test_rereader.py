@@ -2,14 +2,18 @@
 
 import os
 import pwd
+import select
 import signal
 import socket
+from unittest.mock import Mock
 
 import pytest
 
-from corosyncd.config import lookups, resolver
+from corosyncd.config import resolver
 from corosyncd.config.load import load
-from corosyncd.config.reloading import Rereader
+from corosyncd.daemon.children import lookups
+from corosyncd.daemon.runtime import rereader
+from corosyncd.daemon.runtime.rereader import Rereader
 from tests.support.config_files import QUORUM
 
 PATIENT = 120.0
@@ -35,7 +39,8 @@ def names(monkeypatch):
 def node(tmp_path, names):
     class Node:
         file = tmp_path / "corosync.yaml"
-        reader = Rereader(str(file), False, 1)
+        loop = Mock()
+        reader = Rereader(loop, str(file), False, 1)
 
         def write(self, more="", **nodes):
             listed = ", ".join(
@@ -44,14 +49,19 @@ def node(tmp_path, names):
             head = f"totem: {{version: 2, transport: udpu}}\nsystem: {{state_dir: {tmp_path}}}\n"
             self.file.write_text(f"{head}nodelist: {{node: [{listed}]}}\n{QUORUM}{more}")
 
-        def read(self, token=PATIENT):
-            return self.reader.read(self.running, token)
+        def read(self):
+            return self.reader.read(self.running, PATIENT)
+
+        def resume(self):
+            assert select.select([self.loop.add_reader.call_args.args[0]], [], [], PATIENT)[0]
+            return self.read()
 
     node = Node()
     node.write()
     node.running = load(str(node.file), hint="1")
     handlers = {number: signal.getsignal(number) for number in (signal.SIGALRM, signal.SIGPROF)}
     yield node
+    node.reader.close()
     assert signal.getitimer(signal.ITIMER_REAL) == signal.getitimer(signal.ITIMER_PROF) == (0, 0)
     for number, handler in handlers.items():
         signal.signal(number, handler)
@@ -82,32 +92,47 @@ def test_an_unknown_user_is_an_error(node):
     assert 'there is no user "no-such-user"' in str(node.read().errors[0])
 
 
-@pytest.mark.extensive
-def test_a_silent_name_server_refuses_a_new_name_and_is_not_waited_for_again(node, monkeypatch):
-    limits, init = [], lookups.Lookups.__init__
-    monkeypatch.setattr(lookups.Lookups, "__init__", lambda *given: limits.append(given[1]) or init(*given))
+def test_a_slow_lookup_postpones_the_reload(node, monkeypatch, tmp_path):
+    os.mkfifo(server := tmp_path / "server")
+    monkeypatch.setattr(rereader, "LOOKUP_FRACTION", 0.0)
+    monkeypatch.setattr(pwd, "getpwnam", lambda _name: Mock(pw_uid=int(server.read_text())))
+    node.write("uidgid: {uid: [remote, remote]}")
+    assert node.read() is None
+    server.write_text("4242")
+    assert "uidgid.config.uid.4242" in dict(node.resume().keys)
+
+
+def test_a_silent_name_server_is_waited_for_once_and_a_corrected_file_needs_no_answer(node, monkeypatch):
+    waits = []
+    monkeypatch.setattr(lookups.Lookups, "wait", lambda _self, seconds: waits.append(seconds))
     node.write(three=3)
-    for _ in range(2):
-        (error,) = node.read(4.0).errors
-        assert 'no name server has responded for "three"' in str(error)
-    assert limits == [1.0, 0.08]
+    assert [node.read() for _ in range(3)] == [None] * 3
+    assert sum(waits) == 0.15 * PATIENT
+    node.write()
+    assert node.read() == node.running
 
 
-@pytest.mark.extensive
-def test_a_silent_directory_server_refuses_a_user_name(node, monkeypatch):
-    monkeypatch.setattr(pwd, "getpwnam", lambda _name: signal.pause())
-    node.write("uidgid: {uid: remote}")
-    assert 'the lookup of "remote" has timed out' in str(node.read(4.0).errors[0])
+def test_a_silent_name_server_refuses_the_file_in_the_end(node, monkeypatch):
+    monkeypatch.setattr(resolver, "TIMEOUT_SECONDS", 0.01)
+    node.write(three=3)
+    assert 'no name server has responded for "three"' in str(node.read().errors[0])
+
+
+def test_a_lookup_that_never_returns_refuses_the_file(node, monkeypatch):
+    monkeypatch.setattr(lookups, "TIMEOUT_SECONDS", 0.01)
+    node.write(three=3)
+    with pytest.raises(ValueError, match="does name resolution work"):
+        node.read()
 
 
 def test_a_huge_file_is_refused(node, monkeypatch):
-    monkeypatch.setattr("corosyncd.config.reloading.CPU_FRACTION", 0.01 / PATIENT)
+    monkeypatch.setattr("corosyncd.daemon.runtime.rereader.CPU_FRACTION", 0.01 / PATIENT)
     node.write("extra:\n" + "".join(f" k{number}: 1\n" for number in range(10_000)))
     assert "more than 0.01 s of CPU time" in str(node.read().errors[0])
 
 
 def test_a_read_that_blocks_is_abandoned(node, monkeypatch):
-    monkeypatch.setattr("corosyncd.config.reloading.ELAPSED_FRACTION", 0.01 / PATIENT)
+    monkeypatch.setattr("corosyncd.daemon.runtime.rereader.ELAPSED_FRACTION", 0.01 / PATIENT)
     node.file.unlink()
     os.mkfifo(node.file)
     assert "could not be read within 0.01 s" in str(node.read().errors[0])
@@ -116,4 +141,5 @@ def test_a_read_that_blocks_is_abandoned(node, monkeypatch):
 def test_a_library_that_crashes_only_refuses_the_file(node, monkeypatch):
     monkeypatch.setattr("corosyncd.knet.compression.why_unusable", lambda *_: os.kill(os.getpid(), signal.SIGKILL))
     node.file.write_text(node.file.read_text().replace("transport: udpu", "crypto_cipher: none, knet_compression_model: zlib"))
-    assert "compression model crashes" in str(node.read().errors[0])
+    with pytest.raises(ValueError, match="has crashed"):
+        node.read()
