@@ -1,10 +1,4 @@
-"""The replication protocol, without I/O.
-
-A leader numbers the entries, and an entry is confirmed once a majority reports it. Safety does not depend on the group's
-guarantees: messages may be lost, since logs have gaps after a transitional configuration and Corosync drops multicasts under
-overload. The group provides multicast and fast failure detection. ``election`` has the rules for changing the leader, and
-``journal`` those for the disk.
-"""
+"""``Core``: one replica without I/O. It serves an application's commands and reads from the log that ``consensus`` keeps."""
 
 from __future__ import annotations
 
@@ -18,28 +12,23 @@ from typing import Final
 from coroipc.errors import BadHandle, BadOperation, InvalidParameter
 from libcpg.messages import ConfigurationChange, Deliver, TotemConfiguration
 from libcpg.replication import wire
-from libcpg.replication.echo import Echo
-from libcpg.replication.election import Ballot, Quorums, Reports, covers
+from libcpg.replication.consensus import Consensus
+from libcpg.replication.election import Reports
 from libcpg.replication.errors import StateLost
-from libcpg.replication.journal import DiskJournal, Journal, Vote, Writer, write_now
-from libcpg.replication.log import Log, StateMachine, logger
-from libcpg.replication.peers import Peers, SendMany, check_settings, one_at_a_time
+from libcpg.replication.journal import Vote, Writer, write_now
+from libcpg.replication.list_change import check_may_force
+from libcpg.replication.log import StateMachine
+from libcpg.replication.peers import SendMany, check_settings, one_at_a_time
 from libcpg.replication.read_index import ReadIndex
 from libcpg.replication.status import State, Status
 from libcpg.replication.storage import StateDirectory
 from libcpg.replication.submissions import Outcome, Submission, Submissions, check_command
-from libcpg.replication.transfer import Backlog, Sizes, SnapshotSource, Transfer
-from libcpg.replication.wire import ENTRY, HEADER, NUMBER, Kind, Report
+from libcpg.replication.transfer import Sizes
+from libcpg.replication.wire import ENTRY, HEADER, Kind, Report
 from libcpg.session import Event
 
 FAILURE_TIMEOUT: Final = 3.0
 """Default seconds of silence after which a replica that is still in the group counts as failed."""
-_TICKS_PER_TIMEOUT: Final = 6
-"""The number of heartbeats and retransmissions per failure timeout."""
-_CHANGING_LIST: Final = (
-    "the list of replicas has changed, and the service resumes once all of them run, among them at least half of the former list "
-    "with their state. If that cannot be, go back to the former list, recover there, and change one replica at a time"
-)
 
 
 class Managed:
@@ -52,7 +41,7 @@ class Managed:
         """Advance the counters that must never repeat to a value from the clock, since their last values may be lost."""
 
 
-class Core:
+class Core(Consensus):
     """One replica, for simulations and custom event loops.
 
     Pass it each event of the group with ``handle``. Call ``advance`` after events and submissions, and at ``deadline``. Times are
@@ -85,62 +74,26 @@ class Core:
         check_settings(replicas, failure_timeout)
         if address[0] not in replicas:
             raise InvalidParameter(f"this is node {address[0]}, which is not one of the replicas {sorted(replicas)}")
+        super().__init__(
+            machine, address, replicas, create=create, failure_timeout=failure_timeout, random_bytes=random_bytes, sizes=sizes
+        )
         self.status = Status(State.DISCONNECTED)
         """The current Status, as of the last ``advance``."""
-        self._node = address[0]
-        self._random_bytes = random_bytes
-        self._incarnation = self._random_id()
         self._owner = self._node, self._incarnation
         self._managed = machine if isinstance(machine, Managed) else None
-        self._sizes = sizes
-        self._interval = failure_timeout / _TICKS_PER_TIMEOUT
-        self._quorums = Quorums(len(replicas))
-        self._peers = Peers(address, replicas, failure_timeout)
-        self._log = Log(machine)
-        self._snapshots = SnapshotSource(self._log, sizes, failure_timeout)
         self._submissions = Submissions()
-        self._history = self._promised = self._leader = self._log_epoch = 0  # See wire.Report for these fields.
-        self._flags = wire.CREATE if create else 0
-        self._ballot: Ballot | None = None
-        """Set while this replica is a candidate or the leader."""
-        self._transfer: Transfer | None = None
-        self._backlog = Backlog(sizes)
-        self._echo = Echo(self._node, self._interval)
-        self._now = self._tick_at = -math.inf
-        self._ballot_sent_at = self._batch_sent_at = -math.inf
-        self._announced: Report | None = None
+        self._now = self._tick_at = self._batch_sent_at = -math.inf
         self._lingering = False
         self._reads: ReadIndex | None = None
         """Set while the batch in flight is confirmed without a log entry."""
-        self._clock = clock
-        self._storage, self._journal = storage, Journal(self._log)
-        self._traits = wire.EXTENDED | wire.GUARDS
-        self._former: Collection[int] = ()
-        """The list of replicas that this replica's state belongs to, if that is not the present one."""
+        self._clock, self._storage = clock, storage
         if storage is not None:
             self._restore(storage, writer or partial(write_now, storage.write), replicas)
-
-    def _restore(self, storage: StateDirectory, writer: Writer, replicas: Collection[int]) -> None:
-        stored = storage.stored_bytes
-        # Do not restore the leader: a new process can be admitted only by an election.
-        self._promised, self._history, self._log_epoch = storage.load(self._log)
-        self._snapshots.trim_log()
-        # Replicas compact at different times, so that a majority's disks are rarely busy with it together.
-        compaction = self._sizes.log * (1 + sorted(replicas).index(self._node) / len(replicas)) / 2
-        self._journal = DiskJournal(self._log, writer, stored, compaction, self._interval)
-        self._traits |= wire.RESTARTED if storage.used else 0
-        self._former = storage.former_replicas
-        if self._former:
-            self._traits |= wire.FORMER
-            enough = len(set(self._former).intersection(replicas)) >= Quorums(len(self._former)).witnesses
-            (logger.warning if enough else logger.error)(
-                "%s (from %s to %s)", _CHANGING_LIST, list(self._former), sorted(replicas)
-            )
 
     @property
     def has_state(self) -> bool:
         """Whether the state machine holds the group's state, however old, rather than the initial state or a stale snapshot."""
-        return bool(self._log_epoch and self._history)
+        return self._has_history
 
     @property
     def deadline(self) -> float:
@@ -168,8 +121,7 @@ class Core:
         """
         if self.status.state not in (State.LOST, State.WAITING):
             raise BadOperation(f"force_recovery: expected the state LOST or WAITING, got {self.status.state.name}")
-        if self._former or any(report.flags & wire.FORMER for report in self._peers.reports.values()):
-            raise BadOperation(f"force_recovery: {_CHANGING_LIST}")
+        check_may_force({**self._peers.reports, self._node: self._report()})
         self._flags |= wire.FORCE
 
     def disconnected(self) -> None:
@@ -227,9 +179,8 @@ class Core:
             self._announced = None
             self._snapshots.expire(now)
         present = self._peers.alive(now)
-        if self._former:
-            can_change = covers(self._former, {**present, self._node: self._report()})
-            self._traits = self._traits & ~wire.CHANGE | (wire.CHANGE if can_change else 0)
+        if self._list_change is not None:
+            self._list_change.update({**present, self._node: self._report()})
         if self._peers.joined and not self._journal.failed:
             self._follow(present, now)
             self._write(now)
@@ -262,252 +213,31 @@ class Core:
         if self._storage is not None:
             self._journal.flush(Vote(self._promised, self._history, self._log_epoch), now)
 
-    # Sending and receiving messages
-
-    def _report(self) -> Report:
-        log = self._log
-        promise = self._incarnation, self._history, self._promised, self._leader
-        return Report(*promise, self._log_epoch, self._journal.acknowledged, log.commit, log.digest, self._flags | self._traits)
-
-    def _post(self, kind: Kind, *body: bytes | memoryview) -> None:
-        self._announced = self._report()
-        self._peers.post(kind, self._announced, *body)
-
-    def _flush(self, send: SendMany) -> None:
-        """Send the queued messages, and a report if anything changed besides the commit index, which peers can derive."""
-        if self._journal.failed:
-            self._peers.clear_outbox()  # Stay silent, or the other replicas would wait for this one to stand for election.
-            return
-        if self._journal.held:
-            return
-        self._peers.flush(send)
-        before, report = self._announced, self._report()
-        if not self.congested and (before is None or before[:6] != report[:6] or before.flags != report.flags):
-            self._post(Kind.REPORT)
-            self._peers.flush(send)
-
-    def _retransmit(self) -> None:
-        self._announced = None
-        self._ballot_sent_at = self._batch_sent_at = -math.inf
-        if self._transfer is not None:
-            self._transfer.retry()
-
-    def _is_overdue(self, sent_at: float, now: float) -> bool:
-        return sent_at == -math.inf or (now - sent_at >= self._interval and not self._peers.outbox)
-
-    def _is_lost(self, sent_at: float, now: float) -> bool:
-        """Return whether a request to the leader was lost. If it is only overdue, probe the leader to find out."""
-        if sent_at < self._echo.settled:
-            return True
-        if self._is_overdue(sent_at, now) and (probe := self._echo.probe(self._log.last, now)):
-            self._post(Kind.FETCH, probe)
-        return False
-
-    def _receive(self, message: Deliver, kind: int, sender: Report, now: float) -> None:
-        data = message.data
-        if kind == Kind.ELECT:
-            ballot = Ballot.decode(sender, data[HEADER.size :])
-            if ballot.is_open_to(self._node, self._report()):
-                self._promise(ballot)
-        elif (sender.promised, sender.leader) != (self._promised, self._leader) or kind == Kind.REPORT:
-            return
-        elif kind == Kind.READ:
-            self._post(Kind.READ_REPLY, data[HEADER.size : HEADER.size + ENTRY.size])
-        elif kind == Kind.READ_REPLY:
-            if self._reads is not None:
-                self._reads.answered(message.nodeid, sender, data[HEADER.size :])
-        elif self._leads():
-            if kind == Kind.REQUEST:
-                wire.list_bounds(data, HEADER.size + ENTRY.size)
-                self._append(data[HEADER.size :])
-            elif kind == Kind.FETCH:
-                self._serve(message.nodeid, *wire.FETCH.unpack_from(data, HEADER.size), now=now)
-        elif kind == Kind.APPEND:
-            entries = wire.unpack_list(data, HEADER.size + NUMBER.size)
-            for entry in entries:
-                wire.list_bounds(entry, ENTRY.size)
-            self._accept(NUMBER.unpack_from(data, HEADER.size)[0], entries)
-        elif kind == Kind.CHUNK and self._transfer is not None and self._transfer.epoch == self._promised:
-            recipient, identifier, index, size, offset = wire.CHUNK.unpack_from(data, HEADER.size)
-            if recipient == self._node:
-                self._transfer.add_chunk(identifier, index, size, offset, memoryview(data)[HEADER.size + wire.CHUNK.size :])
-
-    # Elections
-
-    def _random_id(self) -> int:
-        return int.from_bytes(self._random_bytes(8), "little") or 1
-
-    def _leads(self) -> bool:
-        return self._ballot is not None and self._log_epoch == self._promised
-
-    def _elect(self, peers: Reports, now: float) -> None:
-        """Stand for election if there is no leader, or, as the leader, to admit a replica to a new epoch."""
-        ballot = self._ballot
-        missing = [node for node, report in peers.items() if ballot is None or not ballot.was_accepted_by(report)]
-        if self._leads() and not missing:
-            return
-        if ballot is None and any(report.flags & wire.READY for report in peers.values()):
-            return
-        present = {**peers, self._node: self._report()}
-        nomination = self._quorums.nominate(present)
-        if nomination is None or nomination.node != self._node:
-            return
-        usable = ballot is not None and (self._leads() or bool(ballot.creates) == nomination.creates)
-        can_accept = [ballot is not None and ballot.is_open_to(node, peers[node]) for node in missing]
-        # Wait for promises in flight: their senders would reject a new ballot based on older reports, causing a livelock.
-        is_spent = not all(can_accept) and (not any(can_accept) or self._is_overdue(self._ballot_sent_at, now))
-        if ballot is None or not usable or is_spent:
-            voters = {node: (report.incarnation, report.promised) for node, report in present.items()}
-            epoch = max(report.promised for report in present.values()) + 1
-            ballot = Ballot(epoch, self._incarnation, self._random_id() if nomination.creates else 0, voters)
-            self._promise(ballot)
-            missing = list(peers)
-        if missing and self._is_overdue(self._ballot_sent_at, now):
-            self._ballot_sent_at = now
-            self._post(Kind.ELECT, ballot.encode())
-        supporters = {node: report for node, report in present.items() if node not in missing}
-        if not self._leads() and self._quorums.nominate(supporters) == (self._node, bool(ballot.creates)):
-            if ballot.creates:
-                self._begin_history(skips=any(report.flags & (wire.FORCE | wire.CHANGE) for report in supporters.values()))
-            self._enter_epoch(ballot.creates or self._history)
-            self._journal.voted(new_state=bool(ballot.creates))
-
-    def _begin_history(self, *, skips: bool) -> None:
-        logger.warning("starting a new history from %s", "this replica's state" if self._log_epoch else "an empty state")
-        if skips and self._managed is not None:
+    def _begin_history(self, supporters: Reports) -> None:
+        super()._begin_history(supporters)
+        if self._managed is not None and any(report.flags & (wire.FORCE | wire.CHANGE) for report in supporters.values()):
             # This needs no command, because every other replica starts the history from a snapshot of this one.
             self._managed.skip_ahead(int(self._clock() * 1e6))
-        self._snapshots.release()
 
-    def _promise(self, ballot: Ballot) -> None:
-        self._promised, self._leader = ballot.epoch, ballot.candidate
-        self._ballot = ballot if ballot.candidate == self._incarnation else None
-        self._flags &= ~wire.READY
-        if ballot.creates and not self._log_epoch:
-            self._history = ballot.creates  # The history is new, so this replica cannot have lost any of it.
-        self._peers.clear_outbox()
-        self._backlog.clear()
-        self._retransmit()
-        self._journal.voted()
+    # Commands and reads
 
-    def _enter_epoch(self, history: int) -> None:
-        self._history, self._log_epoch = history, self._promised
-        self._flags &= ~(wire.CREATE | wire.FORCE)
-        self._traits &= ~(wire.FORMER | wire.CHANGE)
-        self._transfer, self._former = None, ()
-
-    # The leader's role
-
-    def _append(self, entry: bytes) -> None:
-        if not self._log.contains(*ENTRY.unpack_from(entry)):
-            self._log.append(entry)
-            self._post(Kind.APPEND, NUMBER.pack(self._log.last), wire.pack_list([entry]))
-
-    def _serve(self, node: int, last: int, identifier: int, offset: int, *, now: float) -> None:
-        if last >= self._log.base:
-            self._snapshots.keep_log(now)
-            self._post(Kind.APPEND, NUMBER.pack(last + 1), wire.pack_list(self._log.after(last, self._sizes.catch_up)))
-        elif chunk := self._snapshots.chunk(node, identifier, offset, now):
-            self._post(Kind.CHUNK, *chunk)
-
-    # The follower's role
-
-    def _find_leader(self, peers: Reports) -> int | None:
-        """Return the node that leads the promised epoch, if it has won and is alive."""
-        for node, report in peers.items():
-            if report.incarnation == self._leader and report.promised == report.log_epoch == self._promised:
-                return node
-        return self._node if self._leads() else None
-
-    def _accept(self, first: int, entries: list[bytes]) -> None:
-        if entries:
-            self._extend(first, entries)
-        else:
-            self._echo.answered(first)
-
-    def _extend(self, first: int, entries: list[bytes]) -> None:
-        """Append entries to the state transfer in progress or to the log, followed by any buffered entries that continue them."""
-        transfer = self._transfer if self._transfer is not None and self._transfer.epoch == self._promised else None
-        last = transfer.last if transfer else self._log.last if self._log_epoch == self._promised else -1
-        if last < 0 or first > last + 1:
-            self._backlog.keep(first, entries)
+    def _receive(self, message: Deliver, kind: int, sender: Report, now: float) -> None:
+        if kind not in (Kind.READ, Kind.READ_REPLY):
+            super()._receive(message, kind, sender, now)
+        elif (sender.promised, sender.leader) != (self._promised, self._leader):
             return
-        entries = entries[last + 1 - first :]
-        entries += self._backlog.take(last + len(entries))
-        if transfer:
-            transfer.add_entries(last + 1, entries)
-        else:
-            for entry in entries:
-                self._log.append(entry)
+        elif kind == Kind.READ:
+            self._post(Kind.READ_REPLY, message.data[HEADER.size : HEADER.size + ENTRY.size])
+        elif self._reads is not None:
+            self._reads.answered(message.nodeid, sender, message.data[HEADER.size :])
 
-    def _follow(self, peers: Reports, now: float) -> None:
-        """Fetch whatever this replica lacks of the leader's log."""
-        node = self._find_leader(peers)
-        if node is None or node == self._node:
-            return
-        leader, transfer = peers[node], self._transfer
-        if transfer is not None:
-            self._extend(1, [])  # Drain the backlog.
-        if transfer is not None and transfer.epoch == self._promised and transfer.complete:
-            self._install(transfer, leader.history)
-            transfer = None
-        in_epoch = self._log_epoch == self._promised
-        # The leader reports only what is on its own disk, so a follower may show more of its log.
-        last = max(each.last for each in peers.values() if (each.history, each.log_epoch) == (leader.history, leader.log_epoch))
-        if in_epoch and self._log.last >= last:
-            self._backlog.clear()
-            return
-        if transfer is None or transfer.source != (leader.incarnation, leader.history):
-            transfer = self._transfer = Transfer(leader.incarnation, leader.history, self._sizes)
-        if transfer.epoch != self._promised:
-            shares_history = self.has_state and self._history == leader.history
-            held = self._log.last if in_epoch else self._log.commit if shares_history else -1
-            transfer.begin_epoch(self._promised, last, held)
-            self._extend(1, [])  # Drain the backlog.
-        if transfer.complete:
-            self._install(transfer, leader.history)
-            return
-        if transfer.asked_at is not None and self._is_lost(transfer.asked_at, now):
-            transfer.retry()
-        for request in transfer.requests(now):
-            self._post(Kind.FETCH, request)
-
-    def _install(self, transfer: Transfer, history: int) -> None:
-        log = self._log
-        is_new_epoch = self._log_epoch != self._promised
-        if is_new_epoch:
-            log.discard_uncommitted()
-        kept = log.last
-        foreign = self.has_state and history != self._history
-        if foreign:
-            logger.warning("replacing this replica's state; if a recovery was forced, confirmed commands may be lost")
-        if restores := transfer.has_snapshot and (foreign or not self.has_state or transfer.snapshot_index > log.last):
-            self._snapshots.release()
-            log.restore(transfer.snapshot_index, transfer.snapshot)
-        first = transfer.last - len(transfer.entries) + 1
-        for entry in transfer.entries[log.last + 1 - first :]:
-            log.append(entry)
-        self._enter_epoch(history)
-        if is_new_epoch or restores:
-            self._journal.voted(kept=kept, new_state=restores)
-
-    # Committing entries
+    def _retransmit(self) -> None:
+        super()._retransmit()
+        self._batch_sent_at = -math.inf
 
     def _commit(self) -> None:
-        log, majority = self._log, self._quorums.majority
-        # Logs of one epoch are prefixes of its leader's, so equal indexes mean equal entries.
-        alike = [
-            each for each in self._peers.reports.values() if (each.history, each.log_epoch) == (self._history, self._log_epoch)
-        ]
-        if log.commit < log.last:
-            own = 0 if self._journal.held else self._journal.acknowledged
-            lengths = sorted([own, *(report.last for report in alike)])
-            confirmed = max([lengths[-majority] if len(lengths) >= majority else 0, *(report.commit for report in alike)])
-            log.apply_up_to(min(confirmed, log.last))
-            self._snapshots.trim_log()
-        digests = [report.digest for report in alike if report.commit == log.commit]
-        log.compare(digests if self._quorums.replicas > 1 else [log.digest])
-        session = log.sessions.get(self._node)
+        super()._commit()
+        session = self._log.sessions.get(self._node)
         if self._submissions.batch and session is not None and session[:2] == (self._incarnation, self._submissions.number):
             self._submissions.confirm_batch(session.results)
 
@@ -562,6 +292,8 @@ class Core:
             return False
         self._batch_sent_at = now
         return not self._log.contains(self._node, self._incarnation, self._submissions.number)
+
+    # The status
 
     def _update_status(self, peers: Reports) -> None:
         leader, epoch = self._find_leader(peers), self._promised

@@ -11,7 +11,7 @@ The rules are those of Viewstamped Replication Revisited (Liskov and Cowling, 20
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from functools import reduce
 from operator import or_
 from typing import NamedTuple
@@ -98,9 +98,3 @@ class Quorums:
         absent = self.replicas - len(present)
         survivors = [self.count_witnesses(present, report.history) for report in present.values() if report.log_epoch]
         return max(survivors) + absent < self.witnesses if survivors else absent == 0
-
-
-def covers(former: Collection[int], present: Reports) -> bool:
-    """Return whether the replicas present include one of every majority of a former list, with all that it acknowledged."""
-    intact = [report for node, report in present.items() if node in former and report.log_epoch]
-    return sum(bool(report.flags & FORMER or report.history) for report in intact) >= Quorums(len(former)).witnesses
