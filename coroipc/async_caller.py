@@ -91,9 +91,7 @@ class AsyncCaller:
             async with asyncio.timeout(timeout), self._call_lock:
                 while self._owed_responses:
                     await self._next_response()
-                self._open_channel().put((request,), flow_limit)
-                self._owed_responses += 1
-                self._wake()
+                self._put(self._open_channel(), (request,), flow_limit, 1)
                 return await self._next_response()
         except TimeoutError as error:
             raise TimedOut(self.service) from error
@@ -107,9 +105,7 @@ class AsyncCaller:
         channel = self._open_channel()
         if not requests:
             return 0
-        sent = channel.put(requests[:SEND_BATCH], flow_limit)
-        self._wake()
-        return sent
+        return self._put(channel, requests[:SEND_BATCH], flow_limit, 0)
 
     async def next_event(self, timeout: float | None = None) -> bytes | None:
         """Return the next event, including its header, or None after ``timeout`` seconds. A timeout of None waits indefinitely.
@@ -118,7 +114,11 @@ class AsyncCaller:
         """
         channel = self._channel
         if channel is not None and channel.read_ahead and not channel.lost and time.monotonic() < self._yield_at:
-            return channel.read_ahead.popleft()
+            try:
+                return channel.read_ahead.popleft()
+            except BaseException as error:
+                channel.abandon(error)
+                raise
         events = await self.next_events(timeout, 1)
         return events[0] if events else None
 
@@ -128,21 +128,26 @@ class AsyncCaller:
             await asyncio.sleep(0)  # Yield before taking an event, so that cancellation cannot lose it.
             self._yield_at = time.monotonic() + _TIME_SLICE
         channel = self._open_channel()
-        if not self._event_lock.locked() and (events := channel.take_events(maximum)):
+        events: list[bytes] = []
+        if not self._event_lock.locked() and (events := self._take_events(channel, maximum)):
             return events
         try:
             async with asyncio.timeout(timeout), self._event_lock:
                 while True:
                     await self._readable()
                     self._yield_at = time.monotonic() + _TIME_SLICE
-                    if events := self._open_channel().take_events(maximum):
+                    if events := self._take_events(self._open_channel(), maximum):
                         return events
         except TimeoutError:
-            return []
+            return events
+        except BaseException as error:
+            if events:
+                channel.abandon(error)
+            raise
 
     def pending_events(self, maximum: int = EVENT_BATCH) -> list[bytes]:
         """Return pending events without waiting, for clients that poll ``fileno`` themselves. Raises LibraryError, BadHandle."""
-        return self._open_channel().take_events(maximum)
+        return self._take_events(self._open_channel(), maximum)
 
     async def aclose(self) -> None:
         """Close the connection. Calls in progress raise LibraryError or BadHandle. Idempotent."""
@@ -183,6 +188,11 @@ class AsyncCaller:
             raise channel.error()
         return channel
 
+    def _abandon(self, cause: BaseException) -> None:
+        """Disconnect, because a message that was taken will not reach the application."""
+        if self._channel is not None:
+            self._channel.abandon(cause)
+
     async def _shake_hands(self) -> Channel:
         loop = asyncio.get_running_loop()
         address, user = locate(self.service, self._daemon)
@@ -202,6 +212,23 @@ class AsyncCaller:
                 finally:
                     loop.remove_reader(connection.fileno())
 
+    def _put(self, channel: Channel, requests: Sequence[bytes], flow_limit: int, responses: int) -> int:
+        try:
+            sent = channel.put(requests, flow_limit)
+            self._owed_responses += responses
+            self._wake()
+            return sent
+        except BaseException as error:
+            channel.abandon(error)
+            raise
+
+    def _take_events(self, channel: Channel, maximum: int) -> list[bytes]:
+        try:
+            return channel.take_events(maximum)
+        except BaseException as error:
+            channel.abandon(error)
+            raise
+
     def _wake(self) -> None:
         channel = self._open_channel()
         if not channel.wake():
@@ -219,8 +246,12 @@ class AsyncCaller:
         response = None
         for _ in range(_SPINS if self._waiting is None else 0):
             await asyncio.sleep(0)
-            if (response := self._open_channel().take_response()) is not None:
-                break
+            try:
+                if (response := self._open_channel().take_response()) is not None:
+                    break
+            except BaseException as error:
+                self._abandon(error)
+                raise
         while response is None:
             channel = self._open_channel()
             if self._waiting is None:

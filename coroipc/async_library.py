@@ -8,7 +8,8 @@ from contextlib import suppress
 from typing import Generic, Self, TypeVar, Unpack
 
 from coroipc.async_caller import AsyncCaller
-from coroipc.caller import CLOSE_TIMEOUT, deadline_after, remaining
+from coroipc.caller import deadline_after, remaining
+from coroipc.channel import CLOSE_TIMEOUT
 from coroipc.errors import BadHandle, CorosyncError, NoSections, TimedOut, TryAgain
 from coroipc.handshake import SMALL_MESSAGES, Daemon
 from coroipc.library import LONGEST_PAUSE, Call, Deadline, Operation, Sleep, Step, was_refused
@@ -80,7 +81,11 @@ class AsyncLibrary(Generic[E]):
             message = await self._caller.next_event(timeout)
             if message is None:
                 return None
-            event = self._event(message)
+            try:
+                event = self._event(message)
+            except BaseException as error:
+                self._caller._abandon(error)
+                raise
             if event is not None:
                 return event
             timeout = remaining(deadline)

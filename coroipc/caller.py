@@ -13,16 +13,14 @@ import threading
 import time
 import warnings
 from collections.abc import Sequence
+from contextlib import suppress
 from importlib import import_module
 from typing import Self
 
 from coroipc.channel import EVENT_BATCH, HARD_STOP, LIVENESS_INTERVAL, SEND_BATCH, SOFT_STOP, Channel
-from coroipc.errors import BadHandle, BadOperation, CorosyncError, LibraryError, TimedOut, check
+from coroipc.errors import BadHandle, BadOperation, LibraryError, TimedOut, check
 from coroipc.handshake import LARGE_MESSAGES
 from coroipc.messages import status_of
-
-CLOSE_TIMEOUT = 2.0
-"""Seconds that closing waits for the daemon to read pending requests."""
 
 
 def deadline_after(timeout: float | None) -> float | None:
@@ -40,7 +38,7 @@ class BlockingCaller:
 
     Several threads may make calls, which a lock serialises, but only one should read events. A signal handler may always call
     ``close``. If a handler raises an exception during an exchange with the daemon, other than while waiting, the connection
-    becomes unusable, because the state of its ring buffers is then unknown.
+    may be closed, because the state of its ring buffers is then unknown. Later calls raise a LibraryError that says so.
     """
 
     def __init__(
@@ -130,6 +128,9 @@ class BlockingCaller:
                 return channel.read_ahead.popleft()
             except IndexError:
                 pass  # A signal handler or another thread has just taken the event.
+            except BaseException as error:
+                self._abandon(error)
+                raise
         events = self.next_events(timeout, 1)
         return events[0] if events else None
 
@@ -137,20 +138,29 @@ class BlockingCaller:
         """Return up to ``maximum`` events, waiting up to ``timeout`` seconds for the first."""
         deadline = deadline_after(timeout)
         self._open_channel()  # Check before locking: a forked child may have inherited the lock while it was held.
-        with self._event_lock:
-            if self._taking:
-                raise self._reentered()
-            try:
-                self._taking = True
-                while True:
-                    channel = self._open_channel()
-                    events = self._take_events(channel, maximum)
-                    if events or timeout == 0 or not channel.wait_for(select.POLLIN, remaining(deadline)):
-                        return events
-            finally:
-                self._taking = False
-                if self._unreleased is not None:
-                    self._release(self._unreleased)
+        events: list[bytes] = []
+        try:
+            with self._event_lock:
+                if self._taking:
+                    raise self._reentered()
+                try:
+                    self._taking = True
+                    while True:
+                        channel = self._open_channel()
+                        events = self._take_events(channel, maximum)
+                        if events or timeout == 0 or not channel.wait_for(select.POLLIN, remaining(deadline)):
+                            return events
+                finally:
+                    self._taking = False
+                    if self._unreleased is not None:
+                        self._release(self._unreleased)
+        except LibraryError:
+            self._open_channel()  # Raise BadHandle instead if our own close() caused the hang-up.
+            raise
+        except BaseException as error:
+            if events:
+                self._abandon(error)
+            raise
 
     def close(self) -> None:
         """Close the connection. Calls in progress raise BadHandle. Idempotent, and safe in a signal handler."""
@@ -186,6 +196,12 @@ class BlockingCaller:
         if channel.inherited:
             raise channel.error()
         return channel
+
+    def _abandon(self, cause: BaseException) -> None:
+        """Disconnect, because an event that was taken will not reach the application."""
+        with self._event_lock:  # Keeps another thread from unmapping the rings.
+            if (channel := self._channel) is not None:
+                channel.abandon(cause)
 
     def _reentered(self) -> BadOperation:
         return BadOperation(f"{self.service}: a signal handler interrupted a call on this connection, and can only close it")
@@ -233,9 +249,14 @@ class BlockingCaller:
             if deadline is not None and channel.sends_left <= 0 and not channel.wait_for_room(remaining(deadline)):
                 raise TimedOut(self.service)
             sent = self._put(channel, requests, flow_limit, answered)
-            # Corosync stalls if a wake-up byte is missing.
-            while not channel.wake():
-                channel.wait_for_room(None)
+            try:  # Corosync stalls if a wake-up byte is missing.
+                while not channel.wake():
+                    channel.wait_for_room(None)
+            except BaseException as error:
+                with suppress(LibraryError):
+                    if not channel.wake():
+                        channel.abandon(error)
+                raise
             return sent, self._next_response(channel, deadline) if answered else b""
         except LibraryError:
             self._open_channel()  # Raise BadHandle instead if our own close() caused the hang-up.
@@ -250,20 +271,15 @@ class BlockingCaller:
             sent = channel.put(requests, flow_limit)
             self._owed_responses += responses
             return sent
-        except CorosyncError:
-            raise
-        except BaseException:
-            channel.lost = True
+        except BaseException as error:
+            channel.abandon(error)
             raise
 
     def _take_events(self, channel: Channel, maximum: int) -> list[bytes]:
         try:
             return channel.take_events(maximum)
-        except LibraryError:
-            self._open_channel()  # Raise BadHandle instead if our own close() caused the hang-up.
-            raise
-        except BaseException:
-            channel.lost = True
+        except BaseException as error:
+            channel.abandon(error)
             raise
 
     def _next_response(self, channel: Channel, deadline: float | None) -> bytes:
@@ -274,10 +290,9 @@ class BlockingCaller:
                 if response is not None:
                     self._owed_responses -= 1
                     return response
-            except CorosyncError:
-                raise
-            except BaseException:
-                channel.lost = channel.lost or not channel.was_asleep()
+            except BaseException as error:
+                if not channel.was_asleep():
+                    channel.abandon(error)
                 raise
             channel.check_alive()
             if left == 0.0:

@@ -16,7 +16,16 @@ from contextlib import suppress
 from typing import Unpack
 
 from coroipc import handshake
-from coroipc.errors import InheritedConnection, LibraryError, SecurityError, TooBig, TryAgain, error_for, status_from_errno
+from coroipc.errors import (
+    CorosyncError,
+    InheritedConnection,
+    LibraryError,
+    SecurityError,
+    TooBig,
+    TryAgain,
+    error_for,
+    status_from_errno,
+)
 from coroipc.forking import detach_in_child, detach_socket, no_fork
 from coroipc.liveness import is_dead
 from coroipc.owned_file import NotOwned
@@ -29,6 +38,9 @@ SOFT_STOP = 2
 
 LIVENESS_INTERVAL = 0.5
 """Seconds between checks that the daemon is alive while waiting for a response. The C libraries use 2."""
+
+CLOSE_TIMEOUT = 2.0
+"""Seconds that closing waits for the daemon to read pending requests."""
 
 SEND_BATCH = 1024
 """The most requests that are sent at once, so that their wake-up bytes take one send."""
@@ -49,7 +61,7 @@ _PEEK = int(socket.MSG_PEEK)
 
 
 class Channel:
-    """An established connection. ``lost`` is set once the daemon has disconnected or violated the protocol."""
+    """An established connection. ``lost`` is set once the daemon disconnects or violates the protocol, and by ``abandon``."""
 
     _closed = True  # Keeps __del__ from acting if the constructor fails.
 
@@ -70,6 +82,7 @@ class Channel:
         self._accepted = accepted
         self._unsent_wakeups = 0
         self._interrupted = False
+        self._abandoned_by = ""
         self._dead: bool | None = None
         with no_fork:
             self._rings = self._open_rings()
@@ -139,6 +152,8 @@ class Channel:
             except BlockingIOError:
                 return False
             except OSError as error:
+                if error.errno is None:  # It is from a signal handler, such as an alarm's TimeoutError.
+                    raise
                 raise self._loss() from error
         return True
 
@@ -157,8 +172,7 @@ class Channel:
         """
         deadline = time.monotonic() + timeout
         with suppress(LibraryError):
-            while self._requests.semaphore.value() > 0:
-                self.check_alive()
+            while self._requests.semaphore.value() > 0 and not self._polled(0, 0) & _HANG_UP:
                 self.wake()
                 if time.monotonic() >= deadline:
                     return
@@ -201,10 +215,23 @@ class Channel:
         except BlockingIOError:
             pass
         except OSError as error:
+            if error.errno is None:  # It is from a signal handler.
+                raise
             raise self._loss() from error
         except RingCorrupt as error:
             raise self._corruption(error) from error
         return events
+
+    def abandon(self, cause: BaseException) -> None:
+        """Disconnect, because an exception such as KeyboardInterrupt may have lost a message or left a ring inconsistent.
+
+        The library's own errors do neither, and are ignored.
+        """
+        if self.lost or isinstance(cause, CorosyncError):
+            return
+        self.lost, self._abandoned_by = True, type(cause).__name__
+        self.flush(CLOSE_TIMEOUT)
+        self.hang_up()
 
     def wait_for(self, events: int, timeout: float | None) -> bool:
         """Wait until the socket is ready for the poll ``events`` or has hung up. Return False after ``timeout`` seconds."""
@@ -218,7 +245,10 @@ class Channel:
         """Return the reason why the connection is unusable."""
         if self.inherited:
             return InheritedConnection(f"{self.service}: process {self._pid} opened this connection")
-        return LibraryError(f"{self.service}: the daemon has closed the connection")
+        error = LibraryError(f"{self.service}: the daemon has closed the connection")
+        if self._abandoned_by:  # Also replace the advice, which is to check the daemon.
+            error.args = (f"{self.service}: the connection was closed because {self._abandoned_by} interrupted it; reconnect",)
+        return error
 
     def check_alive(self) -> None:
         """Raise LibraryError if the daemon has hung up."""

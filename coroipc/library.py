@@ -13,7 +13,8 @@ from enum import IntEnum
 from importlib import import_module
 from typing import Any, Generic, NamedTuple, Self, TypeVar, Unpack, overload
 
-from coroipc.caller import CLOSE_TIMEOUT, BlockingCaller, deadline_after, remaining
+from coroipc.caller import BlockingCaller, deadline_after, remaining
+from coroipc.channel import CLOSE_TIMEOUT
 from coroipc.errors import (
     BadHandle,
     BadOperation,
@@ -172,7 +173,11 @@ class BlockingLibrary(Generic[E]):
             message = self._caller.next_event(timeout)
             if message is None:
                 return None
-            event = self._event(message)
+            try:
+                event = self._event(message)
+            except BaseException as error:
+                self._caller._abandon(error)
+                raise
             if event is not None:
                 return event
             timeout = remaining(deadline)

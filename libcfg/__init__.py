@@ -34,7 +34,7 @@ from coroipc.errors import (
     TooBig,
     TryAgain,
 )
-from coroipc.library import on_demand
+from coroipc.library import Dispatch, on_demand
 from libcfg.api import Cfg
 from libcfg.messages import Interface, LinkStatus, NodeStatus, ShutdownFlag, ShutdownRequested
 
@@ -51,6 +51,7 @@ __all__ = [
     "Busy",
     "Cfg",
     "CorosyncError",
+    "Dispatch",
     "Exist",
     "FailedOperation",
     "InheritedConnection",

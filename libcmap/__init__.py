@@ -34,7 +34,7 @@ from coroipc.errors import (
     TooBig,
     TryAgain,
 )
-from coroipc.library import on_demand
+from coroipc.library import Dispatch, on_demand
 from coroipc.map_values import ValueType
 from libcmap.api import Cmap
 from libcmap.messages import IterationNextResponse, Map, Track
@@ -54,6 +54,7 @@ __all__ = [
     "Busy",
     "Cmap",
     "CorosyncError",
+    "Dispatch",
     "InheritedConnection",
     "InvalidParameter",
     "IterationNextResponse",

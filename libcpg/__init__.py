@@ -37,7 +37,7 @@ from coroipc.errors import (
     TooBig,
     TryAgain,
 )
-from coroipc.library import on_demand
+from coroipc.library import Dispatch, on_demand
 from libcpg.api import Cpg
 from libcpg.messages import (
     ATOMIC_MESSAGE_LIMIT,
@@ -73,6 +73,7 @@ __all__ = [
     "CorosyncError",
     "Cpg",
     "Deliver",
+    "Dispatch",
     "Event",
     "Exist",
     "Guarantee",

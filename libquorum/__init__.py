@@ -32,7 +32,7 @@ from coroipc.errors import (
     TooBig,
     TryAgain,
 )
-from coroipc.library import on_demand
+from coroipc.library import Dispatch, on_demand
 from libquorum.api import Quorum
 from libquorum.messages import (
     Event,
@@ -55,6 +55,7 @@ __all__ = [
     "BadHandle",
     "BadOperation",
     "CorosyncError",
+    "Dispatch",
     "Event",
     "Exist",
     "InheritedConnection",

@@ -32,7 +32,7 @@ from coroipc.errors import (
     TooBig,
     TryAgain,
 )
-from coroipc.library import on_demand
+from coroipc.library import Dispatch, on_demand
 from libvotequorum.api import Votequorum
 from libvotequorum.messages import (
     Event,
@@ -58,6 +58,7 @@ __all__ = [
     "BadHandle",
     "BadOperation",
     "CorosyncError",
+    "Dispatch",
     "Event",
     "Exist",
     "ExpectedVotesNotification",

@@ -16,7 +16,7 @@ from functools import partial
 from queue import Empty, SimpleQueue
 from typing import Final, Generic, Self, TypeVar
 
-from coroipc.caller import CLOSE_TIMEOUT
+from coroipc.channel import CLOSE_TIMEOUT
 from coroipc.errors import BadOperation, CorosyncError, InheritedConnection, QueueFull
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
 from libcpg.replication.core import FAILURE_TIMEOUT

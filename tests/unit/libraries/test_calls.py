@@ -22,7 +22,8 @@ import libvotequorum.messages
 from coroipc.async_library import AsyncLibrary
 from coroipc.errors import BadHandle, InvalidParameter, LibraryError, MessageError, NotExist, Status, TryAgain
 from coroipc.layouts import DECLARATIONS, encode, status_response
-from coroipc.library import BlockingLibrary, Dispatch
+from coroipc.library import BlockingLibrary
+from libcpg import Dispatch
 from tests.support.scripted_daemon import OK, Daemon, install
 
 
