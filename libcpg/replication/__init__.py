@@ -11,7 +11,7 @@ from libcpg.replication.async_replica import AsyncReplica
 from libcpg.replication.core import Core
 from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedDictionary
 from libcpg.replication.dictionary_state import Change, Entry
-from libcpg.replication.errors import CommandFailed, LockLost, NotApplied, OutcomeUnknown, StateLost
+from libcpg.replication.errors import CommandFailed, Diverged, LockLost, NotApplied, OutcomeUnknown, StateLost
 from libcpg.replication.lock import AsyncLock, Lock
 from libcpg.replication.log import StateMachine
 from libcpg.replication.replica import Replica
@@ -27,6 +27,7 @@ __all__ = [
     "Change",
     "CommandFailed",
     "Core",
+    "Diverged",
     "Entry",
     "Lock",
     "LockLost",

@@ -35,7 +35,7 @@ TIMEOUT: Final = 10.0
 CONNECT_TIMEOUT: Final = 10.0
 RECONNECT_PAUSE: Final = 0.2
 _CONGESTION_PAUSE: Final = 0.002
-_LEVELS: Final = {State.LOST: logging.ERROR, State.NO_MAJORITY: logging.WARNING}
+_LEVELS: Final = {State.LOST: logging.ERROR, State.DIVERGED: logging.ERROR, State.NO_MAJORITY: logging.WARNING}
 
 
 class _CallbackCpg(AsyncCpg):
@@ -173,7 +173,9 @@ class AsyncReplica(Generic[M]):
     def _warn_without_directory(self) -> None:
         if self._directory is None and not self._warned:
             self._warned = True
-            logger.warning("this replica has no state_directory, so fencing tokens start again if the service loses its state")
+            logger.warning(
+                "this replica has no state_directory, so fencing tokens rely on the clock if the service loses its state"
+            )
 
     def _start(
         self, queue: Callable[[Callable[[Outcome], object], float], Submission], timeout: float | None
@@ -209,7 +211,14 @@ class AsyncReplica(Generic[M]):
 
     async def _close_disk(self) -> None:
         disk, self._disk = self._disk, None
-        if disk is not None:
+        if disk is None:
+            return
+        try:
+            if self._core is not None and self._failure is None and (record := self._core._final_record()):
+                disk(record, _log_unsaved)
+        except Exception as error:
+            _log_unsaved(error)
+        finally:
             await disk.aclose()
 
     async def _reconnect(self, broken: _CallbackCpg) -> None:
@@ -290,7 +299,7 @@ class AsyncReplica(Generic[M]):
     def _publish(self, status: Status) -> None:
         if status == self._status:
             return
-        starting, self._status = self._status.epoch == 0 and status.state is not State.LOST, status
+        starting, self._status = self._status.epoch == 0 and status.state not in (State.LOST, State.DIVERGED), status
         level = logging.INFO if starting else _LEVELS.get(status.state, logging.INFO)
         leader = "" if status.leader is None else f"; node {status.leader} leads epoch {status.epoch}"
         logger.log(level, "replica of %r: %s%s", self._group.decode(errors="replace"), status.state.value, leader)
@@ -319,7 +328,7 @@ class AsyncReplica(Generic[M]):
             if connection is not None:
                 await connection.aclose()
         finally:
-            # The last write must end before a new process can take this replica's place.
+            # Save after leaving the group, so that the others need not wait, but before a new process can take this place.
             with self._claim or nullcontext():
                 await self._close_disk()
 
@@ -340,6 +349,11 @@ class _Confirmation(asyncio.Future[bytes]):
         if not self.done():
             self.submission.cancel()
         return super().cancel(msg)
+
+
+def _log_unsaved(error: Exception | None) -> None:
+    if error is not None:
+        logger.error("cannot store a snapshot on closing, so the next start will replay the log", exc_info=error)
 
 
 def _log_failure(task: asyncio.Task[None]) -> None:

@@ -2,8 +2,8 @@
 
 A leader numbers the entries, and an entry is confirmed once a majority reports it. Safety does not depend on the group's
 guarantees: messages may be lost, since logs have gaps after a transitional configuration and Corosync drops multicasts under
-overload. The group provides multicast and fast failure detection. ``election`` has the rules for changing the leader, and
-``journal`` those for the disk.
+overload. The group provides multicast and fast failure detection. ``election`` has the rules for changing the leader,
+``journal`` those for the disk, and ``divergence`` the one for replicas whose logs differ nevertheless.
 """
 
 from __future__ import annotations
@@ -14,11 +14,12 @@ from typing import Final
 
 from libcpg.messages import Deliver
 from libcpg.replication import wire
+from libcpg.replication.divergence import Divergence
 from libcpg.replication.echo import Echo
-from libcpg.replication.election import Ballot, Quorums, Reports
+from libcpg.replication.election import Ballot, Nomination, Quorums, Reports
 from libcpg.replication.journal import DiskJournal, Journal, Writer
 from libcpg.replication.list_change import ListChange
-from libcpg.replication.log import Log, StateMachine, logger
+from libcpg.replication.log import COVER_ENTRIES, Log, StateMachine, logger
 from libcpg.replication.peers import Peers, SendMany
 from libcpg.replication.storage import StateDirectory
 from libcpg.replication.transfer import Backlog, Sizes, SnapshotSource, Transfer
@@ -51,6 +52,7 @@ class Consensus:
         self._peers = Peers(address, replicas, failure_timeout)
         self._log = Log(machine)
         self._journal = Journal(self._log)
+        self._divergence = Divergence(self._log, self._peers, self._quorums.majority)
         self._snapshots = SnapshotSource(self._log, sizes, failure_timeout)
         self._history = self._promised = self._leader = self._log_epoch = 0  # See wire.Report for these fields.
         self._flags = wire.CREATE if create else 0
@@ -63,15 +65,22 @@ class Consensus:
         self._echo = Echo(self._node, self._interval)
         self._ballot_sent_at = -math.inf
         self._announced: Report | None = None
+        self._announced_body = b""
+        """The body of the last REPORT; empty if the next is due."""
+        self._entered_at = 0
+        """The commit index with which this replica entered its epoch."""
+        self._replay_differs = False
+        """Whether the state comes from a replay that did not give the recorded results."""
 
     def _restore(self, storage: StateDirectory, writer: Writer, replicas: Collection[int]) -> None:
         stored = storage.stored_bytes
         # Do not restore the leader: a new process can be admitted only by an election.
         self._promised, self._history, self._log_epoch = storage.load(self._log)
-        self._snapshots.trim_log()
-        # Replicas compact at different times, so that a majority's disks are rarely busy with it together.
-        compaction = self._sizes.log * (1 + sorted(replicas).index(self._node) / len(replicas)) / 2
-        self._journal = DiskJournal(self._log, writer, stored, compaction, self._interval)
+        self._replay_differs = storage.replay_differs
+        self._snapshots.trim_log(self._log.last)
+        # Replicas compact at different times, so that a majority is rarely busy with it together.
+        stagger = (1 + sorted(replicas).index(self._node) / len(replicas)) / 2
+        self._journal = DiskJournal(self._log, writer, stored, self._sizes, stagger, self._interval)
         self._traits |= wire.RESTARTED if storage.used else 0
         if storage.former_replicas:
             self._list_change = ListChange(storage.former_replicas, replicas)
@@ -100,13 +109,15 @@ class Consensus:
         if self._journal.held:
             return
         self._peers.flush(send)
-        before, report = self._announced, self._report()
-        if not self._peers.outbox and (before is None or before[:6] != report[:6] or before.flags != report.flags):
-            self._post(Kind.REPORT)
+        before, report, body = self._announced, self._report(), self._divergence.report_body()
+        has_news = before is None or before[:6] != report[:6] or before.flags != report.flags or body != self._announced_body
+        if has_news and not self._peers.outbox:
+            self._announced_body = body
+            self._post(Kind.REPORT, body)
             self._peers.flush(send)
 
     def _retransmit(self) -> None:
-        self._announced = None
+        self._announced_body = b""
         self._ballot_sent_at = -math.inf
         if self._transfer is not None:
             self._transfer.retry()
@@ -122,13 +133,27 @@ class Consensus:
             self._post(Kind.FETCH, probe)
         return False
 
+    def _deliver(self, message: Deliver, now: float) -> None:
+        if not self._peers.joined or not (received := self._peers.receive(message, now)):
+            return
+        kind, sender = received
+        self._snapshots.note_progress(message.nodeid, sender)
+        try:
+            if kind == Kind.REPORT:
+                self._divergence.received(message.nodeid, sender, message.data[HEADER.size :])
+            self._divergence.compare(message.nodeid, self._history, self._log_epoch)
+            if kind != Kind.REPORT and message.nodeid not in self._peers.differing and not self._journal.failed:
+                self._receive(message, kind, sender, now)
+        except wire.MALFORMED as error:
+            self._peers.warn(message, f"it is malformed ({error})")
+
     def _receive(self, message: Deliver, kind: int, sender: Report, now: float) -> None:
         data = message.data
         if kind == Kind.ELECT:
             ballot = Ballot.decode(sender, data[HEADER.size :])
             if ballot.is_open_to(self._node, self._report()):
                 self._promise(ballot)
-        elif (sender.promised, sender.leader) != (self._promised, self._leader) or kind == Kind.REPORT:
+        elif (sender.promised, sender.leader) != (self._promised, self._leader):
             return
         elif self._leads():
             if kind == Kind.REQUEST:
@@ -154,6 +179,13 @@ class Consensus:
     def _leads(self) -> bool:
         return self._ballot is not None and self._log_epoch == self._promised
 
+    def _nominate(self, present: Reports) -> Nomination | None:
+        nomination = self._quorums.nominate(present)
+        if self._replay_differs and nomination is not None and nomination.node == self._node:
+            # A change of the list also continues from the newest log, but only an operator may accept other results.
+            return nomination if any(report.flags & wire.FORCE for report in present.values()) else None
+        return nomination
+
     def _elect(self, peers: Reports, now: float) -> None:
         """Stand for election if there is no leader, or, as the leader, to admit a replica to a new epoch."""
         ballot = self._ballot
@@ -163,7 +195,7 @@ class Consensus:
         if ballot is None and any(report.flags & wire.READY for report in peers.values()):
             return
         present = {**peers, self._node: self._report()}
-        nomination = self._quorums.nominate(present)
+        nomination = self._nominate(present)
         if nomination is None or nomination.node != self._node:
             return
         usable = ballot is not None and (self._leads() or bool(ballot.creates) == nomination.creates)
@@ -180,7 +212,7 @@ class Consensus:
             self._ballot_sent_at = now
             self._post(Kind.ELECT, ballot.encode())
         supporters = {node: report for node, report in present.items() if node not in missing}
-        if not self._leads() and self._quorums.nominate(supporters) == (self._node, bool(ballot.creates)):
+        if not self._leads() and self._nominate(supporters) == (self._node, bool(ballot.creates)):
             if ballot.creates:
                 self._begin_history(supporters)
             self._enter_epoch(ballot.creates or self._history)
@@ -205,6 +237,19 @@ class Consensus:
         self._history, self._log_epoch = history, self._promised
         self._flags &= ~(wire.CREATE | wire.FORCE)
         self._transfer = self._list_change = None
+        self._entered_at, self._replay_differs = self._log.commit, False
+
+    def _in_this_epoch(self, peers: Reports) -> list[Report]:
+        """Return the reports of the replicas that hold a prefix of the promised leader's log.
+
+        The leader's incarnation identifies the epoch, since its number can repeat after a directory was rolled back.
+        """
+        epoch, differing = (self._leader, self._promised, self._promised), self._peers.differing
+        return [
+            each
+            for node, each in peers.items()
+            if (each.leader, each.promised, each.log_epoch) == epoch and node not in differing
+        ]
 
     # The leader's role
 
@@ -212,6 +257,11 @@ class Consensus:
         if not self._log.contains(*ENTRY.unpack_from(entry)):
             self._log.append(entry)
             self._post(Kind.APPEND, NUMBER.pack(self._log.last), wire.pack_list([entry]))
+
+    def _cover_entries(self) -> None:
+        """Extend the digest to the entries, once all replicas can."""
+        if not self._log.covers_entries and self._leads() and self._divergence.count_capable() + 1 == self._quorums.replicas:
+            self._append(COVER_ENTRIES)
 
     def _serve(self, node: int, last: int, identifier: int, offset: int, *, now: float) -> None:
         if last >= self._log.base:
@@ -228,6 +278,10 @@ class Consensus:
             if report.incarnation == self._leader and report.promised == report.log_epoch == self._promised:
                 return node
         return self._node if self._leads() else None
+
+    def _matches(self, leader: Report) -> bool:
+        """Return whether the leader's digest vouches for everything that this replica brought into the epoch."""
+        return leader.commit >= self._entered_at and self._log.digest_at(leader.commit) == leader.digest
 
     def _accept(self, first: int, entries: list[bytes]) -> None:
         if entries:
@@ -263,7 +317,7 @@ class Consensus:
             transfer = None
         in_epoch = self._log_epoch == self._promised
         # The leader reports only what is on its own disk, so a follower may show more of its log.
-        last = max(each.last for each in peers.values() if (each.history, each.log_epoch) == (leader.history, leader.log_epoch))
+        last = max(each.last for each in self._in_this_epoch(peers))
         if in_epoch and self._log.last >= last:
             self._backlog.clear()
             return
@@ -300,20 +354,22 @@ class Consensus:
         self._enter_epoch(history)
         if is_new_epoch or restores:
             self._journal.voted(kept=kept, new_state=restores)
+        self._compare()
 
     # Committing entries
 
     def _commit(self) -> None:
         log, majority = self._log, self._quorums.majority
-        # Logs of one epoch are prefixes of its leader's, so equal indexes mean equal entries.
-        alike = [
-            each for each in self._peers.reports.values() if (each.history, each.log_epoch) == (self._history, self._log_epoch)
-        ]
-        if log.commit < log.last:
+        if log.commit < log.last and self._leader and self._log_epoch == self._promised:
+            alike = self._in_this_epoch(self._peers.reports)
             own = 0 if self._journal.held else self._journal.acknowledged
             lengths = sorted([own, *(report.last for report in alike)])
             confirmed = max([lengths[-majority] if len(lengths) >= majority else 0, *(report.commit for report in alike)])
-            log.apply_up_to(min(confirmed, log.last))
-            self._snapshots.trim_log()
-        digests = [report.digest for report in alike if report.commit == log.commit]
-        log.compare(digests if self._quorums.replicas > 1 else [log.digest])
+            if confirmed > log.commit:
+                log.apply_up_to(min(confirmed, log.last))
+                self._snapshots.trim_log(self._journal.written)
+                self._compare()
+
+    def _compare(self) -> None:
+        for node in self._peers.reports:
+            self._divergence.compare(node, self._history, self._log_epoch)

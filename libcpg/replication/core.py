@@ -6,7 +6,8 @@ import math
 import os
 import time
 from collections.abc import Callable, Collection
-from functools import partial
+from functools import partial, reduce
+from operator import and_, or_
 from typing import Final
 
 from coroipc.errors import BadHandle, BadOperation, InvalidParameter
@@ -15,7 +16,7 @@ from libcpg.replication import wire
 from libcpg.replication.consensus import Consensus
 from libcpg.replication.election import Reports
 from libcpg.replication.errors import StateLost
-from libcpg.replication.journal import Vote, Writer, write_now
+from libcpg.replication.journal import Record, Vote, Writer, write_now
 from libcpg.replication.list_change import check_may_force
 from libcpg.replication.log import StateMachine
 from libcpg.replication.peers import SendMany, check_settings, one_at_a_time
@@ -37,6 +38,9 @@ class Managed:
     def manage(self, core: Core, now: float) -> None:
         """Submit any housekeeping commands. Called by every ``advance``, and once more when the replica is closed."""
 
+    def create(self, microseconds: int, flags: int) -> None:
+        """Prepare the initial state of a service, which may have run before. All replicas report these ``flags``."""
+
     def skip_ahead(self, microseconds: int) -> None:
         """Advance the counters that must never repeat to a value from the clock, since their last values may be lost."""
 
@@ -45,7 +49,7 @@ class Core(Consensus):
     """One replica, for simulations and custom event loops.
 
     Pass it each event of the group with ``handle``. Call ``advance`` after events and submissions, and at ``deadline``. Times are
-    seconds on a monotonic clock. If the state machine raises through ``advance``, ``close`` the replica.
+    seconds on a monotonic clock. If ``advance`` raises Diverged, or an exception of the state machine, ``close`` the replica.
     """
 
     def __init__(
@@ -69,7 +73,7 @@ class Core(Consensus):
         :param sizes: The buffer sizes, which simulations can reduce.
         :param storage: The StateDirectory in which to keep the log, if any.
         :param writer: Runs ``storage.write`` in the background. By default, ``advance`` waits for the disk.
-        :param clock: The time of day, which a forced recovery and a change of the list read.
+        :param clock: The time of day, from which each new history takes its first fencing token.
         """
         check_settings(replicas, failure_timeout)
         if address[0] not in replicas:
@@ -93,7 +97,7 @@ class Core(Consensus):
     @property
     def has_state(self) -> bool:
         """Whether the state machine holds the group's state, however old, rather than the initial state or a stale snapshot."""
-        return self._has_history
+        return self._has_history and self.status.state is not State.DIVERGED
 
     @property
     def deadline(self) -> float:
@@ -117,10 +121,15 @@ class Core(Consensus):
     def force_recovery(self) -> None:
         """Continue from the newest state present.
 
-        Raises BadOperation unless the state is LOST or WAITING, and while the list of replicas is being changed.
+        Raises BadOperation unless the state is LOST, WAITING or DIVERGED and a majority can take part, and while the list of
+        replicas is being changed.
         """
-        if self.status.state not in (State.LOST, State.WAITING):
-            raise BadOperation(f"force_recovery: expected the state LOST or WAITING, got {self.status.state.name}")
+        if self.status.state not in (State.LOST, State.WAITING, State.DIVERGED):
+            raise BadOperation(f"force_recovery: expected the state LOST, WAITING or DIVERGED, got {self.status.state.name}")
+        if self._peers.differing and len(self._peers.alive(self._now)) + 1 < self._quorums.majority:
+            raise BadOperation(
+                f"force_recovery: first restart the replicas on nodes {sorted(self._peers.differing)} without state"
+            )
         check_may_force({**self._peers.reports, self._node: self._report()})
         self._flags |= wire.FORCE
 
@@ -130,6 +139,8 @@ class Core(Consensus):
 
     def close(self, reason: str = "the replica was closed") -> None:
         """Stop permanently, and fail all pending submissions."""
+        if self.status.state is State.DIVERGED:
+            self._history = 0  # Keeps ``save`` from replacing the log with a state that may be wrong.
         self.status = self.status._replace(state=State.CLOSED, leader=None, is_leader=False)
         self._peers.disconnect()
         self._submissions.expire(math.inf, reason)
@@ -138,7 +149,10 @@ class Core(Consensus):
             self._managed.manage(self, self._now)
 
     def save(self) -> None:
-        """After ``close``, compact the storage, which is optional. Do not call it if ``advance`` has raised. Raises OSError."""
+        """After ``close``, store a snapshot, so that the next start replays nothing. Raises OSError.
+
+        First wait for the ``writer``. Do not call it if ``advance`` has raised.
+        """
         if self.status.state is not State.CLOSED:
             raise BadOperation("save: the replica is still running")
         if self._storage is not None and self.has_state:
@@ -149,11 +163,7 @@ class Core(Consensus):
         if self.status.state is State.CLOSED:
             return
         if isinstance(event, Deliver):
-            if self._peers.joined and (received := self._peers.receive(event, now)) and not self._journal.failed:
-                try:
-                    self._receive(event, *received, now)
-                except wire.MALFORMED as error:
-                    self._peers.warn(event, f"it is malformed ({error})")
+            self._deliver(event, now)
             return
         if isinstance(event, ConfigurationChange):
             self._peers.change_members(event, now)
@@ -176,8 +186,9 @@ class Core(Consensus):
         self._now, self._journal.progressed = now, False
         if now >= self._tick_at:
             self._tick_at = now + self._interval
-            self._announced = None
+            self._announced_body = b""
             self._snapshots.expire(now)
+        self._divergence.check_majority()
         present = self._peers.alive(now)
         if self._list_change is not None:
             self._list_change.update({**present, self._node: self._report()})
@@ -186,9 +197,10 @@ class Core(Consensus):
             self._write(now)
             self._flush(send)  # Acknowledge before applying, which can take a while.
             self._commit()
-            self._elect(present, now)
+            self._elect(self._peers.alive(now), now)  # Applying may have shown that some differ.
+            self._cover_entries()
             self._commit()
-        self._update_status(present)
+        self._update_status(self._peers.alive(now))
         if self._reads and self.status.state is State.READY:
             self._confirm_reads(self._reads)
         if self._managed is not None:
@@ -213,11 +225,20 @@ class Core(Consensus):
         if self._storage is not None:
             self._journal.flush(Vote(self._promised, self._history, self._log_epoch), now)
 
+    def _final_record(self) -> Record | None:
+        """Return what ``save`` would store, for a front end that leaves the disk to its writer."""
+        return Record.of_state(Vote(self._promised, self._history, self._log_epoch), self._log) if self.has_state else None
+
     def _begin_history(self, supporters: Reports) -> None:
         super()._begin_history(supporters)
-        if self._managed is not None and any(report.flags & (wire.FORCE | wire.CHANGE) for report in supporters.values()):
-            # This needs no command, because every other replica starts the history from a snapshot of this one.
-            self._managed.skip_ahead(int(self._clock() * 1e6))
+        if self._managed is None:
+            return
+        # This needs no command, because every other replica starts the history from a snapshot of this one.
+        microseconds, flags = int(self._clock() * 1e6), [report.flags for report in supporters.values()]
+        if reduce(or_, flags) & (wire.FORCE | wire.CHANGE):
+            self._managed.skip_ahead(microseconds)
+        else:
+            self._managed.create(microseconds, reduce(and_, flags))
 
     # Commands and reads
 
@@ -297,9 +318,11 @@ class Core(Consensus):
 
     def _update_status(self, peers: Reports) -> None:
         leader, epoch = self._find_leader(peers), self._promised
-        following = sum((each.leader, each.promised, each.log_epoch) == (self._leader, epoch, epoch) for each in peers.values())
+        following = len(self._in_this_epoch(peers))
         # A ready replica stays ready while it fills a brief gap in its log, but a replica that was absent must catch up first.
         current = self._log_epoch == epoch and (self._transfer is None or self.status.state is State.READY)
+        if leader is not None and leader != self._node and not self._flags & wire.READY:
+            current = current and self._matches(peers[leader])
         current = current and not self._journal.failed and not self._journal.held
         if self._peers.joined and leader is not None and current and following + 1 >= self._quorums.majority:
             self.status = Status(State.READY, leader, leader == self._node, epoch, self._history)
@@ -310,7 +333,7 @@ class Core(Consensus):
 
     def _obstacle(self, peers: Reports) -> State:
         present = {**peers, self._node: self._report()}
-        nomination = self._quorums.nominate(present)
+        nomination = self._nominate(present)
         if nomination is None or not nomination.creates:
             self._flags &= ~wire.FORCE  # The situation for which recovery was forced is over.
         if self._journal.failed:
@@ -318,8 +341,10 @@ class Core(Consensus):
         if not self._peers.joined:
             return State.DISCONNECTED
         if len(present) < self._quorums.majority:
-            return State.NO_MAJORITY
+            return State.DIVERGED if self._peers.differing else State.NO_MAJORITY
         promised = sum((each.promised, each.leader) == (self._promised, self._leader) for each in present.values())
         if nomination is not None or (promised >= self._quorums.majority and self._find_leader(peers)):
             return State.RECOVERING
+        if self._replay_differs or self._peers.differing:
+            return State.DIVERGED
         return State.LOST if self._quorums.is_lost(present) else State.WAITING

@@ -1,7 +1,9 @@
-"""An SQLite file with a snapshot and the rows appended since. Each write is one transaction, and is synced before it returns.
+"""An SQLite file with a snapshot and the rows appended since. Each write is one transaction, and is normally synced.
 
-SQLite takes damage to its write-ahead log for the log's end, and silently drops the later transactions. So each transaction has a
+SQLite takes damage to its write-ahead log for the log's end, and silently drops the later transactions. So each synced one has a
 serial number, which is copied to the file ``NAME-serial`` afterwards. That file is never synced: it may lag, but cannot lead.
+
+A compaction fills a second pair of tables, which are never read until they take the place of the first.
 """
 
 from __future__ import annotations
@@ -26,10 +28,12 @@ _COLUMNS: Final = "id INTEGER PRIMARY KEY, serial INTEGER NOT NULL, checksum INT
 _SETUP: Final = f"""
 PRAGMA journal_mode = WAL;
 PRAGMA synchronous = FULL;
+PRAGMA secure_delete = OFF;
 PRAGMA journal_size_limit = {8 << 20};
 CREATE TABLE IF NOT EXISTS snapshot ({_COLUMNS});
 CREATE TABLE IF NOT EXISTS journal ({_COLUMNS});
 """
+_TABLES: Final = ("snapshot", "journal")
 SUFFIXES: Final = ("-serial", "-wal", "-shm", "")
 """The endings of a database's file names."""
 _SERIAL: Final = struct.Struct("<qq")
@@ -58,6 +62,7 @@ class Database:
                 raise NotSupported(f"{path} has format version {found}, and this library reads up to {version}")
             self._connection.executescript(_SETUP + f"PRAGMA user_version = {version};" * (found != version))
             (self._serial,) = self._connection.execute("SELECT coalesce(max(serial), 0) FROM journal").fetchone()
+        self._inodes = {name: os.stat(name).st_ino for name in (str(path), f"{path}-wal")}
         self.lost_writes = self._serial < self._noted_serial()
         """Whether the file lacked a transaction that had been synced, when it was opened."""
 
@@ -74,25 +79,64 @@ class Database:
             self._insert("journal", row)
         self._committed()
 
+    def append_unsynced(self, row: bytes) -> None:
+        """Append a row that survives the process, but perhaps not a power failure before the next write."""
+        with self._errors():
+            try:
+                self._connection.execute("PRAGMA synchronous = NORMAL")
+                self._insert("journal", row, self._serial)
+            finally:
+                self._connection.execute("PRAGMA synchronous = FULL")
+
+    def append_with_part(self, row: bytes, part: memoryview, first_row: bytes | None, *, is_last: bool) -> None:
+        """Append a row, and a part of the next snapshot. The first part comes with the ``first_row`` of the next journal."""
+        with self._transaction():
+            if first_row is not None:
+                self._for_both_tables("DROP TABLE IF EXISTS next_{0}", f"CREATE TABLE next_{{0}} ({_COLUMNS})")
+            self._insert("journal", row)
+            self._insert("next_journal", first_row or row)
+            self._insert("next_snapshot", part)
+            if is_last:
+                self._for_both_tables("DROP TABLE {0}", "ALTER TABLE next_{0} RENAME TO {0}")
+
     def replace(self, snapshot: bytes, row: bytes) -> None:
         """Replace the whole contents."""
-        with self._errors(), self._connection:
-            for statement in ("BEGIN IMMEDIATE", "DELETE FROM snapshot", "DELETE FROM journal"):
-                self._connection.execute(statement)
+        with self._transaction():
+            self._for_both_tables("DELETE FROM {0}", "DROP TABLE IF EXISTS next_{0}")
             for start in range(0, len(snapshot), _PART):
                 self._insert("snapshot", memoryview(snapshot)[start : start + _PART])
             self._insert("journal", row)
-        self._committed()
 
     def close(self) -> None:
         with self._errors():
             self._connection.close()
 
-    def _insert(self, table: str, data: bytes | memoryview) -> None:
+    def check_files(self) -> None:
+        """Raise OSError if a file has lost its name. SQLite would keep writing to it, and the next start would not find that."""
+        for name, inode in self._inodes.items():
+            with suppress(FileNotFoundError):
+                if os.stat(name).st_ino == inode:
+                    continue
+            raise OSError(errno.ESTALE, "the file was deleted or replaced while in use; restart this replica", name)
+
+    @contextmanager
+    def _transaction(self) -> Iterator[None]:
+        with self._errors(), self._connection:
+            self._connection.execute("BEGIN IMMEDIATE")
+            yield
+        self._committed()
+
+    def _for_both_tables(self, *statements: str) -> None:
+        for table in _TABLES:
+            for statement in statements:
+                self._connection.execute(statement.format(table))
+
+    def _insert(self, table: str, data: bytes | memoryview, serial: int | None = None) -> None:
         statement = f"INSERT INTO {table} (serial, checksum, data) VALUES (?, ?, ?)"
-        self._connection.execute(statement, (self._serial + 1, crc32(data), data))
+        self._connection.execute(statement, (self._serial + 1 if serial is None else serial, crc32(data), data))
 
     def _committed(self) -> None:
+        self.check_files()
         self._serial += 1
         descriptor = os.open(self._serial_file, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600)
         try:

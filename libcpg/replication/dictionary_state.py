@@ -34,7 +34,7 @@ _EXTENDED: Final = struct.Struct("<BIQQQ")
 
 A lock's name or a plain command follows.
 """
-_TOKENS_PER_REVISION: Final = 1024
+_TOKENS_PER_MICROSECOND: Final = 1024
 _LOCKS: Final = ("locks", "guarding locks")
 NOT_UPGRADED: Final = (
     "locks, guarded writes, revisions and ephemeral keys need all replicas to have run this version at the same time"
@@ -148,7 +148,7 @@ class DictionaryState:
             case Operation.UPGRADE:
                 self._revisions = self._revisions if self.upgraded else dict.fromkeys(self.data, self.revision)
                 if number and not self.has_guards:
-                    self._raise_tokens()
+                    self._raise_tokens(self.revision)
                 self.upgraded, self.has_guards = True, self.has_guards or bool(number)
             case Operation.GUARDED:
                 return DictionaryState.apply(self, rest) if self.locks.holds(owner, number) else NOT_HELD
@@ -167,9 +167,9 @@ class DictionaryState:
                     self._write(write_command(key, None), None)
         return b""
 
-    def _raise_tokens(self) -> None:
-        """Make the tokens skip ahead with the revision, as after a forced recovery. Otherwise their epoch is the higher bound."""
-        self.locks.token = max(self.locks.token, self.revision * _TOKENS_PER_REVISION)
+    def _raise_tokens(self, microseconds: int) -> None:
+        """Make the tokens skip ahead to a time of day. After a forced recovery, the revision is one."""
+        self.locks.token = max(self.locks.token, microseconds * _TOKENS_PER_MICROSECOND)
 
     def _write(self, command: bytes, owner: Owner | None, revision: int | None = None) -> bytes:
         key_length, expected_length, value_length = _COMMAND.unpack_from(command)

@@ -27,7 +27,7 @@ class DiskThread:
         self._jobs.put((record, done))
 
     async def aclose(self) -> None:
-        """Wait for the write in progress, and close the files."""
+        """Wait for the writes in progress, and close the files."""
         self._jobs.put(None)
         await self._closed.wait()
 

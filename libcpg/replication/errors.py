@@ -1,4 +1,4 @@
-"""The ways in which a replicated command can fail."""
+"""The ways in which a replica or its commands can fail."""
 
 from coroipc.errors import FailedOperation, TimedOut
 
@@ -31,3 +31,9 @@ class LockLost(FailedOperation):
     """A write was guarded by a lock that was not held when its turn came. The write was not applied."""
 
     advice = "acquire the lock again, and reread the state before writing"
+
+
+class Diverged(FailedOperation):
+    """The replica has stopped, because its commands or their results differ from the group's. Its directory is kept."""
+
+    advice = "if the other replicas are right, move this replica's files out of its state directory, and restart it"

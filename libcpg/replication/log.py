@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import logging
 import struct
+from array import array
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from itertools import islice
 from typing import Final, NamedTuple, Protocol
@@ -17,6 +18,13 @@ logger: Final = logging.getLogger("libcpg.replication")
 
 ENTRY_OVERHEAD: Final = 48
 """The memory overhead of a log entry in bytes."""
+DIGEST_WINDOW: Final = 65536
+"""For how many of the last entries the digest is kept, at least."""
+_NO_NODE: Final = 0
+COVER_ENTRIES: Final = ENTRY.pack(_NO_NODE, 0, 0) + pack_list([])
+"""From this entry on, the digest covers the entries as well as their results. Versions up to 1.0.0rc6 cover only the results."""
+_COVERED: Final = ENTRY.pack(_NO_NODE, 0, 0) + pack_list([b""])
+"""Marks a later snapshot, in its list of sessions. Those versions fail to decode it, rather than continue with another digest."""
 _SNAPSHOT: Final = struct.Struct("<IQ")
 """A snapshot's header: the digest and the size of the session list. That list and the state machine's data follow."""
 
@@ -28,9 +36,8 @@ class StateMachine(Protocol):
         """Execute a confirmed command and return its result.
 
         Both effect and result must depend only on the state and the command: no clocks, random numbers, I/O or set order. An
-        exception becomes the submitter's CommandFailed and undoes nothing, so validate first. MemoryError, RecursionError and
-        OSError need not occur on every replica: a replica that raised one of them stops if its results then differ from another
-        replica's.
+        exception becomes the submitter's CommandFailed and undoes nothing, so validate first. A replica whose results differ from
+        a majority's stops, such as one that alone raises MemoryError.
         """
 
     def snapshot(self) -> bytes:
@@ -64,9 +71,8 @@ class Log:
     def __init__(self, machine: StateMachine) -> None:
         self.base = self.commit = self.last = 0
         self.digest = 0
-        self._diverged = False
-        self._suspect: Exception | None = None
-        """An exception from ``apply`` that may have occurred only on this replica."""
+        self._digests = array("I", [0])
+        """The digests at the last indexes up to ``commit``."""
         self.sessions: dict[int, Session] = {}
         self._machine = machine
         self._applied: deque[bytes] = deque()
@@ -105,9 +111,19 @@ class Log:
         return list(self._pending)
 
     @property
-    def is_suspect(self) -> bool:
-        """Whether ``apply`` has raised an exception that may have occurred only on this replica."""
-        return self._suspect is not None
+    def covers_entries(self) -> bool:
+        """Whether COVER_ENTRIES has been applied."""
+        return _NO_NODE in self.sessions
+
+    @property
+    def digests(self) -> Sequence[int]:
+        """A copy of the digests at the last indexes up to ``commit``."""
+        return self._digests[-DIGEST_WINDOW:]
+
+    def digest_at(self, index: int) -> int | None:
+        """Return the digest as of an index; None if that is not applied yet, or too old."""
+        age = self.commit - index
+        return self._digests[-1 - age] if 0 <= age < len(self._digests) else None
 
     def discard_uncommitted(self) -> None:
         self._pending.clear()
@@ -121,20 +137,15 @@ class Log:
             results = [self._apply(command) if command else b"" for command in unpack_list(entry, ENTRY.size)]
             self.sessions[node] = Session(incarnation, number, results)
             self.digest = crc32(b"\0".join([b"!" if type(result) is Failure else result for result in results]), self.digest)
+            if self.covers_entries:
+                self.digest = crc32(entry, self.digest)
+            self._digests.append(self.digest)
+            if len(self._digests) > 2 * DIGEST_WINDOW:
+                del self._digests[:DIGEST_WINDOW]
             self.commit += 1
             self._applied.append(entry)
             self.applied_bytes += len(entry) + ENTRY_OVERHEAD
             self.volume += len(entry)
-
-    def compare(self, digests: list[int]) -> None:
-        """Compare our digest with other replicas' at ``commit``. If none matches, re-raise a suspect exception from ``apply``."""
-        if self.digest in digests:
-            self._suspect = None
-        elif digests and self._suspect is not None:
-            raise self._suspect
-        if not self._diverged and any(digest != self.digest for digest in digests):
-            self._diverged = True
-            logger.error("replicas have computed different results from the same commands: apply() is not deterministic")
 
     def trim(self, size_limit: int, up_to: int) -> None:
         """Drop the oldest applied entries until ``size_limit`` bytes remain, but none after index ``up_to``."""
@@ -148,26 +159,28 @@ class Log:
             [
                 ENTRY.pack(node, incarnation, number) + pack_list([bytes([type(each) is Failure]) + each for each in results])
                 for node, (incarnation, number, results) in self.sessions.items()
+                if node != _NO_NODE
             ]
+            + [_COVERED] * self.covers_entries
         )
         return b"".join([_SNAPSHOT.pack(self.digest, len(sessions)), sessions, self._machine.snapshot()])
 
-    def restore(self, index: int, snapshot: bytearray) -> None:
+    def restore(self, index: int, snapshot: bytearray, digests: Sequence[int] = ()) -> None:
         """Replace everything with a snapshot taken at ``index``. Empties ``snapshot``, to halve the peak memory."""
         self.digest, size = _SNAPSHOT.unpack_from(snapshot)
+        self._digests = array("I", digests or [self.digest])
         with memoryview(snapshot)[_SNAPSHOT.size :] as view:
             sessions, state = bytes(view[:size]), bytes(view[size:])
         snapshot.clear()
         self.sessions = {}
         for session in unpack_list(sessions):
             node, incarnation, number = ENTRY.unpack_from(session)
-            results = [Failure(each[1:]) if each[0] else each[1:] for each in unpack_list(session, ENTRY.size)]
+            results = [Failure(each[1:]) if each[0] else each[1:] for each in unpack_list(session, ENTRY.size) if each]
             self.sessions[node] = Session(incarnation, number, results)
         self._applied.clear()
         self._pending.clear()
         self.applied_bytes = 0
         self.base = self.commit = self.last = index
-        self._suspect = None
         self._machine.restore(state)
 
     def _apply(self, command: bytes) -> bytes:
@@ -176,8 +189,6 @@ class Log:
             if not isinstance(result, bytes):
                 raise TypeError(f"apply() must return bytes, got {type(result).__name__}")
         except Exception as error:
-            if isinstance(error, (MemoryError, RecursionError, OSError)):
-                self._suspect = error
             # Report a failure rather than stopping: otherwise one bad command would stop every replica and lose the state.
             logger.debug("apply() raised an exception", exc_info=True)
             text = type(error).__name__

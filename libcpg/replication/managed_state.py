@@ -93,10 +93,15 @@ class ManagedState(DictionaryState, Managed):
         self._due.append(request.number)
         return request
 
+    def create(self, microseconds: int, flags: int) -> None:
+        if flags & EXTENDED:  # Only an upgraded snapshot has a token.
+            DictionaryState.apply(self, extended_command(Operation.UPGRADE, (0, 0), bool(flags & GUARDS), 0, b""))
+            self._raise_tokens(microseconds)
+
     def skip_ahead(self, microseconds: int) -> None:
         self.revision = max(self.revision, microseconds)
         if self.upgraded:  # Otherwise the snapshot has no locks, and the upgrade does this.
-            self._raise_tokens()
+            self._raise_tokens(self.revision)
 
     def manage(self, core: Core, now: float) -> None:
         status = core.status

@@ -46,6 +46,8 @@ class Peers:
 
     def __init__(self, address: tuple[int, int], replicas: Collection[int], failure_timeout: float) -> None:
         self.reports: dict[int, Report] = {}
+        self.differing: dict[int, Report] = {}
+        """The reports of the replicas that count as absent, because their logs differ from this replica's."""
         self.outbox: deque[bytes] = deque()
         self._node, self._pid = address
         self._replicas = frozenset(replicas)
@@ -109,6 +111,7 @@ class Peers:
         for node, (pid, _) in list(self._heard.items()):
             if (node, pid) not in members:
                 del self._heard[node], self.reports[node]
+                self.differing.pop(node, None)
 
     def excuse_silence(self, now: float) -> None:
         """Extend the failure timers, since no replica could send while the ring was stalled or re-forming."""
@@ -120,10 +123,15 @@ class Peers:
         self._members = set()
         self._heard.clear()
         self.reports.clear()
+        self.differing.clear()
         self.clear_outbox()
 
     def alive(self, now: float) -> dict[int, Report]:
-        return {node: self.reports[node] for node, (_, heard) in self._heard.items() if now - heard < self.failure_timeout}
+        return {
+            node: self.reports[node]
+            for node, (_, heard) in self._heard.items()
+            if now - heard < self.failure_timeout and node not in self.differing
+        }
 
     def receive(self, message: Deliver, now: float) -> tuple[int, Report] | None:
         """Record and return a message's kind and report. Return None for a message to ignore."""

@@ -62,7 +62,7 @@ class Replica(Generic[M]):
         """Join the group without waiting for the other replicas. If the daemon restarts later, the replica reconnects.
 
         Raises Exist (this node already runs a replica of the group), InvalidParameter, LibraryError, TimedOut, AccessDenied, and
-        OSError or NotSupported for the state directory.
+        OSError, NotSupported or BadOperation for the state directory.
 
         :param group: Name of the process group that the replicas share.
         :param machine: The StateMachine, in its initial state.
@@ -166,7 +166,7 @@ class Replica(Generic[M]):
     def force_recovery(self) -> None:
         """Continue from the newest state among the replicas present, or from the initial state if they have none.
 
-        Confirmed commands may be lost. Raises BadOperation unless the state is LOST or WAITING.
+        Confirmed commands may be lost. Raises BadOperation unless the state is LOST, WAITING or DIVERGED.
         """
         core = self._replica._open_core()
         with self._exclusive:
@@ -176,7 +176,7 @@ class Replica(Generic[M]):
     def close(self) -> None:
         """Leave the group. Pending commands raise NotApplied or OutcomeUnknown. Idempotent, and safe in a signal handler.
 
-        With a ``state_directory``, it waits for the write in progress.
+        With a ``state_directory``, it waits until a snapshot is stored. If that fails, it logs an error, and the log remains.
         """
         if os.getpid() != self._pid:
             return

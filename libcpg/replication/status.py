@@ -15,6 +15,7 @@ class State(Enum):
     LOST = "too few replicas have state"
     CLOSED = "closed"
     DISK_FAILED = "cannot write to the state directory"
+    DIVERGED = "the commands or results differ from those recorded here or on another replica"
 
 
 class Status(NamedTuple):

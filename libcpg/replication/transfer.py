@@ -6,7 +6,7 @@ import math
 from typing import Final, NamedTuple
 
 from libcpg.replication.log import ENTRY_OVERHEAD, Log, logger
-from libcpg.replication.wire import CHUNK, FETCH
+from libcpg.replication.wire import CHUNK, FETCH, READY, Report
 
 SNAPSHOT_LIMIT: Final = 1 << 30
 """The maximum size of a snapshot in bytes."""
@@ -29,6 +29,8 @@ class Sizes(NamedTuple):
     """The size of the applied entries that are kept for replicas that fall behind."""
     log_during_transfer: int = 256 << 20
     """The log size kept during a snapshot transfer. It also limits the new entries that a receiver buffers meanwhile."""
+    part: int = 1 << 20
+    """The least amount of a snapshot that a compaction adds to each write to the disk."""
 
 
 class SnapshotSource:
@@ -39,6 +41,7 @@ class SnapshotSource:
         self._sizes = sizes
         self._lifetime = _SNAPSHOT_LIFETIME * failure_timeout
         self._data = b""
+        self._recipients: set[int] = set()
         self._identifier = self._index = self._volume = 0
         self._expiry = self._failed_until = -math.inf
 
@@ -52,6 +55,7 @@ class SnapshotSource:
         if not self._data and not self._take(now):
             return None
         self._expiry = now + self._lifetime
+        self._recipients.add(recipient)
         if identifier != self._identifier or offset >= len(self._data):
             offset = 0
         head = CHUNK.pack(recipient, self._identifier, self._index, len(self._data), offset)
@@ -61,9 +65,17 @@ class SnapshotSource:
         """Note that a receiver is still catching up."""
         self._expiry = now + self._lifetime
 
-    def trim_log(self) -> None:
+    def note_progress(self, node: int, report: Report) -> None:
+        """Release the snapshot when its last receiver is ready. A later one, perhaps with new code, then has less to apply."""
+        if node in self._recipients and report.flags & READY and report.commit >= self._index:
+            self._recipients.remove(node)
+            if not self._recipients:
+                self.release()
+
+    def trim_log(self, written: int) -> None:
+        """Drop old entries. Within the larger limit, keep those that a receiver needs, and those not ``written`` to disk."""
         log = self._log
-        log.trim(self._sizes.log, self._index if self._data else log.commit)
+        log.trim(self._sizes.log, min(written, self._index if self._data else log.commit))
         log.trim(self._sizes.log_during_transfer, log.commit)
         if log.base > self._index:
             self.release()
@@ -74,6 +86,7 @@ class SnapshotSource:
 
     def release(self) -> None:
         self._data = b""
+        self._recipients.clear()
 
     def _take(self, now: float) -> bool:
         if now < self._failed_until:

@@ -39,6 +39,10 @@ FETCH: Final = struct.Struct("<qQQ")
 """A fetch request: the last index held (-1 without usable state), the snapshot id (0 before a transfer) and the offset."""
 CHUNK: Final = struct.Struct("<IQQQQ")
 """A chunk's header: the recipient's node id, the snapshot's id, log index and size, and the offset. The data follows."""
+CHECKS_ENTRIES: Final = b"\1"
+"""Starts the body of a REPORT whose sender can apply ``log.COVER_ENTRIES``. The header has no flag left for that."""
+CHECKPOINT: Final = struct.Struct("<QI")
+"""A log index, and the sender's digest at that index."""
 _COUNT: Final = struct.Struct("<I")
 
 MALFORMED: Final = (ValueError, struct.error)
@@ -49,7 +53,7 @@ class Kind(IntEnum):
     """The message type, which determines the body."""
 
     REPORT = 0
-    """No body."""
+    """CHECKS_ENTRIES, then a CHECKPOINT for each replica that differs. Versions up to 1.0.0rc6 omit and ignore the body."""
     ELECT = 1
     """The id of the history to create, or 0, then a VOTER for each participant."""
     REQUEST = 2
@@ -81,7 +85,7 @@ class Report(NamedTuple):
     """The last index that the replica acknowledges. With a state directory, that is the last one on disk."""
     commit: int
     digest: int
-    """Checksum of all results up to ``commit``."""
+    """Checksum of all entries and results up to ``commit``."""
     flags: int
 
 

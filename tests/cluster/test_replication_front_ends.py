@@ -1,14 +1,17 @@
 """Locks, state directories and the ways in which ordinary programs use a replica, on a real daemon."""
 
 import asyncio
+import re
+import shutil
 import subprocess
 import sys
 import threading
+from pathlib import Path
 
 import pytest
 import uvloop
 
-from corosynclab import DEADLINE
+from corosynclab import DEADLINE, wait_until
 from libcpg import BadOperation, InvalidParameter, TimedOut
 from libcpg.replication import (
     AsyncLock,
@@ -18,9 +21,12 @@ from libcpg.replication import (
     LockLost,
     NotApplied,
     OutcomeUnknown,
+    Replica,
     ReplicatedDictionary,
+    State,
 )
 from libcpg.replication.dictionary_state import write_command
+from tests.unit.libraries.test_replication_core import Journal
 
 FORKING = """import os, libcpg
 from libcpg.replication import Lock, ReplicatedDictionary
@@ -223,3 +229,41 @@ def test_confirmed_writes_outlast_a_fork_and_a_kill(node, tmp_path):
 def test_empty_state_directory_is_refused(node):
     with pytest.raises(InvalidParameter, match="state_directory"):
         node.connect(ReplicatedDictionary, "empty", [1], state_directory="")
+
+
+@pytest.mark.parametrize("saves", [True, False], ids=["saved", "snapshot fails"])
+def test_close_leaves_nothing_to_replay_or_logs_an_error(node, request, tmp_path, caplog, saves):
+    first, changed = Journal(), Journal()
+    changed.apply = lambda command: b"another result"
+    with node.connect(Replica, request.node.name, first, [1], create=True, state_directory=tmp_path) as replica:
+        replica.submit(b"kept", DEADLINE)
+        if not saves:
+            first.snapshot = lambda: 1 / 0
+    assert ("the next start will replay the log" in caplog.text) != saves
+    with node.connect(Replica, request.node.name, changed, [1], state_directory=tmp_path) as replica:
+        if saves:
+            assert replica.read(lambda machine: machine.data, timeout=DEADLINE) == [b"kept"]
+        else:
+            wait_until(lambda: replica.status.state is State.DIVERGED, "the refusal")
+            with pytest.raises(NotApplied, match="differ"):
+                replica.read(lambda machine: machine.data, local=True, timeout=0.01)
+
+
+@pytest.mark.extensive
+def test_backup_command_of_the_manual_works_during_writes(node, tmp_path):
+    guide = (Path(__file__).parents[2] / "docs/howto/replication.md").read_text()
+    script, folder = re.search(r"python3 -c '(.*?)'", guide, re.DOTALL)[1], tmp_path / "state"
+    with node.connect(ReplicatedDictionary, "backup", [1], create=True, state_directory=folder) as data:
+        data.set("before", b"kept", DEADLINE)
+        with subprocess.Popen([sys.executable, "-c", script, folder / "backup.1.db", tmp_path / "copy"]) as backup:
+            wait_until(lambda: data.set("during", b"", DEADLINE) or backup.poll() is not None, "the backup")
+        data.set("before", b"changed", DEADLINE)
+        token = Lock(data, "job").acquire(DEADLINE)
+    shutil.rmtree(folder)
+    folder.mkdir()
+    shutil.copy(tmp_path / "copy", folder / "backup.1.db")
+    with node.connect(ReplicatedDictionary, "backup", [1], create=True, state_directory=folder) as data:
+        wait_until(lambda: data.status.state is State.LOST, "the state LOST")
+        data.force_recovery()
+        wait_until(lambda: data.status.state is State.READY, "the recovery")
+        assert (data.get("before", timeout=DEADLINE), Lock(data, "job").acquire(DEADLINE) > token) == (b"kept", True)

@@ -2,15 +2,18 @@
 
 import argparse
 import logging
+import re
 import sys
 from collections import Counter
 
 from libcpg.replication import Core
 from tests.replication.budgets import Budgets
 from tests.replication.defects import DEFECTS
+from tests.replication.deployments import Deployments
 from tests.replication.simulation import DurableSimulation, Simulation
 
-SCENARIOS = {"faults": Simulation, "durable": DurableSimulation, "budgets": Budgets}
+SCENARIOS = {"faults": Simulation, "durable": DurableSimulation, "budgets": Budgets, "deployments": Deployments}
+EXPECTED_ERRORS = re.compile("stops voting|has changed or is not deterministic")
 
 
 def main():
@@ -18,10 +21,10 @@ def main():
     parser.add_argument("--seeds", type=int, default=2000, help="how many (2000)")
     parser.add_argument("--first", type=int, default=1, help="the first seed (1)")
     parser.add_argument("--defect", choices=DEFECTS, help="run with a deliberate defect")
-    parser.add_argument("--only", choices=SCENARIOS, help="overlapping faults, the same with disks, or single ones (all)")
+    parser.add_argument("--only", choices=SCENARIOS, help="run one kind of scenario (all)")
     options = parser.parse_args()
     logging.disable(logging.WARNING)
-    logging.getLogger("libcpg.replication").addFilter(lambda record: "stops voting" not in record.msg)
+    logging.getLogger("libcpg.replication").addFilter(lambda record: not EXPECTED_ERRORS.search(record.msg))
     counts, worst = Counter(), Counter()
     for seed in range(options.first, options.first + options.seeds):
         for name in [options.only] if options.only else SCENARIOS:

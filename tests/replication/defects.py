@@ -1,10 +1,33 @@
-"""Deliberate protocol defects, each of which must make some seed's history non-linearizable."""
+"""Deliberate protocol defects, each of which must make some seed fail."""
 
 from libcpg.replication import Core
 from libcpg.replication.election import Quorums
 
 
-class RestartedReplicaCounts(Core):
+class PeersAreNotCompared(Core):
+    """Also the base of the defects that split the log, whose replicas would otherwise stop before the checker saw the split."""
+
+    def __init__(self, *arguments, **options):
+        super().__init__(*arguments, **options)
+        self._divergence.compare = lambda *arguments: None
+
+    def _matches(self, leader):
+        return True
+
+
+class EntriesAreNotCompared(Core):
+    def _cover_entries(self):
+        pass
+
+
+class ReplayIsTrusted(Core):
+    def __init__(self, *arguments, storage=None, **options):
+        if storage:
+            storage._stored = storage._stored._replace(digests=())
+        super().__init__(*arguments, storage=storage, **options)
+
+
+class RestartedReplicaCounts(PeersAreNotCompared):
     """The fault of a naive implementation: an empty replica helps a stale one to a majority."""
 
     def __init__(self, *arguments, **options):
@@ -12,7 +35,7 @@ class RestartedReplicaCounts(Core):
         self._quorums.count_witnesses = lambda present, history: len(present)
 
 
-class HalfIsAMajority(Core):
+class HalfIsAMajority(PeersAreNotCompared):
     """As if votequorum's two_node were trusted."""
 
     def __init__(self, *arguments, **options):
@@ -20,7 +43,7 @@ class HalfIsAMajority(Core):
         self._quorums.majority = self._quorums.witnesses = (self._quorums.replicas + 1) // 2
 
 
-class LeaderConfirmsAlone(Core):
+class LeaderConfirmsAlone(PeersAreNotCompared):
     """Treats its own delivery as an acknowledgement."""
 
     def _commit(self):
@@ -32,10 +55,11 @@ class LeaderConfirmsAlone(Core):
 class RetriesAreApplied(Core):
     def __init__(self, *arguments, **options):
         super().__init__(*arguments, **options)
-        self._log.contains = lambda *batch: False
+        contains = self._log.contains
+        self._log.contains = lambda node, *batch: not node and contains(node, *batch)
 
 
-class GapsAreIgnored(Core):
+class GapsAreIgnored(PeersAreNotCompared):
     def _accept(self, first, entries):
         super()._accept(min(first, self._log.last + 1), entries)
 
@@ -45,7 +69,7 @@ class ReadsAreLocal(Core):
         return done(b"") if self.has_state else super().barrier(done, deadline)
 
 
-class LongestLogWins(Core):
+class LongestLogWins(PeersAreNotCompared):
     """Ignores the epoch in which a log was written."""
 
     def __init__(self, *arguments, **options):
@@ -53,7 +77,7 @@ class LongestLogWins(Core):
         self._quorums.rank = lambda report: (report.log_epoch > 0, report.last, Quorums.rank(self._quorums, report)[2])
 
 
-class SyncIsOmitted(Core):
+class SyncIsOmitted(PeersAreNotCompared):
     """Acknowledges a write as soon as it has begun."""
 
     def __init__(self, *arguments, writer, **options):
@@ -73,4 +97,8 @@ class SyncIsOmitted(Core):
         super().__init__(*arguments, writer=write, **options)
 
 
-DEFECTS = {defect.__name__: defect for defect in Core.__subclasses__() if defect.__module__ == __name__}
+DEFECTS = {
+    defect.__name__: defect
+    for defect in Core.__subclasses__() + PeersAreNotCompared.__subclasses__()
+    if defect.__module__ == __name__
+}

@@ -11,7 +11,7 @@ from libcpg.replication.dictionary_state import SUCCEEDED, swap_command, write_c
 from libcpg.replication.managed_state import ManagedState
 from tests.replication.linearizability import Operation, token_violations, violations
 from tests.replication.owners import Owners
-from tests.replication.previous import FIRST, RC1
+from tests.replication.previous import FIRST, RC1, RC6
 from tests.replication.world import FAILURE_TIMEOUT, World
 
 FAULTY_SECONDS = 6.0
@@ -57,7 +57,7 @@ class Simulation:
         self.owners = owners = Owners(self.counts)
         options = {"core_class": self.core_class, "machine": ManagedState, "directory": directory, "old": old}
         options["observed"] = owners.observed
-        options["release"] = RC1 if directory or seed % 15 == 0 else FIRST
+        options["release"] = RC6 if seed % 4 == 0 else RC1 if directory or seed % 15 == 0 else FIRST
         self.world = owners.world = world = World(replicas, seed, **options)
         self.random = random = world.random
         self._faults = [*random.sample(FAULTS, random.randint(2, len(FAULTS))), "partition", "heal"]
@@ -81,6 +81,8 @@ class Simulation:
             self._call(world[random.choice(world.nodes)])
             self.owners.act(world[random.choice(world.nodes)])
             self._force_if_lost()
+            if any(each.core._peers.differing for each in world.processes.values() if not each.old):
+                return ["replicas have found a difference"]
             receivers = [each.node for each in world.processes.values() if self._is_receiving(each)]
             if receivers and random.random() < 0.15:
                 self.counts["faults during a transfer"] += 1
@@ -203,7 +205,7 @@ class Simulation:
         return True
 
     def _is_safe(self, process):
-        return process.core.has_state and (process.old or not process.core._journal.held)
+        return process.core.has_state and (not process.logs_to_disk or not process.core._journal.held)
 
     def _call(self, process, kind=None, key=None):
         world, random = self.world, self.random
@@ -236,7 +238,7 @@ class Simulation:
 
 
 class DurableSimulation(Simulation):
-    """Every replica has a state directory. In one seed of five, they are upgraded from a56503e3 instead of losing power."""
+    """Every replica has a state directory. In one seed of five, they are upgraded instead of losing power."""
 
     def _has_directory(self, old):
         return True

@@ -16,11 +16,12 @@ from coroipc.errors import TryAgain
 from libcpg import Address, ConfigurationChange, Deliver, TotemConfiguration
 from libcpg.replication import Core, State, StateDirectory
 from libcpg.replication.dictionary_state import DictionaryState
+from libcpg.replication.journal import write_now
 from libcpg.replication.transfer import Sizes
-from tests.replication.previous import FIRST, previous
+from tests.replication.previous import FIRST, RC6, previous
 
 FAILURE_TIMEOUT = 0.6
-TINY = Sizes(batch=64, chunk=48, catch_up=192, window=144, log=400, log_during_transfer=4000)
+TINY = Sizes(batch=64, chunk=48, catch_up=192, window=144, log=400, log_during_transfer=4000, part=16)
 """So that a few keys already need truncation and a snapshot of many chunks."""
 BEGINNING = 1.8e9
 """The time of day at which a world begins."""
@@ -34,6 +35,7 @@ class Process:
     def __init__(self, world, node, create):
         self.world, self.node, self.pid = world, node, next(world.pids)
         self.old = node in world.old
+        self.logs_to_disk = not self.old or world.release == RC6
         core_class, machine, directory = (
             previous(world.release) if self.old else (world.core_class, world.machine, StateDirectory)
         )
@@ -42,7 +44,7 @@ class Process:
         self.storage = self._unsynced = None
         if world.directory and directory:
             self.storage = options["storage"] = directory(world.directory, "group", node, world.nodes)
-        if not self.old and core_class is not previous()[0]:
+        if self.logs_to_disk and core_class is not previous()[0]:
             options |= {"writer": self._write, "clock": lambda: BEGINNING + world.now}
         self.core = core_class(self.state, (node, self.pid), world.nodes, create=create, **options)
         self.queued = 0
@@ -59,23 +61,31 @@ class Process:
     def _write(self, record, done):
         self._unsynced = record
         world = self.world
-        world.at(world.now + world.sync_seconds(self.node), self._sync, record, done)
+        seconds = world.sync_seconds(self.node) if self.old or record.needs_sync else 0.0
+        world.at(world.now + seconds, self._sync, record, done)
 
     def _sync(self, record, done):
         if self.world.processes.get(self.node) is not self:
             return
         self._unsynced = None
-        fails = self.world.now < self.disk_full_until
-        if not fails or self.world.random.random() < 0.3:  # A write that reports an error may have reached the disk.
-            self.storage.write(record)
-        done(OSError(errno.ENOSPC, "No space left on device") if fails else None)
+        if self.world.now >= self.disk_full_until:
+            write_now(self.storage.write, record, done)
+        else:
+            if self.world.random.random() < 0.3:  # A write that reports an error may have reached the disk.
+                self.storage.write(record)
+            done(OSError(errno.ENOSPC, "No space left on device"))
         self.wake()
+
+    def finish_write(self):
+        record, self._unsynced = self._unsynced, None
+        if record:
+            self.storage.write(record)
 
     def power_off(self):
         """End the process. A write that has not been synced may or may not survive."""
-        if self.storage and not self.old:
+        if self.storage and self.logs_to_disk:
             if self._unsynced and self.world.random.random() < 0.3:
-                self.storage.write(self._unsynced)
+                self.finish_write()
             self.storage.close()
 
     def wake(self, delay=None):
@@ -196,11 +206,23 @@ class World:
         for file in Path(self.directory).glob(f"group.{node}.*"):
             file.unlink()
 
+    def back_up(self, node):
+        """Return a replica's files, as a snapshot of the file system would have them."""
+        return {file: file.read_bytes() for file in Path(self.directory).glob(f"group.{node}.*")}
+
+    def roll_back(self, node, backup):
+        """Kill a replica, and put its earlier files back."""
+        self.erase(node)
+        for file, data in backup.items():
+            file.write_bytes(data)
+
     def stop(self, node):
         """Close a replica cleanly."""
-        self[node].core.close()
-        if self[node].old and self[node].storage:
-            self[node].core.save()
+        process = self[node]
+        process.core.close()
+        if process.storage and not (process.old and self.release == RC6):  # That release does not save on closing.
+            process.finish_write()
+            process.core.save()
         self.kill(node)
 
     def pause(self, node, seconds):

@@ -11,6 +11,7 @@ from libcpg.replication import Core
 from libcpg.replication.dictionary_state import write_command
 from tests.replication.budgets import Budgets
 from tests.replication.defects import DEFECTS
+from tests.replication.deployments import Deployments
 from tests.replication.linearizability import Grant, Operation, is_linearizable, step, token_violations
 from tests.replication.previous import previous
 from tests.replication.simulation import DurableSimulation, Simulation
@@ -103,6 +104,27 @@ def test_no_confirmed_write_is_lost_in_power_failures(seed):
     simulation = DurableSimulation(seed)
     assert simulation.run() == []
     assert simulation.counts["confirmed"] > 10
+
+
+@pytest.mark.parametrize("seed", series(range(1, 30), 0, in_ci=3))
+def test_serving_replicas_agree_through_rollbacks_and_changed_code(seed):
+    simulation = Deployments(seed)
+    assert simulation.run() == []
+    assert simulation.counts["confirmed"] > 10
+
+
+@pytest.mark.extensive
+@pytest.mark.exhaustive
+@pytest.mark.parametrize(
+    ("defect", "problem"),
+    [
+        ("EntriesAreNotCompared", "different commands"),
+        ("PeersAreNotCompared", "different results"),
+        ("ReplayIsTrusted", "rewritten"),
+    ],
+)
+def test_missing_check_lets_a_differing_replica_serve(defect, problem):
+    assert any(problem in str(Deployments(seed, DEFECTS[defect]).run()) for seed in range(1, 500))
 
 
 @pytest.mark.extensive

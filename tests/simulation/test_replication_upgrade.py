@@ -7,7 +7,7 @@ from libcpg.replication import CommandFailed, Entry, State
 from libcpg.replication.dictionary_state import Operation, extended_command, write_command
 from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.transfer import Sizes
-from tests.replication.previous import RC1
+from tests.replication.previous import RC1, RC6
 from tests.replication.world import FAILURE_TIMEOUT, World
 from tests.unit.libraries.test_replication_core import begin, read, states, submit
 from tests.unit.libraries.test_replication_locks import ask, write
@@ -64,8 +64,9 @@ def test_old_replica_that_returns_during_the_upgrade_gets_no_answers(caplog):
 
 
 @pytest.mark.parametrize("order", [(1, 2, 3), (3, 2, 1)], ids=["leader first", "leader last"])
-def test_rolling_upgrade_of_state_directories_keeps_keys_and_tokens(order, tmp_path, caplog):
-    world, tokens = World(3, machine=ManagedState, old=order, release=RC1, directory=tmp_path), []
+@pytest.mark.parametrize("release", [RC1, RC6])
+def test_rolling_upgrade_of_state_directories_keeps_keys_and_tokens(release, order, tmp_path, caplog):
+    world, tokens = World(3, machine=ManagedState, old=order, release=release, directory=tmp_path), []
     for node in order:
         submit(world, node, write_command(str(node), b"value"))
         world.stop(node)
@@ -74,7 +75,8 @@ def test_rolling_upgrade_of_state_directories_keeps_keys_and_tokens(order, tmp_p
         assert world[node].core.has_state
         assert read(world, node) == b""
         tokens.append(ask(world, node, str(node), waits=False).token)
-        assert world[node].state.has_guards == (not world.old)
+        assert world[node].state.has_guards == (release == RC6 or not world.old)
+        assert world[node].core._log.covers_entries == (not world.old)
     for node in order:
         world.start(node)
     assert ask(world, 1).token > tokens[2] > tokens[1] > tokens[0] > 0
@@ -82,8 +84,9 @@ def test_rolling_upgrade_of_state_directories_keeps_keys_and_tokens(order, tmp_p
     assert "not deterministic" not in caplog.text
 
 
-def test_replica_without_guards_stops_if_it_returns_after_the_upgrade():
-    world, stopped = World(3, machine=ManagedState, release=RC1), []
+@pytest.mark.parametrize("release", [RC1, RC6])
+def test_replica_with_an_earlier_digest_stops_if_it_returns_after_the_upgrade(release):
+    world, stopped = World(3, machine=ManagedState, release=release), []
     world.on_failure = lambda process, error: (stopped.append(process.node), world.kill(process.node))
     assert ask(world, 1).token
     world.old.add(3)

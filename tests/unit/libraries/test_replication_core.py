@@ -247,16 +247,6 @@ def test_any_exception_that_all_replicas_raise_fails_only_that_command(error):
     assert states(world) == [State.READY] * 3
 
 
-def test_replica_stops_if_it_alone_ran_out_of_memory():
-    world = formed()
-    world[3].state.apply = raising(MemoryError())
-    begin(world, 1, b"x")
-    with pytest.raises(MemoryError):
-        world.run(3)
-    world.kill(3)
-    assert submit(world, 2, b"y") == b"2"
-
-
 def test_failing_snapshot_is_logged_and_does_not_stop_the_leader(caplog):
     world = formed()
     world.run(6 * FAILURE_TIMEOUT)
@@ -264,14 +254,6 @@ def test_failing_snapshot_is_logged_and_does_not_stop_the_leader(caplog):
     world.start(3)
     assert states(world) == [State.READY, State.READY, State.RECOVERING]
     assert "cannot take a snapshot" in caplog.text
-
-
-def test_nondeterminism_is_reported(caplog):
-    world = formed()
-    world[2].state.apply = lambda command: b"something else"
-    submit(world, 1, b"x")
-    world.run(1)
-    assert "not deterministic" in caplog.text
 
 
 def test_other_replica_list_is_ignored_with_a_warning(caplog):

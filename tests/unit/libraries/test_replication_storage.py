@@ -14,8 +14,9 @@ from libcpg.replication.dictionary_state import write_command
 from libcpg.replication.journal import DiskJournal, Vote
 from libcpg.replication.log import Log
 from libcpg.replication.managed_state import ManagedState
+from libcpg.replication.transfer import Sizes
 from libcpg.replication.wire import ENTRY, pack_list
-from tests.replication.previous import RC1, previous
+from tests.replication.previous import RC1, RC6, previous
 from tests.replication.world import World
 from tests.unit.libraries.test_replication_core import Journal, begin, formed, read, states, submit
 from tests.unit.libraries.test_replication_locks import ask
@@ -106,22 +107,9 @@ def test_follower_fills_a_gap_while_the_leaders_disk_hangs(world):
     assert submit(world, 2, b"next", 2) == b"3"
 
 
-def test_single_replica_compacts_after_an_exception(tmp_path):
-    class Failing(Journal):
-        def apply(self, command):
-            if command == b"deep":
-                raise RecursionError
-            return b""
-
-    world = World(1, machine=Failing, directory=tmp_path)
-    for command in [b"deep", *[b"x"] * 100]:
-        submit(world, 1, command)
-    assert len(world[1].storage._database.read()[1]) < 10
-
-
 def test_failed_compaction_is_repeated_without_new_entries():
     log, writes = Log(Journal()), []
-    journal = DiskJournal(log, lambda record, done: writes.append((record, done)), (0, 1000), 10, retry_seconds=1)
+    journal = DiskJournal(log, lambda record, done: writes.append((record, done)), (0, 1000), Sizes(log=10), 1, retry_seconds=1)
     log.append(ENTRY.pack(1, 1, 1) + pack_list([b"x"]))
     log.apply_up_to(1)
     for now, error in enumerate([OSError("full"), None]):
@@ -141,6 +129,41 @@ def test_compaction_bounds_the_log_on_disk(tmp_path):
         assert database.execute("SELECT count(*) FROM journal").fetchone()[0] < 5
     world.start(1)
     assert (read(world, 1), world[1].state.data) == (b"", {"key": b"99"})
+
+
+@pytest.fixture
+def compacting(tmp_path):
+    """A single replica that has begun to store a large snapshot, and the commands that it has confirmed."""
+    world, commands = formed(1, directory=tmp_path), [bytes(3000), b"starts the compaction"]
+    for command in commands:
+        submit(world, 1, command)
+    assert world[1].core._journal._part
+    return world, commands
+
+
+@pytest.mark.parametrize("writes", [0, 2, 20])
+@pytest.mark.parametrize("fault", [None, "full disk"])
+def test_writes_continue_during_a_compaction_and_survive_its_interruption(compacting, writes, fault):
+    world, commands = compacting
+    for number in range(writes):
+        commands.append(b"%d" % number)
+        assert submit(world, 1, commands[-1]) == b"%d" % len(commands)
+    assert (len(world[1].storage._database.read()[0]) > 3000) == (writes == 20)
+    if fault:
+        world[1].disk_full_until = world.now + 0.2
+        world.run(1)
+    for _ in range(2):
+        world.start(1)
+        commands.append(b"next")
+        submit(world, 1, b"next")
+        assert data(world) == [commands]
+        world.run(1)
+
+
+def test_compaction_finishes_without_further_writes(compacting):
+    world, _ = compacting
+    world.run(1)
+    assert len(world[1].storage._database.read()[0]) > 3000
 
 
 def test_every_transaction_is_synced_and_private(world):
@@ -222,8 +245,8 @@ def test_core_waits_for_the_disk_without_a_writer(tmp_path):
         core.save()
     storage = StateDirectory(tmp_path, "group", 1, [1])
     storage.promise(9)
-    assert StateDirectory(tmp_path, "group", 1, [1]).load(log := Log(Journal()))[0] == 9
-    assert log.commit == 2
+    assert StateDirectory(tmp_path, "group", 1, [1]).load(Log(machine := Journal()))[0] == 9
+    assert machine.data == [b"x"] * 2
 
 
 # Changing the list of replicas
@@ -308,7 +331,23 @@ def test_change_survives_a_power_failure_at_any_moment(lagging, seconds):
     assert submit(lagging, 4, b"third") == b"3"
 
 
-# Format version 1
+# Earlier formats
+
+
+def test_directories_of_version_2_resume_whole(tmp_path):
+    """The files are from da2a78a2. Node 1 was closed, and the others were killed. Each has a snapshot and later entries."""
+    shutil.unpack_archive(DATA / "replication-directories-1.0.0rc6.tar.gz", tmp_path)
+    world, token = World(3, seed=2, machine=ManagedState, directory=tmp_path), 1 << 40
+    expected = {f"key {number}": Entry(bytes([number]) * 50, number + 1, None) for number in range(20)}
+    for _ in range(2):
+        for node in world.nodes:
+            assert read(world, node) == b""
+            assert {key: world[node].state.entry(key) for key in world[node].state.data} == expected
+        assert world[1].state.locks.token == token
+        assert token < (token := ask(world, 1, str(token)).token)
+        restart(world)
+    with pytest.raises(NotSupported, match="format version 3"):
+        previous(RC6)[2](tmp_path, "group", 1, world.nodes)
 
 
 def test_cleanly_closed_directories_of_version_1_resume(tmp_path):
@@ -324,7 +363,7 @@ def test_cleanly_closed_directories_of_version_1_resume(tmp_path):
         restart(world, replicas=(1, 2, 3))
         assert (read(world, 2), world[2].state.entry("key")) == (b"", Entry(b"value", 1, None))
         assert (world[2].core.status.history, world[2].core.status.epoch > before.epoch) == (before.history, True)
-    with pytest.raises(NotSupported, match="format version 2"):
+    with pytest.raises(NotSupported, match="format version 3"):
         previous(RC1)[2](tmp_path, "group", 1, world.nodes)
 
 
@@ -345,8 +384,8 @@ def test_copied_directories_of_version_1_are_imported_whole(tmp_path):
 def test_later_format_is_refused(world):
     world.kill(1)
     with closing(sqlite3.connect(world.directory / "group.1.db")) as database:
-        database.execute("PRAGMA user_version = 3")
-    with pytest.raises(NotSupported, match="format version 3"):
+        database.execute("PRAGMA user_version = 4")
+    with pytest.raises(NotSupported, match="format version 4"):
         world.start(1)
 
 
