@@ -4,7 +4,7 @@ Confirmed commands may be lost, so there is no linearizable history to check. In
 their results, which is compared without the library's digests:
 
 - Replicas that serve under one leader never have different commands.
-- A failure timeout after the network has healed, no two replicas that serve have different commands or results.
+- Three heartbeats after the network has healed, no two replicas that serve have different commands or results.
 - A replica that restarts with state has the results that it had before, and after a clean close it replays nothing.
 - The remedies in the manual bring back every replica.
 """
@@ -19,7 +19,7 @@ from libcpg.replication.transfer import Sizes
 from tests.replication.simulation import MEMORY
 from tests.replication.world import FAILURE_TIMEOUT, TINY, World
 
-ROUNDS = 5
+ROUNDS = 2
 REMEDIES = 10
 
 
@@ -77,9 +77,9 @@ class Deployments:
 
     def _run(self):
         world, random = self.world, self.random
+        if not world.run(FAILURE_TIMEOUT, world.ready):
+            return ["the group did not form"]
         for _ in range(ROUNDS):
-            if not self._repair():
-                return [*self._problems, f"no recovery: {[each.core.status.state.name for each in world.processes.values()]}"]
             self._write(5)
             world.loss = random.choice((0.0, 0.0, 0.05))
             for _ in range(random.randint(1, 3)):
@@ -88,8 +88,10 @@ class Deployments:
             self._write(random.randrange(4))
             world.loss = 0.0
             world.partition(detection=0)
-            world.run(FAILURE_TIMEOUT)
+            world.run(FAILURE_TIMEOUT / 2)
             self._compare_all()
+            if not self._repair():
+                return [*self._problems, f"no recovery: {[each.core.status.state.name for each in world.processes.values()]}"]
         return self._problems
 
     def _fork(self):

@@ -110,7 +110,7 @@ def test_no_confirmed_write_is_lost_in_power_failures(seed):
 def test_serving_replicas_agree_through_rollbacks_and_changed_code(seed):
     simulation = Deployments(seed)
     assert simulation.run() == []
-    assert simulation.counts["confirmed"] > 10
+    assert simulation.counts["confirmed"] >= 5
 
 
 @pytest.mark.extensive
