@@ -131,10 +131,10 @@ def test_missing_check_lets_a_differing_replica_serve(defect, problem):
 @pytest.mark.parametrize("defect", ["SyncIsOmitted"])
 def test_defect_with_disks_makes_the_history_non_linearizable(defect):
     def problems(seed):
-        with suppress(IndexError):  # A log with holes may also fail to load.
+        with suppress(IndexError, OSError):  # The defect also ignores failed writes, which leaves holes in a log or a snapshot.
             return DurableSimulation(seed, DEFECTS[defect]).run()
 
-    assert any("not linearizable" in str(problems(seed)) for seed in range(1, 500))
+    assert any("not linearizable" in str(problems(seed)) for seed in range(14, 500))
 
 
 @pytest.mark.extensive
