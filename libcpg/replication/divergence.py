@@ -61,7 +61,10 @@ class Divergence:
         """Raise Diverged if a majority agrees on another log."""
         for other in self._peers.differing.values():
             position = other.history, other.commit, other.digest
-            nodes = [node for node, each in self._peers.reports.items() if (each.history, each.commit, each.digest) == position]
+            # If this log has passed through that position, the replicas that merely lag report it too.
+            is_shared = self._log.digest_at(other.commit) == other.digest
+            reports = self._peers.differing if is_shared else self._peers.reports
+            nodes = [node for node, each in reports.items() if (each.history, each.commit, each.digest) == position]
             if len(nodes) >= self._majority:
                 raise Diverged(f"this replica's commands or results differ from those of nodes {sorted(nodes)}")
 

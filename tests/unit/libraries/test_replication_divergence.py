@@ -185,3 +185,26 @@ def test_stray_log_that_is_too_old_to_compare_is_never_ready(tmp_path, monkeypat
     assert world[2].core._log.digest_at(core._log.commit) is None
     assert not world.run(1, lambda: core.status.state is State.READY)
     assert stopped == {1: Diverged}
+
+
+def test_replica_that_lags_does_not_count_towards_a_stray_majority(tmp_path):
+    world = formed(directory=tmp_path, sizes=Sizes())
+    submit(world, 1, b"common")
+    world.run(0.1)
+    world.kill(3)
+    backup = world.back_up(2)
+    for _ in range(3):  # Node 1 gets a newer epoch than the others will have, but no more entries.
+        world.start(2)
+        assert read(world, 2) == b""
+    world.stop(1)
+    world.roll_back(2, backup)
+    restart(world, (2, 3))
+    assert read(world, 2) == b""
+    stopped = watch_stops(world)
+    world.start(1)
+    world.run(0.5)
+    world.sync_seconds = lambda node: 0.03 if node == 3 else 0.004
+    begin(world, 2, b"next")
+    world.run(0.02)
+    world.pause(2, 0.1)
+    assert (states(world), stopped) == ([State.READY] * 2, {1: Diverged})
