@@ -77,6 +77,7 @@ class Consensus:
         # Do not restore the leader: a new process can be admitted only by an election.
         self._promised, self._history, self._log_epoch = storage.load(self._log)
         self._replay_differs = storage.replay_differs
+        self._divergence.restored(self._history, self._log_epoch)
         self._snapshots.trim_log(self._log.last)
         # Replicas compact at different times, so that a majority is rarely busy with it together.
         stagger = (1 + sorted(replicas).index(self._node) / len(replicas)) / 2

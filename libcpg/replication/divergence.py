@@ -12,7 +12,7 @@ from __future__ import annotations
 from libcpg.replication.errors import Diverged
 from libcpg.replication.log import Log, logger
 from libcpg.replication.peers import Peers
-from libcpg.replication.wire import CHECKPOINT, CHECKS_ENTRIES, Report
+from libcpg.replication.wire import CHECKPOINT, CHECKS_ENTRIES, READY, Report
 
 
 class Divergence:
@@ -22,6 +22,11 @@ class Divergence:
         self._log, self._peers, self._majority = log, peers, majority
         self._published: dict[int, tuple[Report, list[tuple[int, int]]]] = {}
         """Each node's latest REPORT that had a body, with its checkpoints."""
+        self._restored = 0, 0, 0
+
+    def restored(self, history: int, log_epoch: int) -> None:
+        """Note where the log stood on disk. A majority had got at least as far before this process received any report."""
+        self._restored = history, log_epoch, self._log.commit
 
     def report_body(self) -> bytes:
         """Return the body of this replica's REPORT."""
@@ -58,7 +63,15 @@ class Divergence:
             differing.pop(node, None)
 
     def check_majority(self) -> None:
-        """Raise Diverged if a majority agrees on another log."""
+        """Raise Diverged if a majority agrees on another log, or serves although it has lost a part of this one."""
+        history, epoch, commit = self._restored
+        behind = [
+            node
+            for node, each in self._peers.reports.items()
+            if (each.promised, each.last) < (epoch, commit) and each.history == history and each.flags & READY
+        ]
+        if len(behind) >= self._majority:  # This needs no digests, which a replica lacks from before a fetched snapshot.
+            raise Diverged(f"the state directories of nodes {sorted(behind)} were rolled back behind this replica's")
         for other in self._peers.differing.values():
             position = other.history, other.commit, other.digest
             # If this log has passed through that position, the replicas that merely lag report it too.

@@ -208,3 +208,25 @@ def test_replica_that_lags_does_not_count_towards_a_stray_majority(tmp_path):
     world.run(0.02)
     world.pause(2, 0.1)
     assert (states(world), stopped) == ([State.READY] * 2, {1: Diverged})
+
+
+@pytest.mark.parametrize("restarts", [1, 2, 3])
+def test_stray_replica_without_older_digests_stops_before_it_can_be_elected(tmp_path, restarts):
+    world = formed(directory=tmp_path)
+    submit(world, 1, b"common")
+    world.run(0.1)
+    backups = {node: world.back_up(node) for node in (2, 3)}
+    for _ in range(8):
+        submit(world, 1, b"old")
+    for _ in range(restarts):  # Each gives node 1 a snapshot and a later epoch.
+        world.erase(1)
+        world.start(1)
+        assert read(world, 1) == b""
+    world.stop(1)
+    for node, backup in backups.items():
+        world.roll_back(node, backup)
+    restart(world, (2, 3))
+    assert submit(world, 2, b"new") == b"2"
+    stopped = watch_stops(world)
+    world.start(1)
+    assert (states(world), stopped) == ([State.READY] * 2, {1: Diverged})
