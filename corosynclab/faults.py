@@ -13,11 +13,13 @@ import os
 import signal
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from pathlib import Path
 from subprocess import Popen
 from typing import Final, Protocol, Self
 
 from corosynclab.loopback import Loopback
 from corosynclab.namespaces import Namespaces
+from corosynclab.overload import overloaded
 from corosynclab.waiting import LabError
 
 _TABLE_NUMBERS: Final = itertools.count(1)
@@ -76,6 +78,7 @@ class FaultTarget(Protocol):
     """The part of ``Node`` that ``Faults`` uses."""
 
     number: int
+    run_dir: Path
     process: Popen[bytes] | None
 
     def run(self, *command: str) -> object: ...
@@ -110,6 +113,24 @@ class Faults:
         """Stop all of the daemon's processes, as the suspension of a virtual machine does."""
         self._node.check_alive()
         return pause(*self._node.processes())
+
+    def overload(self) -> ActiveFault:
+        """Make the daemon compete with busy loops of the highest ordinary priority. Needs root and the cpu cgroup controller."""
+        self._node.check_alive()
+        stack = ExitStack()
+        stack.enter_context(overloaded(self._node.processes()))
+        return ActiveFault(stack.close)
+
+    def power_off(self) -> ActiveFault:
+        """Silence the host and kill the daemon, so that no peer is notified. Reverting starts it again. Needs namespaces."""
+        node = self._node
+        node.check_alive()
+        silence = ActiveFault.of(self.rule("drop"), self.rule("drop", "output"))
+        kill(*node.processes())
+        crash = self.crash()
+        for file in node.run_dir.glob("corosync.pid*"):  # They would not survive a reboot.
+            file.unlink()
+        return ActiveFault.of(crash, silence)
 
     # Firewall
 
