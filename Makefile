@@ -31,7 +31,7 @@ ON_BUILD := $(if $(BUILD), and not pure)
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo lab test extensive pythons compiled lint types imports docs man samples check interop packages release-check release-status incidents changes monitoring chaos soak replication compare reconfigure bounds fuzz mutate bench failover deb wheel format clean diagnosis
+.PHONY: help setup demo lab test extensive pythons compiled lint types imports docs man samples check interop packages release-check release-status incidents changes monitoring chaos soak replication compare single-faults reconfigure bounds fuzz mutate bench failover deb wheel format clean diagnosis
 
 # List the targets that have a ## comment, then the names of the others.
 help:
@@ -145,6 +145,10 @@ replication: $(STAMP)
 # Generated scenarios on corosyncd, Corosync and mixed rings; fails if corosyncd does worse. Needs the interop setup.
 compare: $(STAMP)
 	$(BIN)/python -m tests.compare --scenarios $(or $(SCENARIOS),200) --seed $(or $(SEED),1) --jobs $(or $(JOBS),3)
+
+# The same comparison for every single fault, or those that match ONLY. Also needs the cpu cgroup controller.
+single-faults: $(COMPILED)
+	$(BIN)/python -m tests.compare --single '$(or $(ONLY),*)' --packages $(COMPILED) --jobs $(or $(JOBS),5) --resume
 
 # Compare the effects of random reloads on corosyncd, Corosync and mixed rings. Needs the interop setup.
 reconfigure: $(STAMP)

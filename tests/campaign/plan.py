@@ -38,6 +38,19 @@ class Kind(StrEnum):
     STARVE_NODE = "node starved"
     """``detail`` is the longest that the executive waits for a CPU, in seconds."""
     PAUSE_DEVICE = "corosync-qdevice paused"
+    CUT_DEVICE = "cut off from corosync-qnetd"
+    FREEZE_NODE = "node frozen"
+    POWER_OFF = "power lost"
+    LOSE_STATE = "node killed and its state deleted"
+    OVERLOAD = "sudden overload"
+    STREAM = "client streams"
+    """``detail`` is the number of messages per second."""
+    BLACKHOLE_OUTBOUND = "large outbound packets lost"
+    MUTE_FRAMES = "outbound frames of one type lost"
+    STORM = "loss, duplication and damage"
+    FORCE_GATHER = "gather forced"
+    ROTATE_KEY = "key rotated"
+    WRONG_LIST = "wrong nodelist reloaded"
 
 
 @dataclass(frozen=True, slots=True)

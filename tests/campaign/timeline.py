@@ -31,6 +31,11 @@ STARVED_WAITS: Final = (1.0, *[0.25] * 12)
 STARVED_SLICE_SECONDS: Final = 0.03
 """How long a starved node runs between two waits."""
 DEVICE_PID: Final = "/run/corosync-qdevice/corosync-qdevice.pid"
+DELEGATED: Final = frozenset({
+    Kind.KILL_PROGRAM, Kind.PAUSE_PROGRAM, Kind.END_PROGRAM, Kind.STREAM, Kind.CUT_DEVICE, Kind.BLACKHOLE_OUTBOUND,
+    Kind.MUTE_FRAMES, Kind.STORM, Kind.FORCE_GATHER, Kind.ROTATE_KEY, Kind.WRONG_LIST, Kind.OVERLOAD,
+})  # fmt: skip
+"""The faults that the campaign applies itself, as most depend on its clients or its configuration."""
 
 
 class Timeline:
@@ -39,7 +44,7 @@ class Timeline:
     def __init__(
         self, lab: Lab, corosyncd: Sequence[int], origin: float, clients: Callable[[Fault], ActiveFault | None] = lambda _: None
     ) -> None:
-        """``origin`` is the plan's time zero on the monotonic clock. ``clients`` applies the faults of clients."""
+        """``origin`` is the plan's time zero on the monotonic clock. ``clients`` applies the ``DELEGATED`` faults."""
         self._lab, self._corosyncd, self._origin, self._clients = lab, frozenset(corosyncd), origin, clients
         self._due: list[tuple[float, int, Callable[[], None]]] = []
         self._count = itertools.count()
@@ -93,11 +98,15 @@ class Timeline:
                 self.complaints.append(f"node {number} does not stop in order")
                 self._stopping.pop(number)
 
-    def recover(self) -> None:
-        """Revert all faults now, and start the daemons that are down."""
+    def abandon(self) -> None:
+        """Cancel the schedule, and revert all faults now."""
         self._due.clear()
         for active in list(self._active):
             self._revert(active)
+
+    def recover(self) -> None:
+        """Revert all faults now, and start the daemons that are down."""
+        self.abandon()
         for number in self._down | self._stopping.keys():
             self._start(number)
 
@@ -169,20 +178,24 @@ class Timeline:
         node = self._lab[fault.nodes[0]]
         number = node.number
         match fault.kind:
-            case Kind.KILL_PROGRAM | Kind.PAUSE_PROGRAM | Kind.END_PROGRAM:
+            case kind if kind in DELEGATED:
                 return self._clients(fault)
-            case Kind.KILL_NODE if self._runs(number) or number in self._paused:
+            case Kind.KILL_NODE | Kind.LOSE_STATE if self._runs(number) or number in self._paused:
                 self._paused.pop(number, None)
                 self.servers |= node.processes().keys()
                 node.kill()
                 self._down.add(number)
+                if fault.kind is Kind.LOSE_STATE:
+                    node.run("find", node.state, "-mindepth", "1", "-delete")
                 return ActiveFault(partial(self._start, number))
+            case Kind.POWER_OFF if self._runs(number):
+                return node.faults.power_off()
             case Kind.RESTART_NODE if self._runs(number):  # Corosync's slow exit must not add to its downtime.
                 node.signal(signal.SIGTERM)
                 self._stopping[number] = self.now
                 return ActiveFault(partial(self._start, number))
-            case Kind.PAUSE_NODE if self._runs(number):
-                return self._pause(number)
+            case Kind.PAUSE_NODE | Kind.FREEZE_NODE if self._runs(number):
+                return self._pause(number, engines=fault.kind is Kind.FREEZE_NODE)
             case Kind.STARVE_NODE if self._runs(number):
                 self._starve(fault, self.now + fault.seconds, itertools.cycle(STARVED_WAITS))
                 return ActiveFault()
@@ -235,8 +248,9 @@ class Timeline:
                 return faults.pause(pid) if fault.kind is Kind.PAUSE_ENGINE else faults.kill(pid)
         return None
 
-    def _pause(self, number: int) -> ActiveFault:
-        paused = self._lab[number].faults.pause()
+    def _pause(self, number: int, *, engines: bool = False) -> ActiveFault:
+        node = self._lab[number]
+        paused = node.faults.freeze() if engines else node.faults.pause()
         began = self._paused[number] = time.monotonic()
 
         def resume() -> None:

@@ -1,16 +1,18 @@
-"""Run generated scenarios on corosyncd, upstream and mixed rings, and fail where corosyncd does worse. Needs root."""
+"""Run scenarios on corosyncd, upstream and mixed rings, and fail where corosyncd does worse. Needs root."""
 
 from __future__ import annotations
 
 import sys
+from fnmatch import fnmatchcase
 from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from corosynclab import runner
+from tests.compare import single_faults
+from tests.compare.build import Build
 from tests.compare.campaign import decide, play_rings
 from tests.compare.generator import draw
-from tests.compare.ring import Build
 from tests.compare.scenario import Scenario
 
 
@@ -22,19 +24,32 @@ def summarise(records: runner.Records) -> None:
 
 def main() -> int:
     parser = runner.parser("tests.compare", __doc__, "build/compare", jobs=3)
-    parser.add_argument("--seed", type=int, nargs="+", default=[1], help="the first seed, or several (1)")
+    which = parser.add_mutually_exclusive_group()
+    which.add_argument("--single", nargs="+", metavar="PATTERN", help="run the single faults whose names match, such as '*'")
+    which.add_argument("--seed", type=int, nargs="+", default=[1], help="the first seed, or several (1)")
     parser.add_argument("--scenarios", type=runner.positive, default=1, help="consecutive seeds to run from each (1)")
+    parser.add_argument("--reuse", type=Path, metavar="DIRECTORY", help="keep every run here, and reuse those it already has")
     runner.add_build_option(parser)
     options = parser.parse_args()
+    if options.single:
+        singles = list(single_faults.scenarios())
+        for pattern in options.single:
+            if not any(fnmatchcase(each.name, pattern) for each in singles):
+                parser.error(f"no single fault matches {pattern}; see --single '*' --list")
+        matching = (each for pattern in options.single for each in singles if fnmatchcase(each.name, pattern))
+        scenarios = {f"--single {each.name}": each for each in matching}
+    else:
+        scenarios = {f"--seed {seed}": draw(seed) for seed in runner.seeds(options.seed, options.scenarios)}
     with TemporaryDirectory(prefix="corosyncd-compare-") as programs:
         build = cache(partial(Build.prepare, options.packages, Path(programs)))
 
         def play(scenario: Scenario, folder: Path) -> runner.Result:
-            return decide(scenario, partial(play_rings, build()), folder).for_runner()
+            rings = partial(play_rings, build(), reuse=options.reuse and options.reuse.resolve())
+            return decide(scenario, rings, folder, libknet=build().libknet).for_runner()
 
         cases = [
-            runner.Case(f"seed-{each.seed}", f"--seed {each.seed}", partial(play, each), str(each), alone=not each.overrides)
-            for each in map(draw, runner.seeds(options.seed, options.scenarios))
+            runner.Case(each.label, arguments, partial(play, each), str(each), alone=each.needs_host)
+            for arguments, each in scenarios.items()
         ]
         return runner.main(options, cases, summarise, prepare=build)
 

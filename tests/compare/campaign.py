@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import shutil
 import textwrap
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 from corosynclab import runner
 from corosynclab.workers import in_parallel
-from tests.compare import ring, verdict
+from tests.compare import archive, ring, verdict
+from tests.compare.accepted import Evidence, accepted
+from tests.compare.build import Build
 from tests.compare.metrics import Metric
 from tests.compare.scenario import Ring, Scenario
-from tests.compare.verdict import TOLERANCES, Control, Run, Tolerance
+from tests.compare.verdict import TOLERANCES, Control, Difference, Run, Tolerance
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +62,7 @@ class Result:
                 lines.append(f"{label:7}{name:24}{''.join(cells)}")
             if run.lag > verdict.LAG_LIMIT:
                 lines.append(f"{label:7}the host was overloaded: it delayed a process by {run.lag:.1f} s")
+        lines += sorted(f"rates: {each} {rates}" for each, rates in verdict.rated(self.runs).items() if rates.is_worse)
         lines += [f"excused: {excess}" for excess in self.excused]
         lines += [f"FAILED: {finding}" for finding in self.findings] or ["passed"]
         return "\n".join(line.rstrip() for line in lines)
@@ -69,29 +72,46 @@ def _summary(run: Run) -> dict[str, object]:
     return {"figures": run.figures, "lag": run.lag, "worse": sorted(map(str, verdict.differences(run)))}
 
 
-def play_rings(build: ring.Build, scenario: Scenario, logs: Path) -> dict[Ring, ring.Outcome]:
-    """Run each ring in its own process, so that none delays the faults of another. Without overrides, they run in turn."""
-    calls = {name: partial(ring.run, scenario, name, build, logs / name.name.lower()) for name in scenario.rings()}
-    outcomes = dict(in_parallel(calls, len(calls) if scenario.overrides else 1, lambda reason: ring.Outcome(None, [reason], 0.0)))
+def play_rings(
+    build: Build, scenario: Scenario, logs: Path, names: Sequence[Ring], reuse: Path | None = None
+) -> dict[Ring, ring.Outcome]:
+    """Run each ring in its own process, so that none delays the faults of another. ``reuse`` is an archive of runs."""
+    run = partial(archive.run, reuse) if reuse else ring.run
+    calls = {name: partial(run, scenario, name, build, logs / name.name.lower()) for name in names}
+    outcomes = dict(
+        in_parallel(calls, 1 if scenario.needs_host else len(calls), lambda reason: ring.Outcome(None, [reason], 0.0))
+    )
     return {name: outcomes[name] for name in calls}
+
+
+def _accepted(
+    scenario: Scenario, outcomes: Mapping[Ring, ring.Outcome], libknet: tuple[int, ...] | None
+) -> Iterator[tuple[Difference, str]]:
+    theirs = outcomes[Ring.UPSTREAM].figures
+    for name, ours in outcomes.items():
+        if theirs and ours.figures and ours.record:
+            for metric, reason in accepted(Evidence(scenario, name, ours.record, ours.figures, theirs, libknet)).items():
+                yield Difference(name, metric), reason
 
 
 def decide(
     scenario: Scenario,
-    rings: Callable[[Scenario, Path], dict[Ring, ring.Outcome]],
+    rings: Callable[[Scenario, Path, Sequence[Ring]], dict[Ring, ring.Outcome]],
     logs: Path,
     tolerances: Mapping[Metric, Tolerance] = TOLERANCES,
+    libknet: tuple[int, ...] | None = None,
 ) -> Result:
     """Run the scenario, and then its controls, until another run could not change the verdict. Clean runs keep no logs."""
 
-    def play(variant: Scenario, label: str) -> Run:
-        folder = logs / f"seed{scenario.seed}-{label}"
-        outcomes = rings(variant, folder)
+    def play(variant: Scenario, label: str, names: Sequence[Ring]) -> Run:
+        folder = logs / f"{scenario.label}-{label}"
+        outcomes = rings(variant, folder, names)
         run = Run(
             {name: outcome.figures for name, outcome in outcomes.items() if outcome.figures is not None},
             [error for outcome in outcomes.values() for error in outcome.errors],
             tolerances,
             round(max(outcome.lag for outcome in outcomes.values()), 2),
+            dict(_accepted(variant, outcomes, libknet)),
         )
         if variant is scenario and not run.errors and not verdict.differences(run):
             shutil.rmtree(folder)
@@ -99,11 +119,12 @@ def decide(
 
     runs: list[Run] = []
     while not verdict.is_decided(runs):
-        runs.append(play(scenario, f"run{len(runs) + 1}"))
+        decided = {Ring.COROSYNCD, Ring.MIXED} - {each.ring for each in verdict.undecided(runs)} if runs else set()
+        runs.append(play(scenario, f"run{len(runs) + 1}", [name for name in scenario.rings() if name not in decided]))
     controls: list[Control] = []
     for spread in verdict.SPREADS:
         if scenario.races_with_start() and verdict.needs_control(runs, controls):
             variant = scenario.spread(spread)
             delay = variant.faults[-1].at - scenario.faults[-1].at
-            controls.append(Control(spread, delay, play(variant, f"control{spread}")))
+            controls.append(Control(spread, delay, play(variant, f"control{spread}", variant.rings())))
     return Result(scenario, runs, controls)

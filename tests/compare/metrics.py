@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from tests.campaign.plan import Fault, Kind
 from tests.compare.record import Event, NodeRecord, Record
-from tests.compare.scenario import ENDS_DAEMON, INTERRUPTS, Ring, Scenario, separates
+from tests.compare.scenario import CRASHES, ENDS_DAEMON, INTERRUPTS, Ring, Scenario, separates
 
 PROBE_SIZE: Final = 16
 """As in observer.c."""
@@ -84,6 +84,9 @@ def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
         )
     nodes = record.nodes.values()
     evicted = _evictions(scenario, views)
+    dropped = {node for view in views for node in scenario.cluster.nodes if node not in view.members}
+    # A fault of one path separates both of its ends, but justifies the loss of only one.
+    struck = sum(1 if fault.kind is Kind.ONE_WAY else len(fault.nodes) for fault in scenario.faults)
     figures = {
         Metric.TWO_QUORUMS: two,
         Metric.UNDUE_OVERLAP: undue,
@@ -93,7 +96,7 @@ def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
         Metric.STALL: max(_longest(record.nodes[number], _stalls(scenario, record, number)) for number in record.nodes),
         Metric.BLOCKED_CALL: max(_longest(node, _calls(node.poll, record.end)) for node in nodes),
         Metric.RECOVERY: max(0.0, record.end - max([scenario.faults_end, *(ends for _begins, ends in starts)])),
-        Metric.EVICTIONS: len(evicted),
+        Metric.EVICTIONS: max(len(evicted), len(dropped) - struck if len(scenario.faults) == 1 else 0),
         Metric.BYSTANDERS: len(evicted.difference(*(fault.nodes for fault in scenario.faults))),
         Metric.THROUGHPUT: min(_load_delivered(node.traffic, scenario.faults_begin) for node in nodes),
     }
@@ -117,7 +120,7 @@ def _silent_periods(node: NodeRecord) -> Iterator[tuple[float, float]]:
 def _starts(faults: Sequence[Fault], record: Record) -> Iterator[tuple[float, float]]:
     """The periods from a daemon's restart until it first serves a client."""
     for fault in faults:
-        if fault.kind in (Kind.KILL_NODE, Kind.RESTART_NODE):
+        if fault.kind in CRASHES | {Kind.RESTART_NODE}:
             begins, node = fault.at + fault.seconds, record.nodes[fault.nodes[0]]
             events = pairwise(node.quorum)
             served = next((event.at for last, event in events if last.name == "lost" and event.at > begins), record.end)
@@ -130,7 +133,7 @@ def _is_stale(view: View, faults: Sequence[Fault], now: float) -> bool:
         if fault.at <= now and any(separates(fault, view.node, member) for member in view.members if member != view.node):
             if fault.kind in INTERRUPTS and now < fault.at + fault.seconds:
                 return True
-            if fault.kind is Kind.KILL_NODE and view.begins < fault.at:
+            if fault.kind in CRASHES and view.begins < fault.at:
                 return True
     return False
 

@@ -2,11 +2,12 @@
  *
  *     observer quorum      follows notifications, like Pacemaker:  view QUORATE MEMBER...
  *     observer poll        calls votequorum_getinfo, like sbd:     asked, then answered QUORATE DEVICE_VOTES
- *     observer traffic NODE PROBE_SECONDS QUIET_SECONDS SIZE RATE WINDOW SECONDS
+ *     observer traffic NODE PROBE_SECONDS QUIET_SECONDS SIZE RATE WINDOW SECONDS [GROUP]
  *                          sends and checks messages:              waiting, got NODE STREAM NUMBER SIZE, damaged ..., group MEMBERS
  *
  * All print "lost" when their connection ends. The traffic client sends small probes, one at a time. A byte on stdin suspends
- * them for QUIET_SECONDS and starts the load: RATE messages of SIZE bytes per second for SECONDS, at most WINDOW undelivered. */
+ * them for QUIET_SECONDS and starts the load: RATE messages of SIZE bytes per second for SECONDS, at most WINDOW undelivered.
+ * On SIGTERM, it leaves its group and exits. */
 #include <corosync/cpg.h>
 #include <corosync/quorum.h>
 #include <corosync/votequorum.h>
@@ -76,6 +77,10 @@ enum { STREAM, NUMBER, SIZE, HEADER_WORDS };
 #define PROBE_SIZE (4 * (HEADER_WORDS + 1))
 static uint32_t node, stream, sent, load_size, load_window, load_pending, probe_pending, joined, *buffer;
 static double probe_seconds, quiet_seconds, load_rate, load_seconds, load_next, load_ends;
+static struct cpg_name group = {7, "compare"};
+static volatile sig_atomic_t terminated;
+
+static void on_terminate(int number) { terminated = 1; }
 
 static uint32_t word(uint32_t sender, const uint32_t *header, uint32_t position) {
     return (sender * 7919 + header[STREAM]) * 104729 + header[NUMBER] * 2654435761u + position;
@@ -113,7 +118,6 @@ static int send_message(cpg_handle_t handle, uint32_t size) {
 
 static void exchange_messages(void) {
     cpg_callbacks_t callbacks = {on_message, on_group};
-    struct cpg_name group = {7, "compare"};
     struct pollfd inputs[2] = {{-1, POLLIN, 0}, {load_ends ? -1 : STDIN_FILENO, POLLIN, 0}};
     cpg_handle_t handle;
     cs_error_t result;
@@ -155,6 +159,10 @@ static void exchange_messages(void) {
             load_ends = load_next + load_seconds;
             probe_next = load_next + quiet_seconds;
         }
+        if (terminated) {
+            cpg_leave(handle, &group);
+            break;
+        }
         result = cpg_dispatch(handle, CS_DISPATCH_ALL);
     }
     say("lost");
@@ -167,17 +175,21 @@ int main(int argc, char **argv) {
         observe = follow_quorum;
     } else if (argc == 2 && !strcmp(argv[1], "poll")) {
         observe = poll_votes;
-    } else if (argc == 9 && !strcmp(argv[1], "traffic")) {
+    } else if ((argc == 9 || argc == 10) && !strcmp(argv[1], "traffic")) {
         observe = exchange_messages;
         node = atoi(argv[2]), probe_seconds = atof(argv[3]), quiet_seconds = atof(argv[4]), load_size = atoi(argv[5]) / 4 * 4;
         load_rate = atof(argv[6]), load_window = atoi(argv[7]), load_seconds = atof(argv[8]);
         buffer = malloc(load_size + PROBE_SIZE);
+        if (argc == 10)
+            group.length = snprintf(group.value, sizeof group.value, "%.100s", argv[9]);
+        signal(SIGTERM, on_terminate);
     } else {
-        fputs("usage: observer quorum | poll | traffic NODE PROBE_SECONDS QUIET_SECONDS SIZE RATE WINDOW SECONDS\n", stderr);
+        fputs("usage: observer quorum | poll | traffic NODE PROBE_SECONDS QUIET_SECONDS SIZE RATE WINDOW SECONDS [GROUP]\n",
+              stderr);
         return 2;
     }
     signal(SIGPIPE, SIG_IGN);
     setvbuf(stdout, NULL, _IOLBF, 0);
-    for (;; pause_ms(RECONNECT_MS))
+    for (; !terminated; pause_ms(RECONNECT_MS))
         observe();
 }

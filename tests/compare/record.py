@@ -37,3 +37,5 @@ class Record:
 
     nodes: dict[int, NodeRecord]
     end: float
+    quarantined: frozenset[int] = frozenset()
+    """The nodes that a daemon has logged as quarantined. No metric depends on this."""

@@ -17,8 +17,14 @@ PROMISED_MBIT: Final = 100
 """...and advises against them on slower links."""
 REJOIN_SECONDS: Final = 5.0
 """Time for any daemon to start and rejoin the ring on an idle host."""
-ENDS_DAEMON: Final = frozenset({Kind.KILL_NODE, Kind.RESTART_NODE, Kind.KILL_ENGINE})
-INTERRUPTS: Final = frozenset({Kind.PAUSE_NODE, Kind.UNPLUG, Kind.SPLIT, Kind.ONE_WAY, Kind.CUT_INBOUND, Kind.REJECT_ALL})
+CRASHES: Final = frozenset({Kind.KILL_NODE, Kind.LOSE_STATE, Kind.POWER_OFF, Kind.KILL_FORK_SERVER})
+ENDS_DAEMON: Final = CRASHES | {Kind.RESTART_NODE, Kind.KILL_ENGINE}
+INTERRUPTS: Final = frozenset({
+    Kind.PAUSE_NODE, Kind.FREEZE_NODE, Kind.UNPLUG, Kind.PARTITION, Kind.SPLIT, Kind.ONE_WAY, Kind.CUT_INBOUND,
+    Kind.CUT_OUTBOUND, Kind.REJECT_ALL,
+})  # fmt: skip
+ON_UPSTREAM: Final = {Kind.KILL_ENGINE: Kind.KILL_NODE, Kind.KILL_FORK_SERVER: Kind.KILL_NODE, Kind.PAUSE_ENGINE: Kind.PAUSE_NODE}
+"""Corosync is one process, so the fault of a part strikes the whole daemon."""
 DEGRADES: Final = frozenset({Kind.BLACKHOLE, Kind.LOSSY_NODE})
 """Faults that disrupt the ring repeatedly for as long as they last."""
 
@@ -148,7 +154,7 @@ class Load:
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """The scenario generated from one seed."""
+    """The scenario generated from one seed, or an enumerated one, which has a ``name`` instead."""
 
     seed: int
     cluster: Cluster
@@ -156,7 +162,19 @@ class Scenario:
     load: Load
     faults: tuple[Fault, ...]
     overrides: bool = True
-    """Whether the rings save CPU time with ``corosynclab.overrides``. Otherwise each needs the host to itself."""
+    """Whether the rings save CPU time with ``corosynclab.overrides``."""
+    name: str = ""
+    fencing: bool = False
+    """Whether a node that a quorate node has dropped is powered off."""
+
+    @property
+    def label(self) -> str:
+        return self.name or f"seed-{self.seed}"
+
+    @property
+    def needs_host(self) -> bool:
+        """Whether each ring needs the host to itself. The enumerated scenarios are light enough to share it."""
+        return not self.overrides and not self.name
 
     @property
     def faults_begin(self) -> float:
@@ -196,8 +214,8 @@ class Scenario:
         """Return the faults for a ring. On an upstream node, an engine crash becomes a crash of the whole daemon."""
         upstream = self.upstream_nodes(ring)
         return [
-            replace(fault, kind=Kind.KILL_NODE, detail=0)
-            if fault.kind is Kind.KILL_ENGINE and fault.nodes[0] in upstream
+            replace(fault, kind=ON_UPSTREAM[fault.kind], detail=0)
+            if fault.kind in ON_UPSTREAM and fault.nodes[0] in upstream
             else fault
             for fault in self.faults
             if fault.kind is not Kind.KILL_ENGINE or ring is not Ring.SPARED
@@ -219,12 +237,13 @@ class Scenario:
     def __str__(self) -> str:
         faults = "; ".join(f"at {fault.at:.2f} s, {fault}" for fault in self.faults)
         sample = "" if self.overrides else ", without overrides"
-        return f"Seed {self.seed}{sample}: {self.cluster} {self.network} {self.load} Faults: {faults}."
+        title = self.name or f"Seed {self.seed}{sample}"
+        return f"{title}: {self.cluster} {self.network} {self.load} Faults: {faults}."
 
 
 def separates(fault: Fault, one: int, other: int) -> bool:
     """Whether the fault can keep these two nodes out of one ring while it lasts."""
-    if fault.kind is Kind.SPLIT:
+    if fault.kind in (Kind.SPLIT, Kind.PARTITION):
         return (one in fault.nodes) != (other in fault.nodes)
     return fault.kind in ENDS_DAEMON | INTERRUPTS and (one in fault.nodes or other in fault.nodes)
 

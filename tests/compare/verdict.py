@@ -13,11 +13,14 @@ from dataclasses import dataclass, field, replace
 from statistics import median
 from typing import Final, NamedTuple
 
+from tests.compare import rates
 from tests.compare.metrics import Figures, Metric
 from tests.compare.scenario import Ring
 
 RUNS: Final = 3
 """A difference is a finding only if it appears in this many consecutive runs. Timers race, so one run proves little."""
+RATED: Final = frozenset({Metric.TWO_QUORUMS, Metric.EVICTIONS, Metric.BYSTANDERS})
+"""These must not be worse even in some runs. After any excess, their rates decide instead."""
 LAG_LIMIT: Final = 0.5
 """A host that delays a process for longer than this can hide a difference."""
 SPREADS: Final = (1, 2, 3)
@@ -79,6 +82,8 @@ class Run:
     """Only these metrics are compared."""
     lag: float = 0.0
     """The longest that the host has kept a ring's controller waiting for a CPU, in seconds."""
+    accepted: Mapping[Difference, str] = field(default_factory=dict)
+    """The excesses that an accepted difference would cover, with its name."""
 
     def excess(self, difference: Difference) -> float:
         """By how much the ring did worse than the reference; 0 unless both ran and the metric is compared."""
@@ -94,7 +99,9 @@ class Run:
         return excess > 0 and excess > self.tolerances[metric].allowance(self.figures[difference.reference][metric])
 
     def shows(self, difference: Difference) -> bool:
-        """Whether the figure is beyond the tolerance of every reference that applies."""
+        """Whether the figure is beyond the tolerance of every reference that applies, and is not accepted."""
+        if difference in self.accepted:
+            return False
         spared = difference.reference is Ring.UPSTREAM and Ring.SPARED in self.figures
         return self.exceeds(difference) and (not spared or self.exceeds(difference._replace(reference=Ring.SPARED)))
 
@@ -142,18 +149,40 @@ def differences(run: Run) -> set[Difference]:
 
 
 def persistent(runs: Sequence[Run]) -> set[Difference]:
-    """The differences that every run has shown."""
-    return set.intersection(*map(differences, runs))
+    """The differences that each of the first runs has shown. Further runs only serve the rates."""
+    return {each for each in set.intersection(*map(differences, runs[:RUNS])) if each.metric not in RATED}
+
+
+def rated(runs: Sequence[Run]) -> dict[Difference, rates.Rates]:
+    """The rates of each difference in ``RATED`` that any run has shown."""
+    return {each: _rates(each, runs) for each in set().union(*map(differences, runs)) if each.metric in RATED}
+
+
+def _rates(difference: Difference, runs: Sequence[Run]) -> rates.Rates:
+    ring, metric, reference = difference
+    ours, theirs = [], []
+    for run in runs:
+        if {ring, reference} <= run.figures.keys():
+            is_excused = run.exceeds(difference) and (not run.shows(difference) or run.reference_was_late(difference))
+            ours.append(run.figures[reference if is_excused else ring][metric])
+            theirs.append(run.figures[reference][metric])
+    return rates.compare(ours, theirs, runs[0].tolerances[metric].allowance)
+
+
+def undecided(runs: Sequence[Run]) -> set[Difference]:
+    """The differences that need another run."""
+    unrated = persistent(runs) if len(runs) < RUNS else set()
+    return unrated | {difference for difference, each in rated(runs).items() if not each.is_decided}
 
 
 def is_decided(runs: Sequence[Run]) -> bool:
     """Whether another run could not change the verdict."""
-    return bool(runs) and (len(runs) >= RUNS or bool(runs[-1].errors) or not persistent(runs))
+    return bool(runs) and (bool(runs[-1].errors) or not undecided(runs))
 
 
 def _confirmed(runs: Sequence[Run]) -> set[Difference]:
     repeated = persistent(runs) if len(runs) >= RUNS else set()
-    return {difference for difference in repeated if not all(run.reference_was_late(difference) for run in runs)}
+    return repeated | {difference for difference, each in rated(runs).items() if each.is_worse}
 
 
 def explained(runs: Sequence[Run], controls: Sequence[Control]) -> set[Difference]:
@@ -192,9 +221,13 @@ def _excuse(difference: Difference, runs: Sequence[Run], controls: Sequence[Cont
     if difference in _confirmed(runs):
         return "Corosync does as badly with the faults further apart" if difference in explained(runs, controls) else ""
     if difference in persistent(runs):
-        return "Corosync had no working quorum instead" if len(runs) >= RUNS else "an error ended the runs"
-    if any(run.shows(difference) for run in runs):
-        return "not in every run"
+        return "an error ended the runs"
+    if showing := [run for run in runs if run.shows(difference)]:
+        if all(run.reference_was_late(difference) for run in showing):
+            return "Corosync had no working quorum instead"
+        return f"{_rates(difference, runs)}, which can be chance" if difference.metric in RATED else "not in every run"
+    if names := [run.accepted[difference] for run in runs if run.exceeds(difference) and difference in run.accepted]:
+        return f"accepted: {names[0]}"
     if any(run.exceeds(difference) for run in runs):
         return "Corosync does as badly without the crash"
     noticeable = difference.metric is Metric.TWO_QUORUMS and any(run.excess(difference) > NOISE_SECONDS for run in runs)

@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 
 from corosynclab import Lab, LabError, runner
 from corosynclab.node import PACKAGES
-from tests.compare.ring import Build
+from tests.compare.build import Build
 from tests.diagnosis import advice, incidents, views
 from tests.diagnosis.incidents import Incident
 from tests.diagnosis.judge import Judge, Shortcoming, Verdict

@@ -27,8 +27,10 @@ from libquorum import Quorum, QuorumNotification, Track
 from libvotequorum import Info, InfoFlag, Votequorum
 from tests.campaign.plan import Kind
 from tests.campaign.timeline import Timeline
+from tests.compare.build import Build
 from tests.compare.generator import DEVICE_SECONDS
-from tests.compare.ring import OWN_SESSION, WARM_UP_SECONDS, Build
+from tests.compare.host import OWN_SESSION
+from tests.compare.ring import WARM_UP_SECONDS
 from tests.diagnosis import views
 from tests.diagnosis.causes import CUTS_NETWORK, ENDS_DAEMON, Cause, Mistake, Situation, Trace
 from tests.diagnosis.incidents import Incident

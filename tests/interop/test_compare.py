@@ -16,9 +16,9 @@ from corosynclab import DEADLINE, Lab, wait_until
 from corosynclab.node import PACKAGES
 from corosynclab.shaping import DELAY_LINE, Cable, compile_program, shape
 from tests.campaign.plan import Fault, Kind
+from tests.compare.build import Build
 from tests.compare.campaign import decide, play_rings
 from tests.compare.metrics import Metric
-from tests.compare.ring import Build
 from tests.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario
 from tests.compare.verdict import Tolerance
 
@@ -48,8 +48,8 @@ def figures(scenario, folder):
     """Run a scenario, which must pass, and return the figures of its three rings."""
     result = decide(scenario, partial(play_rings, Build.prepare(PACKAGES, folder)), folder, TOLERANCES)
     assert not result.findings, str(result)
-    assert set(result.runs[-1].figures) == {Ring.UPSTREAM, Ring.COROSYNCD, Ring.MIXED}
-    return result.runs[-1].figures
+    assert set(result.runs[0].figures) == {Ring.UPSTREAM, Ring.COROSYNCD, Ring.MIXED}
+    return result.runs[0].figures
 
 
 def test_a_crash_during_a_cut_opens_no_second_quorum(tmp_path):

@@ -2,6 +2,8 @@
 
 from typing import NamedTuple
 
+from tests.compare.single_faults import FAULTS
+
 COMPILER = ("gcc", "libc6-dev", "make")
 LAB = ("corosync", "iproute2", "nftables")
 C_CLIENTS = (*LAB, *COMPILER, "libcpg-dev", "libcmap-dev", "libquorum-dev", "libvotequorum-dev")
@@ -101,6 +103,7 @@ STEPS = {
     ),
     "load": Step(pytest("tests/interop/test_load.py"), C_CLIENTS),
     "compare": Step(seeds("tests.compare --seed {first} --scenarios {count}", 1, 200, 15), (*C_CLIENTS, *DEVICE)),
+    "single-faults": Step([f"make single-faults ONLY={name}.*" for name in FAULTS], (*C_CLIENTS, *DEVICE), EVERYTHING),
     "sick": Step(seeds("tests.compare --seed {first} --scenarios {count}", 1000, 1019, 7), (*C_CLIENTS, *DEVICE)),
     "campaign": Step(
         [

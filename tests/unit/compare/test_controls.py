@@ -23,7 +23,7 @@ class Rings:
     def __init__(self, scenario, metric, figures, errors):
         self._scenario, self._metric, self._figures, self._errors = scenario, metric, figures, errors
 
-    def __call__(self, scenario, logs):
+    def __call__(self, scenario, logs, _names):
         logs.mkdir()
         delay = scenario.faults[-1].at - self._scenario.faults[-1].at
         values = zip((Ring.UPSTREAM, Ring.COROSYNCD), self._figures.get(delay, (10, 10)), strict=True)

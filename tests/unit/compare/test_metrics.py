@@ -261,3 +261,8 @@ def test_a_corosyncd_node_must_agree_with_every_node_on_the_order():
     seen = record(node(traffic="1 got 1 1 0 16; 2 got 2 1 0 16"), node(traffic="1 got 2 1 0 16; 2 got 1 1 0 16"))
     assert list(violations(seen, upstream=[2])) == ["nodes 1 and 2 delivered the same messages in different orders"]
     assert not list(violations(seen, upstream=[1, 2]))
+
+
+@pytest.mark.parametrize(("views", "evictions"), [("9 view 1 1 2", 0), ("9 view 1 1 2; 14 view 1 1 3", 1)])
+def test_a_one_way_cut_justifies_the_eviction_of_only_one_end(views, evictions):
+    assert figure(Metric.EVICTIONS, Fault(1, Kind.ONE_WAY, (2, 3), 15), node(views)) == evictions

@@ -1,0 +1,97 @@
+"""The accepted differences from Corosync. docs/reference/differences.md has the same list, and a test compares the two.
+
+Each accepts only certain metrics, and only in a run that shows its cause. None accepts two quorums or an evicted bystander.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import pairwise, permutations
+from typing import Final, NamedTuple
+
+from tests.campaign.plan import Kind
+from tests.compare.metrics import Figures, Metric
+from tests.compare.record import Record
+from tests.compare.scenario import CRASHES, INTERRUPTS, Ring, Scenario
+
+NOTICE_SECONDS: Final = 2.0
+"""From a planned crash until its exit notice has taken effect, on a busy host."""
+BLOCKS_RING: Final = frozenset({
+    Kind.NOT_TRANSITIVE, Kind.ONE_WAY, Kind.REJECT, Kind.BLACKHOLE, Kind.BLACKHOLE_OUTBOUND, Kind.MUTE_FRAMES,
+})  # fmt: skip
+CURRENT_LIBKNET: Final = (1, 27)
+HEAVY_PERMILLE: Final = 300
+
+
+class Evidence(NamedTuple):
+    """One run of a ring, and Corosync's figures and libknet."""
+
+    scenario: Scenario
+    ring: Ring
+    record: Record
+    ours: Figures
+    theirs: Figures
+    libknet: tuple[int, ...] | None
+
+    def excess(self, metric: Metric) -> float:
+        return self.ours[metric] - self.theirs[metric]
+
+
+def _fast_failover(run: Evidence) -> set[Metric]:
+    """Accept the losses of quorum in which only a daemon that had just crashed left, and took the majority with it."""
+    cluster = run.scenario.cluster
+    if run.ring is not Ring.COROSYNCD or cluster.has_device:
+        return set()
+    losses = sum(
+        (last.values[:1], event.values[:1]) == ((1,), (0,))
+        and 0 <= event.at - crash.at <= NOTICE_SECONDS
+        and set(last.values[1:]) - set(event.values[1:]) == set(crash.nodes)
+        and 2 * sum(cluster.votes[member - 1] for member in event.values[1:]) <= sum(cluster.votes)
+        for crash in run.scenario.faults
+        if crash.kind in CRASHES - {Kind.POWER_OFF}
+        for node in run.record.nodes.values()
+        for last, event in pairwise(node.quorum)
+    )
+    return {Metric.QUORUM_LOSSES} if 0 < run.excess(Metric.QUORUM_LOSSES) <= losses else set()
+
+
+def _quarantine(run: Evidence) -> set[Metric]:
+    """Accept the eviction of one quarantined node at the fault, and its one loss of quorum, where Corosync stalled instead."""
+    cluster = run.scenario.cluster
+    views = {number: [each.values for each in node.quorum if each.at > 0] for number, node in run.record.nodes.items()}
+    quorate = [view[1:] for seen in views.values() for view in seen if view[:1] == (1,)]
+    dropped = {node for members in quorate for node in cluster.nodes if node not in members}
+    struck = {node for fault in run.scenario.faults if fault.kind in BLOCKS_RING for node in fault.nodes}
+    if len(dropped) != 1 or not dropped <= struck & run.record.quarantined or run.theirs[Metric.STALL] < cluster.eviction_seconds:
+        return set()
+    losers = {number for number, seen in views.items() if any(view[:1] != (1,) for view in seen)}
+    return {Metric.EVICTIONS} | ({Metric.QUORUM_LOSSES} if losers == dropped and run.ours[Metric.QUORUM_LOSSES] == 1 else set())
+
+
+def _old_libknet(run: Evidence) -> set[Metric]:
+    """Accept the outages of a ring that readmits a flapping or very lossy node, which the old library keeps out."""
+    if run.libknet is None or run.libknet >= CURRENT_LIBKNET:
+        return set()
+    faults = run.scenario.faults
+    if any(fault.kind is Kind.LOSSY_NODE and float(fault.detail) >= HEAVY_PERMILLE for fault in faults):
+        return {Metric.STALL}
+    outages = [fault for fault in faults if fault.kind in INTERRUPTS and run.scenario.keeps_away(fault)]
+    brief_returns = sum(
+        one.nodes == other.nodes and 0 < other.at - (one.at + one.seconds) <= run.scenario.cluster.token_seconds
+        for one, other in permutations(outages, 2)
+    )
+    # The old library needs up to a token timeout to use a link. Each return that it misses saves one eviction.
+    limit = brief_returns * run.scenario.cluster.eviction_seconds
+    return {metric for metric in (Metric.STALL, Metric.NO_QUORUM) if 0 < run.excess(metric) <= limit}
+
+
+ACCEPTED: Final[dict[str, Callable[[Evidence], set[Metric]]]] = {
+    "Fast failover when the vote is needed": _fast_failover,
+    "The quarantine's one eviction": _quarantine,
+    "libknet before 1.27": _old_libknet,
+}
+
+
+def accepted(run: Evidence) -> dict[Metric, str]:
+    """Map each metric in which this run may do worse than Corosync to the name of the difference."""
+    return {metric: name for name, rule in ACCEPTED.items() for metric in rule(run)}

@@ -1,0 +1,86 @@
+"""The daemons that a campaign compares, and its C programs."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+import shutil
+import sys
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+import yaml
+
+from corosyncctl.cluster.timers import FAILURE_TIMERS, LINK_TIMERS
+from corosynclab import LabError
+from corosynclab.shaping import DELAY_LINE, compile_program
+from corosynclab.waiting import execute
+from tests.compare.scenario import TOKEN_SECONDS, Timers
+
+FAST_TIMERS: Final = FAILURE_TIMERS | {"interface": [LINK_TIMERS]}
+
+
+@dataclass(frozen=True, slots=True)
+class Build:
+    """The corosyncd under test, the ``totem`` timers that its ``config new`` writes, and the compiled C programs."""
+
+    packages: Path
+    timers: Mapping[str, Any]
+    observer: Path
+    delay_line: Path
+    digest: str
+    upstream_digest: str
+    libknet: tuple[int, ...] | None
+    """The version that Corosync uses, if it is known."""
+
+    @classmethod
+    def prepare(cls, packages: Path, folder: Path) -> Build:
+        """Compile the helpers and read the timers of ``config new``. Raises LabError if a requirement is missing."""
+        if missing := [name for name in ("tc", "corosync", "corosync-qdevice", "corosync-qnetd") if not shutil.which(name)]:
+            raise LabError(f"the comparison needs {'; '.join(missing)}")
+        file = folder / "new.yaml"
+        command = ("config", "new", "a=127.0.0.1", "b=127.0.0.2", "c=127.0.0.3", "-o", file, "-k", folder / "new.key")
+        execute(sys.executable, "-P", "-m", "corosyncctl", *command, env=os.environ | {"PYTHONPATH": str(packages)})
+        totem = yaml.safe_load(file.read_text())["totem"]
+        timers = {key: value for key, value in totem.items() if key.startswith(("token", "consensus", "interface"))}
+        observer = compile_program(Path(__file__).with_name("observer.c"), folder, "cpg", "quorum", "votequorum")
+        files = (path for pattern in ("*.so", "corosyncd/**/*", "coroipc/**/*", "lib*/**/*") for path in packages.glob(pattern))
+        digest = _digest(*sorted(path for path in files if path.suffix in (".py", ".so")))
+        corosync = Path(str(shutil.which("corosync")))
+        libknet, delay_line = _libknet(corosync), compile_program(DELAY_LINE, folder)
+        return cls(packages, timers, observer, delay_line, digest, _digest(corosync, libknet), _packaged_version(libknet))
+
+    def totem(self, timers: Timers, links: int) -> dict[str, Any]:
+        """Return the ``totem`` settings for these timers and this number of links."""
+        profiles: dict[Timers, Mapping[str, Any]] = {Timers.DEFAULT: {}, Timers.FAST: FAST_TIMERS, Timers.STANDARD: self.timers}
+        if timers not in profiles:
+            return {"token": round(1000 * TOKEN_SECONDS[timers]), "token_coefficient": 0}
+        totem = profiles[timers]
+        interfaces = [first | {"linknumber": link} for first in totem.get("interface", [])[:1] for link in range(links)]
+        return {**totem} | ({"interface": interfaces} if interfaces else {})
+
+
+def _libknet(corosync: Path) -> Path:
+    """Return the library that Corosync loads, which LD_LIBRARY_PATH can select."""
+    found = re.search(r"libknet\S* => (/\S+)", execute("ldd", corosync).stdout)
+    if not found:
+        raise LabError(f"{corosync} does not find libknet")
+    return Path(found[1]).resolve()
+
+
+def _packaged_version(library: Path) -> tuple[int, ...] | None:
+    """Return the version of Debian's libknet if this is its file. The library itself does not report one."""
+    if not shutil.which("dpkg-query"):
+        return None
+    files = execute("dpkg-query", "--listfiles", "libknet1", check=False).stdout.splitlines()
+    if library not in (Path(file).resolve() for file in files):
+        return None
+    version = execute("dpkg-query", "--show", "--showformat=${source:Upstream-Version}", "libknet1").stdout
+    return tuple(map(int, re.findall(r"\d+", version)))
+
+
+def _digest(*files: Path) -> str:
+    return hashlib.sha256(b"".join(file.read_bytes() for file in files)).hexdigest()

@@ -1,0 +1,86 @@
+"""The accepted differences cover their own cases, and nothing else."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.compare.accepted import ACCEPTED
+from tests.compare.campaign import decide
+from tests.compare.generator import draw
+from tests.compare.metrics import Metric
+from tests.compare.record import Event, NodeRecord, Record
+from tests.compare.ring import Outcome
+from tests.compare.scenario import Ring
+from tests.compare.single_faults import scenarios
+
+SINGLE = {each.name: each for each in scenarios()}
+CRASH = {"scenario": draw(14), "excess": {Metric.QUORUM_LOSSES: 1}, "views": {2: "9 view 1 1 2; 11.8 view 0 2"}}
+PATH = {
+    "scenario": SINGLE["broken-path.three.2"],
+    "excess": {Metric.EVICTIONS: 1, Metric.QUORUM_LOSSES: 1},
+    "views": {1: "9 view 1 1 3", 2: "9 view 0 2"},
+    "quarantined": {1, 2, 3},
+}
+FLAPS = {"scenario": draw(1003), "excess": {Metric.STALL: 9, Metric.NO_QUORUM: 8}}
+LOSS = {"scenario": SINGLE["heavy-loss.three.1"], "excess": {Metric.STALL: 20}}
+
+
+def judge(folder, case):
+    seen = case.get("views", {}).items()
+    nodes = {node: NodeRecord([Event.parse(line.split(), 0) for line in text.split(";")]) for node, text in seen}
+    record = Record(nodes, 60, frozenset(case.get("quarantined", ())))
+    theirs = dict.fromkeys(Metric, 0) | {Metric.STALL: case.get("their stall", 18)}
+    ours = {metric: value + case["excess"].get(metric, 0) for metric, value in theirs.items()}
+
+    def rings(_scenario, logs, _names):
+        logs.mkdir()
+        return {Ring.UPSTREAM: Outcome(theirs, [], 0), case.get("ring", Ring.COROSYNCD): Outcome(ours, [], 0, record)}
+
+    return decide(case["scenario"], rings, folder, libknet=case.get("libknet", (1, 25)))
+
+
+def test_the_manual_lists_the_same_three_differences():
+    page = (Path(__file__).parents[3] / "docs/reference/differences.md").read_text()
+    section = page.split("## Accepted differences\n")[1].split("\n## ")[0]
+    assert re.findall(r"^- \*\*(.+?)\.\*\*", section, re.MULTILINE) == list(ACCEPTED)
+    assert section.count("\n- ") == len(ACCEPTED) == 3
+
+
+@pytest.mark.parametrize(("case", "name"), [(CRASH, "Fast"), (PATH, "The quarantine"), (FLAPS, "libknet"), (LOSS, "libknet")])
+def test_an_accepted_difference_passes_and_is_named(tmp_path, case, name):
+    result = judge(tmp_path, case)
+    assert not result.findings
+    assert sum(f"accepted: {name}" in line for line in result.excused) == len(case["excess"])
+
+
+@pytest.mark.parametrize("case", [CRASH, PATH, FLAPS, LOSS])
+def test_every_other_metric_still_fails(tmp_path, case):
+    others = set(Metric) - {Metric.UNDUE_OVERLAP, Metric.OLD_QUORUM, Metric.THROUGHPUT, *case["excess"]}
+    result = judge(tmp_path, case | {"excess": case["excess"] | dict.fromkeys(others, 9)})
+    assert set(result.findings) == {f"{metric} (corosyncd against upstream)" for metric in others}
+
+
+UNACCEPTED = {
+    "a mixed ring has no fast failover": CRASH | {"ring": Ring.MIXED},
+    "quorum is lost later": CRASH | {"views": {2: "9 view 1 1 2; 15 view 0 2"}},
+    "the vote is not needed": CRASH | {"views": {2: "9 view 1 1 2 3; 11.8 view 0 2 3"}},
+    "another node leaves too": CRASH | {"views": {2: "9 view 1 1 2 3; 11.8 view 0 2"}},
+    "quorum is lost twice": CRASH | {"excess": {Metric.QUORUM_LOSSES: 2}},
+    "both ends are evicted": PATH | {"views": {1: "9 view 1 1 3; 18 view 1 1 2"}, "excess": {Metric.EVICTIONS: 2}},
+    "a bystander is evicted": PATH | {"views": {2: "9 view 1 2 3", 1: "9 view 0 1"}},
+    "the other end loses quorum": PATH | {"views": {1: "9 view 1 1 3", 3: "9 view 0 3"}},
+    "the node is not quarantined": PATH | {"quarantined": {3}},
+    "Corosync keeps delivering": PATH | {"their stall": 1},
+    "no path is broken": PATH | {"scenario": SINGLE["overload.three.2"]},
+    "libknet is current": FLAPS | {"libknet": (1, 27)},
+    "libknet is unknown": LOSS | {"libknet": None},
+    "the returns do not explain the stall": FLAPS | {"excess": {Metric.STALL: 30}},
+    "there is one outage": FLAPS | {"scenario": SINGLE["unplug.three.1"]},
+    "the loss is light": LOSS | {"scenario": SINGLE["loss.three.1"]},
+}
+
+
+@pytest.mark.parametrize("name", UNACCEPTED)
+def test_a_similar_excess_without_the_cause_fails(tmp_path, name):
+    assert judge(tmp_path, UNACCEPTED[name]).findings
