@@ -33,7 +33,7 @@ class Rates(NamedTuple):
 
     @property
     def is_decided(self) -> bool:
-        is_clear = self.chance <= CONCLUSIVE or self.ours - self.theirs <= 1
+        is_clear = self.chance <= CONCLUSIVE or self.ours <= max(1, self.theirs)
         return self.runs >= (LEAST_RUNS if is_clear else MOST_RUNS)
 
     def __str__(self) -> str:

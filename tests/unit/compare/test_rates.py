@@ -25,7 +25,7 @@ def test_the_chance_matches_fishers_tea_experiment(rates, chance):
         pytest.param([4], [0], 5, True, id="always"),
         pytest.param([4, 0], [0], 10, True, id="every other run"),
         pytest.param([4, 0, 0, 0, 0], [0], 5, False, id="once"),
-        pytest.param([4, 0], [0, 4], 5, False, id="as often as Corosync"),
+        pytest.param([4, 0], [0, 4], 6, False, id="as often as Corosync"),
         pytest.param([37], [4, 4, 16], 5, True, id="worse than Corosync's worst"),
         pytest.param([16], [4, 4, 16], 8, True, id="always Corosync's worst"),
     ],
