@@ -11,6 +11,7 @@ from corosynclab.shaping import Cable
 from corosyncsim.plan import listing
 from tests.campaign.plan import Fault, Kind
 from tests.compare.generator import DEVICE_SECONDS
+from tests.compare.ordeals import SYNC_TIMEOUT_SECONDS
 from tests.compare.scenario import Cluster, Load, Network, Quorum, Scenario
 
 CLUSTERS: Final = {
@@ -113,7 +114,8 @@ FAULTS: Final = {
     "list-own-swapped": Single(Kind.WRONG_LIST, detail=listing.OWN_SWAPPED),
     "list-others-swapped": Single(Kind.WRONG_LIST, detail=listing.OTHERS_SWAPPED, only="three"),
     "list-address": Single(Kind.WRONG_LIST, detail=listing.ADDRESS),
-    "list-missing": Single(Kind.WRONG_LIST, detail=listing.MISSING, fenced=True),
+    # It outlasts the wait for a quorum device, during which either daemon refuses the reload that repairs it.
+    "list-missing": Single(Kind.WRONG_LIST, SYNC_TIMEOUT_SECONDS + 12, listing.MISSING, fenced=True),
     "list-extra": Single(Kind.WRONG_LIST, BRIEF, listing.EXTRA),
     "list-order": Single(Kind.WRONG_LIST, BRIEF, listing.ORDER),
 }
