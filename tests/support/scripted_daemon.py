@@ -9,7 +9,7 @@ import pytest
 
 import coroipc.async_library
 import coroipc.library
-from coroipc.errors import BadHandle, LibraryError
+from coroipc.errors import BadHandle, CorosyncError, LibraryError
 from coroipc.layouts import status_response
 
 OK = status_response(0)
@@ -70,6 +70,9 @@ class ScriptedCaller:
         if timeout is None:
             raise LibraryError("the script has no more events")
         return None
+
+    def _abandon(self, cause):
+        self.connected &= isinstance(cause, CorosyncError)
 
     def close(self) -> None:
         self._daemon.closed += self.connected
