@@ -73,8 +73,8 @@ def _old_libknet(run: Evidence) -> set[Metric]:
     if run.libknet is None or run.libknet >= CURRENT_LIBKNET:
         return set()
     faults = run.scenario.faults
-    if any(fault.kind is Kind.LOSSY_NODE and float(fault.detail) >= HEAVY_PERMILLE for fault in faults):
-        return {Metric.STALL}
+    if lossy := [fault.seconds for fault in faults if fault.kind is Kind.LOSSY_NODE and float(fault.detail) >= HEAVY_PERMILLE]:
+        return {Metric.STALL} if run.ours[Metric.STALL] <= sum(lossy) + run.scenario.cluster.eviction_seconds else set()
     outages = [fault for fault in faults if fault.kind in INTERRUPTS and run.scenario.keeps_away(fault)]
     brief_returns = sum(
         one.nodes == other.nodes and 0 < other.at - (one.at + one.seconds) <= run.scenario.cluster.token_seconds

@@ -84,3 +84,7 @@ UNACCEPTED = {
 @pytest.mark.parametrize("name", UNACCEPTED)
 def test_a_similar_excess_without_the_cause_fails(tmp_path, name):
     assert judge(tmp_path, UNACCEPTED[name]).findings
+
+
+def test_a_stall_that_outlasts_the_packet_loss_is_not_accepted(tmp_path):
+    assert judge(tmp_path, LOSS | {"excess": {Metric.STALL: 40}}).findings
