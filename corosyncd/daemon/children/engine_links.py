@@ -23,6 +23,7 @@ from corosyncd.daemon.children.engine_specs import EngineSpec
 from corosyncd.daemon.children.fork_server import Exited, ForkServer, NewEngine, PriorityRefused, Spawned, SpawnFailed
 from corosyncd.daemon.system import process
 from corosyncd.daemon.system.engine_options import EngineOptions
+from corosyncd.daemon.system.process import runs_in_real_time
 from corosyncd.link.frame_writer import BacklogFull
 from corosyncd.link.frames import Frame
 from corosyncd.link.link import RING_BYTES, LinkEnd
@@ -252,7 +253,8 @@ class EngineLinks:
     def _on_reports(self) -> None:
         for report in self._fork_server.read_reports():
             if isinstance(report, PriorityRefused):
-                self._log.warning("engine_realtime_denied", reason=report.reason)
+                if runs_in_real_time():  # Otherwise the executive has reported its own refusal.
+                    self._log.warning("engine_realtime_denied", reason=report.reason)
                 continue
             child = self._children.get(report.name)
             if child is None:

@@ -83,6 +83,14 @@ def set_realtime(pid: int, below_maximum: int) -> None:
     os.sched_setscheduler(pid, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(priority))
 
 
+def runs_in_real_time() -> bool:
+    """Return whether this process has a real-time priority."""
+    try:
+        return os.sched_getparam(0).sched_priority > 0
+    except OSError:  # musl does not implement it.
+        return False
+
+
 def move_to_root_cgroup() -> None:
     """Move to the root cgroup, the only one in which some kernels allow real-time scheduling. Raises OSError.
 
