@@ -17,5 +17,6 @@ def test_node_survives_replaced_modules(tmp_path):
             module.unlink()
             module.with_name(f"{module.name.partition('.')[0]}.py").write_text("raise SystemExit('another version')")
         use_everything(lab)
-        assert lab[1].logged("returned no result: another version") == 1
+        lab[1].wait_logged("Configuration was reloaded")
+        assert not lab[1].logged("another version")
         assert not lab[1].logged("Traceback")

@@ -321,6 +321,7 @@ def test_only_owner_can_write_files(cluster: Lab, node: Node) -> None:
     assert {path.name for path in found} == {
         "made",
         "here",
+        "configured",
         "corosync.pid",
         "corosync.pid.exit",
         "corosync.log",

@@ -114,13 +114,12 @@ def test_serving_replicas_agree_through_rollbacks_and_changed_code(seed):
 
 
 @pytest.mark.extensive
-@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     ("defect", "problem"),
     [
-        ("EntriesAreNotCompared", "different commands"),
-        ("PeersAreNotCompared", "different results"),
-        ("ReplayIsTrusted", "rewritten"),
+        pytest.param("EntriesAreNotCompared", "different commands", id="EntriesAreNotCompared"),
+        pytest.param("PeersAreNotCompared", "different results", id="PeersAreNotCompared"),
+        pytest.param("ReplayIsTrusted", "rewritten", id="ReplayIsTrusted"),
     ],
 )
 def test_missing_check_lets_a_differing_replica_serve(defect, problem):
