@@ -47,9 +47,11 @@ class Reloads:
         """Handle a message of the cfg service. Reloads that are delivered together share one read."""
         self.sending = bool(self._state.ring.queued_bytes(SERVICE_ID))
         place = self._state.now, self._state.ring.delivered
-        if function == Function.RELOAD_CONFIG and len(message) >= layout(Reload).size and place != self._read_at:
-            self._read_at = place
-            self._reload()
+        if function == Function.RELOAD_CONFIG and len(message) >= layout(Reload).size:
+            self._state.logger.notice("reload_requested", node=source)
+            if place != self._read_at:
+                self._read_at = place
+                self._reload()
 
     def answer(self, engine: EngineState, token: int) -> None:
         """Reply to an engine's request. For cfg, the file was read on delivery; for another engine, it is read now.
@@ -105,10 +107,12 @@ class Reloads:
         self._publish([("config.reload_status", int32(1)), *runtime_keys.reload_progress(False, False)])
 
     def _refuse(self, problems: Sequence[str]) -> None:
-        """Publish why the file was rejected.
+        """Log and publish why the file was rejected.
 
         From 3.1.9 on, ``corosync-cfgtool -R`` reports a failure only if ``config.reload_error_message`` is set.
         """
+        for problem in problems:
+            self._state.logger.error("reload_failed", reason=problem)
         more = f" (and {len(problems) - 1} more in the log)" if len(problems) > 1 else ""
         message = text(problems[0][:MAXIMUM_ERROR_LENGTH].replace("\0", "?") + more)
         self._publish([(runtime_keys.RELOAD_ERROR, message), ("config.reload_status", int32(Status.INVALID_PARAM))])

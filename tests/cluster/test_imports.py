@@ -20,8 +20,7 @@ class Trace:
         if sys._getframe(2).f_code.co_name == "_find_and_load_unlocked":  # Not a mere search for a package.
             os.write(2, f"import {os.getpid()} {name}\\n".encode())
 
-if "corosyncd.config.helper" not in sys.orig_argv:  # The helper of a reload is a new interpreter.
-    sys.meta_path.insert(0, Trace())
+sys.meta_path.insert(0, Trace())
 """
 UNUSED = {"rich"}
 

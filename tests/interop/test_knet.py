@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from corosyncd.config import helper
 from corosynclab import Lab
 from corosynclab.faults import ActiveFault
 from corosynclab.overrides import SHORT_TOKEN
@@ -77,10 +76,14 @@ def test_the_token_waits_for_a_node_that_reads_its_file_a_second_late(
     """Upstream nodes go on to the new key with their next two messages, whoever has not read it yet."""
     delays = tmp_path / "delays"
     delays.mkdir()
-    late = (
-        f"import sys, tempfile, time\nif {helper.__name__!r} in sys.orig_argv:\n"
-        f"    time.sleep(1)\n    tempfile.mkdtemp(dir={str(delays)!r})\n"
-    )
+    late = f"""
+import sys, tempfile, time
+def delay(event, arguments):
+    if event == "open" and str(arguments[0]).endswith("authkey") and "corosyncd.daemon.runtime.rereader" in sys.modules:
+        time.sleep(1)
+        tempfile.mkdtemp(dir={str(delays)!r})
+sys.addaudithook(delay)
+"""
     (tmp_path / "sitecustomize.py").write_text(late, encoding="utf-8")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
     pings = [{"linknumber": 0, "knet_ping_interval": 200, "knet_ping_timeout": 10_000}]
@@ -88,9 +91,7 @@ def test_the_token_waits_for_a_node_that_reads_its_file_a_second_late(
     with running_lab(3, upstream=upstream, totem=totem) as lab:
         at_startup = len(list(delays.iterdir()))
         change_the_key(lab, program, totem)
-        assert len(list(delays.iterdir())) - at_startup == 2 * (3 - len(upstream)), (
-            "both reloads are delayed on each of our nodes"
-        )
+        assert len(list(delays.iterdir())) - at_startup == 3 * (3 - len(upstream)), "a new key is read once, a new hash twice"
 
 
 def change_the_key(lab: Lab, program: Path, totem: dict[str, object]) -> None:

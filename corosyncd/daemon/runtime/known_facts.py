@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -19,11 +19,17 @@ from corosyncd.icmap.values import text_of
 class KnownFacts:
     """What the running configuration and one reload's lookups have shown. A load is valid only if it leaves no ``questions``."""
 
-    def __init__(self, running: Outcome) -> None:
+    def __init__(self, running: Outcome, members: Collection[int]) -> None:
         self.answers: Answers = {}
         self.questions: dict[Question, Callable[[], object]] = {}
         self._running = running
-        self._names = _names(running)
+        written = dict(running.keys)
+        self._names = {
+            text_of(written.get(f"nodelist.node.{node.position}.ring{link}_addr")): address
+            for node in running.nodes
+            if node.node_id in members
+            for link, address in node.links.items()
+        }
 
     def host(self) -> HostFacts:
         """Return the facts for the next load."""
@@ -37,22 +43,15 @@ class KnownFacts:
         )
 
     def address(self, name: str, ip_version: str) -> str | None:
-        """Return a name's address. A running node keeps its own, since a reload cannot change it anyway. Raises TimeoutError."""
+        """Return a name's address. A member's needs no lookup, since it is in use. Raises TimeoutError."""
         if is_numeric(name):
             return lookup(name, ip_version)
         if name in self._names and ip_version == self._running.settings["ip_version"]:
-            return self._names[name][1]
+            return self._names[name]
         found = self._ask(("host", name, ip_version), lambda: SystemResolver(ip_version).lookup(name))
         if found is False:
             raise TimeoutError
         return None if found is None else str(found)
-
-    def question_moved_names(self, outcome: Outcome) -> None:
-        """Ask for each name that now belongs to another node id, and so may stand for a new host."""
-        for name, found in _names(outcome).items():
-            if found != self._names.get(name, found):
-                del self._names[name]
-                self.address(name, outcome.settings["ip_version"])
 
     def _ask(self, question: Question, query: Callable[[], object]) -> Any:
         if question not in self.answers:
@@ -88,13 +87,3 @@ class _Resolver(SystemResolver):
 
     def lookup(self, name: str) -> str | None:
         return self._address(name, self._ip_version)
-
-
-def _names(outcome: Outcome) -> dict[str, tuple[int, str]]:
-    """Return the node id and numeric address for each address as the file has it."""
-    written = dict(outcome.keys)
-    return {
-        text_of(written.get(f"nodelist.node.{node.position}.ring{link}_addr")): (node.node_id, address)
-        for node in outcome.nodes
-        for link, address in node.links.items()
-    }

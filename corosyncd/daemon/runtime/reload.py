@@ -93,8 +93,8 @@ class Reload:
 
     outcome: Outcome
     """The configuration in effect."""
-    read: Callable[[Outcome, float], Outcome | None]
-    """Reads the file, given the configuration in effect and the token timeout."""
+    read: Callable[[Outcome, Sequence[int], float], Outcome | None]
+    """Reads the file, given the configuration in effect, the members and the token timeout."""
     node_list: NodeListChange
     ring: Ring
     control: TransportControl
@@ -104,13 +104,6 @@ class Reload:
     log: Channel
     _prepared: _Prepared | None = None
     """The latest reload, until the executive asks for its settings to be applied."""
-
-    def run(self, now: float) -> list[str] | None:
-        """Read and apply the file, or log and return the reasons for rejecting it. None means that it is postponed."""
-        problems = self._read_and_apply(now)
-        for problem in problems or ():
-            self.log.logger.error("reload_failed", reason=problem)
-        return problems
 
     def apply_settings(self, keys: Sequence[tuple[str, Value]]) -> None:
         """Apply this process's settings after a reload, or after a client has changed a key.
@@ -179,9 +172,10 @@ class Reload:
         owner.remove([name for name, _ in owner.config_map.items("runtime.config.") if name not in keys])
         owner.publish([*keys.items(), *self.executive.members.set_links(self.outcome.links)])
 
-    def _read_and_apply(self, now: float) -> list[str] | None:
+    def run(self, now: float) -> list[str] | None:
+        """Read and apply the file, or return the reasons for rejecting it. None means that it is postponed."""
         try:
-            outcome = self.read(self.outcome, self.ring.config.token)
+            outcome = self.read(self.outcome, self.ring.members, self.ring.config.token)
             if outcome is None:
                 self.log.logger.warning("config_warning", subsystem="CFG", reason="the reload is waiting for name lookups")
                 return None

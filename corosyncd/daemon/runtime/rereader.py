@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from importlib import import_module
 from types import FrameType
@@ -55,19 +55,18 @@ class Rereader:
         self._postponed: KnownFacts | None = None
         self._loop = loop
 
-    def read(self, running: Outcome, token_timeout: float) -> Outcome | None:
+    def read(self, running: Outcome, members: Collection[int], token_timeout: float) -> Outcome | None:
         """Load the file, or return None if it needs slow lookups. Raises ValueError or OSError if those cannot be made."""
         facts, self._postponed = self._postponed, None
         # Wait only once: every node may request a reload, and the waits would add up.
         patience = 0.0 if facts else LOOKUP_FRACTION * token_timeout
         try:
             if facts is None or not self._collect(facts, 0.0):
-                facts = KnownFacts(running)
+                facts = KnownFacts(running, members)
             while True:
                 self.close()
                 with _time_limits(CPU_FRACTION * token_timeout, ELAPSED_FRACTION * token_timeout):
                     outcome = load(self._path, strict=self._strict, hint=str(self._node_id), host=facts.host())
-                facts.question_moved_names(outcome)
                 if not facts.questions:
                     return outcome
                 erase(outcome.knet_key)

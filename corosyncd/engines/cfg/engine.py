@@ -205,7 +205,6 @@ class CfgEngine(Engine):
         self.host.multicast_raw(encode(Reload(self.host.node_id, connection)))
 
     def _reload_delivered(self, source: int, reload: Reload) -> None:
-        self.host.logger.notice("reload_requested", node=source)
         requesters: tuple[CfgConnection, ...] = ()
         if source == self.host.node_id:
             requesters, self._reload_sent_for = tuple(self._reload_sent_for), []

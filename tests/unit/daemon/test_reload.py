@@ -86,11 +86,11 @@ class Node:
         """Reload, and return the status, or None if the error reaches the crash handler."""
         self.reload.read = lambda *_: replace(outcome, knet_key=bytearray(outcome.knet_key))
         try:
-            problems = self.reload.run(0.0)
+            self.problems = self.reload.run(0.0)
             self.step()
         except Exception:
             return None
-        return Status.INVALID_PARAM if problems else Status.OK
+        return Status.INVALID_PARAM if self.problems else Status.OK
 
 
 @contextmanager
@@ -101,7 +101,7 @@ def failing(step, error):
     def trace(frame, *_):
         code, caller = frame.f_code, frame.f_back.f_code
         resumable = code.co_flags & (CO_COROUTINE | CO_GENERATOR)
-        if caller.co_filename == module.__file__ and caller.co_name != "run" and not resumable and next(calls) == step:
+        if caller.co_filename == module.__file__ and not resumable and next(calls) == step:
             struck.append(code.co_name)
             raise error
 
@@ -197,7 +197,7 @@ def test_broken_library_is_refused(file, monkeypatch, function):
         before = node.state()
         monkeypatch.setattr(function, Mock(side_effect=RuntimeError("disabled")))
         assert (node.load(new), node.state()) == (Status.INVALID_PARAM, before)
-        assert "disabled" in node.events[-1].text
+        assert "disabled" in node.problems[-1]
     (error,) = errors(file(NEW["knet"]))
     assert f"{LIBRARIES[function]} does not work on this host (disabled)" in error
 
@@ -245,5 +245,6 @@ def test_a_refused_file_changes_nothing_not_even_the_key(file, totem, hosts, com
     with closing(Node(file(OLD["knet"]))) as node:
         before = node.state()
         assert (node.load(file(totem, hosts)), node.state()) == (Status.INVALID_PARAM, before)
-    (event,) = node.events
-    assert complaint in event.text
+    assert node.events == []
+    (problem,) = node.problems
+    assert complaint in problem

@@ -49,8 +49,8 @@ def node(tmp_path, names):
             head = f"totem: {{version: 2, transport: udpu}}\nsystem: {{state_dir: {tmp_path}}}\n"
             self.file.write_text(f"{head}nodelist: {{node: [{listed}]}}\n{QUORUM}{more}")
 
-        def read(self):
-            return self.reader.read(self.running, PATIENT)
+        def read(self, members=(1, 2)):
+            return self.reader.read(self.running, members, PATIENT)
 
         def resume(self):
             assert select.select([self.loop.add_reader.call_args.args[0]], [], [], PATIENT)[0]
@@ -67,7 +67,7 @@ def node(tmp_path, names):
         signal.signal(number, handler)
 
 
-def test_unchanged_names_need_no_name_server(node, names):
+def test_the_members_names_need_no_name_server(node, names):
     names.clear()
     assert node.read() == node.running
     assert node.running.addresses == {1: "10.0.0.1", 2: "10.0.0.2"}
@@ -81,10 +81,10 @@ def test_new_names_are_looked_up(node, names):
     assert {"uidgid.config.uid.0", "uidgid.config.gid.0"} <= dict(outcome.keys).keys()
 
 
-def test_a_name_with_a_new_node_id_is_looked_up_again(node, names):
+def test_the_name_of_an_absent_node_is_looked_up_again(node, names):
     names["two"] = "10.0.0.9"
     node.write(two=9)
-    assert node.read().addresses == {1: "10.0.0.1", 9: "10.0.0.9"}
+    assert node.read(members=[1]).addresses == {1: "10.0.0.1", 9: "10.0.0.9"}
 
 
 def test_an_unknown_user_is_an_error(node):

@@ -345,12 +345,11 @@ def test_concurrent_reload_requests_share_one_reload(three: Cluster) -> None:
     assert late.late() == [Status.OK]
 
 
-def test_reload_logs_the_requesting_node_everywhere(three: Cluster) -> None:
+def test_a_reload_by_signal_reaches_every_node_and_answers_no_client(three: Cluster) -> None:
     three[2].engine.reload_requested()
     three.run()
     for node_id in (1, 2, 3):
         host, engine = three[node_id].host, three[node_id].engine
-        assert host.lines == [("notice", "Config reload requested by node 2")]
         engine.reloaded(host.reloads.pop(), Status.OK)
         assert host.responses == []
 

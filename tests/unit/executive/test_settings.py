@@ -76,6 +76,16 @@ def test_a_postponed_reload_is_answered_later_but_not_to_a_restarted_engine():
     assert answers(node, "cfg") == [Reloaded(2, Status.OK)]
 
 
+def test_the_request_is_logged_before_its_result():
+    _cluster, node = idle_node()
+    node.executive.reloads.read = lambda _now: ["a mistake"]
+    deliver_reloads(node)
+    assert [(event.level, event.text) for event in node.executive.actions()] == [
+        ("notice", "Config reload requested by node 1"),
+        ("error", "Unable to reload config file: a mistake"),
+    ]
+
+
 def test_another_engines_request_reads_the_file():
     cluster, node = idle_node()
     node.executive.reloads.read = lambda _now: ["a mistake"]
