@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Container, Iterator
+from contextlib import suppress
 from typing import Any
 
 import yaml
@@ -18,6 +19,8 @@ from corosyncd.config.tree import MAXIMUM_ENTRIES, TOO_MANY_ENTRIES, Mapping, No
 MAXIMUM_DEPTH = 16
 LARGE_FILE = 128 << 10
 """The size in characters above which a file is parsed by libyaml, which is much faster but has less helpful error messages."""
+_NOT_PLAIN = re.compile(r"[^\n -~]|^[^#\n]*[\[{?]", re.MULTILINE)
+"""Matches what the two parsers may read differently: tabs, other unusual characters, flow style and explicit keys."""
 _BLANKS = re.compile(r"[ \t]*")
 
 # The opening and closing lines of a corosync.conf section. A file that is invalid YAML and has both is probably a corosync.conf.
@@ -96,6 +99,16 @@ def parse(path: str, data: bytes, problems: Problems) -> Mapping:
     return Mapping([], Place(path))
 
 
+def _events(text: str) -> tuple[type[Any], Iterator[Any]]:
+    """Return the loader and its events. The ring waits for a reload, so a plain and valid file gets the faster libyaml too."""
+    if yaml.__with_libyaml__ and len(text) > LARGE_FILE:
+        return yaml.CBaseLoader, yaml.parse(text, Loader=yaml.CBaseLoader)
+    if yaml.__with_libyaml__ and not _NOT_PLAIN.search(text):
+        with suppress(yaml.YAMLError):
+            return yaml.CBaseLoader, iter(list(yaml.parse(text, Loader=yaml.CBaseLoader)))
+    return _Loader, yaml.parse(text, Loader=_Loader)
+
+
 class _Builder:
     """Turns parser events into nodes."""
 
@@ -103,8 +116,7 @@ class _Builder:
         self._path = path
         self._problems = problems
         self._entries = 0
-        loader = yaml.CBaseLoader if len(text) > LARGE_FILE and yaml.__with_libyaml__ else _Loader
-        self._events: Iterator[Any] = yaml.parse(text, Loader=loader)
+        loader, self._events = _events(text)
         self._text = text
         # libyaml does not count a byte order mark in its character offsets.
         self._uncounted = int(loader is not _Loader and text.startswith("\ufeff"))
