@@ -89,6 +89,7 @@ WD: Final[Templates] = {
 CFG: Final[Templates] = {
     "config_reloaded": "Configuration was reloaded: {changes}",
     "config_invalid": "Configuration is not valid: {reason} The current parameters remain in effect.",
+    "reload_requested": "Config reload requested by node {node}",
     "reload_failed": "Unable to reload config file: {reason}",
     "setting_needs_restart": "Modified entry '{key}' in corosync.yaml cannot be changed at run-time",
 }

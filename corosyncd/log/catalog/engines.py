@@ -7,7 +7,6 @@ from corosyncd.log.template import If, Templates
 ENGINES: Final[Templates] = {
     # Messages with upstream's text.
     "client_denied": "Denied connection attempt from {uid}:{gid}",
-    "reload_requested": "Config reload requested by node {node}",
     "node_shut_down": "Node {node} was shut down by sysadmin",
     "config_version_mismatch": "{reason}",
     "quorum_provider": "Using quorum provider {provider}",

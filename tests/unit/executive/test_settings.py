@@ -80,9 +80,9 @@ def test_the_request_is_logged_before_its_result():
     _cluster, node = idle_node()
     node.executive.reloads.read = lambda _now: ["a mistake"]
     deliver_reloads(node)
-    assert [(event.level, event.text) for event in node.executive.actions()] == [
-        ("notice", "Config reload requested by node 1"),
-        ("error", "Unable to reload config file: a mistake"),
+    assert [(event.subsystem, event.level, event.text) for event in node.executive.actions()] == [
+        ("CFG", "notice", "Config reload requested by node 1"),
+        ("CFG", "error", "Unable to reload config file: a mistake"),
     ]
 
 
