@@ -53,7 +53,9 @@ def measure(lab: Lab, mebibytes: int, folder: Path) -> str:
         memory = max(map(peak_mebibytes, [os.getpid(), *(process.pid for process in others.values())]))
         disk = max(sum(file.stat().st_size for file in folder.glob(f"*.{node}.db*")) for node in NODES) >> 20
         times = f"{1000 * statistics.median(seconds):.0f} | {1000 * max(seconds):,.0f}"
-        return f"| {mebibytes} | {times} | {memory} | {disk} | {'kept' if lock.held else 'lost'} |"
+        if kept := lock.held:
+            lock.release()  # Closing the replica would log it as lost.
+        return f"| {mebibytes} | {times} | {memory} | {disk} | {'kept' if kept else 'lost'} |"
 
 
 def main() -> None:
