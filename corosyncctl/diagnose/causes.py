@@ -10,7 +10,7 @@ The events are defined in ``corosyncd.log.catalog``. See also docs/howto/trouble
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
@@ -18,7 +18,6 @@ from corosyncctl.diagnose.events import Event, members_changed
 from corosyncctl.diagnose.explanation import Cause, Confidence, Explanation
 from corosyncctl.diagnose.incident import Break, Incident, Incidents, Partition, main_partition
 from corosyncctl.diagnose.records import Records, prepared
-from corosyncd.data_classes import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ import sys
 import time
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from heapq import merge
 from pathlib import Path
@@ -19,7 +19,6 @@ from corosyncctl.logs.order import in_written_order
 from corosyncctl.logs.reader import Log, Reader, distinct, read_file, same_host
 from corosyncctl.logs.texts import recognise, validated
 from corosyncctl.tool import Failed, listed, printable
-from corosyncd.data_classes import dataclass
 from corosyncd.log.event import NO_FIELDS, Fields
 
 POLL_SECONDS: Final = 0.5

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import Enum
 
 from corosyncctl.diagnose.events import Event
-from corosyncd.data_classes import dataclass
 
 Evidence = tuple[tuple[int, Event], ...]
 """Supporting events, each with the id of the node that logged it."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property
 from itertools import takewhile
@@ -15,7 +16,6 @@ from typing import Final
 
 from corosyncctl.diagnose.events import Event, members_changed
 from corosyncctl.diagnose.records import Records
-from corosyncd.data_classes import dataclass
 
 Partition = frozenset[int]
 RESET_WINDOW: Final = timedelta(minutes=10)

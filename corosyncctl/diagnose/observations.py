@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import Enum
 from functools import cached_property
@@ -16,7 +16,6 @@ from corosyncctl.diagnose.events import Event
 from corosyncctl.diagnose.findings import Finding, Severity
 from corosyncctl.diagnose.records import Records, prepared
 from corosyncctl.tool import Failed
-from corosyncd.data_classes import dataclass
 
 if TYPE_CHECKING:
     from corosyncd.config.problems import Outcome

@@ -9,12 +9,11 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator
-from dataclasses import field
+from dataclasses import dataclass, field
 from itertools import islice
 
 from corosyncd.config.problems import Place, Problems
 from corosyncd.config.tree import MAXIMUM_ENTRIES, NOWHERE, TOO_MANY_ENTRIES, Mapping, Node, Scalar, Sequence, Span
-from corosyncd.data_classes import dataclass
 
 LONGEST_LINE = 510
 """The maximum length of a line in bytes, excluding the newline."""

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from corosyncd.config import schema
 from corosyncd.config.problems import Place, Problems
 from corosyncd.config.reader import Fields, Reader, quoted
 from corosyncd.config.settings import EngineSettings
 from corosyncd.config.tree import Mapping, Node, Scalar
-from corosyncd.data_classes import dataclass
 from corosyncd.icmap.values import text, uint8
 
 MAXIMUM_LINKS = 8

@@ -6,10 +6,10 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 
 from coroipc.map_values import ValueType
 from corosyncd.config.tree import Scalar
-from corosyncd.data_classes import dataclass
 from corosyncd.icmap.config_map import MAXIMUM_VALUE_LENGTH
 from corosyncd.icmap.values import Value, number, text
 

@@ -10,6 +10,7 @@ import os
 import pwd
 import socket
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 
 from corosyncd.config import ineffective, knet, knet_settings, local_node, partial_start, rules, source, udp
@@ -22,7 +23,6 @@ from corosyncd.config.problems import STATUS_TOTEM, Outcome, Place, Problems, Ri
 from corosyncd.config.reader import quoted
 from corosyncd.config.resolver import Resolver, SystemResolver
 from corosyncd.config.settings import DaemonSettings, KnetSettings, MulticastSettings, default_state_directory
-from corosyncd.data_classes import dataclass
 from corosyncd.icmap import runtime_keys
 from corosyncd.knet.key import erase
 from corosyncd.totem.config import derive

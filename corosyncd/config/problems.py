@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import NamedTuple, cast
 
 from corosyncd.config.settings import DaemonSettings, KnetSettings
-from corosyncd.data_classes import dataclass
 from corosyncd.icmap.values import Value
 
 STATUS_LOGGING = 7

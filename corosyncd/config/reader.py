@@ -7,14 +7,13 @@ suggests the closest known key.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from corosyncd.config.kinds import Kind
 from corosyncd.config.problems import STATUS_CONFIGURATION, STATUS_LOGGING, Place, Problems
 from corosyncd.config.schema import LISTS, SECTIONS, String, names
 from corosyncd.config.tree import Mapping, Node, Scalar, Sequence
 from corosyncd.config.typos import describe
-from corosyncd.data_classes import dataclass
 from corosyncd.icmap.config_map import MAXIMUM_NAME_LENGTH, is_valid_name
 from corosyncd.icmap.values import Value, integer_of
 

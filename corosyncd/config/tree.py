@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from corosyncd.config.problems import Place
-from corosyncd.data_classes import dataclass
 
 MAXIMUM_ENTRIES = 25_000
 """The limit on values and sections per file. 384 nodes with every key need fewer than 5,000."""

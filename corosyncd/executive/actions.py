@@ -5,9 +5,9 @@ Actions without fields are dataclasses, because empty tuples would all compare e
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import NamedTuple
 
-from corosyncd.data_classes import dataclass
 from corosyncd.icmap.values import Value
 from corosyncd.log.event import LogEvent
 

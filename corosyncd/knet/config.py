@@ -6,10 +6,8 @@ Source: corosync.conf(5); docs/protocol/knet.md §3.1 and §8.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import Enum
-
-from corosyncd.data_classes import dataclass
 
 
 class LinkMode(Enum):

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
 from structlog import DropEvent
 from structlog.typing import EventDict
 
-from corosyncd.data_classes import dataclass
 from corosyncd.log.catalog import CATALOG
 from corosyncd.log.event import Fields, LogEvent
 from corosyncd.log.origin import caller

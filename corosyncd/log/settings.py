@@ -7,11 +7,10 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from pathlib import PurePath
 from typing import Any
 
-from corosyncd.data_classes import dataclass
 from corosyncd.icmap.values import Value
 from corosyncd.log.levels import BY_WORD, FACILITIES, Priority
 

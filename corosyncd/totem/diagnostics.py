@@ -8,11 +8,10 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Collection, Iterable
-from dataclasses import field
+from dataclasses import dataclass, field
 from math import inf
 from typing import Final
 
-from corosyncd.data_classes import dataclass
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.messages.sort_queue import SortQueue
 from corosyncd.totem.sequence import precedes

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from corosyncd.config.settings import DaemonSettings
-from corosyncd.data_classes import dataclass
 from corosyncd.link.link import RING_BYTES, SMALL_RING_BYTES
 
 

@@ -13,6 +13,7 @@ import os
 import socket
 import struct
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -20,7 +21,6 @@ from corosyncd.confinement.policy import Policy
 from corosyncd.daemon.children.fork_server import ForkServer
 from corosyncd.daemon.children.helper_process import HelperProcess
 from corosyncd.daemon.system.start_error import StartError
-from corosyncd.data_classes import dataclass
 from corosyncd.log.api import Logger
 from corosyncd.totem.wire import MAXIMUM_RING_SEQUENCE
 

@@ -8,13 +8,12 @@ there is a bug that leaves the change half applied, and crashes the node.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from corosyncd.config.problems import Outcome
 from corosyncd.config.schema import setting_of
 from corosyncd.daemon.runtime.transports import TransportControl, announce_links, set_socket_options
-from corosyncd.data_classes import dataclass
 from corosyncd.executive.executive import SETTINGS, Executive
 from corosyncd.executive.node_list_change import NodeListChange
 from corosyncd.executive.reload_plan import plan, refusals

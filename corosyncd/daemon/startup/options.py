@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import argparse
 import sys
+from dataclasses import dataclass
 from pathlib import Path
 from typing import NoReturn
 
 from corosyncd.config.source import DEFAULT_FILES
-from corosyncd.data_classes import dataclass
 
 EXIT_USAGE = 1
 

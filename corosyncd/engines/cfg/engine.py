@@ -6,11 +6,11 @@ Sources: corosync/cfg.h; docs/protocol/client-api.md §6, docs/protocol/services
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Mapping
+from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from coroipc.errors import Status
 from coroipc.layouts import decode, encode, layout, status_response
-from corosyncd.data_classes import dataclass
 from corosyncd.engines import wire
 from corosyncd.engines.cfg import nodes
 from corosyncd.engines.cfg.reload_reports import ReloadReports

@@ -6,10 +6,10 @@ The wd engine acts on failures. Source: docs/protocol/services.md §6.5.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
+from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from coroipc.map_values import ValueType
-from corosyncd.data_classes import dataclass
 from corosyncd.engines.engine import Description, Engine, Host, KeyChange
 from corosyncd.engines.resources import FAILED, NANOSECONDS, PREFIX, RUNNING, STOPPED, leading_number, poll_period, publish
 from corosyncd.icmap.values import number, text, uint64

@@ -6,12 +6,12 @@ Source: quorum_overview(3), docs/protocol/services.md §5.1, docs/protocol/clien
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
 from textwrap import wrap
 from typing import Any, ClassVar, Final
 
 from coroipc.errors import Status
 from coroipc.layouts import decode, encode, status_response
-from corosyncd.data_classes import dataclass
 from corosyncd.engines.engine import Client, ConfigurationError, Description, Engine, Host
 from corosyncd.engines.quorum import decision
 from corosyncd.engines.quorum.decision import Decision, MembershipChange

@@ -8,11 +8,10 @@ Source: votequorum(5), docs/protocol/services.md §4.6, docs/protocol/configurat
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Protocol
 from zlib import crc32
 
-from corosyncd.data_classes import dataclass
 from corosyncd.engines.engine import ConfigurationError
 from corosyncd.engines.votequorum.votes import LARGEST_NUMBER, LARGEST_VOTE_SUM, Rules, TieBreaker
 from corosyncd.icmap.rules import EXPECTED_VOTES_TRACKING_KEYS

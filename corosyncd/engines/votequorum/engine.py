@@ -9,11 +9,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Hashable, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, ClassVar, Final
 
 from coroipc.errors import Status
-from corosyncd.data_classes import dataclass
 from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange, KeyOperation, MulticastClass, Unconfirmed
 from corosyncd.engines.votequorum import configuration, wire
 from corosyncd.engines.votequorum.clients import DEVICE_TIMER, Device, Library

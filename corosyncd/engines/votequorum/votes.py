@@ -6,11 +6,10 @@ Source: votequorum(5), docs/protocol/services.md §4.1 to §4.3, which defines t
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from enum import IntEnum, IntFlag
 from typing import NamedTuple
 
-from corosyncd.data_classes import dataclass
 from corosyncd.totem.events import NO_RING, RingId
 
 LARGEST_QUORUM = 255

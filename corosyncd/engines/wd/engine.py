@@ -11,10 +11,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Hashable
+from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from coroipc.map_values import ValueType
-from corosyncd.data_classes import dataclass
 from corosyncd.engines.engine import Description, Engine, Host, KeyChange
 from corosyncd.engines.resources import FAILED, NANOSECONDS, PREFIX, STOPPED, poll_period, publish
 from corosyncd.engines.wd.watchdog_timer import ASK, DEFAULT_TIMEOUT, TIMEOUTS, WatchdogTimer

@@ -26,10 +26,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable
+from dataclasses import dataclass
 from math import inf
 from typing import Final, NamedTuple
 
-from corosyncd.data_classes import dataclass
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.guards.health_wire import Cause
 from corosyncd.totem.guards.quarantine import FIRST_HOLD, MEMORY, Quarantine, Record, Release

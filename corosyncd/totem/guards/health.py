@@ -6,11 +6,10 @@ See docs/internals/quarantine.md.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import field
+from dataclasses import dataclass, field
 from math import inf
 from typing import Final
 
-from corosyncd.data_classes import dataclass
 from corosyncd.totem.effects import EffectQueue, Silence
 from corosyncd.totem.events import GatherReason
 from corosyncd.totem.guards import health_wire

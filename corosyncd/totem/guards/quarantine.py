@@ -10,12 +10,11 @@ in Corosync.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import StrEnum
 from math import inf
 from typing import Final, NamedTuple
 
-from corosyncd.data_classes import dataclass
 from corosyncd.log.api import Logger
 from corosyncd.totem.guards.health_check import NOTICE_LIFETIME
 from corosyncd.totem.guards.health_wire import FAILING, LONGEST_TIME, Cause, Notice, Report
