@@ -22,7 +22,16 @@ _MOVES = (
     ("corosyncctl.change", "corosyncctl.commands", "agent"),
     ("corosyncctl.cluster", "corosyncctl.change", "key_files"),
     ("corosyncctl", "corosyncctl.compat", "blackbox cfgtool cmapctl cpgtool keygen quorumtool"),
-    ("corosyncctl", "corosyncctl.diagnose", "causes doctor events explain facts rules"),
+    ("corosyncctl", "corosyncctl.diagnose.checks", "facts"),
+    ("corosyncctl.diagnose", "corosyncctl.diagnose.analysis", "diagnosis local logged ring vote_advice wording"),
+    ("corosyncctl.diagnose", "corosyncctl.diagnose.checks", "facts installation result scheduling"),
+    (
+        "corosyncctl.diagnose",
+        "corosyncctl.diagnose.collect",
+        "daemon_process files hardening network observe remote restart_policy",
+    ),
+    ("corosyncctl.diagnose", "corosyncctl.diagnose.history", "explanation incident records"),
+    ("corosyncctl.diagnose", "corosyncctl.diagnose.model", "findings remedy"),
     (
         "corosyncd.daemon",
         "corosyncd.daemon.children",
@@ -63,6 +72,14 @@ _MOVES = (
     ("corosyncsim.services", "corosyncsim.record", "journal"),
 )
 _RENAMES = {
+    "corosyncctl.causes": "corosyncctl.diagnose.history.departure",
+    "corosyncctl.rules": "corosyncctl.diagnose.checks.catalog",
+    "corosyncctl.diagnose.case": "corosyncctl.diagnose.analysis.absence",
+    "corosyncctl.diagnose.causes": "corosyncctl.diagnose.history.departure",
+    "corosyncctl.diagnose.faults": "corosyncctl.diagnose.analysis.links",
+    "corosyncctl.diagnose.observations": "corosyncctl.diagnose.model.case",
+    "corosyncctl.diagnose.rules": "corosyncctl.diagnose.checks.catalog",
+    "corosyncctl.diagnose.timer_rules": "corosyncctl.diagnose.checks.timers",
     "corosyncd.executive.orders": "corosyncd.executive.control_messages",
     "corosyncd.totem.odd_node": "corosyncd.totem.guards.list_mismatch",
     "corosyncd.knet.assembly": "corosyncd.knet.defragmenter",
@@ -70,6 +87,13 @@ _RENAMES = {
     "corosyncsim.spread": "corosyncsim.parallel",
 }
 MOVED = {f"{old}.{name}": f"{new}.{name}" for old, new, names in _MOVES for name in names.split()} | _RENAMES
+_COMMAND_PARTS = {"doctor": "checks.report", "events": "history.event collect.events", "explain": "analysis.answer"}
+SPLIT = {
+    f"{old}.{name}": [*(f"corosyncctl.diagnose.{part}" for part in parts.split()), f"corosyncctl.commands.{name}"]
+    for old in ("corosyncctl", "corosyncctl.diagnose")
+    for name, parts in _COMMAND_PARTS.items()
+}
+"""The former modules whose names are now spread over several."""
 _REMOVED_PACKAGES = ("corosyncd.keyspace", "corosyncsim.device")
 
 
@@ -79,20 +103,26 @@ class MovedModules:
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         if name in _REMOVED_PACKAGES:
             return ModuleSpec(name, None, is_package=True)
-        return ModuleSpec(name, self, origin=name) if name in MOVED else None  # type: ignore[arg-type]
+        return ModuleSpec(name, self, origin=name) if name in MOVED or name in SPLIT else None  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> None:
         """Let Python create a default module object, which ``exec_module`` then replaces."""
 
     def exec_module(self, module: ModuleType) -> None:
         """Make both paths refer to one module object, so that classes are identical and patches apply to both."""
-        former, current = module.__name__, MOVED[module.__name__]
-        warnings.warn(f"{former} is deprecated; use {current}", DeprecationWarning, stacklevel=2)
-        sys.modules[former] = import_module(current)
+        former = module.__name__
+        current = SPLIT.get(former) or [MOVED[former]]
+        warnings.warn(f"{former} is deprecated; use {', '.join(current)}", DeprecationWarning, stacklevel=2)
+        if former in MOVED:
+            sys.modules[former] = import_module(MOVED[former])
+            return
+        for part in map(import_module, current):
+            vars(module).update({name: value for name, value in vars(part).items() if not name.startswith("_")})
 
     def get_code(self, name: str) -> CodeType:
         """Return what ``python -m`` executes."""
-        return compile(f"import runpy; runpy.run_module({MOVED[name]!r}, run_name='__main__', alter_sys=True)", name, "exec")
+        current = MOVED.get(name) or SPLIT[name][-1]
+        return compile(f"import runpy; runpy.run_module({current!r}, run_name='__main__', alter_sys=True)", name, "exec")
 
 
 sys.meta_path.append(MovedModules())

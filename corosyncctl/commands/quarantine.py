@@ -12,8 +12,8 @@ from coroipc.errors import TryAgain
 from corosyncctl.cluster.quarantine import read
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, SCHEMA, ObservedNode, Snapshot, take, time_limit
 from corosyncctl.cluster.verdict import WARNING
-from corosyncctl.diagnose.observe import of_snapshot
-from corosyncctl.diagnose.ring import quarantines
+from corosyncctl.diagnose.analysis.ring import quarantines
+from corosyncctl.diagnose.collect.observe import of_snapshot
 from corosyncctl.tool import Failed, listed
 from corosyncd.icmap.runtime_keys import RELEASE_KEY
 from libcmap import Cmap, Map

@@ -13,9 +13,9 @@ from coroipc.errors import InvalidParameter
 from corosyncctl.cluster.prediction import Partition, keys_from, voting_values
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, VOTING, ObservedNode, Snapshot, take, time_limit
 from corosyncctl.commands.status import show_findings
-from corosyncctl.diagnose import observe
-from corosyncctl.diagnose.diagnosis import diagnose
-from corosyncctl.diagnose.vote_advice import why_expected_votes_stay
+from corosyncctl.diagnose.analysis.diagnosis import diagnose
+from corosyncctl.diagnose.analysis.vote_advice import why_expected_votes_stay
+from corosyncctl.diagnose.collect import observe
 from corosyncctl.tool import Failed, counted, listed
 from libcmap import Cmap
 from libvotequorum import Votequorum

@@ -14,7 +14,7 @@ from corosyncctl.change.operations import REPORT, Report
 from corosyncctl.change.protocol import HostFailure, Message
 from corosyncctl.cluster.snapshot import SCHEMA
 from corosyncctl.diagnose.bundle import case_of, collect, write_bundle
-from corosyncctl.diagnose.remote import other_hosts
+from corosyncctl.diagnose.collect.remote import other_hosts
 from corosyncctl.tool import Failed, printable
 
 

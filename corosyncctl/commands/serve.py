@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from coroipc.errors import CorosyncError
 from corosyncctl.cluster.probe import STALL_SECONDS
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Hung, time_limit
-from corosyncctl.diagnose.diagnosis import diagnose
+from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.monitor.overview import case_of
 from corosyncctl.monitor.readings import DaemonMonitor, compare_files
 from corosyncctl.monitor.sampler import Sampler

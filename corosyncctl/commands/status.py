@@ -10,9 +10,10 @@ from typing import Final
 
 from corosyncctl.cluster.snapshot import SCHEMA, VOTING, ObservedLink, ObservedNode, Snapshot
 from corosyncctl.cluster.verdict import verdict
-from corosyncctl.diagnose import findings, observe
-from corosyncctl.diagnose.diagnosis import diagnose
-from corosyncctl.diagnose.findings import Finding
+from corosyncctl.diagnose.analysis.diagnosis import diagnose
+from corosyncctl.diagnose.collect import observe
+from corosyncctl.diagnose.model import findings
+from corosyncctl.diagnose.model.findings import Finding
 
 Row = tuple[str, ...]
 RED: Final = "\x1b[31m{}\x1b[0m"

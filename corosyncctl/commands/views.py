@@ -23,11 +23,11 @@ from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.snapshot import SCHEMA, ObservedLink, Snapshot
 from corosyncctl.cluster.verdict import verdict
-from corosyncctl.diagnose import findings
-from corosyncctl.diagnose.diagnosis import diagnose
-from corosyncctl.diagnose.findings import Finding, Severity
-from corosyncctl.diagnose.observe import quickly
-from corosyncctl.diagnose.remote import survey, with_states
+from corosyncctl.diagnose.analysis.diagnosis import diagnose
+from corosyncctl.diagnose.collect.observe import quickly
+from corosyncctl.diagnose.collect.remote import survey, with_states
+from corosyncctl.diagnose.model import findings
+from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.monitor import overview
 from corosyncctl.monitor.sampler import Sampler
 from corosyncctl.terminal import console, table, text

@@ -1,1 +1,1 @@
-"""Diagnostic subcommands: ``doctor``, ``explain`` and ``events``."""
+"""The diagnosis behind ``status``, ``explain`` and ``doctor``. docs/internals/architecture.md describes its layers."""

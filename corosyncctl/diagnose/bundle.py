@@ -19,10 +19,11 @@ from corosyncctl.change.files import read_text
 from corosyncctl.cluster.handshakes import Handshake
 from corosyncctl.cluster.programs import output_of
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, ObservedLink, Snapshot, time_limit
-from corosyncctl.diagnose import doctor, facts
-from corosyncctl.diagnose.events import Event, events_in, parse, report_skipped
-from corosyncctl.diagnose.observations import Case, Network, Peer
-from corosyncctl.diagnose.observe import thoroughly
+from corosyncctl.diagnose.checks import facts, report
+from corosyncctl.diagnose.collect.events import events_in, parse, report_skipped
+from corosyncctl.diagnose.collect.observe import thoroughly
+from corosyncctl.diagnose.history.event import Event
+from corosyncctl.diagnose.model.case import Case, Network, Peer
 from corosyncctl.logs.files import lines_of
 from corosyncctl.logs.reader import Reader
 from corosyncctl.tool import Failed, printable
@@ -83,7 +84,7 @@ def collect(config: str) -> dict[str, str]:
     files = {
         "observed.json": json.dumps(observed),
         "events.jsonl": _exported(case.records.get(case.here, [])),
-        "doctor.txt": doctor.report(doctor.examine(found)) + "\n",
+        "doctor.txt": report.report(report.examine(found)) + "\n",
         "map.txt": "".join(
             f"{key} = {value!s}\n" for key, value in found.running.items() if key.startswith(_MAP) and key != "totem.key"
         ),

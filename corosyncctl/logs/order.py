@@ -5,13 +5,11 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from datetime import timedelta
 from typing import Final
 
 from corosyncctl.logs.formats import Line
+from corosyncctl.logs.times import JITTER
 
-JITTER: Final = timedelta(seconds=2)
-"""How far the time may go back between two lines without a step, because several processes write them."""
 _RING: Final = re.compile(r"A new membership \([0-9a-f]{1,8}\.([0-9a-f]{1,16})\)")
 
 

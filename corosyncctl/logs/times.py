@@ -10,6 +10,8 @@ from typing import Final, NamedTuple
 from corosyncctl.logs.lazy_pattern import LazyPattern
 from corosyncctl.logs.skipped import Reason
 
+JITTER: Final = timedelta(seconds=2)
+"""How far the time may go back between two lines without a step, because several processes write them."""
 NO_YEAR: Final = 4
 """The placeholder for a missing year. It is a leap year, so that February 29 is valid."""
 DISORDER_DAYS: Final = 62

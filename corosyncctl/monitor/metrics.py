@@ -10,8 +10,8 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from corosyncctl.cluster.snapshot import ObservedNode
-from corosyncctl.diagnose.findings import Finding, exit_status
-from corosyncctl.diagnose.observations import Files
+from corosyncctl.diagnose.model.case import Files
+from corosyncctl.diagnose.model.findings import Finding, exit_status
 from corosyncctl.monitor.readings import Reading
 from corosyncctl.tool import printable
 

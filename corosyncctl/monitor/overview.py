@@ -7,12 +7,12 @@ from typing import Any
 
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.verdict import verdict
-from corosyncctl.diagnose.diagnosis import diagnose
-from corosyncctl.diagnose.events import recent
-from corosyncctl.diagnose.explain import last_incident
-from corosyncctl.diagnose.findings import Finding
-from corosyncctl.diagnose.observations import Case, Files
-from corosyncctl.diagnose.observe import of_snapshot, without_daemon
+from corosyncctl.diagnose.analysis.answer import last_incident
+from corosyncctl.diagnose.analysis.diagnosis import diagnose
+from corosyncctl.diagnose.collect.events import recent
+from corosyncctl.diagnose.collect.observe import of_snapshot, without_daemon
+from corosyncctl.diagnose.model.case import Case, Files
+from corosyncctl.diagnose.model.findings import Finding
 from corosyncctl.monitor.readings import Reading
 from corosyncctl.monitor.sampler import BACKGROUND_SECONDS, HISTORY_SECONDS, HUNG, LATENCIES_KEPT, NOT_RUNNING, Sampler
 from corosyncctl.tool import counted

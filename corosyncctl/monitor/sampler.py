@@ -15,8 +15,9 @@ from typing import Final, NamedTuple
 
 from coroipc.errors import AccessDenied, CorosyncError, LibraryError, TryAgain
 from corosyncctl.cluster.handshakes import with_handshakes
-from corosyncctl.diagnose.events import members_changed, recent
-from corosyncctl.diagnose.observations import Files
+from corosyncctl.diagnose.collect.events import recent
+from corosyncctl.diagnose.history.event import members_changed
+from corosyncctl.diagnose.model.case import Files
 from corosyncctl.monitor.readings import DaemonMonitor, Reading, compare_files
 from corosyncctl.tool import printable
 

@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 import yaml
 
-from corosyncctl.diagnose.case import why
-from corosyncctl.diagnose.events import recorded
-from corosyncctl.diagnose.explanation import Cause
-from corosyncctl.diagnose.observations import Case
-from corosyncctl.diagnose.observe import without_daemon
+from corosyncctl.diagnose.analysis.absence import why
+from corosyncctl.diagnose.collect.events import recorded
+from corosyncctl.diagnose.collect.observe import without_daemon
+from corosyncctl.diagnose.history.explanation import Cause
+from corosyncctl.diagnose.model.case import Case
 from corosynclab import Lab, Node, wait_until
 from tests.cluster.steps import ctl
 from tests.support.series import series

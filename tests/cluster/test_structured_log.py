@@ -5,7 +5,7 @@ import json
 import pytest
 
 from corosyncctl.cluster.flight_record import FILES
-from corosyncctl.diagnose.events import parse, read
+from corosyncctl.diagnose.collect.events import parse, read
 from corosynclab import Lab
 
 

@@ -10,7 +10,7 @@ from datetime import UTC, datetime, timedelta
 from random import Random
 from typing import Final
 
-from corosyncctl.diagnose.events import Event, event, members_changed
+from corosyncctl.diagnose.history.event import Event, event, members_changed
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.knet import Knet
 from corosyncsim.cluster import Cluster

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from corosyncctl.diagnose import network
+from corosyncctl.diagnose.collect import network
 from corosyncd.config.load import THIS_HOST, load
 from corosyncd.config.resolver import SystemResolver, lookup
 

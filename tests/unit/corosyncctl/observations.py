@@ -3,9 +3,9 @@
 from datetime import datetime, timedelta
 
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot, Votes
-from corosyncctl.diagnose.diagnosis import diagnose
-from corosyncctl.diagnose.events import event
-from corosyncctl.diagnose.observations import Case, Network, Peer
+from corosyncctl.diagnose.analysis.diagnosis import diagnose
+from corosyncctl.diagnose.history.event import event
+from corosyncctl.diagnose.model.case import Case, Network, Peer
 
 NOW = datetime.now().astimezone()
 NAMES = {1: "n1", 2: "n2", 3: "n3"}

@@ -4,12 +4,12 @@ import pytest
 
 from corosyncctl.cluster.handshakes import with_handshakes
 from corosyncctl.cluster.snapshot import ObservedLink, Votes
-from corosyncctl.diagnose import logged
-from corosyncctl.diagnose.diagnosis import diagnose
-from corosyncctl.diagnose.findings import IDS
-from corosyncctl.diagnose.observations import Files
-from corosyncctl.diagnose.rules import RULES
-from corosyncctl.diagnose.vote_advice import quorum_advice
+from corosyncctl.diagnose.analysis import logged
+from corosyncctl.diagnose.analysis.diagnosis import diagnose
+from corosyncctl.diagnose.analysis.vote_advice import quorum_advice
+from corosyncctl.diagnose.checks.catalog import RULES
+from corosyncctl.diagnose.model.case import Files
+from corosyncctl.diagnose.model.findings import IDS
 from tests.unit.corosyncctl.observations import ALL, EXIT, START, case, changed, view
 from tests.unit.log.test_catalog import calls
 

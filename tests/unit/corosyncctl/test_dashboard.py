@@ -4,7 +4,7 @@ import json
 import re
 from importlib.resources import files
 
-from corosyncctl.diagnose.findings import IDS
+from corosyncctl.diagnose.model.findings import IDS
 
 DATA = files("corosyncctl") / "data" / "monitoring"
 

@@ -12,15 +12,15 @@ from corosyncctl.__main__ import main
 from corosyncctl.cluster.interfaces import Interface, inspect
 from corosyncctl.cluster.quarantine import Quarantine
 from corosyncctl.cluster.snapshot import Hung, ObservedLink, Snapshot, Votes
-from corosyncctl.commands import quorum, serve
-from corosyncctl.diagnose import doctor, observe
-from corosyncctl.diagnose.diagnosis import diagnose
-from corosyncctl.diagnose.explanation import Cause
-from corosyncctl.diagnose.facts import Facts
-from corosyncctl.diagnose.findings import IDS, Severity, exit_status
-from corosyncctl.diagnose.observations import Files, Network
-from corosyncctl.diagnose.rules import RULES
-from corosyncctl.diagnose.wording import WORDS
+from corosyncctl.commands import doctor, quorum, serve
+from corosyncctl.diagnose.analysis.diagnosis import diagnose
+from corosyncctl.diagnose.analysis.wording import WORDS
+from corosyncctl.diagnose.checks.catalog import RULES
+from corosyncctl.diagnose.checks.facts import Facts
+from corosyncctl.diagnose.collect import observe
+from corosyncctl.diagnose.history.explanation import Cause
+from corosyncctl.diagnose.model.case import Files, Network
+from corosyncctl.diagnose.model.findings import IDS, Severity, exit_status
 from corosyncctl.monitor import metrics
 from corosyncctl.monitor.readings import Reading
 from tests.support.series import series

@@ -13,14 +13,16 @@ from corosyncctl.__main__ import main
 from corosyncctl.cluster.confinement import Confinement
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot, Votes
 from corosyncctl.cluster.units import Dependent
-from corosyncctl.diagnose import daemon_process, doctor, facts, hardening, network
-from corosyncctl.diagnose.daemon_process import DaemonProcess
-from corosyncctl.diagnose.diagnosis import diagnose
-from corosyncctl.diagnose.facts import Bond, Facts, Peer, closed_zone, read_bond
-from corosyncctl.diagnose.files import files_of
-from corosyncctl.diagnose.findings import CHECKS, Finding, Severity
-from corosyncctl.diagnose.restart_policy import RestartPolicy
-from corosyncctl.diagnose.rules import RULES
+from corosyncctl.commands import doctor
+from corosyncctl.diagnose.analysis.diagnosis import diagnose
+from corosyncctl.diagnose.checks import facts
+from corosyncctl.diagnose.checks.catalog import RULES
+from corosyncctl.diagnose.checks.facts import Bond, Facts, Peer, closed_zone, read_bond
+from corosyncctl.diagnose.collect import daemon_process, hardening, network
+from corosyncctl.diagnose.collect.daemon_process import DaemonProcess
+from corosyncctl.diagnose.collect.files import files_of
+from corosyncctl.diagnose.collect.restart_policy import RestartPolicy
+from corosyncctl.diagnose.model.findings import CHECKS, Finding, Severity
 from corosyncd.config.problems import Outcome, Problem, RingNode
 from tests.unit.corosyncctl.observations import case
 

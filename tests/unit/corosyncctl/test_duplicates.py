@@ -5,7 +5,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from corosyncctl.diagnose import network
+from corosyncctl.diagnose.collect import network
 
 OWN, SECOND, PEER, PEERS_SECOND, STRANGER = (bytes([2, 0, 0, 0, 0, number]) for number in range(5))
 HERE, THERE = "10.0.0.1", "10.0.0.2"

@@ -10,7 +10,9 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.flight_record import DEFAULT_FOLDER, state_directory
-from corosyncctl.diagnose.events import event, parse, read, since
+from corosyncctl.commands.events import since
+from corosyncctl.diagnose.collect.events import parse, read
+from corosyncctl.diagnose.history.event import event
 from corosyncd.config.source import FILE_VARIABLE
 
 TEXTS = {

@@ -8,13 +8,15 @@ from string import Formatter
 import pytest
 
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot
-from corosyncctl.diagnose.case import why
-from corosyncctl.diagnose.causes import why_left
-from corosyncctl.diagnose.events import Event, event, parse
-from corosyncctl.diagnose.explain import answer, in_words, last_to_leave, links_down
-from corosyncctl.diagnose.explanation import Cause, Confidence, Explanation
-from corosyncctl.diagnose.observations import Case
-from corosyncctl.diagnose.wording import WORDS
+from corosyncctl.commands.explain import in_words
+from corosyncctl.diagnose.analysis.absence import why
+from corosyncctl.diagnose.analysis.answer import answer, last_to_leave, links_down
+from corosyncctl.diagnose.analysis.wording import WORDS
+from corosyncctl.diagnose.collect.events import parse
+from corosyncctl.diagnose.history.departure import why_left
+from corosyncctl.diagnose.history.event import Event, event
+from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanation
+from corosyncctl.diagnose.model.case import Case
 
 BEGINNING = datetime(2026, 3, 1, 10, 0, 0).astimezone()
 NOW = BEGINNING + timedelta(seconds=60)

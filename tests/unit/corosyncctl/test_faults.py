@@ -6,12 +6,12 @@ import tarfile
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.diagnose.case import why
-from corosyncctl.diagnose.events import parse
-from corosyncctl.diagnose.explain import links_down
-from corosyncctl.diagnose.explanation import Cause
-from corosyncctl.diagnose.observations import Case, Network
-from corosyncctl.diagnose.vote_advice import quorum_advice
+from corosyncctl.diagnose.analysis.absence import why
+from corosyncctl.diagnose.analysis.answer import links_down
+from corosyncctl.diagnose.analysis.vote_advice import quorum_advice
+from corosyncctl.diagnose.collect.events import parse
+from corosyncctl.diagnose.history.explanation import Cause
+from corosyncctl.diagnose.model.case import Case, Network
 from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NAMES, SAME, case, ids, pings, record, view
 
 DOWN = "link 0 to node 3 (n3) (192.0.2.3) is down: no response for 1.8 s"

@@ -5,10 +5,10 @@ from datetime import timedelta
 
 import pytest
 
-from corosyncctl.diagnose.events import parse
-from corosyncctl.diagnose.explain import answer
-from corosyncctl.diagnose.observations import Case
-from corosyncctl.diagnose.records import prepared
+from corosyncctl.diagnose.analysis.answer import answer
+from corosyncctl.diagnose.collect.events import parse
+from corosyncctl.diagnose.history.records import prepared
+from corosyncctl.diagnose.model.case import Case
 from tests.unit.corosyncctl.observations import ALL, EXIT, LATE_TOKEN, NAMES, NOW, START, record, view
 
 NO_QUORUM = "This node is within the non-primary component and will NOT provide any services."

@@ -8,9 +8,10 @@ from datetime import UTC, datetime, timedelta, timezone
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.diagnose import bundle, observe, remote
-from corosyncctl.diagnose.events import event
-from corosyncctl.diagnose.observations import Case
+from corosyncctl.diagnose import bundle
+from corosyncctl.diagnose.collect import observe, remote
+from corosyncctl.diagnose.history.event import event
+from corosyncctl.diagnose.model.case import Case
 
 START = "Corosync Cluster Engine 3.1.7 starting up"
 KILLED = "Killed by node 1 : sick"

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.diagnose import events as command
-from corosyncctl.diagnose.events import parse, read, read_named
+from corosyncctl.commands import events as command
+from corosyncctl.diagnose.collect.events import parse, read, read_named
 from corosyncctl.logs import files
 from corosyncctl.logs.reader import Reader, read_file
 from corosyncctl.logs.skipped import Reason

@@ -12,16 +12,17 @@ from corosyncctl.cluster.quarantine import Quarantine, read
 from corosyncctl.cluster.snapshot import Snapshot, Votes
 from corosyncctl.commands import quarantine as command
 from corosyncctl.commands import views
-from corosyncctl.diagnose import observe, ring
-from corosyncctl.diagnose.case import why
-from corosyncctl.diagnose.diagnosis import diagnose
-from corosyncctl.diagnose.doctor import examine
-from corosyncctl.diagnose.events import event
-from corosyncctl.diagnose.explanation import Cause
-from corosyncctl.diagnose.facts import Facts
-from corosyncctl.diagnose.findings import Finding, Severity
-from corosyncctl.diagnose.observations import Case
-from corosyncctl.diagnose.vote_advice import quorum_advice
+from corosyncctl.diagnose.analysis import ring
+from corosyncctl.diagnose.analysis.absence import why
+from corosyncctl.diagnose.analysis.diagnosis import diagnose
+from corosyncctl.diagnose.analysis.vote_advice import quorum_advice
+from corosyncctl.diagnose.checks.facts import Facts
+from corosyncctl.diagnose.checks.report import examine
+from corosyncctl.diagnose.collect import observe
+from corosyncctl.diagnose.history.event import event
+from corosyncctl.diagnose.history.explanation import Cause
+from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.monitor import metrics, overview
 from corosyncctl.monitor.readings import Reading
 from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NAMES, changed, record, view

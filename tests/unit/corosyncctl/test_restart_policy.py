@@ -7,7 +7,7 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.cluster import programs
-from corosyncctl.diagnose.restart_policy import RestartPolicy, find
+from corosyncctl.diagnose.collect.restart_policy import RestartPolicy, find
 from corosyncd.daemon.system import outdated_unit
 
 LOCAL = "etc/systemd/system/corosync.service"

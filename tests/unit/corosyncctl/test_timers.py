@@ -9,9 +9,9 @@ from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import INTERFACES, add_link, settings_of
 from corosyncctl.cluster.timers import PROFILES
 from corosyncctl.commands.new_cluster import NewNode, configuration
-from corosyncctl.diagnose.facts import Facts
-from corosyncctl.diagnose.findings import Severity
-from corosyncctl.diagnose.rules import RULES
+from corosyncctl.diagnose.checks.catalog import RULES
+from corosyncctl.diagnose.checks.facts import Facts
+from corosyncctl.diagnose.model.findings import Severity
 from corosyncd.totem.config import derive
 
 

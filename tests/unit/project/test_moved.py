@@ -58,3 +58,11 @@ def test_former_example_needs_no_other_import(program):
 def test_unknown_module_is_still_not_found():
     with pytest.raises(ModuleNotFoundError):
         import_module("corosyncctl.nonexistent")
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+@pytest.mark.parametrize("package", ["corosyncctl", "corosyncctl.diagnose"])
+def test_split_module_keeps_its_names(package):
+    names = {"events": "Event read since", "explain": "explain gather answer last_incident in_words", "doctor": "doctor examine"}
+    for module, expected in names.items():
+        assert set(expected.split()) <= vars(import_module(f"{package}.{module}")).keys()

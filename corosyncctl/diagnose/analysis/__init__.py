@@ -1,0 +1,1 @@
+"""The rules that turn a ``Case`` into findings. They do no I/O."""

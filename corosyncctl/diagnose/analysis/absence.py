@@ -1,0 +1,349 @@
+"""Determines why a node is not a member. Current observations take precedence; the flight records show only how it left."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import timedelta
+from typing import Final
+
+from corosyncctl.cluster.handshakes import IN_PROGRESS, RECEIVING, Handshake
+from corosyncctl.cluster.quarantine import reason
+from corosyncctl.cluster.snapshot import ObservedNode
+from corosyncctl.diagnose.analysis import local
+from corosyncctl.diagnose.history.departure import MARGIN, between, departure, ending
+from corosyncctl.diagnose.history.event import Event, members_changed
+from corosyncctl.diagnose.history.explanation import Cause, Confidence, Evidence, Explanation
+from corosyncctl.diagnose.model.case import REPEATED, Daemon, Files, since_start
+from corosyncctl.diagnose.model.case import Case as Case
+from corosyncctl.tool import listed
+
+BRIEF: Final = timedelta(seconds=10)
+"""The longest interval between a node's departure and an event that is taken to explain it, such as its last error."""
+EXITS: Final = (Cause.STOPPED, Cause.KILLED, Cause.ENDED, Cause.DAEMON_FAILED, Cause.START_FAILED, Cause.CONFIG_VERSION)
+_ORDERLY: Final = (Cause.STOPPED, Cause.KILLED)
+_SYMPTOMS: Final = (
+    Cause.SILENCE,
+    Cause.NETWORK,
+    Cause.UNRESPONSIVE,
+    Cause.JOINING,
+    Cause.NOT_JOINING,
+    Cause.ENDED,
+    Cause.UNKNOWN,
+)
+"""The causes that a quarantine can be mistaken for, judging by the membership and the links alone."""
+_LIST_SIGNS: Final = ("local_node_list_differs", "peer_node_list_differs", "node_id_mismatch", "sender_mismatch")
+_ERRORS: Final = ("error", "crit", "alert", "emerg")
+
+
+def why(case: Case, node: int) -> Explanation:
+    """Return why a node is missing or, if it is a member, why it last left."""
+    past = _recorded(case, node)
+    missing = next((each for each in case.snapshot.missing if each.id == node), None) if case.snapshot else None
+    if missing is None and case.snapshot is not None:
+        return _once_quarantined(case, past)
+    # The node rejoined after the recorded departure, so that departure does not explain its current absence.
+    if past.back is not None and node in case.absent:
+        past = Explanation(node)
+    if past.then and case.daemon(node) is not Daemon.STOPPED:  # The node has restarted since, so the first cause may be gone.
+        past = replace(past, confidence=Confidence.LIKELY)
+    found = _process(case, node) or _ended(case, node, past)
+    if found is None and missing:
+        rules = (_cut_off, _settings, _key, _node_list, _pair, _links_up, _running, _outdated, _silent)
+        found = _quarantined(case, next(filter(None, (rule(case, missing, past) for rule in rules)), past))
+    return replace(found, at=found.at or past.at, back=None) if found else past
+
+
+def signs_of_life(case: Case, node: ObservedNode) -> bool:
+    """Return whether there is direct evidence that a missing node's daemon is running."""
+    if (daemon := case.daemon(node.id)) is not Daemon.UNKNOWN:
+        return daemon is not Daemon.STOPPED
+    warnings = _warnings(case, node, "crypto_mismatch", "node_not_responding", *_LIST_SIGNS)
+    return node.reachable or any(link.handshake in RECEIVING for link in node.links) or bool(warnings)
+
+
+def _warnings(case: Case, node: ObservedNode, *names: str) -> Evidence:
+    """Return the latest of each named warning that this node and the missing node are still logging about each other."""
+    found: list[tuple[int, Event]] = []
+    for witness, other in ((case.here, node.id), (node.id, case.here)):
+        latest: dict[str, tuple[int, Event]] = {}
+        for each in case.within(since_start(case.history.get(witness, [])), REPEATED):
+            about = witness if each.name == "local_node_list_differs" else other
+            sender = witness == case.here and any(link.address == each.fields.get("address") for link in node.links)
+            if each.name in names and (each.fields.get("node") == about or sender):
+                latest[each.name] = (witness, each)
+            elif other in members_changed(each)[0]:
+                latest = {}
+        found += latest.values()
+    return tuple(found)
+
+
+def _found(
+    node: ObservedNode, cause: Cause, certain: object, culprit: int = 0, detail: str = "", evidence: Evidence = ()
+) -> Explanation:
+    confidence = Confidence.CERTAIN if certain else Confidence.LIKELY
+    return Explanation(node.id, cause, confidence, culprits=(culprit,) * bool(culprit), detail=detail, evidence=evidence)
+
+
+# Rules that examine the current state, starting at the local node
+
+
+def _process(case: Case, node: int) -> Explanation | None:
+    """Detect a daemon that exists but is hung, still starting, or refusing connections."""
+    events, daemon = case.history.get(node, []), case.daemon(node)
+    alive = case.process if node == case.here else None
+    waiting = bool(events) and events[-1].name == "start_waiting"
+    detail = str(events[-1].fields.get("reason", "a name or an address")) if waiting else ""
+    certain = Explanation(node, Cause.HUNG, Confidence.CERTAIN, case.now, detail=detail).citing(*((node, e) for e in events[-1:]))
+    # Only corosyncd, recognised by its logged boot id, is certainly hung. Corosync also stops replying while a ring fails to
+    # form.
+    if daemon is Daemon.HUNG:
+        return certain if events and events[-1].boot else Explanation(node, Cause.HUNG, Confidence.LIKELY, case.now)
+    if daemon is not Daemon.RUNNING and waiting and (case.within(events[-1:], REPEATED) if alive is None else alive):
+        return replace(certain, cause=Cause.WAITING)
+    return Explanation(node, Cause.REFUSING, Confidence.LIKELY, case.now) if alive else None
+
+
+def _ended(case: Case, node: int, past: Explanation) -> Explanation | None:
+    """Use a queried node's own flight record to explain why its daemon is not running."""
+    events = case.history.get(node, [])
+    if case.daemon(node) is not Daemon.STOPPED:
+        return None
+    if not events:
+        return past if past.cause in EXITS else Explanation(node, Cause.ENDED, Confidence.CERTAIN)
+    # Treat the present as the next start, so that an end without an exit is explained as it will be afterwards.
+    boot = case.boot if node == case.here else case.boots.get(node, "")
+    present = Event(max(case.now, events[-1].time), "MAIN", "notice", "start", "", "", boot=boot)
+    ended = ending([*events, present], len(events), node)
+    if ended.cause is Cause.DAEMON_FAILED and past.cause is Cause.DAEMON_FAILED and past.evidence:
+        ended = replace(past, confidence=ended.confidence if len(case.history) == 1 else Confidence.CERTAIN, then=None)
+    elif past.cause is ended.cause:
+        ended = replace(past, confidence=ended.confidence, then=None)
+    found = _with_last_error(ended, events)
+    has_rebooted = bool(boot and events[-1].boot) and boot != events[-1].boot
+    if any(each.kind == "ring" for each in since_start(events)) and (has_rebooted or ended.cause not in _ORDERLY):
+        whole = departure({**case.history, node: [*events, present]}, node)
+        if whole.back is None and whole.then:
+            found = replace(whole, then=whole.then if has_rebooted else found)
+        elif whole.back is None and whole.cause is found.cause:
+            found = found.citing(*whole.evidence)
+    return replace(found, evidence=tuple(line for line in found.evidence if line[1] is not present))
+
+
+def _cut_off(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
+    """Detect that this node or the missing one is cut off from the other.
+
+    That is, it has no usable interface or address on any link between them, or cannot resolve the other's names.
+    """
+    exited = past.cause in EXITS and past.cause is not Cause.ENDED and node.id not in case.views
+    for end, other in ((case.here, node.id), (node.id, case.here)):
+        if (seen := case.vantages.get(end)) and not exited:
+            unresolved = list(local.names(seen))
+            faults = [*local.interfaces(seen), *unresolved]
+            needed = {(other, link.number) for link in node.links}
+            if (unresolved and node.reachable) or (needed and needed <= {link for each in faults for link in each.links}):
+                return _found(node, Cause.CUT_OFF, True, end, faults[0].summary.removesuffix("."))
+    return None
+
+
+def _differences(case: Case, node: ObservedNode, *words: str) -> list[str]:
+    """Return the keys that contain one of ``words`` and whose values differ between a running node's file and this node's."""
+    ours, theirs = (case.files.get(each, Files()) for each in (case.here, node.id))
+    if ours.settings is None or theirs.settings is None or node.id not in case.views:
+        return []
+    # Edited settings are not in force yet, so they cannot be the cause.
+    edited = " ".join((*ours.pending, *ours.needs_restart, *theirs.pending, *theirs.needs_restart))
+    keys = sorted({key for key, _ in ours.settings.items() ^ theirs.settings.items()})
+    return [key for key in keys if any(word in key and word not in edited for word in words)]
+
+
+def _odd_one(case: Case, node: ObservedNode) -> int:
+    """Return the id of the isolated node: either this node or the missing one.
+
+    If both may be isolated, choose the one that has restarted.
+    """
+    alone = {end: len(seen.view.nodes) - len(seen.view.missing) == 1 for end, seen in case.vantages.items()}
+    if not alone[case.here] or not alone.get(node.id, True):
+        return case.here if alone[case.here] else node.id
+    run = case.vantages[case.here].run
+    met = any(node.id in members_changed(each)[0] for each in run) if run else len(case.names) == 2
+    return node.id if met else case.here
+
+
+def _key(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:
+    """Detect that this node or the missing one cannot decrypt the other's packets, or that their key files differ."""
+    evidence = _warnings(case, node, "crypto_mismatch")
+    ends = [case.files.get(each, Files()) for each in (case.here, node.id)]
+    comparable = node.id in case.views and all(each.key_in_force is not False for each in ends)
+    digests = {each.key_digest for each in ends if each.key_digest}
+    differs = comparable and (len(digests) > 1 or bool(_differences(case, node, "crypto_")))
+    if node.reachable or not (evidence or differs):
+        return None
+    in_force = all(seen.view.corosyncd for end, seen in case.vantages.items() if end in (case.here, node.id))
+    return _found(node, Cause.KEY, evidence or in_force, _odd_one(case, node), evidence=evidence)
+
+
+def _node_list(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:
+    """Detect that the node is running with a different nodelist."""
+    lists = [
+        {(each.id, link.number, link.address) for each in seen.view.nodes for link in each.links}
+        for end in (case.here, node.id)
+        if (seen := case.vantages.get(end))
+    ]
+    differs = len(lists) == 2 and lists[0] != lists[1]
+    evidence = _warnings(case, node, *_LIST_SIGNS)
+    if not differs and (not evidence or (len(lists) == 2 and not node.reachable)):
+        return None
+    odd = next((witness for witness, sign in evidence if sign.name == "local_node_list_differs"), 0)
+    return _found(node, Cause.NODE_LIST, differs or odd, odd or _odd_one(case, node), evidence=evidence)
+
+
+def _settings(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:
+    """Detect that the node uses a different port, transport or address family."""
+    multicast = (case.files.get(case.here, Files()).settings or {}).get("totem.transport") == "udp"
+    keys = _differences(case, node, "mcastport", "transport", "ip_version", *("mcastaddr", "cluster_name") * multicast)
+    return _found(node, Cause.SETTINGS, True, _odd_one(case, node), listed(keys)) if keys and not node.reachable else None
+
+
+def _pair(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
+    """Detect that the node reaches all members but one, from its own links or from a third node's record."""
+    assert case.snapshot is not None
+    # Heavy loss takes all links down in turn, so any one pair may look broken for a moment.
+    outages = Counter(
+        (end, each.fields["node"], each.fields["link"])
+        for end in (case.here, node.id)
+        for each in case.within(case.history.get(end, []), REPEATED)
+        if each.name == "link_down" and node.id in (end, each.fields["node"])
+    )
+    steady = max(outages.values(), default=0) < 2
+    if view := case.views.get(node.id):
+        members = {each.id for each in case.snapshot.nodes if each.member}
+        lost = [each.id for each in view.nodes if each.id in members and not each.reachable]
+        if len(lost) == 1 < len(members):
+            return replace(_found(node, Cause.BROKEN_PAIR, steady), culprits=tuple(sorted((node.id, *lost))))
+    if past.cause is Cause.BROKEN_PAIR and (node.reachable or case.here in past.culprits):
+        return past if steady else replace(past, confidence=Confidence.LIKELY)
+    return None
+
+
+def _links_up(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
+    """Explain a missing node that has a connected link, or whose packets still arrive."""
+    assert case.snapshot is not None
+    if node.reachable and past.at and abs(case.now - past.at).total_seconds() < case.snapshot.token_timeout_seconds:
+        return past  # A link stays up for a moment after its node has gone.
+    states = {link.handshake for link in node.links}
+    if Handshake.ESTABLISHED not in states and not states.isdisjoint(IN_PROGRESS):
+        answers = not states.isdisjoint((Handshake.ANSWERED, Handshake.NEW))
+        seen = "its links have just come up" if node.reachable else "its daemon answers, and the links are coming up"
+        return _found(node, Cause.JOINING, False, detail=seen if answers else "its packets have begun to arrive")
+    if node.reachable:
+        return _found(node, Cause.NOT_JOINING, False)
+    if Handshake.UNANSWERED in states:
+        return _found(node, Cause.FIREWALL, False, detail="its packets arrive here, but ours are not answered")
+    return None
+
+
+def _running(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
+    """Blame the network or a firewall if the missing node's daemon was queried and is running, and is not still joining."""
+    if node.id not in case.views:
+        return None
+    theirs = [link.handshake for peer, link in case.vantages[node.id].links if peer.id == case.here]
+    if any(state in (Handshake.ANSWERED, Handshake.NEW) for state in theirs) or _has_just_started(case, node):
+        return _found(node, Cause.JOINING, False, detail="its daemon is running, and the links have had no time to come up")
+    if case.network.answers(*node.links):
+        found = _found(node, Cause.FIREWALL, False, detail="it answers ping, but the ring's UDP packets do not get through")
+    else:
+        found = _found(node, Cause.NETWORK, True, evidence=() if past.cause in EXITS else past.evidence)
+    partitions = [frozenset(each.id for each in seen.view.nodes if each.member) for seen in case.vantages.values()]
+    return between(found, list(dict.fromkeys(partitions)), case.here)
+
+
+def _has_just_started(case: Case, node: ObservedNode) -> bool:
+    """Return whether one of the two daemons has run for less than the time that knet takes to bring a link up."""
+    ends = [case.vantages[end] for end in (case.here, node.id)]
+    starts = [(seen.run[0].time, seen.view.token_timeout_seconds) for seen in ends if seen.run and seen.run[0].kind == "start"]
+    return any(abs(case.now - time).total_seconds() < token for time, token in starts)
+
+
+def _outdated(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
+    """Detect that the node announced an older config_version and left right after joining."""
+    assert case.snapshot is not None
+    newest = max((each.config_version or 0 for each in case.snapshot.nodes if each.member), default=0)
+    if past.cause not in EXITS or past.at is None or not 0 < (node.config_version or 0) < newest:
+        return None
+    joins = [each.time for each in case.history.get(case.here, []) if node.id in members_changed(each)[0]]
+    return replace(past, cause=Cause.CONFIG_VERSION) if joins and past.at - joins[-1] < BRIEF else None
+
+
+def _silent(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
+    """Explain a node that sends nothing and has no recorded exit."""
+    if past.cause in (Cause.KEY, Cause.NODE_LIST):  # The recorded mismatch is obsolete, or it would still be being logged.
+        past = Explanation(node.id)
+    # ENDED is inferred from the lack of a token timeout, which is unreliable: a second fault can hide the timeout.
+    if past.cause is Cause.ENDED:
+        past = replace(past, cause=Cause.SILENCE, may_have_exited=True)
+    if past.cause in (Cause.SILENCE, Cause.UNKNOWN) and case.network.answers(*node.links):
+        return replace(past, cause=Cause.UNRESPONSIVE, confidence=Confidence.LIKELY)
+    return past
+
+
+def _quarantined(case: Case, found: Explanation) -> Explanation:
+    """Attribute the absence to a quarantine of either node, unless the underlying fault (such as a crash) is known."""
+    for held in (node for seen in case.witnesses for node in seen.view.quarantined):
+        if held.quarantine and held.id in (found.node, case.here):
+            return _blame_quarantine(case, found, held.id, held.quarantine.cause, held.quarantine.peer)
+    return found
+
+
+def _blame_quarantine(case: Case, found: Explanation, node: int, cause: str, peer: int) -> Explanation:
+    guessed_stop = found.cause is Cause.STOPPED and found.confidence is not Confidence.CERTAIN
+    if found.cause not in _SYMPTOMS and not guessed_stop:
+        return found
+    detail = reason(cause, case.name(peer))
+    return replace(found, cause=Cause.QUARANTINED, confidence=Confidence.CERTAIN, culprits=(node,), detail=detail)
+
+
+# Rules for the recorded history
+
+
+def _recorded(case: Case, node: int) -> Explanation:
+    """Return how the node last left, citing its daemon's last error if it exited."""
+    found = departure(case.history, node, case.here if node in case.absent else None)
+    events = case.history.get(node, [])
+    if found.cause not in EXITS or found.at is None:
+        return found
+    stops = [place for place, each in enumerate(events) if each.kind == "stop" and abs(each.time - found.at) < BRIEF]
+    return _with_last_error(found, events[: stops[-1] + 1]) if stops else found
+
+
+def _with_last_error(found: Explanation, events: Sequence[Event]) -> Explanation:
+    """Quote the last error before an exit, which may be the real cause of what looks like a clean shutdown."""
+    run = since_start(events)
+    last = run[-1]
+    if mismatch := next((each for each in run if each.name == "config_version_mismatch"), None):
+        return Explanation(found.node, Cause.CONFIG_VERSION, Confidence.CERTAIN, last.time, evidence=((found.node, mismatch),))
+    lines = [each for each in run if each.level in _ERRORS and each.kind != "stop" and last.time - each.time < BRIEF][-1:]
+    if last.name == "daemon_exiting" and last.fields["status"] and found.cause is not Cause.KILLED:
+        lines.append(last)
+        found = replace(found, cause=Cause.START_FAILED, at=found.at or last.time, detail=str(last.fields["status"]))
+    return found.citing(*((found.node, each) for each in lines))
+
+
+def _once_quarantined(case: Case, found: Explanation) -> Explanation:
+    """Add to an explanation any quarantine that was recorded during the member's last absence."""
+    if found.at is None or found.back is None:
+        return found
+    during = [each for each in case.history.get(case.here, []) if found.at - BRIEF <= each.time <= found.back + MARGIN]
+    history = quarantine_history(during, found.node) or quarantine_history(during, case.here)
+    began = next((each for each in reversed(history) if each.kind == "quarantined"), None)
+    if began is None or any(each.kind == "readmitted" and began.time < each.time < found.at for each in history):
+        return found
+    found = found.citing(*((case.here, each) for each in history[history.index(began) :]))
+    peer = peer if isinstance(peer := began.fields.get("peer"), int) else 0
+    return _blame_quarantine(case, found, began.fields["node"], str(began.fields.get("cause")), peer)
+
+
+def quarantine_history(events: Sequence[Event], node: int) -> list[Event]:
+    """Return the events that quarantined or readmitted a node."""
+    return [each for each in events if each.kind in ("quarantined", "readmitted") and each.fields.get("node") == node]

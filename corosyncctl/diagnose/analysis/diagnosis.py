@@ -1,0 +1,99 @@
+"""The diagnosis behind every view. It turns observations into findings, and does no I/O.
+
+The rules run from the local node outwards: daemon, addresses and carrier, links, peers, membership, votes. Symptoms that an
+earlier rule explains are hidden from the later rules, so that a node with a fault of its own does not blame the others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+from corosyncctl.diagnose.analysis import links, local, ring
+from corosyncctl.diagnose.analysis.absence import why
+from corosyncctl.diagnose.analysis.wording import findings_of
+from corosyncctl.diagnose.history.explanation import Cause, Explanation
+from corosyncctl.diagnose.model.case import Case, Links, Vantage
+from corosyncctl.diagnose.model.findings import Finding
+from corosyncctl.tool import listed
+
+_ROOT_CAUSES: Final = ("address-missing", "no-carrier", "name-unresolved", "duplicate-address", "path-mtu")
+"""The findings that account for any other fault on their links."""
+_OF_ONE_END: Final = _ROOT_CAUSES[:2]
+"""The findings that affect a node's link to every peer."""
+
+
+class Diagnosis(NamedTuple):
+    """The findings, starting with those closest to the local node, and an explanation for each node that is not a member."""
+
+    findings: list[Finding]
+    absences: list[Explanation]
+
+
+def diagnose(case: Case) -> Diagnosis:
+    """Apply every rule."""
+    absences = [why(case, node) for node in case.absent]
+    found = [] if case.snapshot else findings_of(case, absences)
+    found += local.crash_loops(case)
+    for rule in (local.engines, local.interfaces, local.names, links.duplicates):
+        found += [_with_consequence(case, each, absences) for seen in case.vantages.values() for each in rule(seen)]
+    for link_rule in (links.narrow, links.lossy, links.down):
+        before = len(found)
+        for seen in case.vantages.values():
+            found += link_rule(seen, _unexplained(seen, found, found[before:]), found[:before])
+    found += links.down_by_record(case)
+    ring_case = case if case.snapshot else case.from_largest_partition()
+    if ring_case is not case:
+        absences += [why(ring_case, node) for node in ring_case.absent if node not in case.absent]
+    if ring_case.snapshot:
+        found += _peers(ring_case, [each for each in absences if case.snapshot or each.node not in case.absent], found)
+    for ring_rule in (ring.quarantines, ring.flapping, ring.stall, ring.unstable, ring.device, ring.expected_votes):
+        found += _once_each(each for seen in case.witnesses for each in ring_rule(seen, found))
+    if own := case.vantages.get(ring_case.here):
+        found += [*ring.second_quorum(ring_case, own, absences), *ring.no_quorum(ring_case, own, found)]
+    # Skip the file checks if the daemon is waiting to start, because that finding already quotes the file's error.
+    if not any(each.id == "daemon-waiting" and case.here in each.nodes for each in found):
+        found += local.files(case)
+    # Split brain comes first, because repairing its cause merges two sets of running services.
+    return Diagnosis([*ring.split_brain(case), *found, *ring.disagreements(case, found)], absences)
+
+
+def _once_each(findings: Iterable[Finding]) -> list[Finding]:
+    """Drop the findings that another node has already reported."""
+    first: dict[object, int] = {}
+    return [each for each in findings if first.setdefault((each.id, each.nodes), each.observer) == each.observer]
+
+
+def _with_consequence(case: Case, finding: Finding, absences: Sequence[Explanation]) -> Finding:
+    """Extend a finding about one node's interfaces with the names of the nodes that are missing as a result."""
+    lost = [each.node for each in absences if each.cause is Cause.CUT_OFF and each.culprits == finding.nodes]
+    if not lost or finding.id not in _ROOT_CAUSES:
+        return finding
+    others = "the cluster" if lost == [finding.observer] else listed(map(case.name, lost))
+    return finding._replace(
+        summary=f"{finding.summary} This cuts it off from {others}.", nodes=tuple(dict.fromkeys((*finding.nodes, *lost)))
+    )
+
+
+def _unexplained(seen: Vantage, found: Sequence[Finding], reported: Sequence[Finding]) -> Links:
+    """Return the links to members that no root-cause finding explains, and that no other node has already ``reported``."""
+    covered = set()
+    for each in [*(each for each in found if each.id in _ROOT_CAUSES), *reported]:
+        covered |= {(each.nodes[0] if each.id in _OF_ONE_END else node, link) for node, link in each.links}
+    return [
+        (node, link)
+        for node, link in seen.links
+        if node.member and not covered & {(node.id, link.number), (seen.view.node, link.number)}
+    ]
+
+
+def _peers(case: Case, absences: Sequence[Explanation], inner: Sequence[Finding]) -> list[Finding]:
+    """Return findings for the missing nodes, except those that an earlier finding or a quarantine explains."""
+    cloned = {node for each in inner if each.id == "duplicate-address" for node in each.nodes}
+    vague = (Cause.SILENCE, Cause.UNRESPONSIVE, Cause.FIREWALL, Cause.JOINING, Cause.NOT_JOINING, Cause.NETWORK)
+    untold = [
+        each
+        for each in absences
+        if each.cause not in (Cause.CUT_OFF, Cause.QUARANTINED) and not (each.cause in vague and cloned & {each.node, case.here})
+    ]
+    return findings_of(case, untold)

@@ -1,0 +1,196 @@
+"""Diagnosis rules for the links between members. Each rule receives only the links that no earlier finding explains."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from datetime import timedelta
+from itertools import pairwise
+from typing import Final
+
+from corosyncctl.cluster.handshakes import Handshake
+from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode
+from corosyncctl.diagnose.history.event import Event, members_changed
+from corosyncctl.diagnose.model.case import Case, Links, Vantage, since_start
+from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.tool import listed
+
+FLAPS: Final = 2
+"""The number of recent outages of a member's links that counts as flapping."""
+LARGEST_OVERHEAD: Final = 180
+"""Bytes by which knet's payload may fall short of the path MTU: IPv6, UDP, knet's header, encryption and rounding."""
+UNDISCOVERED_MTU: Final = 540
+"""knet reports at most this payload until path MTU discovery has finished."""
+_SAME_OUTAGE: Final = timedelta(seconds=3)
+_MTU_AFTERMATH: Final = timedelta(seconds=30)
+_MTU_STEP: Final = "Correct the MTU of the switches, tunnels and interfaces on that path. Test it with: ping -M do -s SIZE"
+_MTU_TEST: Final = "ping -M do -s SIZE, with a large and a small size"
+_NARROW: Final = ("the path MTU is too small", "heavy packet loss, whatever the size")
+_PORT: Final = "Allow the link's UDP port (5405 plus the link number) in the firewalls of both nodes."
+_FLAPPING: Final = ("packet loss", "an overloaded host", "a daemon that crashes and restarts")
+_DOWN: Final = {
+    "refused": ("link-blocked", "down: its packets are refused, although the daemon there is running", _PORT),
+    "one way": ("link-blocked", "down in one direction: packets arrive here, but ours are not answered", _PORT),
+    "pings": ("link-blocked", "down, although the address answers ping", _PORT),
+    "starting": ("link-down", "not up yet: the other node's packets are arriving", "Wait a token timeout, and check again."),
+    "silent": ("link-down", "down", "Check the cables, switch ports and firewalls of that network."),
+}
+
+
+def _describe(links: Links) -> str:
+    """Name the links, as in ``Link 0 to node2 and node3``."""
+    numbers = sorted({link.number for _, link in links})
+    return f"{'Links' if len(numbers) > 1 else 'Link'} {listed(map(str, numbers))} to {listed(node.name for node, _ in links)}"
+
+
+def duplicates(seen: Vantage) -> Iterator[Finding]:
+    """Report node addresses for which several hosts answer ARP."""
+    claimed = seen.network.duplicates or {}
+    for node in seen.view.nodes:
+        if links := [(node, link) for link in node.links if link.address in claimed]:
+            address = links[0][1].address
+            summary = f"Duplicate IP address: {address} of {node.name} is claimed by several cards ({listed(claimed[address])})."
+            step = f"Unless all belong to {node.name}, another host uses its address or is a clone of it: disconnect that host."
+            found = seen.finding("duplicate-address", Severity.FAIL, summary, step, nodes=(node.id,), links=links)
+            causes = ("another host has the address", f"{node.name} has several cards on this segment")
+            yield found if node.id == seen.view.node else found.uncertain(f"ssh {node.name} ip link", *causes)
+
+
+def down(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
+    """Report links that are down, grouped by symptom. Brief outages that packet loss explains are left out."""
+    losing = {end for each in inner if each.id == "packet-loss" for node, _ in each.links for end in (node, each.observer)}
+    last = seen.outages()
+    groups: dict[str, list[tuple[ObservedNode, ObservedLink]]] = defaultdict(list)
+    for node, link in links:
+        went_down = last.get((node.id, link.number))
+        if not link.connected and not (_is_fresh(seen, went_down) and losing & {node.id, seen.view.node}):
+            groups[_symptom(seen, node, link, went_down)].append((node, link))
+    for symptom, group in groups.items():
+        name, state, step = _DOWN[symptom]
+        summary = f"{_describe(group)} {'are' if len({link.number for _, link in group}) > 1 else 'is'} {state}."
+        if symptom == "silent" and len(group) > 1 and len(group) == sum(link.number == group[0][1].number for _, link in links):
+            step = f"Check the cable, switch port and firewall of {seen.name} itself first, then the switch."
+        evidence = [last[key] for node, link in group if (key := (node.id, link.number)) in last]
+        found = seen.finding(name, Severity.WARN, summary, step, evidence, links=group)
+        yield found.uncertain("corosyncctl explain links --ssh", *_blockers(seen, symptom))
+
+
+def _blockers(seen: Vantage, symptom: str) -> tuple[str, ...]:
+    """Return the possible causes of a link that is down although its address answers ping."""
+    if symptom != "pings":
+        return ()
+    causes = ("a firewall blocks the link's port", "the other node lacks the link, or uses another port or address for it")
+    return causes if seen.view.corosyncd else (*causes, "the link is still coming up")
+
+
+def down_by_record(case: Case) -> Iterator[Finding]:
+    """Report links that are down according to the record of a member that was not queried."""
+    members = {node.id for node in case.snapshot.nodes if node.member} if case.snapshot else set()
+    for witness in sorted((members & case.history.keys()) - case.vantages.keys()):
+        last: dict[tuple[int, int], Event] = {}
+        for each in since_start(case.history[witness]):
+            if each.name in ("link_down", "link_up"):
+                last[each.fields["node"], each.fields["link"]] = each
+            elif joined := members_changed(each)[0]:  # Older flight records lack link_up events.
+                last = {key: event for key, event in last.items() if key[0] not in joined}
+        for (node, link), each in last.items():
+            if each.name == "link_down" and node in members:
+                name, step = case.name(witness), _DOWN["silent"][2]
+                summary = f"{name} has been unable to reach {case.name(node)} on link {link} since {each.time:%H:%M:%S}."
+                doubt = ("the link is still down", "the record is outdated"), "corosyncctl explain links --ssh"
+                yield Finding("link-down", Severity.WARN, summary, step, (), ((node, link),), ((witness, each),), *doubt, witness)
+
+
+def _is_fresh(seen: Vantage, went_down: Event | None) -> bool:
+    return went_down is not None and abs(seen.now - went_down.time).total_seconds() < 2 * seen.view.token_timeout_seconds
+
+
+def _symptom(seen: Vantage, node: ObservedNode, link: ObservedLink, went_down: Event | None) -> str:
+    if link.handshake in (Handshake.HEARD, Handshake.ANSWERED):
+        return "starting"
+    if _is_fresh(seen, went_down):
+        return "silent"  # The link may only be flapping, so do not blame a firewall yet.
+    if went_down and "port is closed" in went_down.text and node.reachable:
+        return "refused"
+    if link.handshake == Handshake.UNANSWERED:
+        return "one way"
+    return "pings" if seen.network.answers(link) else "silent"
+
+
+def narrow(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
+    """Report a path MTU below the interface's MTU, as measured by knet or ping."""
+    mtus = {**seen.network.mtus, **{each.link: each.mtu for each in seen.view.interfaces}}
+    links = [(node, link) for node, link in links if link.connected and not seen.view.fixed_mtu]
+    severity = Severity.FAIL if seen.view.stalled else Severity.WARN
+    low = [each for each in links if UNDISCOVERED_MTU < (each[1].mtu or 0) < mtus.get(each[1].number, 0) - LARGEST_OVERHEAD]
+    narrow_paths = {peer.address for peer in seen.network.peers or () if peer.long_passes is False}
+    if low:
+        link = low[0][1]
+        summary = (
+            f"{_describe(low)}: knet has lowered its payload to {link.mtu} bytes, "
+            f"although the interface's MTU is {mtus[link.number]}."
+        )
+        found = seen.finding("path-mtu", severity, summary, _MTU_STEP, seen.last("link_mtu_low"), links=low)
+        # Random loss also makes knet's probes fail, so its figure needs the confirmation of a full-sized ping.
+        yield found if link.address in narrow_paths else found.uncertain(_MTU_TEST, *_NARROW)
+    if holes := [each for each in links if each not in low and each[1].address in narrow_paths]:
+        summary = f"{_describe(holes)}: small pings are answered, but those of the interface's MTU are lost (MTU black hole)."
+        yield seen.finding("path-mtu", severity, summary, _MTU_STEP, links=holes)
+
+
+def lossy(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
+    """Report logged packet loss, and links that flap while their node stays a member."""
+    crashing = {node for each in inner if each.id == "crash-loop" for node in each.nodes}
+    open_links = {(node.id, link.number) for node, link in links if node.id not in crashing}
+    peers = [node for node in seen.view.nodes if node.links and all((node.id, each.number) in open_links for each in node.links)]
+    signs = {node.name: own for node in peers if (own := _signs_of_loss(seen, node.id))}
+    if not signs:
+        return
+    events = sorted((each for own in signs.values() for each in own), key=lambda each: each.time)
+    links = [(node, link) for node, link in links if _concerns(signs.get(node.name, []), link)]
+    yield _loss(seen, links, list(signs), events)
+
+
+def _loss(seen: Vantage, links: Links, names: Sequence[str], events: list[Event]) -> Finding:
+    """Describe the loss that these events show."""
+    where = f"on the path to {listed(names)}, last logged at {events[-1].time:%H:%M:%S}."
+    shrunk = [each for each in seen.last("link_mtu_low") if each.time >= events[0].time - _MTU_AFTERMATH]
+    if shrunk or any(each.fields.get("mtu_suspected") for each in events):
+        up = [(node, link) for node, link in links if link.connected]  # A path MTU problem does not explain a link that is down.
+        found = seen.finding("path-mtu", Severity.WARN, f"Large packets were lost {where}", _MTU_STEP, events + shrunk, links=up)
+        return found.uncertain(_MTU_TEST, *_NARROW)
+    what, causes = ("Flapping links", _FLAPPING) if all(each.name == "link_down" for each in events) else ("Packet loss", ())
+    step = "Check both ends for errors and drops (ip -s link), and their load. To test the path MTU: corosyncctl doctor"
+    found = seen.finding("packet-loss", Severity.WARN, f"{what} {where}", step, events, links=links)
+    return found.uncertain(f"corosyncctl explain {names[0]} --ssh", *causes)
+
+
+def _concerns(signs: Sequence[Event], link: ObservedLink) -> bool:
+    return any(each.fields.get("link", link.number) == link.number for each in signs)
+
+
+def _signs_of_loss(seen: Vantage, node: int) -> list[Event]:
+    """Return the evidence of packet loss since the node last joined. Earlier events are explained by the node's absence."""
+    events: list[Event] = []
+    for each in seen.run:
+        if each.kind == "ring":
+            joined, left = members_changed(each)
+            events = [] if node in joined - left else events
+        elif each.fields.get("node") == node:
+            events.append(each)
+    lately = [each for each in events if seen.lately and each.time >= seen.lately[0].time]
+    outages = [each.time for each in events if each.name == "link_down"]
+    states = {each.fields["link"]: each for each in events if each.name in ("link_lossy", "link_clean", "link_down")}
+    measured = [each for each in states.values() if each.name == "link_lossy"]
+    measured += [each for each in lately if each.name == "frames_retransmitted"][-1:]
+    downs = [each for each in lately if each.name == "link_down" and not _is_due_to_pause(each, seen, node)]
+    flaps = 1 + sum(later.time - earlier.time > _SAME_OUTAGE for earlier, later in pairwise(downs))
+    # Packets lost around a link outage do not count as packet loss.
+    return [each for each in measured if all(abs(each.time - at) > _SAME_OUTAGE for at in outages)] + downs * (flaps >= FLAPS)
+
+
+def _is_due_to_pause(outage: Event, seen: Vantage, node: int) -> bool:
+    """Return whether a link timed out while either of its ends was not scheduled."""
+    pauses = [each for end in (seen.view.node, node) for each in seen.history.get(end, []) if each.name == "process_paused"]
+    spans = ((each.time - timedelta(milliseconds=each.fields["pause_ms"]), each.time) for each in pauses)
+    return any(began - _SAME_OUTAGE <= outage.time <= ended + _SAME_OUTAGE for began, ended in spans)

@@ -1,0 +1,125 @@
+"""The diagnosis rules that run first: those for a node's own daemon, addresses and files."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final
+
+from corosyncctl.diagnose.model.case import RECENT, Case, Files, Vantage
+from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.tool import listed
+
+CRASHES: Final = 2
+"""The number of crashes of a daemon or an engine within RECENT that counts as a crash loop."""
+
+
+def crash_loops(case: Case) -> Iterator[Finding]:
+    """Report daemons that have repeatedly formed a ring, exited uncleanly and been restarted."""
+    for node, events in case.history.items():
+        restarts, serving = [], False
+        for place, each in enumerate(events):
+            restarts += [place] * (serving and each.kind == "start")
+            clean = each.kind == "killed" or (each.kind == "stop" and not each.fields.get("status"))
+            serving = each.kind == "ring" or (serving and each.kind != "start" and not clean)
+        oldest = len(events) - len(case.within(events, RECENT))
+        if len(starts := [events[place] for place in restarts if place >= oldest]) >= CRASHES:
+            name = case.name(node)
+            summary = f"The daemon of {name} has crashed and restarted {len(starts)} times since {starts[0].time:%H:%M:%S}."
+            step = f"See the log on {name} for the reason, also for the OOM killer: journalctl -u corosync"
+            evidence = tuple((node, each) for each in starts[-3:])
+            yield Finding("crash-loop", Severity.FAIL, summary, step, (node,), evidence=evidence, observer=node)
+
+
+def engines(seen: Vantage) -> Iterator[Finding]:
+    """Report engines that are disabled, keep dying, or refuse clients."""
+    disabled = seen.view.disabled_engines
+    for name in disabled:
+        summary = f"The engine {name} is disabled after repeated failures."
+        yield seen.finding("engine-disabled", Severity.WARN, summary, "Check the log, then restart the daemon.")
+    deaths = [each for each in seen.lately if each.name == "engine_died"]
+    for name, count in Counter(str(each.fields.get("engine")) for each in deaths).items():
+        if count >= CRASHES and name not in disabled:
+            summary = f"The engine {name} has died {count} times recently, which disconnects its clients."
+            yield seen.finding("engine-restarting", Severity.WARN, summary, "See the reason: corosyncctl events", deaths)
+    if seen.view.cpg_refused and "cpg" not in disabled:
+        step = "Check the log, which has the reason and names the process with the most connections, and the space in /dev/shm."
+        evidence = seen.last("client_refused", "clients_not_accepted")
+        yield seen.finding("clients-refused", Severity.WARN, "The engine cpg refuses new clients.", step, evidence)
+
+
+def interfaces(seen: Vantage) -> Iterator[Finding]:
+    """Report a missing address or carrier on a link, unless that link is connected anyway."""
+    for own in seen.view.interfaces:
+        links = [(node, link) for node, link in seen.links if link.number == own.link]
+        if own.carrier or any(link.connected for _, link in links):
+            continue
+        if own.name:
+            name, summary = "no-carrier", f"has no carrier on {own.name}, its interface for link {own.link}."
+            step = f"Check the cable of {own.name} on {seen.name}, and the switch port or host at its other end."
+        else:
+            name = "address-missing"
+            summary = f"does not have its address {own.address} for link {own.link} on any interface that is up."
+            step = (
+                f"On {seen.name}, bring the interface up and restore the address (has DHCP changed it?). Check with: ip address"
+            )
+        yield seen.finding(name, Severity.FAIL, f"{seen.name} {summary}", step, nodes=(seen.view.node,), links=links)
+
+
+def names(seen: Vantage) -> Iterator[Finding]:
+    """Report links that the daemon started without, and whose names still do not resolve."""
+    waits = [each for each in seen.run if each.name == "names_unresolved"][-1:]
+    resolved = {each.fields.get("name") for each in seen.run if each.name == "name_resolved"}
+    awaited = "".join(each.text for each in waits)
+    links = [
+        (node, link)
+        for node, link in seen.links
+        if not link.connected and link.address not in resolved and f"{link.address} (node {node.id}," in awaited
+    ]
+    if links:
+        summary = f"{seen.name} cannot resolve {listed(link.address for _, link in links)}."
+        step = f"On {seen.name}, repair DNS or add the names to /etc/hosts. The daemon retries by itself."
+        yield seen.finding("name-unresolved", Severity.FAIL, summary, step, waits, nodes=(seen.view.node,), links=links)
+
+
+def files(case: Case) -> Iterator[Finding]:
+    """Report files that are invalid, or that differ from the settings in force."""
+    for node, own in case.files.items():
+        found = []
+        if own.errors:
+            more = f" (and {len(own.errors) - 1} more)" if len(own.errors) > 1 else ""
+            text = f"A start would be refused: {own.errors[0].rstrip('.')}{more}"
+            found.append(("config-invalid", Severity.FAIL, text, "Correct it. To list all problems: corosyncctl config check"))
+        elif own.refused:
+            text = f"The file is valid, but not in force, and a reload would be refused: {own.refused[0].rstrip('.')}"
+            found.append(("config-not-in-force", Severity.WARN, text, _to_restart(case, node)))
+        elif own.needs_restart or own.pending:
+            text = f"The file is not in force: {listed([*own.needs_restart, *own.pending])}"
+            found.append(("config-not-in-force", Severity.WARN, text, _to_apply(own)))
+        if own.key_in_force is False:
+            text = "The key file, cipher or hash is not the one in force: the node could not rejoin after a restart"
+            found.append(
+                ("key-not-in-force", Severity.FAIL, text, "Reload, or rerun an interrupted corosyncctl key rotate --ssh")
+            )
+        where = "" if node == case.here else f"On {case.name(node)}: "
+        yield from (Finding(name, severity, f"{where}{text}.", step, observer=node) for name, severity, text, step in found)
+
+
+def _to_apply(own: Files) -> str:
+    if own.all_stopped:
+        return (
+            f"A node that restarts alone with the new {listed(own.all_stopped)} is isolated. Restore the old value, or run "
+            "corosyncctl stop --all, config sync and start --all."
+        )
+    if own.needs_restart:
+        return "A reload does not apply this setting. Restore the old value, or run corosyncctl config sync and restart --all."
+    return "Preview a reload, then run it: corosyncctl reload --dry-run"
+
+
+def _to_restart(case: Case, node: int) -> str:
+    if node in case.vantages and len(case.vantages[node].view.nodes) == 1:
+        return "Restart the daemon to apply it: systemctl restart corosync"
+    return (
+        "A node that restarts alone with this file may be isolated. Restore the old file, or run corosyncctl stop --all, "
+        "config sync and start --all. To change one node's address while the others run, use corosyncctl node set."
+    )

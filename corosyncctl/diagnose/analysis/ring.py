@@ -1,0 +1,204 @@
+"""The diagnosis rules that run last: membership, then votes and the quorum device. Most of them receive the earlier findings."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import combinations
+from typing import Final
+
+from corosyncctl.cluster.snapshot import VOTING
+from corosyncctl.cluster.verdict import verdict
+from corosyncctl.diagnose.analysis.absence import EXITS, quarantine_history, signs_of_life
+from corosyncctl.diagnose.analysis.vote_advice import quorum_advice, removal_advice, to_lower_expected_votes
+from corosyncctl.diagnose.analysis.wording import moment
+from corosyncctl.diagnose.history.event import Event, members_changed
+from corosyncctl.diagnose.history.explanation import Explanation
+from corosyncctl.diagnose.model.case import Case, Daemon, Vantage
+from corosyncctl.diagnose.model.findings import IDS, Finding, Severity
+from corosyncctl.diagnose.model.remedy import Promise, start
+from corosyncctl.tool import counted, listed
+
+REPEATS: Final = 3
+"""The number of recent departures of a node, or of rings with unchanged members, that is reported as a finding."""
+_NO_VOTE: Final = ("corosync-qnetd is down or unreachable", "it votes for another partition", "corosync-qdevice is hung")
+
+
+def quarantines(seen: Vantage, inner: Sequence[Finding] = ()) -> Iterator[Finding]:
+    """Report nodes that are quarantined or unstable."""
+    troubled = {node.id for node in seen.view.nodes if node.quarantine and node.quarantine.is_problem}
+    for node in seen.view.nodes:
+        if (entry := node.quarantine) and entry.is_problem:
+            why = entry.why(f"{node.name} (this node)" if node.id == seen.view.node else node.name, seen.view.name)
+            advice, history = entry.advice(node.id), quarantine_history(seen.run, node.id)
+            if entry.held:
+                yield seen.finding("quarantined", Severity.FAIL, f"{why} {entry.until()}", advice, history, nodes=(node.id,))
+            else:
+                advice += _removal(seen, inner, node.id, troubled)
+                yield seen.finding("node-unstable", Severity.WARN, why, advice, history, nodes=(node.id,))
+
+
+def _removal(seen: Vantage, inner: Sequence[Finding], node: int, troubled: Collection[int]) -> str:
+    """Return the lines on taking a node out, unless that has been done."""
+    done = any(each.id in ("daemon-stopped", "daemon-killed") and node in each.nodes for each in inner)
+    return "" if done else f"\n{removal_advice(seen.view, node, troubled)}"
+
+
+def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
+    """Report nodes that keep leaving without notice. If all other nodes leave together, blame the observing node."""
+    departures: dict[tuple[int, ...], list[Event]] = defaultdict(list)
+    expelled: set[int] = set()
+    for each in seen.lately:
+        if each.name == "kill_requested":
+            expelled.add(each.fields["node"])
+        elif each.name == "leave_not_received":
+            nodes = tuple(node.id for node in seen.view.nodes if node.id in each.fields["nodes"] and node.id not in expelled)
+            expelled -= set(each.fields["nodes"])
+            departures[(seen.view.node,) if 1 < len(nodes) == len(seen.view.nodes) - 1 else nodes].append(each)
+    known = {node for each in inner if each.id in ("crash-loop", "quarantined", "node-unstable") for node in each.nodes}
+    explained = any(each.id in ("broken-pair", "duplicate-address") for each in inner)
+    troubled = known.union(*(nodes for nodes, events in departures.items() if len(events) >= REPEATS))
+    for nodes, events in departures.items():
+        if nodes and len(events) >= REPEATS and not explained and not known.issuperset(nodes):
+            who = f"{listed(map(seen.view.name, nodes))} {'have together' if len(nodes) > 1 else 'has'}"
+            summary = f"{who} dropped out {len(events)} times since {moment(events[0].time)}."
+            causes = ("a daemon crashes", "the network between the nodes fails", "a host pauses")
+            step = "Check the logs and the network there."
+            step += _removal(seen, inner, nodes[0], troubled) if len(nodes) == 1 else ""
+            found = seen.finding("node-flapping", Severity.WARN, summary, step, events, nodes)
+            yield found.uncertain(f"corosyncctl explain {seen.view.name(nodes[0])} --ssh", *causes)
+
+
+def stall(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
+    """Report a ring that does not deliver messages."""
+    if seen.view.stalled:
+        evidence = seen.last("frames_missing", "ring_stalled", "ring_not_delivering", "sync_overdue", "token_lost")
+        summary = "The ring is stalled: a test message was not delivered in time."
+        step, causes = "Fix the fault above.", list[str]()
+        if not any(each.id in ("path-mtu", "packet-loss", "duplicate-address") for each in inner):
+            step = "Act if it persists."
+            causes = ["a member is hung or has just failed", "large packets are lost (MTU)", "packet loss is heavy", "a firewall"]
+        yield seen.finding("ring-stalled", Severity.FAIL, summary, step, evidence).uncertain("corosyncctl explain --ssh", *causes)
+
+
+def unstable(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
+    """Report a ring that keeps re-forming with the same members, unless another fault explains it."""
+    rings: list[Event] = []
+    for each in seen.lately:
+        if each.name == "membership_formed":
+            joined, left = members_changed(each)
+            rings = [*rings, each] if joined == left else []
+        elif each.name in ("engine_died", "config_reloaded"):  # These re-form the ring on purpose.
+            rings = []
+    explained = any(each.links or each.id == "node-flapping" for each in inner)
+    if len(rings) >= REPEATS and not explained and not any(node.reachable for node in seen.view.missing):
+        summary = f"The ring has re-formed {len(rings)} times since {moment(rings[0].time)}, although no node joined or left."
+        causes = ("packet loss", "a member pauses", "a second host has a node's address")
+        found = seen.finding("ring-unstable", Severity.WARN, summary, "Check the members' logs.", rings)
+        yield found.uncertain("corosyncctl doctor, on each node", *causes)
+
+
+def disagreements(case: Case, inner: Sequence[Finding]) -> Iterator[Finding]:
+    """Report nodes whose files or running settings differ from the majority's."""
+    members = [node for node in (case.snapshot.nodes if case.snapshot else ()) if node.member]
+    tables: list[Mapping[int, Mapping[str, object]]] = [
+        {node: {**own.settings, "the key file": own.key_digest} for node, own in case.files.items() if own.settings is not None},
+        {node: {"the token timeout in force": seen.view.token_timeout_seconds} for node, seen in case.vantages.items()},
+        {node.id: {"the config_version in force": node.config_version} for node in members if node.config_version is not None},
+    ]
+    listed_here = [node for node in members if node.id != case.here and node.name != f"node {node.id}"]
+    odd = {node.id: ["its votes"] for node in listed_here if node.votes not in (None, node.configured_votes)}
+    for table in tables:
+        odd = _deviations(table, odd) | odd
+    known = {node for each in inner if IDS[each.id] in ("configuration", "encryption") for node in each.nodes}
+    for node, keys in odd.items():
+        if node not in known and not (node == case.here and known):
+            summary = f"{case.name(node)} differs from the other nodes in {listed(keys)}."
+            step = "Compare the files, then run corosyncctl config sync on a node with the correct one: corosyncctl config diff"
+            yield Finding("config-differs", Severity.WARN, summary, step, (node,), observer=case.here)
+
+
+def _deviations(table: Mapping[int, Mapping[str, object]], odd: Collection[int]) -> dict[int, list[str]]:
+    """Return the keys in which each node differs from the most common set of values.
+
+    In a tie, the values of nodes that are not in ``odd`` are preferred.
+    """
+    if not table:
+        return {}
+    sets = (frozenset(table[node].items()) for node in sorted(table, key=lambda node: node in odd))
+    usual = dict(Counter(sets).most_common(1)[0][0])
+    found = {node: [key for key in sorted({*own, *usual}) if own.get(key) != usual.get(key)] for node, own in table.items()}
+    return {node: keys for node, keys in found.items() if keys}
+
+
+def device(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
+    """Report members for which the quorum device does not vote."""
+    if nodes := [node.id for node in seen.view.nodes if node.device == "not registered"]:
+        remedy = start("corosync-qdevice", nodes, Promise.DEVICE_REGISTERED)
+        summary = f"The quorum device is not voting on {listed(map(seen.view.name, nodes))}: corosync-qdevice is not running."
+        step = f"R{remedy.in_words(seen.view.name)[1:]}"
+        yield seen.finding("device-not-voting", Severity.WARN, summary, step)._replace(remedy=remedy)
+    if names := listed(node.name for node in seen.view.nodes if node.device == "not voting"):
+        summary = f"The quorum device is not voting on {names}: corosync-qdevice is registered, but casts no vote."
+        step = "Check corosync-qnetd on the device's host, and the network path to it (TCP port 5403)."
+        yield seen.finding("device-not-voting", Severity.WARN, summary, step).uncertain("corosync-qdevice-tool -sv", *_NO_VOTE)
+
+
+def expected_votes(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
+    """Report expected votes that exceed the total of all voters."""
+    votes = seen.view.votes
+    if votes is None or any(node.device not in (None, VOTING) for node in seen.view.nodes):
+        return
+    possible = votes.device_votes + sum(max(node.votes or 0, node.configured_votes) for node in seen.view.nodes)
+    if votes.expected > possible:
+        summary = f"The expected votes are {votes.expected}, but all known voters together have {counted(possible, 'vote')}."
+        step, remedy = to_lower_expected_votes(seen.view, possible)
+        yield seen.finding("expected-votes-high", Severity.WARN, summary, step)._replace(remedy=remedy)
+
+
+def split_brain(case: Case) -> Iterator[Finding]:
+    """Report two disjoint partitions that both have quorum."""
+    views = (seen.view for seen in case.vantages.values() if seen.view.quorate and seen.view.votes)
+    quorate = dict.fromkeys(frozenset(node.id for node in view.nodes if node.member) for view in views)
+    for one, other in combinations(quorate, 2):
+        if not one & other:
+            sides = " and in ".join(f"[{listed(map(case.name, sorted(side)))}]" for side in (one, other))
+            summary = f"Split brain: there is quorum both in {sides}, so services may be running twice."
+            step = "Stop the services and the daemon on one side now, before you repair the network."
+            yield Finding("split-brain", Severity.CRITICAL, summary, step, tuple(sorted(one | other)), observer=case.here)
+            return
+
+
+def second_quorum(case: Case, seen: Vantage, absent: Collection[Explanation]) -> Iterator[Finding]:
+    """Warn if the missing nodes that may be running have enough votes for a quorum of their own, as two_node allows."""
+    votes, ended = seen.view.votes, {each.node for each in absent if each.last.cause in EXITS}
+    unseen = [
+        node
+        for node in seen.view.missing
+        if case.daemon(node.id) is Daemon.UNKNOWN and (node.id not in ended or signs_of_life(case, node))
+    ]
+    if not votes or not seen.view.quorate or votes.device_votes or "auto_tie_breaker" in votes.features:
+        return
+    needed = 1 if "two_node" in votes.features else sum(node.configured_votes for node in seen.view.nodes) // 2 + 1
+    if sum(node.configured_votes for node in unseen) >= needed:
+        names = listed(node.name for node in unseen)
+        summary = f"Split brain is possible: if {names} still runs, it may have quorum too."
+        command = f"corosyncctl status, on {names}" if case.asked else "corosyncctl status --ssh"
+        found = seen.finding("split-brain-possible", Severity.WARN, summary, f"Make sure that {names} is fenced.")
+        yield found.uncertain(command, f"{names} is down or has been fenced", "both sides have quorum")
+
+
+def no_quorum(case: Case, seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
+    """Report a partition without quorum. After a local network fault, the silent nodes are not assumed to be down."""
+    view = seen.view
+    if view.quorate:
+        return
+    changes = [each for each in seen.run if each.kind in ("quorate", "no quorum")][-1:]
+    since = "".join(f" It was lost at {moment(each.time)}." for each in changes if each.kind == "no quorum")
+    if any(IDS[each.id] == "network" and each.observer == case.here for each in inner):
+        step, remedy = "Repair this node's network first. The others may have quorum: do not lower the expected votes.", None
+    else:
+        running = [node for node in view.missing if signs_of_life(case, node) or case.network.answers(*node.links)]
+        step, remedy = quorum_advice(view, running if running or case.probed else None)
+    summary = f"{view.cluster or 'The cluster'} has {verdict(view)}.{since}"
+    yield seen.finding("no-quorum", Severity.CRITICAL, summary, step)._replace(remedy=remedy)

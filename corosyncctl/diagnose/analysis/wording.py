@@ -1,0 +1,341 @@
+"""Turns the explanations of absences into findings."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from datetime import datetime
+from shlex import quote
+from typing import Final, NamedTuple
+
+from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.diagnose.analysis.absence import EXITS
+from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanation
+from corosyncctl.diagnose.model.case import Case, Daemon, Files
+from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.diagnose.model.remedy import Promise, Remedy, Step, start
+from corosyncctl.tool import listed
+
+
+class Words(NamedTuple):
+    """The wording of the finding for a cause. The texts are format strings."""
+
+    id: str
+    because: str
+    next: str
+    candidates: str = ""
+    """The possible causes if the finding is uncertain, separated by semicolons."""
+
+
+_LOG: Final = "See the log on {culprits} for the reason: journalctl -u corosync"
+_PORTS: Final = "the ring's UDP ports (5405 plus the link number)"
+_CABLES: Final = "Check the cables, switch ports and firewall of {culprits}."
+_DARK: Final = "the host is off or hung; its network, or the path between these nodes, has failed; a firewall drops its packets"
+_PARTED: Final = (
+    "the network has failed; a firewall drops the packets; a host is off or hung; the hosts on the other side failed or paused"
+)
+_INCOMPATIBLE: Final = "the two nodes use different ports, keys, transports or node lists"
+_SYNC: Final = "If the file of {culprits} is the wrong one, {remedy}"
+_RESTARTED: Final = "the daemon is still down; a firewall, or a different port, key or node list, keeps the restarted daemon out"
+_UNRECORDED: Final = "the cause above; a cause that only the node's own log shows"
+WORDS: Final = {
+    Cause.STOPPED: Words("daemon-stopped", "it was shut down cleanly", "{remedy}"),
+    Cause.KILLED: Words(
+        "daemon-killed",
+        "{culprits} killed its daemon ({detail})",
+        "Fix the reason, then {remedy}",
+    ),
+    Cause.DAEMON_FAILED: Words(
+        "daemon-crashed", "its daemon crashed or was killed", _LOG, "the daemon crashed or was killed; its host was reset"
+    ),
+    Cause.ENDED: Words("daemon-down", "its daemon is not running", "See the log for the reason, then {remedy}"),
+    Cause.START_FAILED: Words(
+        "daemon-failed", "its daemon exited with an error (status {detail})", "Fix the error, then {remedy}"
+    ),
+    Cause.CONFIG_VERSION: Words(
+        "config-version", "its daemon exited because its config_version is older than the cluster's", _SYNC
+    ),
+    Cause.WAITING: Words(
+        "daemon-waiting",
+        "its daemon is waiting for {detail}",
+        "Repair name resolution, the address or the nodelist on {culprits}; the daemon retries by itself. Details: corosyncd -t",
+    ),
+    Cause.HUNG: Words(
+        "daemon-hung",
+        "its daemon exists but is stopped, hung, or starved of CPU time",
+        "Check the load of {culprits}, and restart the daemon if this persists. Its state: ps axo stat,args",
+        "it is stopped, hung or starved; it is Corosync, and waits for a ring that keeps re-forming",
+    ),
+    Cause.REFUSING: Words(
+        "clients-refused",
+        "its daemon is running, but accepts no connection",
+        "If this persists, check the log and the space in /dev/shm.",
+        "it is starting or stopping; /dev/shm is full; it has run out of file descriptors; an engine is disabled",
+    ),
+    Cause.HOST_FAILED: Words(
+        "host-failed",
+        "its host failed or was restarted",
+        "Check the fencing history, the power and the kernel log of {culprits}.",
+        "the host lost power or crashed; it was stalled or cut off, and fenced before it could record that; it was reset by hand",
+    ),
+    Cause.NOT_SCHEDULED: Words(
+        "node-paused", "{culprits} was not scheduled for {detail}", "Look for a snapshot, a migration or overload on {culprits}."
+    ),
+    Cause.CUT_OFF: Words("network-failed", "{detail}", _CABLES),
+    Cause.NETWORK: Words("network-failed", "the network between {culprits} and the others failed", _CABLES, _PARTED),
+    Cause.BROKEN_PAIR: Words(
+        "broken-pair",
+        "{culprits} cannot reach each other, although other nodes reach both",
+        "Check firewall rules, VLANs and switch ports between these two.",
+        "the path between the two is blocked; one of them was paused or restarted meanwhile; heavy packet loss",
+    ),
+    Cause.KEY: Words(
+        "key-mismatch",
+        "packets cannot be read, since the key, the cipher or the hash differs",
+        "Compare crypto_cipher, crypto_hash and the key file of {culprits} with those of another node, and restart {culprits}.",
+        "the key or cipher in force differs; a file was changed after the start, and the network has failed",
+    ),
+    Cause.NODE_LIST: Words(
+        "nodelist-mismatch",
+        "the node list of {culprits} differs from that of the other nodes",
+        f"If it was removed from the cluster, stop its daemon. {_SYNC}",
+        "its node list is outdated; this node's list is outdated",
+    ),
+    Cause.SETTINGS: Words("settings-mismatch", "the daemons are running, but {culprits} has a different {detail}", _SYNC),
+    Cause.FIREWALL: Words(
+        "firewall",
+        "its daemon is running, but a firewall or heavy loss blocks the ring ({detail})",
+        f"Allow {_PORTS} in both directions, on both nodes.",
+        "a firewall on either host; a filter in the network between them; heavy packet loss; a wrong ARP entry or route",
+    ),
+    Cause.UNRESPONSIVE: Words(
+        "node-unresponsive",
+        "its host answers ping, but its daemon does not",
+        f"Check that the daemon is running there, and that the firewalls allow {_PORTS}.",
+        f"the daemon is down, hung or only just starting; a firewall blocks the ring; {_INCOMPATIBLE}",
+    ),
+    Cause.JOINING: Words(
+        "node-joining",
+        "{detail}",
+        "Wait {join_time}, and check again. If nothing has changed: corosyncctl explain --ssh",
+        "it is joining; a firewall or packet loss affects one direction; it cannot reach another member; the node lists differ",
+    ),
+    Cause.NOT_JOINING: Words(
+        "not-joining",
+        "its daemon answers on the links but does not join the ring",
+        "Check its log, and compare the configurations: corosyncctl status --ssh",
+        "the node lists differ; it cannot reach another member; the members have quarantined one of the two",
+    ),
+    Cause.QUARANTINED: Words(
+        "quarantined",
+        "{culprits} was quarantined, because {detail}",
+        "Check the log of {culprits}, and run corosyncctl doctor there.",
+    ),
+    Cause.SILENCE: Words(
+        "node-silent",
+        "it stopped responding (host, power, cable or firewall)",
+        "Check that the host is up, then its network.",
+        f"{_DARK}; the daemon has crashed or hung",
+    ),
+    Cause.UNKNOWN: Words(
+        "node-missing",
+        "nothing has been received from it, and no departure is recorded",
+        "Check that the host is up, and that its daemon is running with the same file: corosyncctl config diff",
+        f"its daemon is not running; {_DARK}; {_INCOMPATIBLE}",
+    ),
+}
+_SEQUELS: Final = {
+    Cause.HOST_FAILED: "The host of {} was then reset, as fencing or a watchdog would do.",
+    Cause.STOPPED: "The daemon of {} was then shut down.",
+    Cause.KILLED: "The daemon of {} was then killed by another node.",
+}
+_OTHER_SEQUEL: Final = "The daemon of {} then failed, or its host was reset."
+_SHARED: Final = "Check first what all nodes share: the switch, the VLAN, or a firewall rule that every host has received."
+_NO_FAILURES: Final = (Cause.STOPPED, Cause.ENDED, Cause.UNKNOWN, Cause.UNRESPONSIVE, Cause.JOINING)
+_NEED_SYNC: Final = (Cause.CONFIG_VERSION, Cause.NODE_LIST, Cause.SETTINGS)
+_DEPARTURES: Final = (*EXITS, Cause.HOST_FAILED, Cause.NOT_SCHEDULED, Cause.NETWORK, Cause.SILENCE, Cause.BROKEN_PAIR)
+"""The causes that are events, as opposed to lasting states."""
+_OWN_SIDE: Final = (Cause.SILENCE, Cause.NETWORK, Cause.FIREWALL, Cause.UNRESPONSIVE, Cause.UNKNOWN)
+"""The causes that point to a fault of the local node if they apply to all other nodes at the same time."""
+
+
+def moment(time: datetime) -> str:
+    """Format a time, with its date if that is not today."""
+    time = time.astimezone()
+    return f"{time:%H:%M:%S}" if time.date() == datetime.now().astimezone().date() else f"{time:%Y-%m-%d %H:%M:%S}"
+
+
+def findings_of(case: Case, explanations: Iterable[Explanation]) -> list[Finding]:
+    """Return one finding for each group of nodes that share a cause."""
+    groups: dict[tuple[object, ...], list[Explanation]] = defaultdict(list)
+    for each in explanations:
+        at = each.at if each.cause in _DEPARTURES else None
+        daemon = case.daemon(each.node) if each.node in case.absent else None
+        groups[each.cause, each.partitions or each.confidence, each.culprits, each.detail, at, daemon].append(each)
+    return [_finding(case, group) for group in groups.values()]
+
+
+def _finding(case: Case, group: Sequence[Explanation]) -> Finding:
+    found, nodes = min(group, key=lambda each: each.confidence is Confidence.CERTAIN), tuple(each.node for each in group)
+    severity = _severity(case, found)
+    candidates = _candidates(case, found, absent=severity > Severity.PASS)
+    remedy = _remedy(case, found, nodes) if severity > Severity.PASS else None
+    step = _next_step(case, found, nodes, remedy)
+    if severity is Severity.PASS and "{remedy}" in WORDS[found.cause].next:
+        step = ""  # The daemon has already been restarted.
+    elif candidates == _RESTARTED and found.cause not in _NEED_SYNC:
+        step = f"If the daemon is still down, {step[0].lower()}{step[1:]}"
+    evidence = tuple(sorted(dict.fromkeys(line for each in group for line in each.evidence), key=lambda line: line[1].time))
+    finding = Finding(WORDS[found.cause].id, severity, _summary(case, group), step, nodes, evidence=evidence, observer=case.here)
+    return finding._replace(remedy=remedy).uncertain(_command(case, found), *filter(None, candidates.split("; ")))
+
+
+def _filled(text: str, case: Case, found: Explanation, nodes: Sequence[int], remedy: str = "") -> str:
+    token = case.snapshot.token_timeout_seconds if case.snapshot else 0
+    culprits = listed(map(case.name, found.culprits or nodes))
+    return text.format(culprits=culprits, detail=found.detail, remedy=remedy, join_time=f"{2 * token:.0f} s")
+
+
+def _lost_all_others(case: Case, found: Explanation, nodes: Sequence[int]) -> bool:
+    return 1 < len(nodes) == len(case.names) - 1 and case.here not in nodes and found.cause in _OWN_SIDE
+
+
+def _summary(case: Case, group: Sequence[Explanation]) -> str:
+    found, nodes = group[0], [each.node for each in group]
+    names, several = listed(map(case.name, nodes)), len(group) > 1
+    at = f" at {moment(found.at)}" if found.at else ""
+    back = max(filter(None, (each.back for each in group)), default=None) if all(each.back for each in group) else None
+    if found.partitions and found.cause is Cause.NETWORK:
+        parts = listed((f"[{', '.join(map(case.name, sorted(each)))}]" for each in found.partitions), 8)
+        healed = f", and was whole again at {moment(back)}" if back else ""
+        summary = f"The cluster split into {parts}{at}{healed}: the network between them failed."
+    elif _lost_all_others(case, found, nodes) and found.cause in (Cause.SILENCE, Cause.NETWORK) and at:
+        healed = f", and was back at {moment(back)}" if back else ""
+        summary = f"{case.name(case.here)} lost contact with all other nodes ({names}){at}{healed}."
+    else:
+        because = _filled(WORDS[found.cause].because, case, found, nodes)
+        because = f"in each case, {because}" if several and re.search(r"\bits?\b", because) else because
+        summary = f"{_subject(case, replace(found, back=back), names, several)}: {because}."
+    return " ".join(filter(None, (summary, _quorum_loss(case, group), *_sequels(case, group))))
+
+
+def _quorum_loss(case: Case, group: Sequence[Explanation]) -> str:
+    """Return a sentence on the loss of quorum before a reset, since watchdogs and fencing react to it."""
+    reset = [each for each in group if each.last.cause is Cause.HOST_FAILED]
+    losses = {node: event for each in reset for node, event in each.evidence if node == each.node and event.kind == "no quorum"}
+    if not losses:
+        return ""
+    at = moment(min(event.time for event in losses.values()))
+    return f"{listed(map(case.name, losses))} lost quorum at {at}{'' if reset[0].then else ', which can trigger a reset'}."
+
+
+def _sequels(case: Case, group: Sequence[Explanation]) -> Iterator[str]:
+    for cause in dict.fromkeys(each.then.cause for each in group if each.then):
+        names = listed(case.name(each.node) for each in group if each.then and each.then.cause is cause)
+        yield _SEQUELS.get(cause, _OTHER_SEQUEL).format(names)
+
+
+def _next_step(case: Case, found: Explanation, nodes: Sequence[int], remedy: Remedy | None) -> str:
+    text = WORDS[found.cause].next
+    if len(found.partitions) > 2:
+        text = _SHARED
+    elif found.partitions and found.cause is Cause.NETWORK:
+        text = "Check the cables, switches and firewalls between the two sides."
+    elif _lost_all_others(case, found, nodes):
+        text = f"Check the network and firewall of {case.name(case.here)} itself first, then what all nodes share."
+        text = text.replace("{", "{{").replace("}", "}}")
+    if remedy is None and "{remedy}" in text and found.cause not in _NEED_SYNC:
+        text = "Correct the configuration, which prevents a start. To list its problems: corosyncctl config check"
+    if remedy and "{remedy}" not in text:
+        text += "\nThen {remedy}"
+    commands = remedy.in_words(case.name) if remedy else "make it match the file of the other nodes, and restart the daemon."
+    step = _filled(text, case, found, nodes, commands)
+    return step[0].upper() + step[1:]
+
+
+def _remedy(case: Case, found: Explanation, nodes: tuple[int, ...]) -> Remedy | None:
+    """Return the commands that end an absence, unless something is known to stand in their way."""
+    if found.cause in _NEED_SYNC:
+        return _sync(case, found.culprits or nodes)
+    is_down = found.last.cause in EXITS or case.daemon(found.node) is Daemon.STOPPED
+    if not is_down or any(case.files[node].errors for node in nodes if node in case.files):
+        return None
+    if found.last.cause is Cause.START_FAILED:
+        return start("corosync", nodes, Promise.RUNNING, "the error has been fixed")
+    return start("corosync", nodes, Promise.RUNNING, "" if case.daemon(found.node) is Daemon.STOPPED else "the daemon is down")
+
+
+def _sync(case: Case, odd: tuple[int, ...]) -> Remedy | None:
+    """Return the commands that give these nodes the file of a quorate node, if that is known to work."""
+    unreached = [node for node in case.names if case.asked and case.daemon(node) is Daemon.UNKNOWN and node not in odd]
+    command = "corosyncctl config sync" + "".join(f" --skip {quote(case.name(node))}" for node in unreached)
+    # config sync refuses some settings for a running daemon, such as its port.
+    running = tuple(node for node in odd if case.daemon(node) is not Daemon.STOPPED)
+    stop = [Step(running, "systemctl stop corosync")] * bool(running)
+
+    def lists_them(view: Snapshot) -> bool:
+        return all(view.find(str(node)) for node in odd)
+
+    for node, seen in sorted(case.vantages.items()):
+        if (
+            node not in odd
+            and seen.view.quorate
+            and lists_them(seen.view)
+            and _can_replace(case.files.get(node), [case.files.get(each) for each in odd])
+        ):
+            steps = (*stop, Step((node,), command), Step(odd, "systemctl start corosync"))
+            return Remedy(steps, Promise.MEMBER, odd, f"the file of {case.name(node)} is the correct one")
+    return None
+
+
+def _can_replace(source: Files | None, targets: Sequence[Files | None]) -> bool:
+    """Return whether a file is known to be in force, and to have every setting of the others, as config sync requires."""
+    if source is None or source.settings is None or source.differ:
+        return False
+    return all(each and each.settings is not None and each.settings.keys() <= source.settings.keys() for each in targets)
+
+
+def _severity(case: Case, found: Explanation) -> Severity:
+    """Return the severity of an absence, which is PASS if the node has rejoined."""
+    if found.node not in case.absent:
+        return Severity.PASS
+    if found.node == case.here:
+        return Severity.CRITICAL
+    return Severity.WARN if found.cause in _NO_FAILURES else Severity.FAIL
+
+
+def _subject(case: Case, found: Explanation, names: str, several: bool) -> str:
+    if found.cause in (Cause.HUNG, Cause.REFUSING, Cause.WAITING):
+        return f"{names} {'are' if several else 'is'} not {'ready' if found.cause is Cause.WAITING else 'responding'}"
+    if found.cause is Cause.JOINING:
+        return f"{names} {'are not members' if several else 'is not a member'} yet"
+    if found.at is None or (found.cause not in _DEPARTURES and _severity(case, found) > Severity.PASS):
+        return f"{names} {'are not members' if several else 'is not a member'}"
+    left = f"between {moment(found.since)} and {moment(found.at)}" if found.since else f"at {moment(found.at)}"
+    return f"{names} left {left}" + (f" and {'were' if several else 'was'} back at {moment(found.back)}" if found.back else "")
+
+
+def _candidates(case: Case, found: Explanation, *, absent: bool) -> str:
+    """Return the remaining candidate causes. A record shows how a daemon exited, but not that it is still down."""
+    if absent and found.cause in EXITS and case.daemon(found.node) is Daemon.UNKNOWN:
+        return _RESTARTED
+    if found.confidence is Confidence.CERTAIN:
+        return ""
+    if found.cause is Cause.SILENCE and found.may_have_exited:
+        return f"{WORDS[found.cause].candidates}; {_RESTARTED}"
+    return WORDS[found.cause].candidates or _UNRECORDED
+
+
+def _command(case: Case, found: Explanation) -> str:
+    name = case.name(found.node)
+    if found.last.cause is Cause.HOST_FAILED and (case.asked or found.node == case.here) and not found.then:
+        return f"the fencing history (stonith_admin --history '*'), and on {name}: journalctl -b -1 -e"
+    if found.node == case.here and case.snapshot is None and found.cause in (*EXITS, Cause.HUNG, Cause.REFUSING):
+        return "journalctl -u corosync"
+    if not case.asked:
+        return "corosyncctl explain --ssh"
+    if found.cause is Cause.FIREWALL:
+        return f"nft list ruleset, here and on {name}"
+    return f"uptime and journalctl -u corosync, on {name}" if found.cause in EXITS else f"corosyncctl doctor, on {name}"

@@ -1,0 +1,1 @@
+"""Observes hosts, daemons and the network, and reads their records."""

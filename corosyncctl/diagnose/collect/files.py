@@ -1,0 +1,41 @@
+"""Observes this host's configuration and key files."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable
+from typing import Final
+
+from corosyncctl.cluster.reload_preview import KEY, Change, predict
+from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.diagnose.model.case import Files
+from corosyncctl.tool import printable
+from corosyncd.config.problems import Outcome
+
+_RIGHTS: Final = re.compile(r"Permission denied|not writable by this user")
+
+
+def daemon_errors(errors: Iterable[object], *, privileged: bool) -> list[str]:
+    """Return the errors that would affect the daemon, which excludes an unprivileged caller's permission errors."""
+    return [printable(text) for text in map(str, errors) if privileged or not _RIGHTS.search(text)]
+
+
+def files_of(loaded: Outcome, snapshot: Snapshot | None) -> Files | None:
+    """Check this host's files against the daemon. Return None if the caller may not inspect them. Raises CorosyncError."""
+    if loaded.errors:
+        errors = daemon_errors(loaded.errors, privileged=os.geteuid() == 0)
+        return Files(errors) if errors else None
+    if snapshot is None:
+        return Files()
+    plan = predict(loaded, try_ports=False)
+    key = all(change.name != KEY for change in plan.at_once) if snapshot.corosyncd and loaded.knet_key else None
+    # This warning means that a file in uidgid.d is unreadable.
+    unread = any("not readable by this user" in str(each) for each in loaded.warnings)
+    pending = [_text(change) for change in plan.at_once if change.name != KEY and not (unread and "uidgid" in change.name)]
+    needs_restart = [_text(change) for change in plan.after_restart]
+    return Files((), pending, needs_restart, None if plan.refused else key, all_stopped=plan.all_stopped, refused=plan.refused)
+
+
+def _text(change: Change) -> str:
+    return printable(f"{change.name} ({change})")

@@ -1,0 +1,142 @@
+"""Observes this host: quickly for ``status``, or thoroughly. Modules that are slow to load are imported on demand."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Final, NoReturn
+
+from coroipc.errors import LibraryError, TimedOut
+from corosyncctl.cluster.flight_record import DEFAULT_FOLDER, state_directory
+from corosyncctl.cluster.handshakes import listen
+from corosyncctl.cluster.node_list import setting
+from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, take_probed
+from corosyncctl.diagnose.analysis.diagnosis import diagnose
+from corosyncctl.diagnose.collect.events import events_in, recent, recorded, supersedes
+from corosyncctl.diagnose.history.event import Event
+from corosyncctl.diagnose.model.case import Case
+from corosyncctl.tool import UNREACHABLE, Failed, printable
+from libcmap import Cmap
+
+PROBED_NODES: Final = 4
+"""``status`` probes the network for at most this many suspect nodes, and otherwise leaves that to ``explain``."""
+
+
+def of_snapshot(snapshot: Snapshot, events: list[Event]) -> Case:
+    """Build the diagnosis input from a snapshot and the node's flight record, without sending any packets."""
+    names = {node.id: node.name for node in snapshot.nodes}
+    addresses = {node.id: node.links[0].address for node in snapshot.nodes if node.links}
+    return Case(snapshot.node, names, snapshot, {snapshot.node: events} if events else {}, addresses=addresses, probed=False)
+
+
+def quickly(config: str = "") -> Case:
+    """Ask the daemon, and probe the network only if a few nodes are missing or have a link down. Raises CorosyncError."""
+    try:
+        snapshot = take_probed()
+    except (LibraryError, TimedOut, Hung) as error:
+        return without_daemon(config, hung=not isinstance(error, LibraryError))
+    case = of_snapshot(snapshot, recent(state_directory()) if snapshot.corosyncd else [])
+    doubtful = [node for node in snapshot.nodes if not node.member or not all(link.connected for link in node.links)]
+    return _probed(case, snapshot) if 0 < len(doubtful) <= PROBED_NODES else case
+
+
+def thoroughly(config: str = "") -> Case:
+    """Probe the network, read the whole record, and compare the files with the daemon. Raises CorosyncError."""
+    from corosyncctl.diagnose.collect.files import files_of
+    from corosyncd.config import source
+    from corosyncd.config.load import load
+
+    try:
+        snapshot = take_probed()
+    except (LibraryError, TimedOut, Hung) as error:
+        return without_daemon(config, hung=not isinstance(error, LibraryError), thorough=True)
+    case = _probed(of_snapshot(snapshot, []), snapshot)
+    if snapshot.corosyncd:
+        events = recorded(state_directory())
+    else:  # The daemon is Corosync, so any flight record is left over from an earlier corosyncd.
+        with Cmap() as cmap:
+            events = _log(partial(setting, cmap))
+    loaded = load(source.specified(config) or snapshot.config_file, hint=str(case.here))
+    files = files_of(loaded, snapshot)
+    return replace(case, records={case.here: events} if events else {}, files={case.here: files} if files else {}, loaded=loaded)
+
+
+def _probed(case: Case, snapshot: Snapshot) -> Case:
+    """Watch the links and probe the network, in parallel, since each takes a few seconds."""
+    from concurrent.futures import ThreadPoolExecutor
+
+    from corosyncctl.diagnose.collect.network import survey
+
+    with ThreadPoolExecutor(1) as pool:
+        network = pool.submit(survey, snapshot)
+        later = listen(snapshot)
+    return replace(case, snapshot=later, network=network.result(), probed=True)
+
+
+def _log(value_of: Callable[[str], object]) -> list[Event]:
+    """Read the log file that these settings name. Without one, use the journal or syslog, unless an instance is selected."""
+    from corosyncctl.logs.hosts import fetch
+    from corosyncctl.ssh import Ssh, TargetHost
+
+    usable = value_of("logging.to_logfile") == "yes" and value_of("logging.timestamp") != "off"
+    file = str(value_of("logging.logfile") or "") if usable else ""
+    if not file and os.environ.get("COROSYNC_INSTANCE"):
+        return []
+    (log,) = fetch(Ssh(), [TargetHost("this host", local=True)], file).values()
+    return [] if isinstance(log, str) else events_in([log])
+
+
+def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -> Case:
+    """Build the diagnosis input from the configuration and the flight record.
+
+    The local node's id is 0 if the file does not identify it.
+    """
+    from corosyncctl.diagnose.collect.files import files_of
+    from corosyncd.config.load import DEFAULT_RUN_DIRECTORY, load
+
+    loaded = load(config, starting=True)
+    here = loaded.local.node_id if loaded.local else 0
+    names = {node.node_id: printable(node.name) or f"node {node.node_id}" for node in loaded.nodes}
+    names.setdefault(here, socket.gethostname())
+    events = (recorded if thorough else recent)(loaded.settings.get("state_dir") or DEFAULT_FOLDER)
+    if thorough and supersedes(logged := _log({key: value.python() for key, value in loaded.keys}.get), events):
+        events = logged
+    files = files_of(loaded, None)
+    pid_file = Path(loaded.settings.get("run_dir") or DEFAULT_RUN_DIRECTORY, "corosync.pid")
+    return Case(
+        here,
+        names,
+        None,
+        {here: events} if events else {},
+        hung={here} if hung else set(),
+        addresses={node.node_id: next(iter(node.links.values()), "") for node in loaded.nodes},
+        files={here: files} if files else {},
+        process=_is_locked(pid_file) if loaded.settings else None,
+    )
+
+
+def _is_locked(pid_file: Path) -> bool | None:
+    """Test the lock without taking it. Return None if the file cannot be opened, since the daemon may use another path."""
+    try:
+        with pid_file.open("rb") as file:
+            try:
+                os.lockf(file.fileno(), os.F_TEST, 0)
+            except (BlockingIOError, PermissionError):
+                return True
+    except OSError:
+        return None
+    return False
+
+
+def fail_without_daemon(case: Case) -> NoReturn:
+    """Raise Failed with the diagnosis, for a command that needs the daemon."""
+    instance = os.environ.get("COROSYNC_INSTANCE")
+    daemon = f"no daemon for instance {instance}" if instance else "no cluster daemon"
+    lines = [line for each in diagnose(case).findings for line in each.lines()]
+    # A caller over ssh uses the last line to distinguish a hung daemon from a stopped one.
+    lines = [*lines, NOT_RESPONDED] if case.hung else lines
+    raise Failed("\n".join([f"{daemon} is responding on this host", *lines]), UNREACHABLE)

@@ -1,0 +1,1 @@
+"""Derives incidents and their causes from recorded events. It never looks at the local host."""

@@ -1,0 +1,94 @@
+"""Why a node left or is missing, as a value."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from datetime import datetime
+from enum import Enum
+
+from corosyncctl.diagnose.history.event import Event
+
+Evidence = tuple[tuple[int, Event], ...]
+"""Supporting events, each with the id of the node that logged it."""
+
+
+class Cause(Enum):
+    """The reason why a node left or is missing."""
+
+    STOPPED = "stopped"
+    KILLED = "killed"
+    DAEMON_FAILED = "daemon failed"
+    HOST_FAILED = "host failed"
+    ENDED = "ended"
+    """The daemon stopped, was killed or failed. The ring re-formed without a timeout, so the host is up."""
+    NOT_SCHEDULED = "not scheduled"
+    NETWORK = "network"
+    BROKEN_PAIR = "broken pair"
+    KEY = "other key"
+    """The node cannot rejoin, because its key or cipher differs from the other nodes'."""
+    NODE_LIST = "node list"
+    SETTINGS = "other settings"
+    """The node uses a different port or transport."""
+    CUT_OFF = "cut off"
+    """The node or the observer has no working interface or address."""
+    SILENCE = "silence"
+    """The node stopped responding, because of its host, power, a cable or a firewall."""
+    CONFIG_VERSION = "config version"
+    START_FAILED = "exited with error"
+    WAITING = "waiting to start"
+    HUNG = "hung"
+    REFUSING = "refusing clients"
+    FIREWALL = "firewall"
+    UNRESPONSIVE = "unresponsive"
+    """The node's host answers ping, but nothing is known about its daemon."""
+    JOINING = "joining"
+    """The node's links are coming up, or have just come up."""
+    NOT_JOINING = "not joining"
+    """The node's links are up, but it does not join the ring."""
+    QUARANTINED = "quarantined"
+    """The node or the observer is quarantined, and no more specific cause is known."""
+    UNKNOWN = "unknown"
+
+
+class Confidence(Enum):
+    """How reliable an explanation is."""
+
+    CERTAIN = "certain"
+    LIKELY = "likely"
+    UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True, slots=True)
+class Explanation:
+    """The cause of a node's absence or last departure, with its evidence."""
+
+    node: int
+    cause: Cause = Cause.UNKNOWN
+    confidence: Confidence = Confidence.UNKNOWN
+    at: datetime | None = None
+    """When the ring without the node was formed."""
+    since: datetime | None = None
+    """The node's last recorded activity before ``at``, if no witness saw it leave."""
+    back: datetime | None = None
+    """When the node rejoined."""
+    culprits: tuple[int, ...] = ()
+    """The nodes at fault: a pair that cannot reach each other, the node that requested a kill, or the one that paused."""
+    detail: str = ""
+    """Additional information from the record, such as a reason or a duration."""
+    evidence: Evidence = ()
+    """The supporting events, in chronological order."""
+    may_have_exited: bool = False
+    """The ring re-formed without a timeout, as it does if only the other members receive the node's leave message."""
+    partitions: tuple[frozenset[int], ...] = ()
+    """The parts into which the cluster split, if none is the largest and so none can be blamed."""
+    then: Explanation | None = None
+    """How the daemon's run ended afterwards, as when the node was fenced."""
+
+    @property
+    def last(self) -> Explanation:
+        """The explanation of the node's latest state."""
+        return self.then or self
+
+    def citing(self, *more: tuple[int, Event]) -> Explanation:
+        """Return a copy of the explanation with additional evidence."""
+        return replace(self, evidence=tuple(sorted(dict.fromkeys((*self.evidence, *more)), key=lambda line: line[1].time)))

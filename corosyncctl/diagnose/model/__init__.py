@@ -1,0 +1,1 @@
+"""The input of a diagnosis (``Case``) and its output (``Finding``)."""

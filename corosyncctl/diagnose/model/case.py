@@ -1,0 +1,238 @@
+"""The input of a diagnosis. Anything that was not inspected, or could not be, is None, UNKNOWN or absent."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
+from enum import Enum
+from functools import cached_property
+from itertools import takewhile
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from corosyncctl.cluster.flight_record import boot_id
+from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot
+from corosyncctl.diagnose.history.event import Event
+from corosyncctl.diagnose.history.records import Records, prepared
+from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.tool import Failed
+
+if TYPE_CHECKING:
+    from corosyncd.config.problems import Outcome
+
+RECENT: Final = timedelta(minutes=10)
+"""How long recurring trouble is reported after it last occurred."""
+REPEATED: Final = timedelta(seconds=150)
+"""The age at which a warning is obsolete. The daemon repeats a warning every minute while its condition lasts."""
+Links = Sequence[tuple[ObservedNode, ObservedLink]]
+
+
+class Daemon(Enum):
+    """The observed state of a node's daemon."""
+
+    RUNNING = "running"
+    STOPPED = "stopped"
+    HUNG = "hung"
+    UNKNOWN = "unknown"
+
+
+class Peer(NamedTuple):
+    """Another node's address, and its replies to ping."""
+
+    name: str
+    address: str
+    round_trip: float | None
+    """The shortest round trip in seconds; None without a reply, which may be due to a firewall."""
+    long_passes: bool | None = None
+    """Whether packets of the expected MTU arrive unfragmented; None if that is not known."""
+
+
+class Network(NamedTuple):
+    """The results of probing the network independently of the daemon. The defaults mean that it was not probed."""
+
+    peers: tuple[Peer, ...] | None = None
+    mtus: Mapping[int, int] = {}
+    """The MTUs of the local interfaces, by link number."""
+    duplicates: Mapping[str, tuple[str, ...]] | None = None
+    """The MAC addresses of each IP address that several hosts claim."""
+
+    def answers(self, *links: ObservedLink) -> bool:
+        """Return whether the far end of any of these links has replied to ping."""
+        return any(peer.address == link.address and peer.round_trip is not None for link in links for peer in self.peers or ())
+
+
+class Files(NamedTuple):
+    """A node's configuration and key file."""
+
+    errors: Sequence[str] = ()
+    """Why a start would be refused."""
+    pending: Sequence[str] = ()
+    """The settings that a reload would change."""
+    needs_restart: Sequence[str] = ()
+    key_in_force: bool | None = None
+    settings: Mapping[str, str] | None = None
+    """The settings that all nodes should share. This field and the next are read only to compare nodes."""
+    key_digest: str | None = None
+    all_stopped: Sequence[str] = ()
+    """The names of the changed settings that need all nodes stopped."""
+    refused: Sequence[str] = ()
+    """Why a reload would be refused, although a start would not."""
+
+    @property
+    def differ(self) -> bool:
+        """Whether the files are invalid, or not what the daemon runs with."""
+        return any((self.errors, self.pending, self.needs_restart, self.refused, self.key_in_force is False))
+
+
+@dataclass(frozen=True)
+class Case:
+    """Everything that is known about a cluster at one moment."""
+
+    here: int
+    names: Mapping[int, str]
+    snapshot: Snapshot | None
+    """The local daemon's snapshot; None if it does not respond."""
+    records: dict[int, list[Event]] = field(default_factory=dict)
+    asked: bool = False
+    """Whether the other nodes were queried."""
+    views: dict[int, Snapshot] = field(default_factory=dict)
+    """The snapshots of other nodes."""
+    hung: set[int] = field(default_factory=set)
+    """The nodes whose daemon exists but does not reply."""
+    network: Network = field(default_factory=Network)
+    now: datetime = field(default_factory=lambda: datetime.now().astimezone())
+    boot: str = field(default_factory=boot_id)
+    boots: Mapping[int, str] = field(default_factory=dict)
+    """The boot ids of the other nodes that were queried."""
+    addresses: Mapping[int, str] = field(default_factory=dict)
+    """Each node's first address, for ssh."""
+    stopped: Collection[int] = ()
+    """The other nodes that were queried and have no running daemon."""
+    files: Mapping[int, Files] = field(default_factory=dict)
+    process: bool | None = None
+    """Whether a process holds the pid file's lock. It is checked only if the local daemon does not respond."""
+    probed: bool = True
+    """Whether the network was probed for signs of life."""
+    loaded: Outcome | None = None
+    """The local configuration, if it was compared with the running daemon."""
+
+    def node(self, name: str) -> int:
+        """Return the node with this name or id. Raises Failed."""
+        for node, own in self.names.items():
+            if name in (own, str(node)):
+                return node
+        raise Failed(f"unknown node {name}; the nodes are {', '.join(self.names.values())}")
+
+    def name(self, node: int) -> str:
+        """Return the name of a node, even of one that is not configured here."""
+        return self.names.get(node, f"node {node}")
+
+    def daemon(self, node: int) -> Daemon:
+        """Return the observed state of a node's daemon."""
+        if node in self.vantages:
+            return Daemon.RUNNING
+        if node in self.hung:
+            return Daemon.HUNG
+        return Daemon.STOPPED if node == self.here or node in self.stopped else Daemon.UNKNOWN
+
+    def within(self, events: Sequence[Event], age: timedelta) -> list[Event]:
+        """Return the events of the last ``age``. Events that a backward clock step has put far in the future are excluded."""
+        return list(takewhile(lambda each: abs(self.now - each.time) <= age, reversed(events)))[::-1]
+
+    def from_largest_partition(self) -> Case:
+        """Return the observations as seen from the largest partition, preferring a quorate one.
+
+        This is used when there is no local daemon. If no other daemon responded either, the result is ``self``.
+        """
+        if not self.views:
+            return self
+        node = max(self.views, key=lambda node: (self.views[node].quorate, -len(self.views[node].missing)))
+        views = {each: view for each, view in self.views.items() if each != node}
+        stopped = {*self.stopped, self.here} - self.hung
+        moved = replace(self, here=node, boot=self.boots.get(node, ""), boots={**self.boots, self.here: self.boot})
+        return replace(moved, snapshot=self.views[node], views=views, stopped=stopped, process=None, probed=False)
+
+    @property
+    def absent(self) -> list[int]:
+        """The nodes that are not members.
+
+        Without a local daemon, these are this node and the others known to be stopped or hung.
+        """
+        if self.snapshot:
+            return [node.id for node in self.snapshot.missing]
+        return [self.here, *sorted({*self.stopped, *self.hung} - {self.here, *self.views})]
+
+    @property
+    def witnesses(self) -> list[Vantage]:
+        """The observations of the nodes whose view of the ring is trusted: those in this partition or in a quorate one."""
+        absent = self.absent
+        return [seen for node, seen in self.vantages.items() if node not in absent or seen.view.quorate]
+
+    @cached_property
+    def history(self) -> Records:
+        """The records, aligned to this node's clock."""
+        return prepared(self.records, self.here, {*self.views, *[self.here] * bool(self.snapshot)})
+
+    @cached_property
+    def vantages(self) -> dict[int, Vantage]:
+        """The observations of each running daemon that was asked, the local one first."""
+        found = {}
+        for node, view in {self.here: self.snapshot, **self.views}.items():
+            if view is not None:
+                run = since_start(self.history.get(node, []))
+                network = self.network if node == self.here else Network()
+                found[node] = Vantage(view, run, self.within(run, RECENT), self.now, network, node == self.here, self.history)
+        return found
+
+
+class Vantage(NamedTuple):
+    """The observations of one running node."""
+
+    view: Snapshot
+    run: Sequence[Event]
+    """The node's events since its daemon started."""
+    lately: Sequence[Event]
+    now: datetime
+    network: Network
+    local: bool
+    history: Records
+    """The records of all nodes."""
+
+    @property
+    def name(self) -> str:
+        """The node's name."""
+        return self.view.name(self.view.node)
+
+    @property
+    def links(self) -> list[tuple[ObservedNode, ObservedLink]]:
+        """The node's links to all other nodes."""
+        return [(node, link) for node in self.view.nodes if node.id != self.view.node for link in node.links]
+
+    def last(self, *names: str) -> list[Event]:
+        """Return the latest recent event with one of these names, if there is one."""
+        return [each for each in self.lately if each.name in names][-1:]
+
+    def outages(self) -> dict[tuple[int, int], Event]:
+        """Return the latest ``link_down`` event of each link, by peer and link number."""
+        return {(each.fields["node"], each.fields["link"]): each for each in self.run if each.name == "link_down"}
+
+    def finding(
+        self,
+        name: str,
+        severity: Severity,
+        summary: str,
+        step: str,
+        events: Sequence[Event] = (),
+        nodes: tuple[int, ...] = (),
+        links: Links = (),
+    ) -> Finding:
+        """Create a finding with this node as its observer."""
+        evidence = tuple((self.view.node, each) for each in events[-3:])
+        summary = summary if self.local or summary.startswith(f"{self.name} ") else f"On {self.name}: {summary}"
+        keys = tuple((node.id, link.number) for node, link in links)
+        return Finding(name, severity, summary, step, nodes, keys, evidence, observer=self.view.node)
+
+
+def since_start(events: Sequence[Event]) -> Sequence[Event]:
+    """Return the events of the daemon's latest run."""
+    return events[next((place for place in reversed(range(len(events))) if events[place].kind == "start"), 0) :]

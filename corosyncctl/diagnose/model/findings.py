@@ -1,0 +1,123 @@
+"""The findings that every view shows. docs/reference/findings.md has a section for each id."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import IntEnum
+from typing import Any, Final, NamedTuple
+
+from corosyncctl.diagnose.history.explanation import Evidence
+from corosyncctl.diagnose.model.remedy import Remedy
+from corosyncctl.tool import printable
+
+CHECKS: Final = {
+    "cluster": "daemon-stopped daemon-killed daemon-crashed daemon-failed daemon-down daemon-waiting daemon-hung crash-loop "
+    "engine-disabled engine-restarting clients-refused host-failed node-paused node-silent node-missing node-joining "
+    "node-flapping network-failed broken-pair link-down ring-stalled ring-unstable device-not-voting expected-votes-high "
+    "no-quorum split-brain split-brain-possible",
+    "quarantine": "quarantined node-unstable",
+    "configuration": "config-invalid config-not-in-force config-differs config-version nodelist-mismatch settings-mismatch "
+    "not-joining",
+    "network": "address-missing no-carrier name-unresolved",
+    "addresses": "duplicate-address",
+    "path-mtu": "path-mtu",
+    "firewall": "firewall node-unresponsive link-blocked",
+    "losses": "packet-loss",
+    "encryption": "key-mismatch key-not-in-force",
+    "log": "logged-warning",
+}
+IDS: Final = {name: check for check, names in CHECKS.items() for name in names.split()}
+"""Every finding id, mapped to the ``doctor`` check that reports it."""
+_FAULT_KINDS: Final = {
+    "duplicate-address": "duplicate address",
+    "ring-stalled": "stall",
+    "path-mtu": "path MTU",
+    "link-blocked": "blocked link",
+    "link-down": "link down",
+    "packet-loss": "packet loss",
+    "ring-unstable": "unstable ring",
+    "engine-disabled": "engine disabled",
+    "quarantined": "quarantine",
+    "node-unstable": "unstable node",
+    "clients-refused": "clients refused",
+}
+"""The findings that the older JSON field ``faults`` lists, with their ``kind``."""
+
+
+class Severity(IntEnum):
+    """The severity of a finding or check. SKIP, shown as UNKNOWN, means that the check could not run."""
+
+    SKIP = -1
+    PASS = 0
+    WARN = 1
+    FAIL = 2
+    CRITICAL = 3
+
+
+class Finding(NamedTuple):
+    """One diagnosed problem. The texts are whole sentences, except for ``candidates`` and ``command``."""
+
+    id: str
+    severity: Severity
+    summary: str
+    next_step: str
+    nodes: tuple[int, ...] = ()
+    links: tuple[tuple[int, int], ...] = ()
+    """Pairs of peer and link number."""
+    evidence: Evidence = ()
+    candidates: tuple[str, ...] = ()
+    """The causes that the evidence does not rule out; empty if the finding is certain."""
+    command: str = ""
+    """The command that distinguishes between the candidates."""
+    observer: int = 0
+    """The id of the node that observes the problem."""
+    remedy: Remedy | None = None
+    """The commands of ``next_step``, if their result can be promised."""
+
+    @property
+    def doubt(self) -> str:
+        """The candidate causes and the command that distinguishes them, as sentences; empty if the finding is certain."""
+        return f"Possible causes: {'; '.join(self.candidates)}. To tell them apart: {self.command}" if self.candidates else ""
+
+    def uncertain(self, command: str, *candidates: str) -> Finding:
+        """Return a copy of the finding with the causes that remain possible, if any, and the command that distinguishes them."""
+        return self._replace(candidates=candidates, command=command) if candidates else self
+
+    def lines(self) -> list[str]:
+        """Return the short form for a terminal."""
+        details = filter(None, (self.doubt, *f"Next: {self.next_step}".split("\n")))
+        return [
+            printable(line) for line in (f"{self.severity.name} {self.id}: {self.summary}", *(f"  {each}" for each in details))
+        ]
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the JSON form."""
+        return self._asdict() | {
+            "severity": self.severity.name.lower(),
+            "remedy": self.remedy and self.remedy.as_json(),
+            "certain": not self.candidates,
+            "links": [{"node": node, "link": link} for node, link in self.links],
+            "evidence": [{"node": node, "time": each.time.isoformat(), "text": each.text} for node, each in self.evidence],
+        }
+
+
+def as_json(findings: Iterable[Finding]) -> dict[str, Any]:
+    """Return the fields that ``status`` and ``explain`` add to their JSON."""
+    found = [each.as_json() for each in findings]
+    faults = [
+        {"node": each["observer"], "kind": kind, "cause": each["summary"], "next_step": each["next_step"], "links": each["links"]}
+        for each in found
+        if (kind := _FAULT_KINDS.get(each["id"]))
+    ]
+    return {"diagnosis": found, "faults": faults}
+
+
+def worst(findings: Iterable[Finding]) -> Severity:
+    """Return the highest severity; PASS without findings."""
+    return max((each.severity for each in findings), default=Severity.PASS)
+
+
+def exit_status(findings: Iterable[Finding]) -> int:
+    """Return the Nagios status: 2 for a critical finding, 1 for any other."""
+    severity = worst(findings)
+    return 2 if severity is Severity.CRITICAL else int(severity > Severity.PASS)
