@@ -13,14 +13,13 @@ import os
 import re
 from collections.abc import Mapping
 
-from corosyncd.config import knet
+from corosyncd.config import knet, totem_keys
 from corosyncd.config.document import Document
 from corosyncd.config.problems import STATUS_STATE_DIRECTORY
 from corosyncd.config.reader import quoted
 from corosyncd.config.resolver import is_numeric
 from corosyncd.totem import config
 
-SETTINGS = (*config.DEFAULTS, "token_retransmit", "hold", "consensus")
 FLAGS = {
     "block_unlisted_ips": "yes",
     "cancel_token_hold_on_retransmit": "no",
@@ -36,16 +35,11 @@ _MISSING = "does not exist"
 
 def totem_settings(document: Document) -> dict[str, int]:
     """Return the totem settings as input for ``config.derive``. Unset numbers are omitted, and flags are 0 or 1."""
-    settings = {
-        name: document.number(f"totem.{name}") for name in SETTINGS if f"totem.{name}" in document.values and name not in FLAGS
-    }
+    # Unlike the map, a file may have any word for "no".
+    settings = totem_keys.totem_settings(item for item in document.values.items() if item[0].removeprefix("totem.") not in FLAGS)
     for name, default in FLAGS.items():
         if name not in config.EXTENSIONS or f"totem.{name}" in document.values:
             settings[name] = int(document.text(f"totem.{name}", default) == "yes")
-    if "quarantine_hold" in settings:
-        settings["quarantine_hold"] = int(document.text("totem.quarantine_hold"))
-    if document.text(config.DEVICE_KEY) and "totem.fast_failover" not in document.values:
-        settings["fast_failover"] = 0
     if knet.used(document):
         settings.setdefault("netmtu", config.MAXIMUM_NETMTU)  # knet fragments large frames itself.
     return settings | config.extension_flags(settings)

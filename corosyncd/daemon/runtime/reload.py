@@ -7,12 +7,13 @@ there is a bug that leaves the change half applied, and crashes the node.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from corosyncd.config.problems import Outcome
 from corosyncd.config.schema import setting_of
+from corosyncd.config.totem_keys import totem_settings
 from corosyncd.daemon.runtime.transports import TransportControl, announce_links, set_socket_options
 from corosyncd.executive.executive import SETTINGS, Executive
 from corosyncd.executive.node_list_change import NodeListChange
@@ -22,15 +23,12 @@ from corosyncd.icmap.values import Value, text, text_of
 from corosyncd.knet.key import erase
 from corosyncd.log.producer import Channel
 from corosyncd.log.settings import Settings, from_keys, without_foreign_files
-from corosyncd.totem.config import DEFAULTS, DEVICE_KEY, TotemConfig, derive
+from corosyncd.totem.config import TotemConfig, derive
 from corosyncd.totem.ring import Ring
 from corosyncd.transport.datagrams import BindError
 
 if TYPE_CHECKING:
     from corosyncd.executive.key_change import CryptoKeyChange, NewKey
-
-_TOTEM_SETTINGS: Final = frozenset((*DEFAULTS, "token_retransmit", "hold", "consensus"))
-_FLAGS: Final = {"yes": 1, "no": 0}
 
 
 def file_keys(outcome: Outcome) -> dict[str, Value]:
@@ -45,25 +43,6 @@ def file_keys(outcome: Outcome) -> dict[str, Value]:
     if resources := [name for name in written if name.startswith("resources.") and setting_of(name)]:
         keys[runtime_keys.FILE_RESOURCES] = text(" ".join(resources))
     return keys
-
-
-def totem_settings(keys: Iterable[tuple[str, Value]]) -> dict[str, int]:
-    """Return the arguments of ``totem.config.derive``. Raises ValueError unless each value is a number, yes or no."""
-    settings: dict[str, int] = {}
-    for key, value in keys:
-        if key == DEVICE_KEY and value.python():
-            settings.setdefault("fast_failover", 0)
-        section, _, name = key.partition(".")
-        if section != "totem" or name not in _TOTEM_SETTINGS:
-            continue
-        content = value.python()
-        if name == "quarantine_hold" and isinstance(content, str) and content.isdecimal():
-            content = int(content)
-        number = content if isinstance(content, int) else _FLAGS.get(str(content))
-        if number is None or number < 0:
-            raise ValueError(f"{key} is {content!r}, which is neither a number nor yes or no.")
-        settings[name] = number
-    return settings
 
 
 def _reason(error: Exception) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from corosyncd.daemon.runtime.reload import totem_settings
+from corosyncd.config.totem_keys import totem_settings
 from corosyncd.icmap.values import Value, text, uint8, uint32, uint64
 
 
