@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import argparse
 import os
 import sys
 import time
+from contextlib import nullcontext
 from typing import Final
 
 from coroipc.errors import AccessDenied, CorosyncError, LibraryError, SecurityError, TryAgain
-from corosyncctl.commands.arguments import COMMANDS, common_options, parser
+from corosyncctl.commands.arguments import COMMANDS, MULTI_STEP, common_options, parser
+from corosyncctl.hangup import outliving_terminal
 from corosyncctl.startup import command_line
 from corosyncctl.tool import FAILURE, UNREACHABLE, Failed, printable_lines
 from corosyncd.extras import needs
@@ -29,6 +32,11 @@ def main(arguments: list[str] | None = None) -> int:
         words.insert(0, "status")
     with needs("ctl"):
         options = parser(words[0]).parse_args(words)
+    with outliving_terminal() if words[0] in MULTI_STEP else nullcontext():
+        return _run(options)
+
+
+def _run(options: argparse.Namespace) -> int:
     deadline = time.monotonic() + BUSY_SECONDS
     while True:
         try:

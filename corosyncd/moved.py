@@ -72,6 +72,12 @@ _MOVES = (
     ("corosyncsim.services", "corosyncsim.record", "journal"),
 )
 _RENAMES = {
+    "corosyncctl.change.quorum_guard": "corosyncctl.guard.vote_change",
+    "corosyncctl.change.split_brain": "corosyncctl.guard.split_brain",
+    "corosyncctl.cluster.shutdown": "corosyncctl.host.shutdown",
+    "corosyncctl.device.services": "corosyncctl.device.server_service",
+    "corosyncctl.stack.guards": "corosyncctl.stack.preconditions",
+    "corosyncctl.stack.init_system": "corosyncctl.host.init_system",
     "corosyncctl.causes": "corosyncctl.diagnose.history.departure",
     "corosyncctl.rules": "corosyncctl.diagnose.checks.catalog",
     "corosyncctl.diagnose.case": "corosyncctl.diagnose.analysis.absence",

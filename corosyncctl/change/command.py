@@ -8,8 +8,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NoReturn
 
+from corosyncctl.change import review
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.tool import Failed, listed, printable
+
+
+class Halted(Failed):
+    """A failure whose message says how to continue, because a rerun would not help."""
 
 
 @contextmanager
@@ -23,8 +28,12 @@ def rolling_out(options: argparse.Namespace) -> Iterator[Rollout]:
     before = {number: signal.signal(number, interrupt) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
         yield rollout
+        if rollout.dry_run:
+            review.show_end_state(rollout.states, rollout.files)
         if rollout.needs_restart and not rollout.dry_run:
             print(printable(f"To apply {listed(rollout.needs_restart)}, run corosyncctl restart --all."))
+    except Halted:
+        raise
     except Failed as error:
         outcome = "The change is incomplete. Rerun the same command to finish it." if rollout.begun else "Nothing was changed."
         raise Failed(f"{error}.\n{outcome}") from None

@@ -14,11 +14,12 @@ from corosyncctl.change.edits import TOTEM
 from corosyncctl.change.files import digest, read_text
 from corosyncctl.change.protocol import PROXMOX_FILE
 from corosyncctl.change.state import State
-from corosyncctl.cluster import programs, versions
+from corosyncctl.cluster import programs, restart_record, versions
 from corosyncctl.cluster.flight_record import boot_id
 from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, DryRun, predict
 from corosyncctl.cluster.snapshot import Hung, Snapshot, take, take_probed, time_limit
+from corosyncctl.host import dependents
 from corosyncctl.tool import Failed
 from corosyncd.config import source
 from corosyncd.config.load import USERS_DIRECTORY, load
@@ -85,6 +86,8 @@ def inspect(config: str, request: operations.Inspect) -> State:
         proxmox=os.path.exists(PROXMOX_FILE),
         needing_corosync_conf=programs.needing_corosync_conf(),
         has_only_example=not config and paths == [source.DEFAULT_FILES[1]] and is_packaged_example(paths[0]),
+        dependents=dependents.read() if request.details or request.dependents else None,
+        restart_unfinished=restart_record.is_pending(config),
     )
     return _with_details(state, paths) if request.details else state
 

@@ -59,7 +59,7 @@ def lock_folder(config: str) -> str:
 class ClusterLock:
     """The cluster lock, as held by one command.
 
-    It excludes other commands only if their sets of hosts overlap, which ``quorum_guard`` ensures.
+    It excludes other commands only if their sets of hosts overlap, which ``guard.vote_change`` ensures.
     """
 
     def __init__(self, ssh: Ssh, config: str) -> None:

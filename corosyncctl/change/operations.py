@@ -24,6 +24,8 @@ class Inspect(Message):
     """Report the version of the installed daemon."""
     key_file: str = ""
     """The key file to report, instead of the configured one."""
+    dependents: bool = False
+    """Report Pacemaker, sbd and DLM, even without ``details``."""
 
 
 INSPECT: Final = Operation("inspect", Inspect, State, needs_lock=False)

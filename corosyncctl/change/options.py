@@ -15,3 +15,9 @@ def add_common_arguments(parser: argparse.ArgumentParser, *, skip: bool = True) 
             "configuration; if that is wrong, the result is split brain (may be repeated)"
         )
         parser.add_argument("--assume-down", action="append", default=[], metavar="NODE", help=text)
+
+
+def add_outage_argument(parser: argparse.ArgumentParser) -> None:
+    """Declare ``--allow-outage``."""
+    text = "accept that this Pacemaker resource, group or clone is down while the node is (may be repeated)"
+    parser.add_argument("--allow-outage", action="append", default=[], metavar="RESOURCE", help=text)

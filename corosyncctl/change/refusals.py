@@ -1,4 +1,7 @@
-"""Safety checks for a change, other than those on votes. ``replies`` are the participants' replies to ``check``."""
+"""Preconditions of a change: its files must be usable, and every member must take part.
+
+``replies`` are the participants' replies to ``check``. The guard judges what the change does to the cluster.
+"""
 
 from __future__ import annotations
 
@@ -10,8 +13,7 @@ from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.change.operations import Checked
 from corosyncctl.change.protocol import PROXMOX_FILE
 from corosyncctl.cluster.restart_scope import needing_all_stopped
-from corosyncctl.cluster.snapshot import ObservedNode, Snapshot
-from corosyncctl.cluster.timers import DEVICE_TIMEOUT_MS
+from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.tool import Failed, listed
 
 
@@ -48,21 +50,6 @@ def refuse_isolation(files: Mapping[TargetHost, Mapping[str, str]], replies: Map
             )
 
 
-def refuse_device_timeout(states: Mapping[TargetHost, State], files: Mapping[TargetHost, Mapping[str, str]]) -> None:
-    """Refuse a device timeout that a running corosync-qdevice would miss: it keeps polling at half of the old one."""
-    for host, planned in files.items():
-        view, key = states[host].snapshot, "quorum.device.timeout"
-        settings = settings_of(*next(iter(planned.items())))
-        if view and view.votes and view.votes.device is not None and "quorum.device.model" in settings:
-            before = int((states[host].voting or {}).get(key, DEVICE_TIMEOUT_MS))
-            after = int(settings.get(key, DEVICE_TIMEOUT_MS))
-            if after < (lowest := before * 3 // 4):
-                raise Failed(
-                    f"the quorum device would lose its vote on {host.name} between polls. Lower {key} to no less than {lowest} "
-                    "at a time, each followed by corosyncctl restart --all, or change it while all nodes are stopped"
-                )
-
-
 def refuse_bystanders(
     views: Mapping[TargetHost, Snapshot],
     replies: Mapping[TargetHost, Checked],
@@ -70,7 +57,7 @@ def refuse_bystanders(
     leaver: TargetHost | None,
     leaver_failure: str,
 ) -> None:
-    """Refuse a change that leaves out a running node, or that removes the last working link between two members."""
+    """Refuse a change that leaves out a running node."""
     taking_part = {host.id for host in replies}
     for host, view in views.items():
         for node in (node for node in view.nodes if node.id != view.node):
@@ -80,15 +67,5 @@ def refuse_bystanders(
             if leaver and node.id == leaver.id:
                 if leaver_failure and answers:
                     raise Failed(f"{node.name} is running but cannot be reached ({leaver_failure}); stop its daemon first")
-            elif node.member:
-                _require_kept(host, node, replies[host].links.get(node.id), takes_part=node.id in taking_part)
-
-
-def _require_kept(host: TargetHost, member: ObservedNode, links: Collection[int] | None, *, takes_part: bool) -> None:
-    """Require that a member stays connected to a host. ``links`` are its links in that host's new file."""
-    if links is None:
-        raise Failed(f"{member.name} is a member but not in the new nodelist; use corosyncctl node remove")
-    if not takes_part:
-        raise Failed(f"cannot skip {member.name}: expected a node that is not a member")
-    if not any(link.connected and link.number in links for link in member.links):
-        raise Failed(f"{host.name} would have no working link to {member.name}; bring another link up first")
+            elif node.member and node.id in replies[host].links and node.id not in taking_part:
+                raise Failed(f"cannot skip {node.name}: expected a node that is not a member")

@@ -9,8 +9,11 @@ from typing import Final
 
 from corosyncctl import terminal
 from corosyncctl.change.edits import redacted, settings_of, shared_settings
+from corosyncctl.change.file_keys import keys_of
 from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.change.operations import Checked
+from corosyncctl.change.state import facts_of
+from corosyncctl.guard.quorum import end_state
 from corosyncctl.tool import listed, printable
 from corosyncd.config.load import USERS_DIRECTORY
 
@@ -46,6 +49,14 @@ def show_effects(users: Mapping[TargetHost, Collection[str]], replies: Mapping[T
     _show_grouped("Takes effect only after a restart of every node: ", {host: replies[host].needs_restart for host in running})
     _show_grouped("Warning: ", {host: reply.warnings for host, reply in replies.items()})
     print(flush=True)
+
+
+def show_end_state(states: Mapping[TargetHost, State], files: Mapping[TargetHost, Mapping[str, str]]) -> None:
+    """Print the votes before and after all steps of a change, if they differ."""
+    for host in (host for host in files if host.local):
+        before, after = (end_state(keys, host.id) for keys in (facts_of(states)[host.id].keys, keys_of(files[host])))
+        if before and after and before != after:
+            print(f"Now:        {before}\nAfterwards: {after}")
 
 
 def _show_grouped(prefix: str, lines: Mapping[TargetHost, Iterable[str]]) -> None:

@@ -2,7 +2,7 @@
 
 A rollout keeps no state and never rolls back. Each step is derived from what the nodes have now, so rerunning an interrupted
 command completes it. Nothing is written until every node has validated its file, and nothing is reloaded until every node has
-received its file. All guards are in ``begin`` and ``validate``, which must precede ``apply``.
+received its file. ``validate`` asks the guard, and must precede ``apply``.
 """
 
 from __future__ import annotations
@@ -15,22 +15,21 @@ from dataclasses import replace
 from typing import Final
 
 from corosyncctl import terminal
-from corosyncctl.change import operations, quorum_guard, review
+from corosyncctl.change import operations, review
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import TOTEM, settings_of, shared_settings, version_of
+from corosyncctl.change.file_keys import all_keys_of, keys_of
 from corosyncctl.change.hosts import Agents, State, TargetHost, known_hosts
 from corosyncctl.change.protocol import HostFailure, Message, Operation, Reply, Request
-from corosyncctl.change.quorum_guard import Participant, Plan, keys_of
-from corosyncctl.change.refusals import (
-    refuse_bystanders,
-    refuse_device_timeout,
-    refuse_isolation,
-    refuse_loopback,
-    refuse_proxmox,
-)
+from corosyncctl.change.refusals import refuse_bystanders, refuse_isolation, refuse_loopback, refuse_proxmox
+from corosyncctl.change.state import facts_of
 from corosyncctl.change.uploads import uploads
 from corosyncctl.cluster.prediction import keys_from
 from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.guard.judge import judge
+from corosyncctl.guard.steps import How, Reconfigure, Step, Stop
+from corosyncctl.guard.verdict import Verdict
+from corosyncctl.guard.vote_change import Participant, Plan
 from corosyncctl.tool import Failed, listed, printable
 from corosyncd.config.differences import differences
 
@@ -39,7 +38,9 @@ SETTLE_SECONDS: Final = 90.0
 POLL_SECONDS: Final = 0.5
 LONGEST_POLL: Final = 10
 """The factor up to which the pause between polls grows."""
+FIRST_EXPLAIN_SECONDS: Final = 10.0
 EXPLAIN_SECONDS: Final = 30.0
+"""When a wait first prints its reason, and how often it repeats it."""
 
 
 class Rollout:
@@ -56,6 +57,8 @@ class Rollout:
         """Whether content that only some nodes have may be discarded."""
         self.two_node: bool = getattr(options, "two_node", False)
         """Whether two_node may be turned on."""
+        self.allowed_outages: list[str] = getattr(options, "allow_outage", [])
+        """The resources that may be down while a node is."""
         self._assumed_down: list[str] = getattr(options, "assume_down", [])
         self._skipped: list[str] = [*getattr(options, "skip", []), *self._assumed_down]
         self.states: dict[TargetHost, State] = {}
@@ -81,6 +84,8 @@ class Rollout:
         self.begun = False
         self._may_skip = hasattr(options, "skip")
         self._edited: set[TargetHost] = set()
+        self._leaver_states: dict[TargetHost, State] = {}
+        self._said: set[str] = set()
         self._validated = False
         self._stand_alone = False
         self._backup = True
@@ -193,11 +198,11 @@ class Rollout:
         """Begin another change under the same lock. Each FILE.bak keeps the content from before the first change."""
         self.files, self.keys, self.users, self.superseded, self.joiners = {}, {}, {}, {}, set()
         self._assumed_down = [name for name in self._assumed_down if not (self.leaver and self.leaver.name == name)]
-        self.leaver, self._backup = None, False
+        self.leaver, self._leaver_states, self._backup = None, {}, False
         self.inspect(hosts)
 
     def _inspect_leaver(self, leaver: TargetHost) -> None:
-        state = self.agents.states([leaver], compare=False)[leaver]
+        state = self.agents.states([leaver], compare=False, dependents=True)[leaver]
         if isinstance(state, str):
             self.leaver_failure = state
             return
@@ -205,6 +210,7 @@ class Rollout:
         cluster = {_cluster_name(each.files) for each in (state, self.local) if each.files}
         if state.node not in (None, leaver.id) or len(cluster) > 1:
             raise Failed(f"the host that ssh reaches as {leaver.name} is another node, or belongs to another cluster")
+        self._leaver_states = {leaver: state}
 
     def recall_leaver(self, leaver: TargetHost) -> None:
         """Record a node that an earlier run removed as the leaving node, and check whether its daemon was stopped."""
@@ -273,18 +279,33 @@ class Rollout:
         review.show_effects(self.users, replies)
         self.needs_restart = [name for reply in replies.values() for name in reply.needs_restart]
         refuse_loopback(replies)
-        if not device_stopped:
-            refuse_device_timeout(self.states, self.files)
         refuse_bystanders(self.views, replies, self._assumed_down, self.leaver, self.leaver_failure)
-        self.check_quorum(device_stopped=device_stopped)
+        verdict = self.judge(device_stopped=device_stopped)
+        self.obey(verdict)
+        self._stand_alone = verdict.stand_alone
         replaced = [host for host in self.files if host not in self._edited and not self.force]
         if lost := review.discarded(self.states, self.files, replaced, self.running_version):
             lines = "".join(f"{host.name} would lose {listed(items)}\n" for host, items in lost.items())
             raise Failed(f"{lines}Copy anything worth keeping into this node's file, or add --force to discard it")
         self._validated = True
 
-    def check_quorum(self, *, device_stopped: bool = False) -> None:
-        """Run the checks of ``validate`` that concern votes. See ``quorum_guard``."""
+    def obey(self, verdict: Verdict, *, force: bool = False) -> None:
+        """Raise Failed if the guard objects. Otherwise print whatever it has not said before."""
+        verdict.enforce(force=force)
+        for line in verdict.lines():
+            if line not in self._said:
+                self._said.add(line)
+                print(printable(line), flush=True)
+
+    def judge(self, *, device_stopped: bool = False) -> Verdict:
+        """Ask the guard about the planned files and the leaving node."""
+        keys = {host.id: all_keys_of(files) for host, files in self.files.items()}
+        steps: list[Step] = [Reconfigure(keys, self._plan(device_stopped))] if keys else []
+        if self.leaver and self.leaver.name not in self._assumed_down:
+            steps.append(Stop([self.leaver.id], How.REMOVE))
+        return judge(facts_of(self.states | self._leaver_states), steps)
+
+    def _plan(self, device_stopped: bool) -> Plan:
         known = {host.name: host.id for state in self.states.values() for host in known_hosts(state)}
         fallback = next((state.voting for state in self.states.values() if state.voting), None)
         participants = []
@@ -297,7 +318,7 @@ class Rollout:
             participants.append(
                 Participant(host.id, state.snapshot, keys_from(voting) if voting else current or {}, current, keys_of(files))
             )
-        plan = Plan(
+        return Plan(
             participants,
             names={node: name for name, node in known.items()} | {host.id: host.name for host in self.files},
             leaver=self.leaver.id if self.leaver and not self.leaver_failure else None,
@@ -305,7 +326,6 @@ class Rollout:
             two_node=self.two_node,
             device_stopped=device_stopped,
         )
-        self._stand_alone = quorum_guard.check(plan)
 
     def apply(self) -> None:
         """Make the validated change. A dry run does nothing."""
@@ -394,7 +414,8 @@ class Rollout:
         The limit is ``seconds``, but at least SETTLE_SECONDS. A long wait prints its reason.
         """
         waiting, seconds = list(hosts), max(seconds, SETTLE_SECONDS)
-        began = explained = time.monotonic()
+        began = time.monotonic()
+        explain_at = began + FIRST_EXPLAIN_SECONDS
         with terminal.progress(title, (host.name for host in waiting)) as finished:
             while waiting:
                 self.agents.lock.verify()
@@ -406,8 +427,8 @@ class Rollout:
                 waiting = [host for host, problem in problems.items() if problem]
                 if waiting and late:
                     raise Failed(f"the step '{title}' did not finish within {seconds:g} s; see corosyncctl explain --ssh")
-                if waiting and time.monotonic() > explained + EXPLAIN_SECONDS:
-                    explained = time.monotonic()
+                if waiting and time.monotonic() > explain_at:
+                    explain_at = time.monotonic() + EXPLAIN_SECONDS
                     print(printable(f"{'waiting':9} {waiting[0].name}  {problems[waiting[0]]}"), flush=True)
                 if waiting:  # Each poll starts an agent, so a long wait must not load the hosts.
                     time.sleep(POLL_SECONDS * min(1 + (time.monotonic() - began) / 5, LONGEST_POLL))

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import NODES, addresses_of, name_of
+from corosyncctl.change.file_keys import all_keys_of
 from corosyncctl.change.protocol import Message
+from corosyncctl.cluster.prediction import keys_from
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.versions import restart_pending
+from corosyncctl.guard.facts import Dependents, Node, Nodes
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed
 
@@ -53,6 +56,9 @@ class State(Message):
     """The entries of ``pending`` that are reasons for refusing a reload."""
     has_only_example: bool = False
     """Whether the one file in ``files`` is a distribution's unedited example. Older agents do not report it."""
+    dependents: Dependents | None = None
+    """It is reported on request. This field and the next are not reported before version 1.0.0rc8."""
+    restart_unfinished: bool = False
 
     @property
     def outdated(self) -> bool:
@@ -76,6 +82,19 @@ class State(Message):
             address = next(iter(addresses_of(node).values()), "")
             found.append(TargetHost(name_of(node), int(node["nodeid"]), address, int(node["nodeid"]) == self.node))
         return found
+
+
+def facts_of(states: Mapping[TargetHost, State]) -> Nodes:
+    """Return the guard's facts. A running node whose agent is too old to report some is assumed to be like this one."""
+    local = next((state for host, state in states.items() if host.local), None)
+    nodes = {}
+    for host, state in states.items():
+        similar = local if local and state.snapshot else state
+        voting = state.voting or similar.voting
+        keys = keys_from(voting) if voting else all_keys_of(state.files)
+        dependents = state.dependents or similar.dependents or Dependents()
+        nodes[host.id] = Node(host.name, state.daemon != "stopped", state.snapshot, keys, dependents)
+    return nodes
 
 
 def known_hosts(state: State) -> list[TargetHost]:

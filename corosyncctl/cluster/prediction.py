@@ -11,7 +11,9 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final, cast
 
+from corosyncctl.cluster.node_list import LINKS
 from corosyncctl.cluster.snapshot import VOTING, ObservedNode, Snapshot
+from corosyncctl.cluster.timers import IN_FORCE
 from corosyncd.engines.engine import Host, MulticastClass
 from corosyncd.engines.votequorum import configuration, wire
 from corosyncd.engines.votequorum.configuration import Conflict, Settings, StaticKeys
@@ -22,7 +24,7 @@ from corosyncd.icmap.values import Value, integer_of, text, text_of, uint32
 from libcmap import Cmap
 
 Keys = Mapping[str, Value]
-"""The keys of a map or a file. Only those of votequorum are used."""
+"""The keys of a map or a file."""
 
 _RUNTIME: Final = "runtime.votequorum."
 VOTING_KEY: Final = re.compile(r"quorum\.|runtime\.votequorum\.|nodelist\.node\.\d+\.(nodeid|quorum_votes)$")
@@ -30,9 +32,10 @@ _TIE_BREAKER_KEYS: Final = ("quorum.auto_tie_breaker", "quorum.auto_tie_breaker_
 
 
 def voting_values(cmap: Cmap) -> dict[str, int | str]:
-    """Return the keys in force that concern votequorum, in a form that suits JSON. Raises CorosyncError."""
-    items = (item for prefix in (*configuration.PREFIXES, _RUNTIME) for item in cmap.items(prefix))
-    return {key: value.value for key, value in items if VOTING_KEY.match(key) and isinstance(value.value, int | str)}
+    """Return the keys in force that concern votequorum or its timing, in a form that suits JSON. Raises CorosyncError."""
+    items = (item for prefix in (*configuration.PREFIXES, _RUNTIME, *IN_FORCE) for item in cmap.items(prefix))
+    wanted = ((key, value.value) for key, value in items if VOTING_KEY.match(key) or key in IN_FORCE)
+    return {key: value for key, value in wanted if isinstance(value, int | str)}
 
 
 def keys_from(values: Mapping[str, int | str]) -> Keys:
@@ -48,6 +51,15 @@ def weights(keys: Keys) -> dict[int, int]:
     """Return the votes of the listed nodes, by id."""
     return {
         integer_of(value, 0): integer_of(keys.get(key.removesuffix("nodeid") + "quorum_votes"), 1)
+        for key, value in keys.items()
+        if key.startswith("nodelist.node.") and key.endswith(".nodeid")
+    }
+
+
+def links_of(keys: Keys) -> dict[int, list[int]]:
+    """Return the link numbers of the listed nodes, by id."""
+    return {
+        integer_of(value, 0): [link for link in LINKS if f"{key.removesuffix('nodeid')}ring{link}_addr" in keys]
         for key, value in keys.items()
         if key.startswith("nodelist.node.") and key.endswith(".nodeid")
     }

@@ -5,12 +5,16 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+import tempfile
 from collections.abc import Sequence
 from typing import Final
 
 SYSTEM_DIRECTORIES: Final = ("/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin")
 """Searched in addition to PATH, which lacks some of them under su, cron and ssh."""
 PACEMAKER_CIB: Final = "/var/lib/pacemaker/cib/cib.xml"
+RUN_SECONDS: Final = 90.0
+OUTPUT_BYTES: Final = 1 << 14
+"""How much of the end of a command's output is kept."""
 _FENCING: Final = {"sbd": "sbd", "pacemakerd": "Pacemaker", "dlm_controld": "DLM"}
 _COROSYNC_CONF: Final = {"pcs": "pcs", "crm": "crmsh", "pmxcfs": "pmxcfs"}
 
@@ -36,6 +40,24 @@ def output_of(command: Sequence[str], seconds: float = 5.0, *, check: bool = Tru
         return subprocess.run(command, capture_output=True, timeout=seconds, check=check).stdout.decode(errors="replace")
     except (OSError, subprocess.SubprocessError):
         return None
+
+
+def run(*command: str, seconds: float = RUN_SECONDS) -> tuple[int, str]:
+    """Return a command's exit status and last output. The output goes to a file, because a daemon would keep a pipe open."""
+    with tempfile.TemporaryFile() as output:
+        try:
+            status = subprocess.call(
+                command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True, timeout=seconds
+            )
+        except (OSError, subprocess.TimeoutExpired) as error:
+            return -1, str(error)
+        output.seek(max(os.fstat(output.fileno()).st_size - OUTPUT_BYTES, 0))
+        return status, output.read(OUTPUT_BYTES).decode(errors="replace")
+
+
+def brief(output: str) -> str:
+    """Return the end of a command's output on one line."""
+    return " ".join(output.split())[-400:]
 
 
 def _installed(names_by_command: dict[str, str]) -> tuple[str, ...]:

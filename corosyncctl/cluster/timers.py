@@ -1,15 +1,51 @@
-"""The timer profiles of ``setup`` and ``config new``. docs/reference/timers.md has their sources and measurements."""
+"""A configuration's timers, and the profiles of ``setup`` and ``config new``, whose sources are in docs/reference/timers.md."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from corosyncd.config.totem_keys import totem_settings
+from corosyncd.icmap.values import Value, integer_of, text_of
+from corosyncd.totem.config import DEVICE_KEY, derive
+
 CONSENSUS_FACTOR: Final = 1.2
 """The default consensus timeout, in token timeouts."""
 DEVICE_TIMEOUT_MS: Final = 10_000
 """The default of quorum.device.timeout."""
+SYNC_TIMEOUT_MS: Final = 30_000
+"""The default of quorum.device.sync_timeout."""
 PROXMOX_WATCHDOG_SECONDS: Final = 60
+IN_FORCE: Final = ("runtime.config.totem.token", "runtime.config.totem.consensus")
+
+
+class Timers(NamedTuple):
+    """The timeouts that determine how long a failover takes."""
+
+    ring_ms: int
+    """The token timeout plus the consensus timeout."""
+    has_device: bool
+    device_timeout_ms: int
+    sync_timeout_ms: int
+
+    @classmethod
+    def of(cls, keys: Mapping[str, Value]) -> Timers:
+        """Return the timers that a map reports, or that the daemon would derive from a file's keys."""
+        return cls(
+            sum(integer_of(keys.get(key), 0) for key in IN_FORCE) or _derived_ring_ms(keys),
+            bool(text_of(keys.get(DEVICE_KEY))),
+            integer_of(keys.get("quorum.device.timeout"), DEVICE_TIMEOUT_MS),
+            integer_of(keys.get("quorum.device.sync_timeout"), SYNC_TIMEOUT_MS),
+        )
+
+
+def _derived_ring_ms(keys: Mapping[str, Value]) -> int:
+    on_link_0 = sum(key.startswith("nodelist.node.") and key.endswith(".ring0_addr") for key in keys)
+    try:
+        times = derive(totem_settings(keys.items()), on_link_0).published
+    except ValueError:  # The daemon would reject these keys.
+        return 0
+    return times["token"] + times["consensus"]
 
 
 class Profile(NamedTuple):

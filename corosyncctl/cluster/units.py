@@ -33,11 +33,6 @@ def of_daemon(*properties: str) -> dict[str, str]:
     return next(iter(show([UNIT], *properties)), {})
 
 
-def are_running(*units: str) -> bool:
-    """Return whether all of these units are running or starting."""
-    return sum(unit.get("ActiveState") in _RUNNING for unit in show(units, "ActiveState")) == len(units)
-
-
 def restarting_dependents() -> tuple[Dependent, ...]:
     """Return the units through which systemd can start a daemon that has exited without a stop job."""
     relations = ("RequiredBy", "WantedBy", "BoundBy")

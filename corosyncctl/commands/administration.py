@@ -9,12 +9,19 @@ import time
 from typing import Final
 
 from coroipc.errors import Busy, LibraryError, TryAgain
+from corosyncctl.change.options import add_outage_argument
 from corosyncctl.cluster.reload import reload_cluster, table
-from corosyncctl.cluster.shutdown import shut_down
 from corosyncctl.cluster.snapshot import ObservedNode, Snapshot, take
 from corosyncctl.cluster.units import restarting_dependents
+from corosyncctl.commands import local_guard
 from corosyncctl.commands.quorum import device_problem, partition_of
-from corosyncctl.tool import Failed, counted, listed, printable
+from corosyncctl.guard.facts import Dependents
+from corosyncctl.guard.judge import judge
+from corosyncctl.guard.steps import How, Stop
+from corosyncctl.host.forecast import forecast
+from corosyncctl.host.pacemaker import read_cib
+from corosyncctl.host.shutdown import shut_down
+from corosyncctl.tool import Failed, listed, printable
 from libcfg import Cfg
 
 REFUSED: Final = 1
@@ -30,21 +37,28 @@ def add_reload(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-c", "--config", default="", metavar="FILE", help="configuration file for --dry-run (default: the daemon's default file)"
     )
+    parser.add_argument("--force", action="store_true", help="reload even if a service would stop or hang, or a host be reset")
     parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(run=reload)
 
 
 def reload(options: argparse.Namespace) -> int:
     """Reload every member; return 1 if any refuses its file or does not finish, or if the dry run predicts a refusal."""
-    if options.dry_run:
-        # Imported lazily, because it loads the configuration parser, which is slow.
-        from corosyncctl.commands.dry_run import dry_run
+    from corosyncctl.commands import dry_run  # Imported lazily, because it loads the configuration parser, which is slow.
 
-        result = dry_run(options.config)
+    if options.config and not options.dry_run:
+        raise Failed("--config requires --dry-run; each daemon reads its own file")
+    verdict = local_guard.judge_settings(lambda: dry_run.planned_keys(options.config), everywhere=True)
+    force = getattr(options, "force", False)
+    if options.dry_run:
+        result = dry_run.dry_run(options.config)
+        objections = () if force else tuple(each.text for each in verdict.objections[:1])
+        warnings = tuple(dict.fromkeys((*result.warnings, *verdict.warnings)))
+        result = result._replace(refused=result.refused or objections, warnings=warnings)
         print(json.dumps(result.as_json()) if options.json else result.report())
         return REFUSED if result.refused else 0
-    if options.config:
-        raise Failed("--config requires --dry-run; each daemon reads its own file")
+    if not local_guard.permits(verdict, force=force):
+        return REFUSED
     results = reload_cluster()
     if options.json:
         print(json.dumps({"schema": 1, "nodes": [each._asdict() for each in results]}))
@@ -58,17 +72,18 @@ def reload(options: argparse.Namespace) -> int:
 
 def add_leave(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``leave``."""
-    parser.add_argument("--check", action="store_true", help="only check whether this node may leave")
-    parser.add_argument("--force", action="store_true", help="leave even if the others lose quorum or a client objects")
+    parser.add_argument("--check", "--dry-run", action="store_true", help="only check whether this node may leave")
+    parser.add_argument(
+        "--force", action="store_true", help="leave even if the others lose quorum, a client objects, or a host is fenced"
+    )
     parser.set_defaults(run=leave)
 
 
 def leave(options: argparse.Namespace) -> int:
-    """Stop the local daemon, through systemd if that runs it. Return 1 if another node would lose quorum or a client objects."""
+    """Stop the local daemon, through systemd if that runs it. Return 1 if the guard or a client objects."""
     snapshot = take()
-    objection = None if options.force else cost(snapshot, snapshot.node)
-    if objection is not None:
-        print(f"Refused: {objection}", file=sys.stderr)
+    verdict = judge(local_guard.members(snapshot), [Stop([snapshot.node], How.LEAVE)])
+    if not local_guard.permits(verdict, force=options.force):
         return REFUSED
     if options.check:
         print(f"This node may leave: {'the others stay' if _others_quorate(snapshot) else 'this partition is not'} quorate.")
@@ -94,44 +109,36 @@ def _others_quorate(snapshot: Snapshot) -> bool:
 
 
 def cost(snapshot: Snapshot, leaver: int) -> str | None:
-    """Return why a node should not leave, or None if every remaining node keeps quorum in its own view, or none has it now."""
-    others = [node.id for node in snapshot.nodes if node.member and node.id != leaver]
-    if snapshot.votes is None or not others:
-        return None
-    partition = partition_of(snapshot)
-    left = partition.without([leaver], cleanly=leaver == snapshot.node)
-    if left.quorate or not any(partition.seen_by(node).quorate for node in others):
-        return None
-    who = "this node" if leaver == snapshot.node else snapshot.name(leaver)
-    numbers = f"without {who} {counted(left.total, 'vote')} {'is' if left.total == 1 else 'are'} left, {left.needed} are needed"
-    survivor = next(node for node in snapshot.nodes if node.id == left.votes.own_id)
-    if silent := device_problem([survivor]):
-        return (
-            f"{numbers}; the {silent}, which would stop its services.\n"
-            f"Check corosync-qdevice on {survivor.name} first, or do it anyway with --force."
-        )
-    advice = f"Bring {snapshot.missing[0].name} back first, or do" if snapshot.missing else "Do"
-    return f"{numbers}; the others would stop their services.\n{advice} it anyway with --force."
+    """Return why quorum forbids that a node leaves, or None. Earlier releases offered this function."""
+    step = Stop([leaver], How.LEAVE if leaver == snapshot.node else How.KILL)
+    return next((each.text for each in judge(local_guard.members(snapshot, Dependents()), [step]).objections), None)
 
 
 def add_expel(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``expel``."""
     parser.add_argument("node", help="name or id")
     parser.add_argument("--reason", default="an administrator ran corosyncctl expel", help="reason to log on that node")
-    parser.add_argument("--force", action="store_true", help="even if the others lose quorum")
+    parser.add_argument("--force", action="store_true", help="even if the others lose quorum or a resource")
+    parser.add_argument("--dry-run", action="store_true", help="show the consequences, but change nothing")
+    add_outage_argument(parser)
     parser.set_defaults(run=expel)
 
 
 def expel(options: argparse.Namespace) -> int:
-    """Kill another node's daemon. Return 1 if the remaining nodes would lose quorum."""
+    """Kill another node's daemon. Return 1 if the guard objects."""
     snapshot = take()
     (node,) = snapshot.members_named([options.node])
     if node.id == snapshot.node:
         raise Failed(f"{node.name} is this node; corosyncctl leave shuts it down cleanly")
-    objection = None if options.force else cost(snapshot, node.id)
-    if objection is not None:
-        print(f"Refused: {objection}", file=sys.stderr)
+    nodes = local_guard.members(snapshot)
+    view = nodes[snapshot.node].dependents.pacemaker
+    predicted = forecast(read_cib(), [node.id], killed=True) if view and node.id in view.nodes else None
+    step = Stop([node.id], How.KILL, predicted, allowed_outages=getattr(options, "allow_outage", ()))
+    if not local_guard.permits(judge(nodes, [step]), force=options.force):
         return REFUSED
+    if getattr(options, "dry_run", False):
+        print(f"Dry run: this would kill the daemon on {node.name}. Nothing was changed.")
+        return 0
     with Cfg() as cfg:
         cfg.kill_node(node.id, options.reason)
     print(f"{node.name} was told to exit.")

@@ -20,13 +20,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from corosyncctl.change import inspection, operations, portable, service
+from corosyncctl.change import inspection, operations, portable
 from corosyncctl.change.codec import Malformed, decode, encode
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import TOTEM, settings_of
 from corosyncctl.change.files import digest, read_text, replace_file
 from corosyncctl.change.lock import fenced, lock_folder
 from corosyncctl.change.protocol import PROTOCOL, Envelope, Message, Proof
+from corosyncctl.cluster import programs, versions
 from corosyncctl.cluster.flight_record import boot_id
 from corosyncctl.cluster.in_force import quorum_contradiction
 from corosyncctl.cluster.prediction import weights
@@ -34,6 +35,7 @@ from corosyncctl.cluster.reload import reload_cluster
 from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, predict
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
 from corosyncctl.device import node as device
+from corosyncctl.host import dlm, init_system, shutdown
 from corosyncctl.stack import node as stack
 from corosyncctl.tool import Failed, retry_while_busy
 from corosyncd.config import source
@@ -44,6 +46,8 @@ from libcmap import Cmap, ValueType
 
 LARGEST_REQUEST: Final = 64 << 20
 """The size limit in bytes. It fits two configurations of the maximum size, with every character escaped."""
+_ALREADY_RUNNING: Final = 18
+"""The exit status with which corosyncd and Corosync report that a daemon is already running."""
 
 
 def add_agent(parser: argparse.ArgumentParser) -> None:
@@ -155,11 +159,21 @@ def _reload(_config: str, _request: Message) -> operations.Reloaded:
 
 
 def _start(config: str, _request: Message) -> operations.Done:
-    return operations.Done(service.start(config, running=inspection.daemon()[0] != "stopped"))
+    if init_system.start_and_enable(shutdown.DAEMON):
+        return operations.Done("started and enabled")
+    if inspection.daemon()[0] == "stopped":
+        daemon = (sys.executable, "-P", "-m", "corosyncd.daemon") if versions.has_corosyncd() else ("corosync",)
+        status, output = programs.run(*daemon, *(("-c", config) if config else ()))
+        if status not in (0, _ALREADY_RUNNING):
+            raise Failed(f"the daemon did not start (status {status}): {programs.brief(output)}")
+    return operations.Done("started; without an init system it will not start at boot")
 
 
 def _retire(config: str, _request: Message) -> Message:
-    service.stop()
+    shutdown.shut_down_and_wait(ask_clients=True)
+    if not os.environ.get("COROSYNC_INSTANCE"):
+        for name in (shutdown.PACEMAKER, dlm.SERVICE, shutdown.DAEMON):  # At boot, the first two would start the daemon.
+            init_system.retire(name)
     if "quorum.device.net.host" in settings_of(file := source.choose(config)[0], read_text(file) or ""):
         device.stop(forget=True)
     for path in filter(None, source.candidates(config)):  # On a packaged example alone, the host would be a quorate cluster.

@@ -42,6 +42,8 @@ COMMANDS: Final = {
     "agent": ("commands.agent", "carry out this host's part of another node's command; not for direct use"),
 }
 """The module and help text of each command. The module defines ``add_COMMAND``."""
+MULTI_STEP: Final = ("setup", "node", "link", "device", "start", "stop", "restart", "leave", "config", "key")
+"""The commands that must not end halfway when their terminal does."""
 
 
 def common_options() -> argparse.ArgumentParser:

@@ -12,12 +12,12 @@ from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import DEVICE, NET, NODES, QUORUM, TOTEM, addresses_of, is_on, name_of
 from corosyncctl.change.hosts import TargetHost
 from corosyncctl.change.options import add_common_arguments
-from corosyncctl.change.quorum_guard import LosesQuorum
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster.timers import DEVICE_TIMEOUT_MS
 from corosyncctl.device import clients, settings, timing
 from corosyncctl.device.clients import Clients
 from corosyncctl.device.server import Server, ServerState
+from corosyncctl.guard.verdict import Harm
 from corosyncctl.tool import Failed, listed, printable
 
 
@@ -160,11 +160,8 @@ def _remove(options: argparse.Namespace) -> int:
         if not _has_had_device(rollout, hosts):
             return conclude(options, "The cluster has no quorum device.")
         rollout.edit(hosts, lambda file: settings.remove(file, two_node=options.two_node))
-        try:
-            rollout.check_quorum(device_stopped=True)
-            stop_first = True
-        except LosesQuorum:  # The cluster needs the device's vote until the reload lowers the quorum.
-            stop_first = False
+        # The cluster may need the device's vote until the reload lowers the quorum.
+        stop_first = not rollout.judge(device_stopped=True).predicts(Harm.QUORUM)
         rollout.validate(device_stopped=stop_first)
         if not options.dry_run:
             if stop_first:

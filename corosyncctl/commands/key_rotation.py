@@ -6,9 +6,7 @@ rolled back.
 
 from __future__ import annotations
 
-import os
 import signal
-import sys
 import time
 from collections.abc import Collection
 from contextlib import suppress
@@ -38,8 +36,6 @@ _RERUN: Final = "Run 'corosyncctl key rotate --ssh' again before you restart any
 def rotate(rollout: Rollout, hosts: list[TargetHost], path: str, loaded: Outcome, key: bytes) -> None:
     """Install ``key`` at ``path`` on the locked hosts and bring it into force. ``loaded`` is the local file. Raises Failed."""
     files = KeyFiles(rollout.agents.ssh, hosts, path, rollout.agents.lock.verify)
-    for number in (signal.SIGHUP, signal.SIGPIPE):
-        signal.signal(number, signal.SIG_IGN)
     for number in _INTERRUPTS:
         signal.signal(number, _interrupt)
     try:
@@ -77,7 +73,7 @@ def _reload_others(rollout: Rollout, hosts: list[TargetHost]) -> None:
 
 
 def _check_reload(rollout: Rollout, hosts: list[TargetHost]) -> Collection[int]:
-    """Refuse if a reload, which applies each member's pending edits, would endanger quorum. Return the members.
+    """Refuse if a reload, which applies each member's pending edits, would do harm. Return the members.
 
     A node without a usable corosyncctl is assumed to have this node's file.
     """
@@ -91,7 +87,7 @@ def _check_reload(rollout: Rollout, hosts: list[TargetHost]) -> Collection[int]:
             state = replace(local, snapshot=local.snapshot._replace(node=host.id) if host.id in members else None)
         rollout.states[host], rollout.files[host] = state, state.files
     try:
-        rollout.check_quorum()
+        rollout.obey(rollout.judge())
     except Failed as refusal:
         raise Failed(f"Nothing was changed: a rotation reloads the configuration, and {refusal}.") from None
     return members
@@ -168,6 +164,4 @@ def _step(number: int, title: str, result: str) -> None:
 
 
 def _say(line: str) -> None:
-    """Print a line, unbuffered. Losing the terminal must not abort the rotation."""
-    with suppress(OSError):
-        os.write(sys.stdout.fileno(), f"{printable(line)}\n".encode())
+    print(printable(line))

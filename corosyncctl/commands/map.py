@@ -11,10 +11,11 @@ from typing import Any, Final
 
 from coroipc.errors import AccessDenied, NotExist
 from corosyncctl.compat.cmapctl import TYPE_NAMES, TYPES, parse_value
-from corosyncctl.tool import Failed, as_text, printable
+from corosyncctl.tool import FAILURE, Failed, as_text, printable
 from libcmap import Cmap, Map, Track, Value, ValueType
 
 SIGNS: Final = {Track.ADD: "+", Track.MODIFY: "~", Track.DELETE: "-"}
+_SETTINGS: Final = ("nodelist.", "quorum.", "totem.")
 
 
 def add_map(parser: argparse.ArgumentParser) -> None:
@@ -36,6 +37,8 @@ def add_map(parser: argparse.ArgumentParser) -> None:
     delete = actions.add_parser("delete", help="delete a key")
     delete.add_argument("key")
     delete.set_defaults(run=delete_key)
+    for action in (store, delete):
+        action.add_argument("--force", action="store_true", help="even if a service would stop, or a host be reset")
     watch = actions.add_parser("watch", help="print changes to the keys under a prefix until interrupted")
     watch.add_argument("prefix", nargs="?", default="")
     watch.set_defaults(run=watch_keys)
@@ -92,13 +95,31 @@ def set_key(options: argparse.Namespace) -> int:
                 kind = TYPE_NAMES[ValueType(cmap.get_typed(options.key).kind)]
             except NotExist:
                 kind = "u32" if options.value.isdecimal() else "str"
-        cmap.set(options.key, parse_value(kind, options.value), TYPES[kind])
+        value = parse_value(kind, options.value)
+        if not _is_permitted(options, cmap, value):
+            return FAILURE
+        cmap.set(options.key, value, TYPES[kind])
     return 0
+
+
+def _is_permitted(options: argparse.Namespace, cmap: Cmap, value: object) -> bool:
+    """Ask the guard about a key that the daemon or sbd applies immediately. The value None deletes it."""
+    if options.statistics or not options.key.startswith(_SETTINGS):
+        return True
+    # Imported lazily, to keep reading a key fast.
+    from corosyncctl.cluster.prediction import keys_from
+    from corosyncctl.commands import local_guard
+
+    values = {key: each.value for prefix in _SETTINGS for key, each in cmap.items(prefix)} | {options.key: value}
+    keys = keys_from({key: each for key, each in values.items() if isinstance(each, int | str)})
+    return local_guard.permits(local_guard.judge_settings(lambda: keys, everywhere=False), force=getattr(options, "force", False))
 
 
 def delete_key(options: argparse.Namespace) -> int:
     """Delete a key."""
     with _connect(options) as cmap, _explained(options.key):
+        if not _is_permitted(options, cmap, None):
+            return FAILURE
         cmap.delete(options.key)
     return 0
 

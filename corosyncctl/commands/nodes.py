@@ -14,8 +14,7 @@ from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import NODES, QUORUM, TOTEM, addresses_of, copy_for, name_of, settings_of, shared_settings
 from corosyncctl.change.hosts import State, TargetHost, known_hosts
 from corosyncctl.change.new_key import KEY_BYTES
-from corosyncctl.change.options import add_common_arguments
-from corosyncctl.change.quorum_guard import TWO_NODE, LosesQuorum
+from corosyncctl.change.options import add_common_arguments, add_outage_argument
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.timers import PROFILES, STANDARD, Profile
@@ -25,6 +24,8 @@ from corosyncctl.commands.new_cluster import NewNode
 from corosyncctl.commands.readdress import readdress
 from corosyncctl.compat.conventions import LARGEST_U32
 from corosyncctl.device.clients import Clients
+from corosyncctl.guard.verdict import Harm
+from corosyncctl.guard.vote_change import TWO_NODE
 from corosyncctl.stack.removal import Removal
 from corosyncctl.tool import Failed, counted, listed, printable
 from corosyncd.config import source
@@ -69,6 +70,7 @@ def add_node(parser: argparse.ArgumentParser) -> None:
     change = commands.add_parser("set", help=text, description=f"{text[0].upper()}{text[1:]}.")
     change.add_argument("node", type=new_cluster.parse_node, metavar=_NODE, help="the node and its new address on each link")
     change.add_argument("--force", action="store_true", help="as for restart: even if the other nodes lose quorum meanwhile")
+    add_outage_argument(change)
     add_common_arguments(change)
     change.set_defaults(run=readdress)
 
@@ -204,12 +206,12 @@ def _add(options: argparse.Namespace) -> int:
             rollout.files[hosts[0]] = {path: _with_vote(editor(path, text), new.name, 0).text for path, text in final.items()}
         rollout.validate()
         rollout.apply()
+        rollout.files[hosts[0]] = final
         if running and not options.dry_run:
             rollout.start([joiner])
             rollout.wait_connected([*running, joiner])
             if in_two_steps:
                 rollout.inspect([*hosts, joiner])
-                rollout.files[hosts[0]] = final
                 rollout.joiners, rollout.keys, rollout.users = set(), {}, {}
                 rollout.validate()
                 rollout.apply()
@@ -250,12 +252,7 @@ def _with_vote(file: Editor, name: str, vote: int) -> Editor:
 
 def _would_cost_lone_node_quorum(rollout: Rollout) -> bool:
     """Return whether a one-node cluster would lose quorum between the reload and the second node's arrival."""
-    if len({host.id for host in (*rollout.local.hosts(), *rollout.files)}) == 2:
-        try:
-            rollout.check_quorum()
-        except LosesQuorum:
-            return True
-    return False
+    return len({host.id for host in (*rollout.local.hosts(), *rollout.files)}) == 2 and rollout.judge().predicts(Harm.QUORUM)
 
 
 def _has_joined(local: State, joiner: TargetHost) -> bool:
@@ -299,18 +296,16 @@ def _remove(options: argparse.Namespace) -> int:
             rollout.leaver, rollout.leaver_failure = _find(options.node, rollout.states.values()), "this node no longer lists it"
         if (leaver := rollout.leaver) is None:
             if former := _find(options.node, (replace(each, files=each.previous_files) for each in rollout.states.values())):
-                pacemaker = Removal(rollout, hosts, former)
-                pacemaker.require_stopped(assumed_down=former.name in options.assume_down)
-                pacemaker.finish()
+                rollout.recall_leaver(former)
+                rollout.obey(rollout.judge())
+                Removal(rollout, hosts, former).finish()
                 if device:
-                    rollout.recall_leaver(former)
                     device.follow(hosts, options.algorithm)
                 return conclude(options, f"{options.node} has already been removed.")
             names = [host.name for host in rollout.local.hosts()]
             raise Failed(f"unknown node {options.node}; the nodes are {listed(names, len(names))}")
         rollout.edit(hosts, lambda file: edits.remove_node(file, leaver.name, two_node=options.two_node))
         pacemaker = Removal(rollout, hosts, leaver)
-        pacemaker.require_stopped(assumed_down=leaver.name in options.assume_down)
         rollout.validate()
         rollout.apply()
         pacemaker.finish()

@@ -10,14 +10,16 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from coroipc.errors import InvalidParameter
-from corosyncctl.cluster.prediction import Partition, keys_from, voting_values
-from corosyncctl.cluster.snapshot import ANSWER_SECONDS, VOTING, ObservedNode, Snapshot, take, time_limit
+from corosyncctl.cluster.prediction import Partition
+from corosyncctl.cluster.snapshot import VOTING, ObservedNode, Snapshot, take
+from corosyncctl.commands import local_guard
 from corosyncctl.commands.status import show_findings
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.analysis.vote_advice import why_expected_votes_stay
 from corosyncctl.diagnose.collect import observe
-from corosyncctl.tool import Failed, counted, listed
-from libcmap import Cmap
+from corosyncctl.guard.judge import judge
+from corosyncctl.guard.steps import Expect
+from corosyncctl.tool import FAILURE, Failed, counted, listed
 from libvotequorum import Votequorum
 
 ESTIMATES: Final = {
@@ -28,13 +30,20 @@ ESTIMATES: Final = {
 DECISION_SECONDS: Final = 2.0
 """The longest wait for quorum after the expected votes change. With wait_for_all, quorum may never be reached."""
 POLL_SECONDS: Final = 0.05
+_NO_VOTES: Final = "votequorum is not the quorum provider here, so nodes have no votes"
 
 
 def add_quorum(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``quorum``."""
-    parser.add_argument("action", nargs="?", choices=["expect"], help="expect N: set the expected votes")
+    parser.add_argument(
+        "action",
+        nargs="?",
+        choices=["expect"],
+        help="expect N: set the expected votes; if the missing nodes are running, both sides can then have quorum",
+    )
     parser.add_argument("votes", nargs="?", type=int, metavar="N")
     parser.add_argument("--without", nargs="+", default=[], metavar="NODE", help="show the effect of losing these nodes")
+    parser.add_argument("--dry-run", action="store_true", help="with expect: show the result, but change nothing")
     parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(run=quorum)
 
@@ -44,21 +53,22 @@ def quorum(options: argparse.Namespace) -> int:
     if options.action == "expect":
         if options.votes is None or options.votes < 1:
             raise Failed("specify the expected votes, for example: corosyncctl quorum expect 2")
+        before = take()
+        if not local_guard.permits(judge(local_guard.members(before), [Expect(options.votes)]), force=False):
+            return FAILURE
+        if getattr(options, "dry_run", False):
+            return _preview(before, options)
         with Votequorum() as votequorum:
             try:
                 votequorum.setexpected(options.votes)
             except InvalidParameter:
-                present = votequorum.getinfo().total_votes
-                fitting = f"{present} to {2 * present - 1}"
-                raise Failed(
-                    f"{options.votes} is not valid with the {counted(present, 'vote')} present; expect {fitting}"
-                ) from None
+                raise _invalid(options.votes, votequorum.getinfo().total_votes) from None
         decided()
     case = observe.quickly()
     if (snapshot := case.snapshot) is None:
         observe.fail_without_daemon(case)
     if snapshot.votes is None:
-        raise Failed("votequorum is not the quorum provider here, so nodes have no votes")
+        raise Failed(_NO_VOTES)
     if options.action == "expect" and snapshot.votes.expected != options.votes:
         reason = why_expected_votes_stay(snapshot.votes)
         print(f"corosyncctl: the expected votes are {snapshot.votes.expected}, not {options.votes}: {reason}", file=sys.stderr)
@@ -75,6 +85,26 @@ def quorum(options: argparse.Namespace) -> int:
     return 0 if cases[-1]["quorate"] else 2
 
 
+def _invalid(votes: int, present: int) -> Failed:
+    return Failed(f"{votes} is not valid with the {counted(present, 'vote')} present; expect {present} to {2 * present - 1}")
+
+
+def _preview(snapshot: Snapshot, options: argparse.Namespace) -> int:
+    """Show what ``expect`` would do, and return its exit status."""
+    if snapshot.votes is None:
+        raise Failed(_NO_VOTES)
+    before = partition_of(snapshot)
+    if (after := before.expecting(options.votes)) is before:
+        raise _invalid(options.votes, before.total)
+    if options.json:
+        print(json.dumps({"schema": 1, "cases": [count(after, [])], "diagnosis": []}))
+    else:
+        numbers = f"{counted(after.total, 'vote')} present, {after.needed} needed instead of {before.needed}"
+        print(f"Dry run: this partition would {'be quorate' if after.quorate else 'have no quorum'}: {numbers}.")
+        print("Nothing was changed.")
+    return 0 if after.quorate else 2
+
+
 def decided() -> None:
     """Wait until the quorum state matches the votes. A change takes effect only once the ring has delivered it."""
     deadline = time.monotonic() + DECISION_SECONDS
@@ -88,8 +118,7 @@ def decided() -> None:
 
 def partition_of(snapshot: Snapshot) -> Partition:
     """Return the local daemon's vote count, for predictions. Raises CorosyncError, Failed."""
-    with time_limit(ANSWER_SECONDS), Cmap() as cmap:
-        return Partition.of(snapshot, keys_from(voting_values(cmap)))
+    return Partition.of(snapshot, local_guard.keys_in_force())
 
 
 def count(partition: Partition, without: list[ObservedNode], *, cleanly: bool = False) -> dict[str, Any]:

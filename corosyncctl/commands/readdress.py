@@ -14,14 +14,16 @@ from corosyncctl.change import operations, review
 from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.editor import Editor
 from corosyncctl.change.edits import DEVICE, NODES, QUORUM, addresses_of, is_on, name_of, node_votes, version_of
+from corosyncctl.change.file_keys import all_keys_of
 from corosyncctl.change.refusals import refuse_loopback
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.change.state import known_hosts
 from corosyncctl.commands import new_cluster
 from corosyncctl.commands.new_cluster import NewNode
 from corosyncctl.device.settings import votes_of
+from corosyncctl.guard.steps import How, Reconfigure
 from corosyncctl.ssh import TargetHost
-from corosyncctl.stack import cycle, guards
+from corosyncctl.stack import checks, cycle, preconditions
 from corosyncctl.stack.cluster import Cluster
 from corosyncctl.tool import Failed, counted, listed
 
@@ -41,15 +43,18 @@ def readdress(options: argparse.Namespace) -> int:
         rollout.edit(hosts, lambda file: _enter(file, entry, own))
         final = {host: dict(files) for host, files in rollout.files.items()}
         cluster = Cluster(rollout, hosts)
-        guards.require_accounted(cluster.stacks)
-        guards.require_finished(cluster.stacks, but=[node])
+        preconditions.require_accounted(cluster.stacks)
+        preconditions.require_finished(cluster.stacks, but=[node])
         requests = {host: operations.Check(final[host], host.id, False, for_start=True) for host in hosts}
         refuse_loopback(rollout.step("validate", operations.CHECK, requests, "valid"))
         is_in_force = all(final[host] == rollout.states[host].files and not rollout.states[host].pending for host in hosts)
         restart = bool(cluster.stacks[node].unfinished) or (node in cluster.running and not is_in_force)
         if restart:
-            guards.require_control(cluster.stacks, [node])
-            cycle.require_stoppable(cluster, node)
+            preconditions.require_control(cluster.stacks, [node])
+            preconditions.require_resources(cluster.stacks, options.allow_outage)
+            cluster.require([checks.stop_of(cluster, [node], How.RESTART)])
+        # The reloads also apply any pending edits, so judge those before the node is down.
+        cluster.require([Reconfigure({host.id: all_keys_of(files) for host, files in final.items()})])
         if options.dry_run:
             review.show_diffs(rollout.states, final)
             return conclude(options, "")
@@ -62,6 +67,7 @@ def readdress(options: argparse.Namespace) -> int:
                 cluster.reinspect()
                 cycle.require_startable(cluster, [node])
                 cycle.bring_up(cluster, [node])
+                checks.verify_resources(cluster)
                 cycle.store(cluster, {node: None})
     state = "" if node in cluster.running else f" It is stopped; to start it, run corosyncctl start {new.name}."
     return conclude(options, f"{new.name} has the address {listed(new.addresses, 8)}.{state}")

@@ -7,35 +7,41 @@ import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Final
 
 from corosyncctl.change import portable
 from corosyncctl.change.command import rolling_out
+from corosyncctl.change.options import add_outage_argument
+from corosyncctl.cluster.restart_record import RESUME_SECONDS
+from corosyncctl.guard.facts import Pacemaker
+from corosyncctl.guard.pacemaker import stranded
+from corosyncctl.guard.steps import How, Start
+from corosyncctl.guard.verdict import Harm, Verdict
 from corosyncctl.ssh import TargetHost
-from corosyncctl.stack import attributes, cycle, guards
+from corosyncctl.stack import attributes, checks, cycle, preconditions
 from corosyncctl.stack.cluster import Cluster
 from corosyncctl.stack.operations import Command, Stack, Stage
 from corosyncctl.tool import Failed, listed, printable
 
-RESUME_SECONDS: Final = 86400
-"""How long a rerun skips the nodes that an interrupted run has already restarted."""
-
 
 def add_start(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``start``."""
-    _add_arguments(parser, "start a node even if its file or key differs from the others'")
+    _add_arguments(parser, "start even if a node's file or key differs from the others', or a stopped node would be fenced")
     parser.set_defaults(run=_start)
 
 
 def add_stop(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``stop``."""
-    _add_arguments(parser, "stop even if the other nodes lose quorum, unless a watchdog could then reset them")
+    _add_arguments(parser, "stop even if quorum or a resource is lost, unless a watchdog could reset a node")
+    add_outage_argument(parser)
     parser.set_defaults(run=_stop)
 
 
 def add_restart(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``restart``."""
-    _add_arguments(parser, "restart even if quorum is lost or a node might not rejoin, unless a watchdog could reset a node")
+    _add_arguments(
+        parser, "restart even if quorum or a resource is lost, or a node might not rejoin, unless a node could be reset"
+    )
+    add_outage_argument(parser)
     text = "run this shell command on each node while it is stopped, for example to upgrade it; it must be safe to repeat"
     parser.add_argument("--run", dest="command", default="", metavar="COMMAND", help=text)
     text = "leave resources running: put Pacemaker into maintenance mode meanwhile, in which it recovers nothing"
@@ -64,8 +70,9 @@ def _controlling(options: argparse.Namespace) -> Iterator[tuple[Cluster, list[Ta
         rollout.agents.use_own_copy()
         cluster = Cluster(rollout, rollout.begin(edits_files=False))
         hosts = cluster.select(options.node)
-        guards.require_accounted(cluster.stacks)
-        guards.require_control(cluster.stacks, hosts)
+        preconditions.require_accounted(cluster.stacks)
+        preconditions.require_control(cluster.stacks, hosts)
+        preconditions.require_resources(cluster.stacks, rollout.allowed_outages)
         with cluster.shown_on_failure():
             yield cluster, hosts
 
@@ -74,41 +81,47 @@ def _names(hosts: list[TargetHost]) -> str:
     return listed((host.name for host in hosts), len(hosts))
 
 
-def _conclude(options: argparse.Namespace, verb: str, done: str, hosts: list[TargetHost]) -> int:
+def _conclude(options: argparse.Namespace, verb: str, done: str, hosts: list[TargetHost], details: str = "") -> int:
     if not hosts:
         print("There is nothing to do.")
     elif options.dry_run:
         print(printable(f"Dry run: this would {verb} {_names(hosts)}. Nothing was changed."))
     else:
-        print(printable(f"{done} {_names(hosts)}."))
+        print(printable(f"{done} {_names(hosts)}.{details}"))
     return 0
 
 
 def _stop(options: argparse.Namespace) -> int:
     with _controlling(options) as (cluster, hosts):
-        guards.require_safe_stop(cluster.stacks, hosts)
-        guards.require_quorum(cluster.stacks, hosts, force=options.force)
-        if not options.force:
-            guards.require_no_abandoned_resources(cluster.stacks, hosts)
+        step = checks.stop_of(cluster, hosts, How.STOP)
+        cluster.require([step])
         if not options.dry_run:
-            cycle.stop(cluster, hosts)
+            cycle.stop(cluster, hosts, step)
     return _conclude(options, "stop", "Stopped", hosts)
 
 
 def _start(options: argparse.Namespace) -> int:
     with _controlling(options) as (cluster, hosts):
         cycle.require_startable(cluster, [host for host in hosts if host not in cluster.running])
+        cluster.require([Start([host.id for host in hosts])])
         if not options.dry_run:
-            was_down = any(cluster.stacks[host].unfinished and not cluster.stacks[host].pacemaker for host in hosts)
+            was_down = any(_is_as_left(cluster.stacks[host]) for host in hosts)
+            cluster.resources.expect(cluster.pacemakers)
             cycle.bring_up(cluster, hosts, strict=False)
-            if any(cluster.stacks[host].unfinished for host in hosts):  # Give the restart up, so that a new one skips no node.
+            if any(cluster.stacks[host].record for host in hosts):  # Give the restart up, so that a new one skips no node.
                 others = [host for host, stack in cluster.stacks.items() if not stack.unfinished]
                 cycle.store(cluster, dict.fromkeys((*hosts, *others)))
             _end_maintenance(cluster, keep=bool(options.skip) or not was_down)
+            checks.verify_resources(cluster, instances=False)
             views = (cluster.stacks[host].state.snapshot for host in hosts)
             if view := next((view for view in views if view and not view.quorate), None):
                 print(printable(f"There is no quorum yet without {listed(node.name for node in view.missing)}."))
     return _conclude(options, "start", "Started", hosts)
+
+
+def _is_as_left(stack: Stack) -> bool:
+    """Return whether a restart has left this node unfinished, and the administrator has not started it by hand."""
+    return stack.unfinished is not None and (stack.unfinished.stage is Stage.STARTING or not stack.pacemaker)
 
 
 def _end_maintenance(cluster: Cluster, *, keep: bool) -> None:
@@ -119,6 +132,7 @@ def _end_maintenance(cluster: Cluster, *, keep: bool) -> None:
 
 def _restart(options: argparse.Namespace) -> int:
     purpose = json.dumps(["restart", sorted(options.node), options.command])
+    changes = ""
     with _controlling(options) as (cluster, chosen):
         hosts = _restartable(cluster, chosen, named=bool(options.node))
         todo = _ordered(cluster, [host for host in hosts if not _has_reached(Stage.DONE, cluster.stacks[host], purpose)], options)
@@ -127,15 +141,27 @@ def _restart(options: argparse.Namespace) -> int:
         _check(cluster, todo, options.maintenance)
         if not options.dry_run:
             _restart_each(cluster, todo, purpose, options)
+            changes = _version_changes(cluster, hosts, unchanged=bool(options.command))
             cycle.store(cluster, dict.fromkeys(hosts))
     if stopped := [host for host in chosen if host not in hosts]:
         print(printable(f"{_names(stopped)} was stopped and stays so{', without the command' if options.command else ''}."))
-    return _conclude(options, "restart, in this order,", "Restarted", todo if options.dry_run else done + todo)
+    return _conclude(options, "restart, in this order,", "Restarted", todo if options.dry_run else done + todo, changes)
+
+
+def _version_changes(cluster: Cluster, hosts: list[TargetHost], *, unchanged: bool) -> str:
+    """Return a sentence for each pair of old and new daemon. Equal ones are included if ``unchanged`` is set."""
+    groups: dict[str, list[TargetHost]] = {}
+    for host in hosts:
+        stack = cluster.stacks[host]
+        old, new = stack.record.daemon if stack.record else "", stack.state.version
+        if old != new or unchanged:
+            groups.setdefault(f"still {new}" if old == new else f"{old} → {new}" if old else new, []).append(host)
+    return "".join(f" {_names(group)}: {change}." for change, group in groups.items())
 
 
 def _restartable(cluster: Cluster, chosen: list[TargetHost], *, named: bool) -> list[TargetHost]:
     """Return the chosen hosts, except for those that the administrator has stopped."""
-    guards.require_finished(cluster.stacks, but=chosen)
+    preconditions.require_finished(cluster.stacks, but=chosen)
     hosts = [host for host in chosen if host in cluster.running or cluster.stacks[host].unfinished]
     if named and (stopped := [host for host in chosen if host not in hosts]):
         raise Failed(f"{_names(stopped)} is not running; use corosyncctl start")
@@ -151,22 +177,38 @@ def _has_reached(stage: Stage, stack: Stack, purpose: str) -> bool:
 def _ordered(cluster: Cluster, hosts: list[TargetHost], options: argparse.Namespace) -> list[TargetHost]:
     """Put a node that is already down first, and Pacemaker's DC last, so that there is one election.
 
-    A command may remove corosyncctl, which a rerun needs, so with one this node comes after the DC.
+    A command may remove corosyncctl, which a rerun needs, so with one this node comes after the DC. A restart clears a node's
+    failures, so a node whose resources cannot move yet comes after all others.
     """
+    has_failures = len(hosts) > 1 and not options.maintenance and any(_has_failures(view) for view in cluster.pacemakers.values())
+    stuck = [host for host in hosts if has_failures and stranded(checks.stop_of(cluster, [host], How.RESTART))]
     controllers = [host for host, view in cluster.pacemakers.items() if view.nodes[host.id].name == view.dc]
     return sorted(
-        hosts, key=lambda host: (not cluster.stacks[host].unfinished, host.local and bool(options.command), host in controllers)
+        hosts,
+        key=lambda host: (
+            not cluster.stacks[host].unfinished,
+            host in stuck,
+            host.local and bool(options.command),
+            host in controllers,
+        ),
     )
+
+
+def _has_failures(view: Pacemaker) -> bool:
+    return bool(view.failures) or any(name.startswith("fail-count-") for node in view.nodes.values() for name in node.transient)
 
 
 def _check(cluster: Cluster, hosts: list[TargetHost], maintenance: bool) -> None:
     """Refuse in advance what would fail at a later node."""
-    guards.require_safe_stop(cluster.stacks, hosts, maintenance=maintenance)
     untouched = [host for host in hosts if not cluster.stacks[host].unfinished]
     cycle.require_startable(cluster, untouched)
-    if untouched == hosts:  # Otherwise a vote is missing until the first node is back.
-        for host in hosts:
-            cycle.require_stoppable(cluster, host, maintenance=maintenance)
+    verdict = cluster.judge(
+        checks.stop_of(cluster, [host], How.RESTART, maintenance=maintenance, after=hosts[:index])
+        for index, host in enumerate(hosts)
+    )
+    if untouched != hosts:  # A vote and a place for resources are missing until the first node is back.
+        verdict = Verdict([each for each in verdict.objections if each.harm is Harm.OTHER and not each.forceable])
+    cluster.rollout.obey(verdict, force=cluster.rollout.force)
 
 
 def _restart_each(cluster: Cluster, hosts: list[TargetHost], purpose: str, options: argparse.Namespace) -> None:
@@ -181,6 +223,8 @@ def _restart_each(cluster: Cluster, hosts: list[TargetHost], purpose: str, optio
         _restart_node(cluster, host, purpose, options)
     print()
     _end_maintenance(cluster, keep=not options.maintenance or (inherited and bool(options.skip)))
+    if options.maintenance:
+        checks.verify_resources(cluster)
 
 
 def _restart_node(cluster: Cluster, host: TargetHost, purpose: str, options: argparse.Namespace) -> None:
@@ -197,4 +241,6 @@ def _restart_node(cluster: Cluster, host: TargetHost, purpose: str, options: arg
         cycle.bring_up(cluster, [host])
         unfinished = cluster.stacks[host].unfinished
         assert unfinished is not None
+        cluster.resources.expect(cluster.pacemakers, unfinished.roles)
+        checks.verify_resources(cluster, seen_by=host)
         cycle.store(cluster, {host: replace(unfinished, stage=Stage.DONE)})

@@ -13,9 +13,9 @@ from typing import Final
 
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import DEVICE, NET, NODES, TOTEM
+from corosyncctl.change.file_keys import keys_of
 from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.change.protocol import Message
-from corosyncctl.change.quorum_guard import keys_of
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.device import operations, settings
 from corosyncctl.device.server import Server
@@ -154,8 +154,11 @@ class Clients:
         current = settings.algorithm_of(rollout.local.file())
         wanted = algorithm or (settings.algorithm_for(count) if count > 1 and current in settings.ALGORITHMS else current)
         if rollout.dry_run:
-            if wanted != current:
+            if wanted != current and not rollout.unaccounted and len(hosts) >= count:
                 print(f"The quorum device would then change from {current} to {wanted}, for {counted(count, 'node')}.")
+                for files in rollout.files.values():
+                    settings.retune(file := _file(files), wanted)
+                    files[file.name] = file.text
             return
         outdated = rollout.unaccounted  # Read this before plan_again, which forgets a leaving node that was not stopped.
         rollout.plan_again(hosts)
@@ -179,10 +182,8 @@ class Clients:
             return ""
         if not self._reach_server(hosts):
             return "its server is unreachable"
-        try:
-            rollout.check_quorum(device_stopped=restart)
-        except Failed as refusal:
-            return str(refusal)
+        if objections := rollout.judge(device_stopped=restart).objections:
+            return objections[0].text
         rollout.validate(device_stopped=restart)
         if restart:
             stop(rollout, hosts)

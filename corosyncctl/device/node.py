@@ -19,7 +19,9 @@ from pathlib import Path
 from typing import Final
 
 from corosyncctl.change.protocol import Message
-from corosyncctl.device import operations, services
+from corosyncctl.cluster.programs import brief, run
+from corosyncctl.device import operations
+from corosyncctl.host import init_system
 from corosyncctl.tool import Failed
 
 SERVICE: Final = "corosync-qdevice"
@@ -41,7 +43,7 @@ def pem_body(text: str) -> str:
 
 def _run(*command: str | Path) -> str:
     """Run a command and return its standard output. Raises Failed."""
-    name = SERVICE if command[0] == "sh" else command[0]
+    name = command[0]
     try:
         done = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=PROGRAM_SECONDS
@@ -147,9 +149,16 @@ def _import(_config: str, request: operations.Credentials) -> Message:
 
 
 def _start(_config: str, request: operations.Enable) -> Message:
-    _run("sh", "-c", services.enable(SERVICE))
-    if request.now:
-        _run("sh", "-c", services.start(SERVICE))
+    if is_managed := init_system.has(SERVICE):
+        init_system.enable(SERVICE, True)
+    if request.now and not _status():
+        if is_managed:
+            init_system.start(SERVICE, PROGRAM_SECONDS)
+        else:
+            Path("/run", SERVICE).mkdir(0o770, exist_ok=True)
+            status, output = run(SERVICE, seconds=PROGRAM_SECONDS)
+            if status:
+                raise Failed(f"{SERVICE} failed with status {status}: {brief(output)}")
     return Message()
 
 
@@ -160,8 +169,9 @@ def _stop(_config: str, request: operations.Disable) -> Message:
 
 def stop(*, forget: bool) -> None:
     """Stop and disable the service. With ``forget``, also delete the certificate. Raises Failed."""
-    if shutil.which(SERVICE):
-        _run("sh", "-c", services.stop(SERVICE))
+    if init_system.has(SERVICE):
+        init_system.retire(SERVICE)
+    _output("corosync-qdevice-tool", "-H")  # It may have been started by hand.
     deadline = time.monotonic() + PROGRAM_SECONDS
     while _status():
         if time.monotonic() > deadline:

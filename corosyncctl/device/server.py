@@ -10,7 +10,7 @@ import re
 import shlex
 from typing import Final, NamedTuple
 
-from corosyncctl.device import server_options, services, timing
+from corosyncctl.device import server_options, server_service, timing
 from corosyncctl.device.node import AUTHORITY, pem_body
 from corosyncctl.ssh import Ssh, TargetHost
 from corosyncctl.tool import Failed
@@ -33,7 +33,7 @@ unused() {{
     ! running || corosync-qnetd-tool -s | grep -q '^Connected clusters:[[:space:]]*0$'
 }}
 restartable() {{
-{services.runs(SERVICE, "$pid")}
+{server_service.runs(SERVICE, "$pid")}
 }}
 """
 _OPTIONS: Final = f'$(set +e; [ -e $file ] && . $file; echo "${server_options.VARIABLE}")'
@@ -60,7 +60,7 @@ if [ -e "$file" ]; then cp -p "$file" "$file.new"; fi
 printf %s "$text" | base64 -d >"$file.new"
 mv "$file.new" "$file"
 if running; then
-{services.restart(SERVICE)} 9<&-
+{server_service.restart(SERVICE)} 9<&-
 fi
 """
 _START: Final = f"""{_COMMON}
@@ -68,8 +68,8 @@ if [ ! -e "$db/cert9.db" ] && [ ! -e "$db/cert8.db" ]; then
     corosync-qnetd-certutil -i -G >/dev/null
     if id coroqnetd >/dev/null 2>&1; then chgrp -R coroqnetd "$db"; fi
 fi
-{services.enable(SERVICE)}
-{services.start(SERVICE, _OPTIONS)}
+{server_service.enable(SERVICE)}
+{server_service.start(SERVICE, _OPTIONS)}
 for attempt in 1 2 3 4 5 6 7 8 9 10; do
     corosync-qnetd-tool -s >/dev/null 2>&1 && exit
     sleep 1

@@ -13,16 +13,16 @@ from __future__ import annotations
 import math
 from typing import Final, NamedTuple
 
-from corosyncctl.change.editor import Editor, Path
-from corosyncctl.change.edits import DEVICE, NODES, TOTEM
-from corosyncctl.cluster.timers import CONSENSUS_FACTOR, DEVICE_TIMEOUT_MS
+from corosyncctl.change.editor import Editor
+from corosyncctl.change.edits import DEVICE
+from corosyncctl.change.file_keys import all_keys_of
+from corosyncctl.cluster.timers import DEVICE_TIMEOUT_MS, Timers
 
 COEFFICIENT: Final = 2.25
 """Leaves a quarter of a heartbeat between the two decisions, and suits other clusters that have the default timeouts."""
 DEFAULT_COEFFICIENT: Final = 1.5
 CLIENT_HEARTBEATS: Final = 2
 HEARTBEAT_FACTOR: Final = 0.8
-DEFAULT_SYNC_TIMEOUT_MS: Final = 30_000
 SHORTEST_TIMEOUT_MS: Final = 5000
 """A shorter timeout would cost a single remaining node its quorum whenever the server is slow for a moment."""
 MARGIN_MS: Final = 500
@@ -40,17 +40,9 @@ class Timing(NamedTuple):
 
     @classmethod
     def of(cls, file: Editor, coefficient: float) -> Timing:
-        """Read the timeouts from a configuration, with the defaults of corosync.conf(5)."""
-
-        def number(path: Path, key: str, default: int) -> int:
-            value = file.get(path, key) or ""
-            return int(value) if value.isdecimal() else default
-
-        further_nodes = max(len(file.sections(NODES)) - 2, 0)
-        token = (number(TOTEM, "token", 0) or 3000) + further_nodes * number(TOTEM, "token_coefficient", 650)
-        consensus = number(TOTEM, "consensus", 0) or round(token * CONSENSUS_FACTOR)
-        timeouts = number(DEVICE, "timeout", DEVICE_TIMEOUT_MS), number(DEVICE, "sync_timeout", DEFAULT_SYNC_TIMEOUT_MS)
-        return cls(token + consensus, *timeouts, coefficient)
+        """Read the timeouts from a configuration."""
+        timers = Timers.of(all_keys_of({file.name: file.text}))
+        return cls(timers.ring_ms, timers.device_timeout_ms, timers.sync_timeout_ms, coefficient)
 
     @property
     def server_waits(self) -> bool:

@@ -6,14 +6,14 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Final
 
+from corosyncctl.cluster.restart_record import FORMER_MAINTENANCE
+from corosyncctl.guard.facts import PacemakerNode
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack import operations
 from corosyncctl.stack.cluster import Cluster
-from corosyncctl.stack.operations import Attribute, Attributes, PacemakerNode, Record
+from corosyncctl.stack.operations import Attribute, Attributes, Record
 
 MAINTENANCE: Final = "maintenance-mode"
-FORMER_MAINTENANCE: Final = "corosyncctl-former-maintenance-mode"
-"""A cluster property that exists while maintenance mode is a restart's doing, and holds the value to restore."""
 _UNSET: Final = "unset"
 _STATES: Final = ("standby", "maintenance")
 """The node attributes that decide whether a node runs resources."""
@@ -39,7 +39,8 @@ def end_maintenance(cluster: Cluster, *, keep: bool) -> None:
         if (former := view.properties.get(FORMER_MAINTENANCE)) is None:
             return
         if view.maintenance and keep:
-            print("Maintenance mode stays on. If it is only the restart's, end it once Pacemaker runs on every node again.")
+            print("Maintenance mode stays on. If it is only the restart's, end it once Pacemaker runs on every node again:")
+            print(f"    crm_attribute --name {MAINTENANCE} --delete; crm_attribute --name {FORMER_MAINTENANCE} --delete")
             return
         restored = [Attribute(MAINTENANCE, None if former == _UNSET else former)] if view.maintenance else []
         _write(cluster, host, [*restored, Attribute(FORMER_MAINTENANCE, None)], "maintenance mode is off again")

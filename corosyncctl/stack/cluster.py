@@ -8,12 +8,19 @@ from dataclasses import replace
 from typing import Final
 
 from corosyncctl import terminal
+from corosyncctl.change.command import Halted
 from corosyncctl.change.operations import Inspect
 from corosyncctl.change.protocol import HostFailure
 from corosyncctl.change.rollout import Rollout
+from corosyncctl.change.state import facts_of
+from corosyncctl.guard.facts import Pacemaker
+from corosyncctl.guard.judge import judge
+from corosyncctl.guard.steps import Step
+from corosyncctl.guard.verdict import Verdict
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack import operations
-from corosyncctl.stack.operations import PACEMAKER, Pacemaker, Stack
+from corosyncctl.stack.operations import PACEMAKER, Stack
+from corosyncctl.stack.resources import Lost, Resources
 from corosyncctl.tool import Failed, listed, printable
 
 SETTLE_TOKENS: Final = 3
@@ -30,6 +37,15 @@ class Cluster:
         self.rollout = rollout
         self._lost: set[TargetHost] = set()
         self.stacks = rollout.step("stack", operations.INSPECT, dict.fromkeys(hosts, THOROUGH), _services)
+        self.resources = Resources(self.pacemakers, self.stacks)
+
+    def judge(self, steps: Iterable[Step]) -> Verdict:
+        """Ask the guard, with the facts of the last inspection, which must have been thorough."""
+        return judge(facts_of({host: stack.state for host, stack in self.stacks.items()}), steps)
+
+    def require(self, steps: Iterable[Step]) -> None:
+        """Raise Failed if the guard objects to these steps. Otherwise print what they will do."""
+        self.rollout.obey(self.judge(steps), force=self.rollout.force)
 
     def select(self, names: Collection[str]) -> list[TargetHost]:
         """Return the hosts with these names or ids, or all hosts if there are none."""
@@ -68,8 +84,12 @@ class Cluster:
                 failures[host] = reply.reason
             else:
                 self._lost.add(host)
-                self.stacks[host] = Stack(replace(self.stacks[host].state, snapshot=None), record=self.stacks[host].record)
+                self._forget(host)
         return failures
+
+    def _forget(self, host: TargetHost) -> None:
+        stack = self.stacks[host]
+        self.stacks[host] = Stack(replace(stack.state, snapshot=None, dependents=None), record=stack.record)
 
     @contextmanager
     def recovering(self, host: TargetHost) -> Iterator[None]:
@@ -109,16 +129,26 @@ class Cluster:
 
     @contextmanager
     def shown_on_failure(self) -> Iterator[None]:
-        """Print each node's state if the block fails after it has changed anything."""
+        """If the block fails after it has changed anything, print each node's state, and report a fence as the cause."""
         try:
             yield
-        except Failed:
+        except Failed as failure:
             if self.rollout.begun:
                 self._show()
+                if fenced := self.resources.fenced(self.pacemakers):
+                    raise Halted(
+                        f"{listed(fenced)} was fenced, or is being fenced, by Pacemaker; see stonith_admin --history '*', and "
+                        f"corosyncctl explain {fenced[0]}.\nRemove the cause, such as a resource that fails to stop, before you "
+                        "rerun the command."
+                    ) from None
+                if isinstance(failure, Lost):
+                    raise Halted(f"{failure}.\nNo further node was touched. Repair that before you rerun the command.") from None
             raise
 
     def _show(self) -> None:
         failures = self.refresh(self.stacks)
+        for host in failures:
+            self._forget(host)
         table = terminal.table("NODE", "PROGRESS", "DAEMON", "SERVICES")
         for host in sorted(self.stacks):
             stack = self.stacks[host]
@@ -127,6 +157,8 @@ class Cluster:
             table.add_row(*map(terminal.text, (host.name, *cells)))
         print()
         terminal.console().print(table)
+        for failure in self.resources.new_failures(self.pacemakers):
+            print(printable(f"Failed action: {failure}"))
         if down := [host.name for host in sorted(self.stacks) if self.stacks[host].unfinished]:
             words = [*down, *(f"--skip {host.name}" for host in failures if host.name not in down)]
             print(printable(f"To give up instead of rerunning the command, run corosyncctl start {' '.join(words)}"))
@@ -140,7 +172,8 @@ def _daemon(stack: Stack) -> str:
 
 
 def _services(stack: Stack) -> str:
-    names = [*stack.services, *["sbd"] * stack.sbd, *["pmxcfs"] * stack.pmxcfs]
+    sbd = stack.state.dependents and stack.state.dependents.sbd
+    names = [*stack.services, *["sbd"] * bool(sbd and sbd.running), *["pmxcfs"] * stack.pmxcfs]
     if stack.pacemaker and stack.pacemaker.maintenance:
         names = [f"{name} (in maintenance mode)" if name == PACEMAKER else name for name in names]
     return ", ".join(names) or "no other service"

@@ -5,15 +5,20 @@ from __future__ import annotations
 import time
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import Final
+from typing import Final, NoReturn
 
 from corosyncctl import terminal
+from corosyncctl.change.command import Halted
 from corosyncctl.change.protocol import HostFailure, Message
 from corosyncctl.cluster.snapshot import VOTING, Snapshot
+from corosyncctl.guard.pacemaker import stranded
+from corosyncctl.guard.steps import Stop
+from corosyncctl.guard.verdict import Refused
 from corosyncctl.ssh import TargetHost
-from corosyncctl.stack import attributes, guards, operations
-from corosyncctl.stack.cluster import THOROUGH, Cluster
+from corosyncctl.stack import attributes, checks, operations, preconditions
+from corosyncctl.stack.cluster import Cluster
 from corosyncctl.stack.operations import DAEMON, DEVICE, DLM, PACEMAKER, PACEMAKER_SECONDS, Record, Services, Stack, Stage
+from corosyncctl.stack.resources import Lost
 from corosyncctl.tool import Failed, listed, printable
 
 ONLINE_SECONDS: Final = 300.0
@@ -33,37 +38,21 @@ def store(cluster: Cluster, records: Mapping[TargetHost, Record | None]) -> None
         cluster.stacks[host] = replace(cluster.stacks[host], record=records[host], record_seconds=0)
 
 
-def require_stoppable(cluster: Cluster, host: TargetHost, *, maintenance: bool = False) -> None:
-    """Raise Failed unless a node may stop for a restart."""
-    guards.require_safe_stop(cluster.stacks, [host], maintenance=maintenance)
-    guards.require_quorum(cluster.stacks, [host], force=cluster.rollout.force)
-    if not cluster.rollout.force:
-        guards.require_company(cluster.stacks, host)
-
-
 def require_startable(cluster: Cluster, hosts: Collection[TargetHost]) -> None:
     """Raise Failed unless the installed daemons accept their files, and could join the ring with them."""
     cluster.rollout.step("check", operations.TEST, dict.fromkeys(hosts, Message()), lambda reply: reply.how)
     for host in () if cluster.rollout.force else hosts:
-        guards.require_rejoin(cluster.stacks, host, cluster.ring(without=[host]) or hosts)
+        preconditions.require_rejoin(cluster.stacks, host, cluster.ring(without=[host]) or hosts)
 
 
 def take_down(cluster: Cluster, host: TargetHost, purpose: str, *, maintenance: bool = False) -> Record:
     """Wait until Pacemaker is idle, check that the node may stop, record its state, and stop it. Return the record."""
-
-    def obstacle(_host: TargetHost) -> str:
-        busy = next(filter(None, (_pacemaker_busy(cluster, each) for each in cluster.stacks)), "")
-        if not busy:
-            require_stoppable(cluster, host)
-            if maintenance and not all(view.maintenance for view in cluster.pacemakers.values()):
-                raise Failed("Pacemaker is not in maintenance mode: something else has turned it off")
-        return busy
-
-    cluster.wait("guard", [host], "may stop", obstacle, seconds=PACEMAKER_SECONDS, watched=cluster.stacks, request=THOROUGH)
+    step = checks.wait_stoppable(cluster, host, maintenance=maintenance)
     record = attributes.noted(cluster, host, _record(cluster.stacks[host], purpose))
+    record = replace(record, roles=cluster.resources.expected or ())
     store(cluster, {host: record})
     attributes.pin(cluster, host, record)
-    stop(cluster, [host])
+    stop(cluster, [host], step)
     return record
 
 
@@ -74,22 +63,60 @@ def _record(stack: Stack, purpose: str) -> Record:
     services = [*[DEVICE] * has_device, *stack.services]
     if earlier := stack.unfinished:
         return replace(earlier, purpose=purpose, stage=Stage.STOPPING, services=_in_order([*earlier.services, *services]))
-    return Record(purpose, Stage.STOPPING, _in_order(services), stack.enabled, _faults(view) if view else [])
+    return Record(
+        purpose, Stage.STOPPING, _in_order(services), stack.enabled, _faults(view) if view else [], daemon=stack.state.version
+    )
 
 
 def _in_order(services: Sequence[str]) -> list[str]:
     return list(dict.fromkeys([*(name for name in (DEVICE, DLM, PACEMAKER) if name in services), *services]))
 
 
-def stop(cluster: Cluster, hosts: Collection[TargetHost]) -> None:
-    """Stop Pacemaker on all of these hosts while they still have quorum, and then the other services and the daemon."""
+def stop(cluster: Cluster, hosts: Collection[TargetHost], step: Stop) -> None:
+    """Stop Pacemaker on all of these hosts while they still have quorum, and then the other services and the daemon.
+
+    If the other nodes have not taken the resources over in between, bring the hosts back instead.
+    """
     cluster.rollout.begun = True
-    managers = [host for host in hosts if PACEMAKER in cluster.stacks[host].services]
+    cluster.resources.expect(cluster.pacemakers)
+    already_lost = [role.resource for role in cluster.resources.missing(cluster.pacemakers, instances=False)]
+    services = {host: cluster.stacks[host].services for host in hosts}
+    managers = [host for host in hosts if PACEMAKER in services[host]]
     cluster.rollout.step("stop", operations.STOP, dict.fromkeys(managers, Services([PACEMAKER])), lambda reply: reply.how)
-    if managers and len(hosts) < len(cluster.running):  # Moving the resources may have taken minutes.
+    if managers and any(host not in hosts for host in cluster.running):
+        try:
+            _verify_takeover(cluster, step, already_lost)
+        except (Lost, Refused) as failure:
+            _bring_back(cluster, {host: services[host] for host in managers}, failure)
+    order = [DLM, DEVICE, DAEMON]
+    requests = {host: Services(order, [name for name in services[host] if name not in (*order, PACEMAKER)]) for host in hosts}
+    cluster.rollout.step("stop", operations.STOP, requests, lambda reply: reply.how)
+
+
+def _verify_takeover(cluster: Cluster, step: Stop, already_lost: Collection[str]) -> None:
+    cluster.reinspect()
+    if step.forecast and not any(view.maintenance for view in cluster.pacemakers.values()):
+        foreseen = [*step.allowed_outages, *step.forecast.left_running, *(role.resource for role in stranded(step))]
+        checks.verify_resources(cluster, but=[*foreseen, *already_lost], instances=False)
         cluster.reinspect()
-        guards.require_quorum(cluster.stacks, hosts, force=cluster.rollout.force)
-    cluster.rollout.step("stop", operations.STOP, dict.fromkeys(hosts, Services([DLM, DEVICE, DAEMON])), lambda reply: reply.how)
+    # Moving the resources may have taken minutes.
+    cluster.judge([replace(step, forecast=None)]).enforce(force=cluster.rollout.force)
+
+
+def _bring_back(cluster: Cluster, services: Mapping[TargetHost, Sequence[str]], failure: Failed) -> NoReturn:
+    """Start Pacemaker again on nodes to which nothing else has been done."""
+    names = listed(host.name for host in services)
+    print(printable(f"Bringing {names} back: {failure}."), flush=True)
+    bring_up(cluster, services, strict=False, services=services)
+    if not attributes.owns_maintenance(cluster):
+        store(cluster, {host: None for host in services if cluster.stacks[host].unfinished})
+    cluster.reinspect()
+    missing = cluster.resources.missing(cluster.pacemakers, instances=False)
+    outcome = f"but {listed(role.label for role in missing)} is still down" if missing else "and every resource runs again"
+    raise Halted(
+        f"the stop of {names} was undone: {failure}.\n{names} was brought back unchanged, {outcome}. "
+        "Repair the other nodes before you rerun the command."
+    )
 
 
 def run(cluster: Cluster, host: TargetHost, command: operations.Command) -> None:
@@ -106,12 +133,19 @@ def run(cluster: Cluster, host: TargetHost, command: operations.Command) -> None
     cluster.reinspect()
 
 
-def bring_up(cluster: Cluster, hosts: Collection[TargetHost], *, strict: bool = True) -> None:
+def bring_up(
+    cluster: Cluster,
+    hosts: Collection[TargetHost],
+    *,
+    strict: bool = True,
+    services: Mapping[TargetHost, Sequence[str]] | None = None,
+) -> None:
     """Start the daemons and, once they are in the ring, the other services. Wait until all are ready.
 
-    Unless ``strict``, a link or a device that does not come up is only a warning.
+    Unless ``strict``, a link or a device that does not come up is only a warning. ``services`` replaces the configured ones.
     """
     rollout, stacks = cluster.rollout, cluster.stacks
+    wanted = services or {host: stacks[host].configured for host in hosts}
     rollout.begun = True
     rollout.step("start", operations.START, dict.fromkeys(hosts, Services([DAEMON])), lambda reply: reply.how)
     cluster.wait("join", hosts, "is a member", lambda host: _not_joined(cluster, host, hosts), watched=stacks)
@@ -120,12 +154,14 @@ def bring_up(cluster: Cluster, hosts: Collection[TargetHost], *, strict: bool = 
     if changed := {host: record for host, record in later.items() if record != records[host]}:
         store(cluster, changed)
         records |= changed
-    services = {host: records[host].services if host in records else stacks[host].configured for host in hosts}
+    services = {host: records[host].services if host in records else wanted[host] for host in hosts}
     requests = {host: Services(names) for host, names in services.items() if names}
     rollout.step("start", operations.START, requests, lambda reply: reply.how)
     managers = [host for host in hosts if PACEMAKER in services[host]]
-    cluster.wait("online", managers, "is online in Pacemaker", lambda host: _offline(cluster, host), seconds=ONLINE_SECONDS)
-    cluster.wait("settle", managers, "Pacemaker is idle", lambda host: _transition(cluster, host), seconds=PACEMAKER_SECONDS)
+    cluster.wait("online", managers, "is online in Pacemaker", lambda host: checks.offline(cluster, host), seconds=ONLINE_SECONDS)
+    cluster.wait(
+        "settle", managers, "Pacemaker is idle", lambda host: checks.transition(cluster, host), seconds=PACEMAKER_SECONDS
+    )
     for host in records.keys() & managers:
         attributes.restore(cluster, host, records[host])
     warn_at = time.monotonic() + PATIENCE_SECONDS
@@ -147,30 +183,6 @@ def _not_joined(cluster: Cluster, host: TargetHost, starting: Collection[TargetH
     members = {node.id for node in view.nodes if node.member}
     absent = sorted(each.name for each in {*cluster.ring(without=starting), *starting} if each.id not in members)
     return f"not in a ring with {listed(absent)}" if absent else ""
-
-
-def _offline(cluster: Cluster, host: TargetHost) -> str:
-    if PACEMAKER not in cluster.stacks[host].services:
-        raise Failed(f"Pacemaker has exited on {host.name}; see its log there")
-    return "" if host in cluster.pacemakers else f"{host.name} is not online in Pacemaker"
-
-
-def _transition(cluster: Cluster, host: TargetHost) -> str:
-    return _offline(cluster, host) or ("" if cluster.pacemakers[host].idle else "Pacemaker is busy; see crm_mon -1")
-
-
-def _pacemaker_busy(cluster: Cluster, host: TargetHost) -> str:
-    """Return why no node should stop yet. Pacemaker can fence a node that stops while it is still joining."""
-    if PACEMAKER not in cluster.stacks[host].services:
-        return ""
-    if offline := _offline(cluster, host):
-        return f"{offline}; if it cannot join, interrupt this and run corosyncctl stop {host.name}"
-    if busy := _transition(cluster, host):
-        return busy
-    unclean = [node.name for node in cluster.pacemakers[host].nodes.values() if node.unclean]
-    if unclean and not cluster.rollout.force:
-        raise Failed(f"{listed(unclean)} is unclean in Pacemaker, which moves no resource until it is fenced")
-    return ""
 
 
 def _not_ready(cluster: Cluster, host: TargetHost, record: Record | None) -> str:

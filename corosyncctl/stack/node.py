@@ -8,70 +8,63 @@ import stat
 import time
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from corosyncctl.change import inspection, service
+from corosyncctl.change import inspection, portable
 from corosyncctl.change.codec import decode, encode
 from corosyncctl.change.conversion import convert
 from corosyncctl.change.edits import settings_of
 from corosyncctl.change.files import read_text, replace_file
-from corosyncctl.change.lock import lock_folder
 from corosyncctl.change.operations import Done, Inspect
 from corosyncctl.change.protocol import Message
-from corosyncctl.cluster import programs, versions
-from corosyncctl.stack import init_system, operations, pacemaker
+from corosyncctl.cluster import programs, restart_record, versions
+from corosyncctl.host import init_system, sbd, shutdown
+from corosyncctl.stack import operations, pacemaker
 from corosyncctl.stack.operations import DAEMON, DEVICE, DLM, PACEMAKER, Record, Stack
 from corosyncctl.tool import Failed, listed
 from corosyncd.config import source
 
-RECORD_FILE: Final = ".corosyncctl.restart"
-LOCKSPACES: Final = Path("/sys/kernel/dlm")
-PROXMOX_WATCHDOG: Final = Path("/run/watchdog-mux.active")
-"""watchdog-mux keeps this directory while Proxmox VE's HA manager is connected to it."""
+FOLLOWERS: Final = Path(portable.FOLDER, "stopped")
+"""Lists the other services that the last stop took down. After a reboot, the init system decides what runs."""
 OUTPUT_LINES: Final = 20
 """How many lines of a failed command's output are shown."""
-SBD_SECONDS: Final = 90.0
-_SBD: Final = "sbd"
 _START_SECONDS: Final = 660.0
 """A little more than the daemon's unit allows."""
 
 
 def _inspect(config: str, request: Inspect) -> Stack:
-    state = inspection.inspect(config, request)
+    state = inspection.inspect(config, replace(request, dependents=True))
     known = [DEVICE, DLM, PACEMAKER]
-    others = [name for name in init_system.dependents([DAEMON, *known]) if name not in (*known, _SBD)]
+    others = [name for name in init_system.dependents([DAEMON, *known]) if name not in (*known, sbd.SERVICE)]
     settings = next((settings_of(*file) for file in state.files.items()), {})
     configured = {
         DEVICE: "quorum.device.model" in settings,
         DLM: init_system.is_enabled(DLM),
         PACEMAKER: programs.has_pacemaker_cluster() or init_system.is_enabled(PACEMAKER),
     }
+    followers = (read_text(str(FOLLOWERS)) or "").split() if state.daemon == "stopped" else []
     record, seconds = _read_record(config)
     return Stack(
         state,
         has_init=init_system.is_running(),
         services=[name for name in (*known, *others) if init_system.is_active(name)],
-        configured=[name for name in known if configured[name]],
+        configured=[*(name for name in known if configured[name]), *filter(init_system.has, followers)],
         enabled=init_system.is_enabled(DAEMON),
-        pacemaker=pacemaker.status(),
-        lockspaces=_lockspaces(),
-        sbd=init_system.is_active(_SBD),
         pmxcfs=init_system.is_active("pve-cluster"),
-        proxmox_ha=PROXMOX_WATCHDOG.exists(),
         record=record,
         record_seconds=seconds,
     )
 
 
-def _lockspaces() -> list[str]:
-    return sorted(each.name for each in LOCKSPACES.glob("*"))
-
-
 def _read_record(config: str) -> tuple[Record | None, float]:
-    path = Path(lock_folder(config), RECORD_FILE)
+    path = restart_record.path_of(config)
     try:
-        return decode(Record, json.loads(path.read_bytes())), abs(time.time() - path.stat().st_mtime)
+        data = json.loads(path.read_bytes())
+        if isinstance(data, dict) and data.get("version", 1) not in range(1, operations.RECORD_VERSION + 1):
+            raise Failed(f"{path} was written by a later corosyncctl; finish its restart with that one")
+        return decode(Record, data), abs(time.time() - path.stat().st_mtime)
     except FileNotFoundError:
         return None, 0
     except ValueError as error:
@@ -79,17 +72,18 @@ def _read_record(config: str) -> tuple[Record | None, float]:
 
 
 def _store(config: str, request: operations.Store) -> Message:
-    path = Path(lock_folder(config), RECORD_FILE)
+    path = restart_record.path_of(config)
     if request.record is None:
         path.unlink(missing_ok=True)
     else:
-        replace_file(str(path), json.dumps(encode(request.record)).encode(), 0o600, backup=False)
+        data = {"version": operations.RECORD_VERSION} | encode(request.record)
+        replace_file(str(path), json.dumps(data).encode(), 0o600, backup=False)
     return Message()
 
 
 def _test(config: str, _request: Message) -> Done:
     snapshot = inspection.daemon()[1]
-    status, output = service.run(*versions.daemon_command(snapshot), "-t", *(("-c", config) if config else ()))
+    status, output = programs.run(*versions.daemon_command(snapshot), "-t", *(("-c", config) if config else ()))
     name = versions.installed(snapshot)
     if status or name is None:
         raise Failed(f"{name or 'the installed daemon'} would not start: {' '.join(output.split())[-400:]}")
@@ -99,34 +93,18 @@ def _test(config: str, _request: Message) -> Done:
 def _stop(_config: str, request: operations.Services) -> Done:
     stopped = []
     for name in request.names:
-        if name != PACEMAKER:
-            _require_released()
-        if init_system.is_active(name):
-            init_system.stop(name, operations.PACEMAKER_SECONDS + 60 if name == PACEMAKER else service.SERVICE_SECONDS)
-            stopped.append(name)
-        elif name == DAEMON and inspection.daemon()[0] != "stopped":  # It was started by hand.
-            service.shut_down()
-            stopped.append(name)
-    if DAEMON in request.names:
-        _await_sbd()
+        is_active = init_system.is_active(name) or (name == DAEMON and inspection.daemon()[0] != "stopped")
+        if name == DAEMON:
+            if is_active:
+                replace_file(str(FOLLOWERS), "\n".join(request.followers).encode(), backup=False)
+            shutdown.shut_down_and_wait(ask_clients=False)
+        elif is_active and name == PACEMAKER:
+            init_system.stop(name, operations.PACEMAKER_SECONDS + 60)
+        elif is_active:
+            shutdown.require_released()
+            init_system.stop(name)
+        stopped += [name] * is_active
     return Done(f"stopped {listed(stopped)}" if stopped else "already stopped")
-
-
-def _require_released() -> None:
-    """Refuse to stop the lower layers under a client that would get the node fenced."""
-    if init_system.is_active(PACEMAKER) or pacemaker.is_responding():
-        raise Failed("Pacemaker is still running, so the daemon was left running; see crm_mon -1")
-    if lockspaces := _lockspaces():
-        raise Failed(f"the DLM lockspace {listed(lockspaces)} is still in use, so the daemon was left running; unmount it")
-
-
-def _await_sbd() -> None:
-    """Wait for sbd, which stops with the daemon but not in order with it. A start would otherwise cancel its stop."""
-    deadline = time.monotonic() + SBD_SECONDS
-    while init_system.is_active(_SBD):
-        if time.monotonic() > deadline:
-            raise Failed("sbd has not stopped with the daemon; see journalctl -u sbd")
-        time.sleep(0.2)
 
 
 def _start(_config: str, request: operations.Services) -> Done:
@@ -142,7 +120,7 @@ def _run(config: str, request: operations.Command) -> operations.Ran:
     with suppress(PermissionError):
         os.setsid()  # Outlive an interrupted caller on this host too, so that a rerun waits for the command.
     os.chdir("/")
-    status, output = service.run("sh", "-c", request.command, seconds=operations.COMMAND_SECONDS)
+    status, output = programs.run("sh", "-c", request.command, seconds=operations.COMMAND_SECONDS)
     return operations.Ran(status, output.splitlines()[-OUTPUT_LINES:], list(_adapt(config, request.enabled)))
 
 

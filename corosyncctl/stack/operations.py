@@ -10,6 +10,7 @@ from typing import Final
 from corosyncctl.change.operations import Done, Inspect
 from corosyncctl.change.protocol import Message, Operation
 from corosyncctl.change.state import State
+from corosyncctl.guard.facts import Forecast, Pacemaker, Role
 
 DAEMON: Final = "corosync"
 DEVICE: Final = "corosync-qdevice"
@@ -20,39 +21,8 @@ PACEMAKER_SECONDS: Final = 1800.0
 """How long Pacemaker may take to move resources. Its unit allows as long for a shutdown."""
 COMMAND_SECONDS: Final = 3600.0
 """How long the command of ``restart --run`` may take on a node."""
-
-
-@dataclass(frozen=True)
-class PacemakerNode:
-    """A cluster node in Pacemaker's configuration."""
-
-    name: str
-    online: bool = False
-    unclean: bool = False
-    """Whether the node has failed, and has not been fenced."""
-    maintenance: bool = False
-    resources: int = 0
-    """The number of active resources."""
-    permanent: Mapping[str, str] = field(default_factory=dict)
-    transient: Mapping[str, str] = field(default_factory=dict)
-    """The node attributes that are lost when Pacemaker stops there."""
-
-
-@dataclass(frozen=True)
-class Pacemaker:
-    """The cluster as one node's Pacemaker sees it."""
-
-    nodes: Mapping[int, PacemakerNode]
-    dc: str = ""
-    """The name of the designated controller; empty during an election."""
-    idle: bool = False
-    maintenance: bool = False
-    properties: Mapping[str, str] = field(default_factory=dict)
-    remote_nodes: Sequence[str] = ()
-    """The Pacemaker Remote and guest nodes that are online."""
-    manages_dlm: bool = False
-    remembered: Sequence[int] = ()
-    """The ids in the controller's cache or in the CIB's status, from which a removed node can be written back."""
+RECORD_VERSION: Final = 2
+"""Version 1, of 1.0.0rc6 and rc7, has neither a version nor roles."""
 
 
 class Stage(Enum):
@@ -79,6 +49,10 @@ class Record:
     permanent: Mapping[str, str] = field(default_factory=dict)
     transient: Mapping[str, str] = field(default_factory=dict)
     """The node's attributes in Pacemaker."""
+    roles: Sequence[Role] = ()
+    """Where the cluster's resources ran when the command began."""
+    daemon: str = ""
+    """The name and version of the daemon that was running."""
 
 
 @dataclass(frozen=True)
@@ -93,17 +67,15 @@ class Stack(Message):
     configured: Sequence[str] = ()
     """The services that ``start`` starts after the daemon."""
     enabled: bool | None = None
-    pacemaker: Pacemaker | None = None
-    """None unless Pacemaker is responding."""
-    lockspaces: Sequence[str] = ()
-    """The DLM lockspaces in use."""
-    sbd: bool = False
     pmxcfs: bool = False
-    proxmox_ha: bool = False
-    """Whether Proxmox VE's HA manager has armed the watchdog."""
     record: Record | None = None
     record_seconds: float = 0
     """The age of the record."""
+
+    @property
+    def pacemaker(self) -> Pacemaker | None:
+        """Pacemaker's view; None unless it is responding."""
+        return self.state.dependents.pacemaker if self.state.dependents else None
 
     @property
     def unfinished(self) -> Record | None:
@@ -131,6 +103,8 @@ class Services(Message):
     """Services to stop or start, in this order."""
 
     names: Sequence[str]
+    followers: Sequence[str] = ()
+    """The other services that stop with them, which the node remembers for ``start``."""
 
 
 STOP: Final = Operation("stack-stop", Services, Done, seconds=PACEMAKER_SECONDS + 300)
@@ -156,6 +130,24 @@ class Ran(Message):
 
 
 RUN: Final = Operation("stack-run", Command, Ran, seconds=COMMAND_SECONDS + 300)
+
+
+@dataclass(frozen=True)
+class Stopping(Message):
+    """The ids of the nodes that would stop, and of those that are restarted before."""
+
+    nodes: Sequence[int]
+    restarted: Sequence[int] = ()
+
+
+@dataclass(frozen=True)
+class Simulated(Message):
+    """The scheduler's answer."""
+
+    forecast: Forecast
+
+
+FORECAST: Final = Operation("pacemaker-forecast", Stopping, Simulated, needs_lock=False, seconds=600)
 
 
 @dataclass(frozen=True)

@@ -1,80 +1,23 @@
-"""The agent's access to this node's Pacemaker, through its command-line tools. It needs Pacemaker 2.0.3 or later."""
+"""The agent's operations on this node's Pacemaker."""
 
 from __future__ import annotations
 
 import os
-import re
 from pathlib import Path
 from typing import Final
 from xml.etree import ElementTree
-from xml.etree.ElementTree import Element
 
 from corosyncctl.change.operations import Done
 from corosyncctl.change.protocol import Message
-from corosyncctl.change.service import run
-from corosyncctl.cluster.programs import PACEMAKER_CIB, output_of
+from corosyncctl.cluster.programs import PACEMAKER_CIB, run
+from corosyncctl.host.forecast import forecast
+from corosyncctl.host.pacemaker import TOOL_SECONDS, is_responding, properties, read_cib
 from corosyncctl.stack import operations
-from corosyncctl.stack.operations import Pacemaker, PacemakerNode
 from corosyncctl.tool import Failed, printable
 
-TOOL_SECONDS: Final = 20.0
 
-
-def is_responding() -> bool:
-    """Return whether Pacemaker is running on this node, however it was started."""
-    return _xml("cibadmin", "--query", "--local") is not None
-
-
-def status() -> Pacemaker | None:
-    """Return Pacemaker's view of the cluster, or None if it does not respond."""
-    cib = _xml("cibadmin", "--query", "--local")
-    if cib is None:
-        return None
-    monitor = _xml("crm_mon", "--output-as=xml")
-    if monitor is None:
-        return Pacemaker({})
-    # Ask the controller last: once a node is online, an idle controller has dealt with it.
-    dc = monitor.find("summary/current_dc[@present='true']")
-    name = "" if dc is None else dc.get("name", "")
-    controller = output_of(["crmadmin", "--status", name], TOOL_SECONDS) if name else ""
-    return parse(cib, monitor, name, "S_IDLE" in (controller or ""), output_of(["crm_node", "--list"], TOOL_SECONDS) or "")
-
-
-def parse(cib: Element, monitor: Element, dc: str, idle: bool, cache: str) -> Pacemaker:
-    """Combine the CIB, crm_mon's status, and the controller's node cache as ``crm_node --list`` prints it."""
-    nodes = {}
-    for node in monitor.iterfind("nodes/node[@type='member']"):
-        if (number := node.get("id", "")).isdecimal():
-            nodes[int(number)] = PacemakerNode(
-                name=node.get("name", ""),
-                online=node.get("online") == "true" and node.get("pending") != "true",
-                unclean=node.get("unclean") == "true",
-                maintenance=node.get("maintenance") == "true",
-                resources=int(node.get("resources_running", 0)),
-                permanent=_pairs(cib, f"configuration/nodes/node[@id='{number}']/instance_attributes"),
-                transient=_pairs(cib, f"status/node_state[@id='{number}']/transient_attributes/instance_attributes"),
-            )
-    remembered = [*re.findall(r"^\d+", cache, re.MULTILINE), *(each.get("id", "") for each in cib.iterfind("status/node_state"))]
-    agents = (each.get("resource_agent", "") for each in monitor.iterfind("resources//resource[@active='true']"))
-    return Pacemaker(
-        nodes,
-        dc,
-        idle,
-        maintenance=monitor.find("summary/cluster_options[@maintenance-mode='true']") is not None,
-        properties=_pairs(cib, "configuration/crm_config/cluster_property_set"),
-        remote_nodes=[each.get("name", "") for each in monitor.iterfind("nodes/node[@type='remote'][@online='true']")],
-        manages_dlm=any(agent.endswith((":controld", ":dlm")) for agent in agents),
-        remembered=sorted({int(each) for each in remembered if each.isdecimal()}),
-    )
-
-
-def _pairs(cib: Element, sets: str) -> dict[str, str]:
-    return {each.get("name", ""): each.get("value", "") for each in cib.iterfind(f"{sets}/nvpair")}
-
-
-def _xml(*command: str) -> Element | None:
-    output = output_of(command, TOOL_SECONDS)
-    return ElementTree.fromstring(output) if output else None
+def _forecast(_config: str, request: operations.Stopping) -> operations.Simulated:
+    return operations.Simulated(forecast(read_cib(), request.nodes, restarted=request.restarted))
 
 
 def _tool(*command: str) -> None:
@@ -111,8 +54,12 @@ def _is_stored(entry: str, cluster: str) -> bool:
         cib = ElementTree.fromstring(Path(PACEMAKER_CIB).read_bytes())
     except ElementTree.ParseError as error:
         raise Failed(f"{PACEMAKER_CIB} cannot be parsed: {error}") from None
-    name = _pairs(cib, "configuration/crm_config/cluster_property_set").get("cluster-name", cluster)
+    name = properties(cib).get("cluster-name", cluster)
     return name == cluster and cib.find(entry) is not None
 
 
-HANDLERS: Final = (operations.SET_ATTRIBUTES.served_by(_set), operations.FORGET.served_by(_forget))
+HANDLERS: Final = (
+    operations.FORECAST.served_by(_forecast),
+    operations.SET_ATTRIBUTES.served_by(_set),
+    operations.FORGET.served_by(_forget),
+)

@@ -9,7 +9,6 @@ from corosyncctl.change.rollout import Rollout
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack import operations
 from corosyncctl.stack.cluster import QUICK, Cluster
-from corosyncctl.tool import Failed
 
 
 class Removal:
@@ -23,15 +22,6 @@ class Removal:
         if any(rollout.states[host].has_pacemaker for host in hosts):
             rollout.agents.use_own_copy()
             self._cluster = Cluster(rollout, hosts)
-
-    def require_stopped(self, *, assumed_down: bool) -> None:
-        """Refuse while Pacemaker may be running resources on the node. Removing it would count as fencing it."""
-        for view in self._cluster.pacemakers.values() if self._cluster else ():
-            node, name = view.nodes.get(self._leaver.id), self._leaver.name
-            if node and node.online:
-                raise Failed(f"Pacemaker is running on {name}; move its resources away first: corosyncctl stop {name}")
-            if node and node.unclean and not assumed_down:
-                raise Failed(f"{name} is unclean in Pacemaker, and may still run resources; fence it, or see --assume-down")
 
     def finish(self) -> None:
         """Remove the node, which is no longer in the nodelist, and verify that on every host."""

@@ -54,6 +54,7 @@ def diagnose(case: Case) -> Diagnosis:
     # Skip the file checks if the daemon is waiting to start, because that finding already quotes the file's error.
     if not any(each.id == "daemon-waiting" and case.here in each.nodes for each in found):
         found += local.files(case)
+    found += local.unfinished_restart(case)
     # Split brain comes first, because repairing its cause merges two sets of running services.
     return Diagnosis([*ring.split_brain(case), *found, *ring.disagreements(case, found)], absences)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
 from collections.abc import Iterator
 from typing import Final
@@ -123,3 +124,17 @@ def _to_restart(case: Case, node: int) -> str:
         "A node that restarts alone with this file may be isolated. Restore the old file, or run corosyncctl stop --all, "
         "config sync and start --all. To change one node's address while the others run, use corosyncctl node set."
     )
+
+
+def unfinished_restart(case: Case) -> Iterator[Finding]:
+    """Report the records that ``restart`` and ``node set`` delete when they finish."""
+    if nodes := tuple(sorted(case.restarting)):
+        names = [case.name(node) for node in nodes]
+        yield Finding(
+            "restart-unfinished",
+            Severity.WARN,
+            f"A restart that has reached {listed(names)} is unfinished. A node's services may be down, or in maintenance mode.",
+            f"Unless the command is still running, rerun it. To give it up, run corosyncctl start {shlex.join(names)}",
+            nodes,
+            observer=case.here,
+        )

@@ -18,6 +18,7 @@ from corosyncctl.diagnose.checks.installation import file_format, fips, restart,
 from corosyncctl.diagnose.checks.result import NO_DAEMON
 from corosyncctl.diagnose.checks.result import Result as Result
 from corosyncctl.diagnose.checks.scheduling import locking, pauses, priority
+from corosyncctl.diagnose.checks.stack import sbd, unfinished
 from corosyncctl.diagnose.checks.timers import FENCING_SECONDS, TOKEN_AND_CONSENSUS, consensus, timeouts, token
 from corosyncctl.diagnose.model.findings import IDS, Severity
 from corosyncctl.tool import listed, printable
@@ -183,8 +184,8 @@ def _without_peers(facts: Facts) -> Result:
 def bonds(facts: Facts) -> Result:
     """A bond helps only if it detects a dead port within the token timeout, and keeps frames in order.
 
-    With the LACP rate slow, a dead port is detected after 90 s. Modes that spread one connection over several interfaces reorder
-    frames, or need support from the switch.
+    By default, the kernel does not monitor the ports. With the LACP rate slow, a dead port is detected after 90 s. Modes that
+    spread one connection over several interfaces reorder frames, or need support from the switch.
     """
     if facts.unknown or facts.bonds is None:
         return Result(Severity.SKIP, facts.unknown or "no interface has this node's address")
@@ -194,8 +195,15 @@ def bonds(facts: Facts) -> Result:
             return Result(Severity.WARN, text, "Set the rate to fast on this host and on the switch.")
         if any(word in bond.mode for word in DOUBTFUL_BONDS):
             return Result(Severity.WARN, f"{bond.name}: the mode is {bond.mode}", "Use active-backup or LACP (802.3ad).")
-    names = ", ".join(bond.name for bond in facts.bonds)
-    return Result(Severity.PASS, f"{names}: a dead port is detected quickly" if names else "the ring uses no bond")
+        if bond.detection_ms is None:
+            return Result(Severity.SKIP, f"{bond.name}: the kernel does not report how it monitors the ports")
+        if not 0 < bond.detection_ms < facts.token * 1000:
+            when = f"detected only after {bond.detection_ms} ms" if bond.detection_ms else "never detected: there is no monitor"
+            return Result(
+                Severity.WARN, f"{bond.name}: a dead port is {when}", "Set the bond's miimon to 100, without a downdelay."
+            )
+    monitors = "; ".join(f"{bond.name}: its monitor detects a dead port within {bond.detection_ms} ms" for bond in facts.bonds)
+    return Result(Severity.PASS, monitors or "the ring uses no bond")
 
 
 def clock(facts: Facts) -> Result:
@@ -325,6 +333,8 @@ RULES: Final = {
     "format": Rule(file_format, "corosync.conf where pcs, crmsh or pmxcfs is installed", "pcs(8), crm(8), pmxcfs(8)"),
     "version": Rule(version, "the installed daemon and libraries are the ones that are running", "corosyncd(8)"),
     "restart": Rule(restart, "no automatic restart where sbd, Pacemaker or DLM is installed", "corosyncd(8); sbd.service"),
+    "unfinished": Rule(unfinished, "no restart has been left halfway", "corosyncctl(8), restart"),
+    "sbd": Rule(sbd, "the watchdog rules of the manual's page Guarantees", "sbd(8); sbd 1.5, src/sbd-cluster.c"),
     "timeouts": Rule(
         timeouts,
         f"warning from {TOKEN_AND_CONSENSUS:.0f} s with the default timers, "
@@ -347,7 +357,7 @@ RULES: Final = {
     ),
     "bonds": Rule(
         bonds,
-        "warning for the LACP rate slow and for the modes balance-rr, -xor, -tlb and -alb",
+        "a monitor that is faster than the token timeout; not the LACP rate slow; none of balance-rr, -xor, -tlb and -alb",
         "Proxmox VE Administration Guide, Cluster Manager, Corosync Over Bonds",
     ),
     "clock": Rule(clock, "the kernel reports it as synchronised", "adjtimex(2)"),

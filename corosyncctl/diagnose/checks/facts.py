@@ -26,6 +26,8 @@ from corosyncctl.diagnose.collect.network import ping_all
 from corosyncctl.diagnose.collect.observe import thoroughly
 from corosyncctl.diagnose.model.case import Case, Network, Peer
 from corosyncctl.diagnose.model.findings import Finding
+from corosyncctl.guard.facts import Dependents
+from corosyncctl.host import dependents
 from corosyncctl.tool import printable
 from corosyncd.config import source
 from corosyncd.config.addresses import interface_of
@@ -48,6 +50,8 @@ class Bond(NamedTuple):
     """The kernel's description of the mode, for example ``IEEE 802.3ad Dynamic link aggregation``."""
     lacp_rate: str
     """``slow`` or ``fast``; "" in other modes."""
+    detection_ms: int | None = None
+    """How long the bond's monitor can take to notice a dead port; 0 without a monitor, and None if that was not read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +118,7 @@ class Facts:
     has_record: bool = True
     """Whether the daemon's flight record or log was read."""
     network: Network = Network(duplicates={})  # noqa: RUF009  # It is immutable.
+    dependents: Dependents = field(default_factory=Dependents)
 
 
 def gather(path: str = "", case: Case | None = None) -> Facts:
@@ -133,6 +138,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
             known[name] = value / 1000
     found = diagnose(case).findings
     run_dir = str(running.get("system.run_dir") or DEFAULT_RUN_DIRECTORY)
+    above = dependents.read()
     return Facts(
         snapshot=snapshot,
         file=source.choose(path)[0],
@@ -140,7 +146,8 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         warnings=tuple(str(each) for each in loaded.warnings if each.key != "totem.crypto_cipher"),
         clock_kept=ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(512)) != _TIME_ERROR,
         shared_memory=_free("/dev/shm") or 0,
-        fencing_watchdog=Path("/run/watchdog-mux.active").exists(),
+        fencing_watchdog=above.proxmox_ha,
+        dependents=above,
         restart=restart_policy.find(),
         has_service=restart_policy.has_service(),
         installed=versions.installed(case.snapshot),
@@ -249,7 +256,13 @@ def read_bond(name: str, description: str) -> Bond:
     values = {
         key.strip(): value.strip() for key, colon, value in (line.partition(":") for line in description.splitlines()) if colon
     }
-    return Bond(name, values.get("Bonding Mode", ""), values.get("LACP rate", ""))
+    numbers = {key: int(value) for key, value in values.items() if value.isdecimal()}
+    detection = numbers.get("MII Polling Interval (ms)")
+    if detection:
+        detection += numbers.get("Down Delay (ms)", 0)
+    elif interval := numbers.get("ARP Polling Interval (ms)"):
+        detection = interval * (numbers.get("ARP Missed Max", 2) + 1)
+    return Bond(name, values.get("Bonding Mode", ""), values.get("LACP rate", ""), detection)
 
 
 def closed_zone(interfaces: Iterable[str], port: int) -> str:

@@ -13,11 +13,12 @@ from corosyncctl.cluster.timers import CONSENSUS_FACTOR, FAST, PROXMOX_WATCHDOG_
 from corosyncctl.diagnose.checks.facts import Facts
 from corosyncctl.diagnose.checks.result import Result
 from corosyncctl.diagnose.model.findings import Severity
+from corosyncctl.guard.proxmox import LONGEST_FAILOVER_SECONDS
 from corosyncctl.tool import listed
 from corosyncd.totem.config import derive
 
 TOKEN_AND_CONSENSUS: Final = 20.0
-FENCING_SECONDS: Final = 50.0
+FENCING_SECONDS: Final = LONGEST_FAILOVER_SECONDS
 SHORT_TOKEN: Final = 1.0
 _CHOSEN: Final = ("totem.token", "totem.token_coefficient", "totem.consensus")
 _DERIVED: Final = re.compile(r"totem\.(consensus|token_retransmit|hold|interface\.\d\.knet_ping_(interval|timeout))")

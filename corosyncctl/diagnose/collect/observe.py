@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 from coroipc.errors import LibraryError, TimedOut
+from corosyncctl.cluster import restart_record
 from corosyncctl.cluster.flight_record import DEFAULT_FOLDER, state_directory
 from corosyncctl.cluster.handshakes import listen
 from corosyncctl.cluster.node_list import setting
@@ -38,8 +39,9 @@ def quickly(config: str = "") -> Case:
     try:
         snapshot = take_probed()
     except (LibraryError, TimedOut, Hung) as error:
-        return without_daemon(config, hung=not isinstance(error, LibraryError))
+        return _with_restart(without_daemon(config, hung=not isinstance(error, LibraryError)), config)
     case = of_snapshot(snapshot, recent(state_directory()) if snapshot.corosyncd else [])
+    case = _with_restart(case, config or snapshot.config_file)
     doubtful = [node for node in snapshot.nodes if not node.member or not all(link.connected for link in node.links)]
     return _probed(case, snapshot) if 0 < len(doubtful) <= PROBED_NODES else case
 
@@ -53,8 +55,8 @@ def thoroughly(config: str = "") -> Case:
     try:
         snapshot = take_probed()
     except (LibraryError, TimedOut, Hung) as error:
-        return without_daemon(config, hung=not isinstance(error, LibraryError), thorough=True)
-    case = _probed(of_snapshot(snapshot, []), snapshot)
+        return _with_restart(without_daemon(config, hung=not isinstance(error, LibraryError), thorough=True), config)
+    case = _with_restart(_probed(of_snapshot(snapshot, []), snapshot), config or snapshot.config_file)
     if snapshot.corosyncd:
         events = recorded(state_directory())
     else:  # The daemon is Corosync, so any flight record is left over from an earlier corosyncd.
@@ -63,6 +65,10 @@ def thoroughly(config: str = "") -> Case:
     loaded = load(source.specified(config) or snapshot.config_file, hint=str(case.here))
     files = files_of(loaded, snapshot)
     return replace(case, records={case.here: events} if events else {}, files={case.here: files} if files else {}, loaded=loaded)
+
+
+def _with_restart(case: Case, config: str) -> Case:
+    return replace(case, restarting=[case.here]) if restart_record.is_pending(config) else case
 
 
 def _probed(case: Case, snapshot: Snapshot) -> Case:

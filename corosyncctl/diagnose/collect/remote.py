@@ -85,6 +85,7 @@ def with_states(case: Case, states: Mapping[TargetHost, State | str]) -> Case:
         boots={node: state.boot for node, state in others.items()},
         hung=case.hung | {node for node, state in others.items() if state.daemon == Daemon.HUNG.value},
         stopped={node for node, state in others.items() if state.daemon == Daemon.STOPPED.value},
+        restarting={*case.restarting, *(node for node, state in known.items() if state.restart_unfinished)},
         files={node: files for node, state in known.items() if (files := _files_in(state))},
     )
 

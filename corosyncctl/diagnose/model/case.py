@@ -115,6 +115,8 @@ class Case:
     """Whether the network was probed for signs of life."""
     loaded: Outcome | None = None
     """The local configuration, if it was compared with the running daemon."""
+    restarting: Collection[int] = ()
+    """The nodes that have the record of an unfinished restart."""
 
     def node(self, name: str) -> int:
         """Return the node with this name or id. Raises Failed."""

@@ -24,6 +24,7 @@ CHECKS: Final = {
     "firewall": "firewall node-unresponsive link-blocked",
     "losses": "packet-loss",
     "encryption": "key-mismatch key-not-in-force",
+    "unfinished": "restart-unfinished",
     "log": "logged-warning",
 }
 IDS: Final = {name: check for check, names in CHECKS.items() for name in names.split()}

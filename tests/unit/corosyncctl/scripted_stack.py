@@ -2,7 +2,7 @@
 
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import NODES, settings_of
-from corosyncctl.change.quorum_guard import keys_of
+from corosyncctl.change.file_keys import keys_of
 from corosyncctl.tool import Failed
 from tests.unit.corosyncctl.test_rollout import PATH, Cluster
 
@@ -19,6 +19,11 @@ class Stacks(Cluster):
         self.pacemaker_nodes, self.unclean, self.cached = set(self.members), set(), {}
         self.dc, self.stops, self.commands, self.failing_command, self.rejected = 1, [], [], set(), set()
         self.most_down, self.interrupt_at, self.interrupt_after = 0, None, False
+        self.dependents, self.fences, self.failures, self.forecast = {}, {}, [], {}
+        self.candidates = {("web", False): [1, 2, 3]}
+        """The nodes that the scheduler would choose for each resource and role, in order of preference."""
+        self.broken = set()
+        """The nodes on which resources fail to start, which the scheduler learns only by trying."""
         self.accepted_resources = set()
         """The nodes that have come online out of standby."""
 
@@ -39,11 +44,12 @@ class Stacks(Cluster):
         state = super().inspect(node, request)
         if state["pending"] == ["nodelist"] and settings_of(PATH, self.files[node]) == settings_of(PATH, self.in_force):
             state["pending"] = []  # The order of the nodes does not matter.
+        state["dependents"] = {"pacemaker": self.pacemaker(node)} | self.dependents.get(node, {})
         return state | {"version": version, "installed": self.installed[node], "has_pacemaker": True}
 
     def stack_inspect(self, node, request):
         stack = {"state": self.inspect(node, request), "services": self.services[node], "configured": ["pacemaker"]}
-        stack |= {"record": self.records.get(node), "pacemaker": self.pacemaker(node), "enabled": True}
+        stack |= {"record": self.records.get(node), "enabled": True}
         return stack | self.reported.get(node, {})
 
     def pacemaker(self, viewer):
@@ -56,6 +62,7 @@ class Stacks(Cluster):
                 "unclean": node in self.unclean,
                 "maintenance": "maintenance" in self.permanent[node],
                 "resources": 1,
+                "fences": self.fences.get(node, 0),
                 "permanent": self.permanent[node],
                 "transient": self.transient[node],
             }
@@ -63,7 +70,19 @@ class Stacks(Cluster):
         }
         view = {"nodes": nodes, "dc": f"n{self.dc}", "idle": True, "maintenance": self.in_maintenance}
         view |= {"properties": self.properties, "remembered": [node for node, calls in self.cached.items() if calls]}
-        return view | self.reported_by_pacemaker
+        return view | {"roles": self.roles(self.broken), "failures": self.failures} | self.reported_by_pacemaker
+
+    def roles(self, without):
+        usable = [node for node in self.services if "pacemaker" in self.services[node] and node not in without]
+        return [
+            {"resource": name, "promoted": promoted, "nodes": [f"n{node}" for node in nodes if node in usable][:1]}
+            for (name, promoted), nodes in self.candidates.items()
+        ]
+
+    def pacemaker_forecast(self, _node, request):
+        after = self.roles(() if self.in_maintenance else request["nodes"])
+        forecast = {"before": self.roles(self.broken), "after": after, "left_running": ["web"] * self.in_maintenance}
+        return {"forecast": forecast | self.forecast}
 
     @property
     def in_maintenance(self):

@@ -137,7 +137,8 @@ def test_setup_needs_no_force_for_a_packaged_example(etc, example, monkeypatch, 
 
 
 def test_removed_node_cannot_fall_back_on_the_example(etc, example, monkeypatch):
-    monkeypatch.setattr(agent.service, "stop", lambda: None)
+    monkeypatch.setattr(agent.shutdown, "shut_down_and_wait", lambda ask_clients: None)
+    monkeypatch.setattr(agent.init_system, "retire", lambda _service: None)
     assert new(etc) == 0
     agent._retire("", None)
     assert sorted(path.name for path in etc.glob("corosync.*")) == ["corosync.conf.removed", "corosync.yaml.removed"]

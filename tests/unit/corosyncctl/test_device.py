@@ -7,7 +7,7 @@ import pytest
 from corosyncctl.__main__ import main
 from corosyncctl.change import edits, hosts, lock, rollout
 from corosyncctl.change.editor import editor
-from corosyncctl.change.quorum_guard import keys_of
+from corosyncctl.change.file_keys import keys_of
 from corosyncctl.device import server_options, settings
 from corosyncctl.device.server import Server, ServerState
 from corosyncctl.ssh import Reply, TargetHost

@@ -11,6 +11,7 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.confinement import Confinement
+from corosyncctl.cluster.restart_record import FORMER_MAINTENANCE
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot, Votes
 from corosyncctl.cluster.units import Dependent
 from corosyncctl.commands import doctor
@@ -23,6 +24,7 @@ from corosyncctl.diagnose.collect.daemon_process import DaemonProcess
 from corosyncctl.diagnose.collect.files import files_of
 from corosyncctl.diagnose.collect.restart_policy import RestartPolicy
 from corosyncctl.diagnose.model.findings import CHECKS, Finding, Severity
+from corosyncctl.guard.facts import Dependents, Pacemaker, Sbd
 from corosyncd.config.problems import Outcome, Problem, RingNode
 from tests.unit.corosyncctl.observations import case
 
@@ -49,10 +51,25 @@ SOUND = Facts(
         "stats.schedmiss.0.delay": 4000.0,
     },
     peers=(Peer("node2", "192.0.2.2", 0.0002), Peer("node3", "192.0.2.3", 0.0003)),
-    bonds=(Bond("bond0", "IEEE 802.3ad Dynamic link aggregation", "fast"), Bond("bond1", "fault-tolerance (active-backup)", "")),
+    bonds=(
+        Bond("bond0", "IEEE 802.3ad Dynamic link aggregation", "fast", 100),
+        Bond("bond1", "fault-tolerance (active-backup)", "", 100),
+    ),
     process=PROCESS,
     now=NOW,
 )
+
+
+def with_bond(monitor):
+    return replace(SOUND, bonds=(read_bond("bond0", f"Bonding Mode: fault-tolerance (active-backup)\n{monitor}"),))
+
+
+def with_sbd(sbd, keys=None, fence="40"):
+    properties = None if fence is None else {"stonith-watchdog-timeout": fence}
+    running = {"runtime.config.totem.token": 3650, "runtime.config.totem.consensus": 4380} | (keys or {})
+    return replace(SOUND, running={**SOUND.running, **running}, dependents=Dependents(sbd=sbd, stored_properties=properties))
+
+
 COROSYNC = replace(SOUND, snapshot=SNAPSHOT._replace(corosyncd=False), statistics={})
 NO_QUORUM = Finding("no-quorum", Severity.CRITICAL, "There is no quorum.", "Start node2.")
 UDPU = replace(SOUND, transport="udpu", encrypted=False)
@@ -88,6 +105,20 @@ SICK = [
     ("network", replace(SOUND, peers=None), Severity.SKIP, "ping is not installed"),
     ("network", replace(SOUND, peers=(Peer("node2", "192.0.2.2", None),)), Severity.SKIP, "no ping reply from node2"),
     ("path-mtu", replace(UDPU, peers=(Peer("node2", "192.0.2.2", 0.001, False),)), Severity.FAIL, "cannot reach node2"),
+    ("bonds", with_bond("MII Polling Interval (ms): 0"), Severity.WARN, "never detected"),
+    ("bonds", with_bond("MII Polling Interval (ms): 100\nDown Delay (ms): 5000"), Severity.WARN, "only after 5100 ms"),
+    ("bonds", with_bond("MII Polling Interval (ms): 0\nARP Polling Interval (ms): 2000"), Severity.WARN, "only after 6000 ms"),
+    ("sbd", with_sbd(Sbd(timeout=5)), Severity.WARN, "during a pause that the ring survives"),
+    ("sbd", with_sbd(Sbd(timeout=15), fence="-1"), Severity.WARN, "after 30 s, but a cut-off node can run for 37 s"),
+    ("sbd", with_sbd(Sbd(timeout=15), {"quorum.device.model": "net"}), Severity.FAIL, "sync_timeout, 30 s, exceeds"),
+    ("sbd", with_sbd(Sbd(timeout=15), {"quorum.two_node": 1}), Severity.WARN, "resets the node that outlives"),
+    ("sbd", with_sbd(Sbd(diskless=False, timeout=15, msgwait=20)), Severity.WARN, "msgwait, 20 s"),
+    (
+        "unfinished",
+        replace(SOUND, dependents=Dependents(Pacemaker({}, maintenance=True, properties={FORMER_MAINTENANCE: "unset"}))),
+        Severity.WARN,
+        "maintenance mode",
+    ),
     ("bonds", replace(SOUND, bonds=(Bond("bond0", "IEEE 802.3ad", "slow"),)), Severity.WARN, "bond0: LACP rate is slow"),
     ("bonds", replace(SOUND, bonds=(Bond("bond0", "load balancing (round-robin)", ""),)), Severity.WARN, "round-robin"),
     ("firewall", replace(SOUND, snapshot=None), Severity.SKIP, "no daemon"),
@@ -247,7 +278,7 @@ def test_the_timers_of_0_1_0_get_a_suggestion():
 def test_a_rule_that_could_not_look_is_shown_as_unknown():
     report = doctor.report(doctor.examine(replace(UDPU, peers=None)))
     assert "UNKNOWN  network " in report
-    assert report.endswith("\n1 warning, 24 passed, 2 unknown")
+    assert report.endswith("\n1 warning, 26 passed, 2 unknown")
 
 
 def test_hardened_host_passes_if_the_daemon_conforms():
@@ -308,3 +339,19 @@ def test_ping_gives_the_shortest_round_trip_and_whether_long_datagrams_pass(
         Peer("node3", "192.0.2.3", None, None),
         Peer("node4", "192.0.2.4", pytest.approx(0.000412), True),
     )
+
+
+@pytest.mark.parametrize(
+    ("rule", "facts", "severity"),
+    [
+        ("sbd", with_sbd(Sbd(timeout=15)), Severity.PASS),
+        ("sbd", with_sbd(Sbd(timeout=35), {"quorum.device.model": "net"}, "90s"), Severity.PASS),
+        ("sbd", with_sbd(Sbd()), Severity.SKIP),
+        ("sbd", with_sbd(Sbd(timeout=15, outdated=True)), Severity.SKIP),
+        ("sbd", with_sbd(Sbd(timeout=15), fence=None), Severity.SKIP),
+        ("bonds", with_bond("MII Polling Interval (ms): 100"), Severity.PASS),
+        ("bonds", with_bond(""), Severity.SKIP),
+    ],
+)
+def test_a_check_passes_only_what_it_has_read(rule, facts, severity):
+    assert RULES[rule].check(facts).severity is severity

@@ -7,7 +7,8 @@ import pytest
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.prediction import Partition
 from corosyncctl.cluster.units import Dependent
-from corosyncctl.commands import administration, quorum
+from corosyncctl.commands import administration, local_guard, quorum
+from corosyncctl.guard.facts import Dependents
 from tests.unit.corosyncctl.test_quorum_guard import FFSPLIT, device_view, keys, with_device
 from tests.unit.engines.test_votequorum_device import poll
 
@@ -29,7 +30,8 @@ def on_node1(monkeypatch):
         monkeypatch.setattr(administration, "Cfg", MagicMock())
         monkeypatch.setattr(administration, "shut_down", lambda force: [])
         monkeypatch.setattr(administration, "restarting_dependents", tuple)
-        monkeypatch.setattr(administration, "partition_of", lambda _: Partition.of(view, keys(count, **FFSPLIT)))
+        monkeypatch.setattr(local_guard, "keys_in_force", lambda: keys(count, **FFSPLIT))
+        monkeypatch.setattr(local_guard.dependents, "read", Dependents)
         return view
 
     return set_up

@@ -7,10 +7,10 @@ from contextlib import nullcontext
 
 import pytest
 
-from corosyncctl.change.quorum_guard import Participant, Plan, check
-from corosyncctl.change.split_brain import Electorate, find_split
 from corosyncctl.cluster.prediction import Partition, weights
 from corosyncctl.cluster.snapshot import ObservedNode, Snapshot, Votes, _device, _votes
+from corosyncctl.guard.split_brain import Electorate, find_split
+from corosyncctl.guard.vote_change import Participant, Plan, check
 from corosyncctl.tool import Failed
 from corosyncd.engines.votequorum import wire
 from corosyncd.engines.votequorum.configuration import StaticKeys, read

@@ -8,17 +8,18 @@ import pytest
 
 from coroipc.errors import LibraryError, NotExist
 from corosyncctl.__main__ import main
-from corosyncctl.change import hosts, lock, service
+from corosyncctl.change import hosts, lock
 from corosyncctl.change.codec import decode, encode
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import NODES, addresses_of
+from corosyncctl.change.file_keys import keys_of
 from corosyncctl.change.operations import Upload, Write
 from corosyncctl.change.protocol import HostFailure
-from corosyncctl.change.quorum_guard import keys_of
 from corosyncctl.cluster.prediction import weights
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot, Votes
 from corosyncctl.commands import agent
 from corosyncctl.commands.new_cluster import NewNode, configuration
+from corosyncctl.host import shutdown
 from corosyncctl.ssh import Reply
 from corosyncctl.tool import Failed
 
@@ -346,10 +347,10 @@ def test_stopping_waits_through_a_handshake_that_the_exit_cuts_short(monkeypatch
     def connect():
         raise errors.pop(0)
 
-    monkeypatch.setattr(service.shutdown, "Cfg", connect)
-    monkeypatch.setattr(service, "Cmap", connect)
-    monkeypatch.setattr(service.shutil, "which", lambda _name: None)
-    service.stop()
+    monkeypatch.setattr(shutdown, "Cfg", connect)
+    monkeypatch.setattr(shutdown, "Cmap", connect)
+    monkeypatch.setenv("COROSYNC_INSTANCE", "test")
+    shutdown.shut_down_and_wait(ask_clients=True)
     assert errors == []
 
 

@@ -15,6 +15,7 @@ from tests.unit.corosyncctl.test_rollout import FILE, PATH
 
 UPGRADE = ["restart", "--all", "--run", NEW]
 READDRESS = ["node", "set", "n2=192.0.2.22,198.51.100.22"]
+GFS2 = {3: {"dlm": {"lockspaces": ["gfs"]}}}
 ONLINE = {node: ["pacemaker"] for node in (1, 2, 3)}
 
 
@@ -203,16 +204,24 @@ def changed(old, new):
         ({"down": 3}, "restart --all", "would lose quorum: 1 vote present, 2 needed. Bring back n3"),
         ({"down": 3}, "restart n3", "n3 is not running"),
         ({}, "stop n1 n2", "n3 would lose quorum"),
-        ({"reported": {3: {"sbd": True}}}, "stop n1 n2 --force", "A watchdog could then reset n3"),
-        ({"properties": {"maintenance-mode": "true"}}, "stop n2", "1 resource would keep running on n2"),
+        ({"dependents": {3: {"sbd": {}}}}, "stop n1 n2 --force", "A watchdog could then reset n3"),
+        ({"properties": {"maintenance-mode": "true"}}, "stop n2", "would keep running on n2"),
         ({}, "restart n4", "unknown or skipped node n4"),
         ({}, "restart n2 --skip n3", "n3 is a member"),
-        ({"reported": {3: {"proxmox_ha": True}}}, "restart --all --force", "HA watchdog is armed on n3"),
+        ({"dependents": {3: {"proxmox_ha": True}}}, "restart --all --force", "HA watchdog is armed on n3"),
         ({"reported": {3: {"has_init": False}}}, "restart --all", "neither systemd nor OpenRC"),
         ({"reported": {3: {"services": []}}}, "stop n3", "not started by the init system"),
-        ({"reported": {3: {"lockspaces": ["gfs"]}}}, "restart --all", "n3 uses the DLM lockspace gfs"),
-        ({"reported_by_pacemaker": {"manages_dlm": True}}, "restart --all --maintenance --force", "DLM is in use"),
-        ({"reported_by_pacemaker": {"manages_dlm": True, "maintenance": True}}, "restart --all", "DLM is in use"),
+        ({"dependents": GFS2}, "restart --all", "n3 uses the DLM lockspace gfs"),
+        (
+            {"dependents": GFS2, "reported_by_pacemaker": {"dlm_resources": ["dlm"]}},
+            "restart --all --maintenance --force",
+            "DLM is in use",
+        ),
+        (
+            {"dependents": GFS2, "reported_by_pacemaker": {"dlm_resources": ["dlm"], "maintenance": True}},
+            "restart --all",
+            "DLM is in use",
+        ),
         ({"reported_by_pacemaker": {"remote_nodes": ["r"]}}, "restart --all --maintenance", "Remote node r"),
         ({"permanent": {1: {}, 2: {}, 3: {"maintenance": "true"}}}, "restart --all", "start a second time"),
         ({"rejected": {3}}, "restart --all", "would not start"),

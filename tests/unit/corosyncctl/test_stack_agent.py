@@ -1,13 +1,19 @@
 """A node's side of ``start``, ``stop`` and ``restart``, against scripted init systems and Pacemaker's output."""
 
+from unittest.mock import Mock
 from xml.etree import ElementTree
 
 import pytest
 
+from coroipc.errors import LibraryError
 from corosyncctl.change import inspection
+from corosyncctl.change.codec import encode
 from corosyncctl.change.protocol import Message
-from corosyncctl.stack import init_system, node, pacemaker
-from corosyncctl.stack.operations import Pacemaker, PacemakerNode, Record, Services, Stage, Store
+from corosyncctl.cluster import restart_record
+from corosyncctl.guard.facts import Pacemaker, PacemakerNode, Role
+from corosyncctl.host import dlm, init_system, pacemaker, shutdown
+from corosyncctl.stack import node
+from corosyncctl.stack.operations import Record, Services, Stage, Store
 from corosyncctl.tool import Failed
 
 INIT_SYSTEMS = {
@@ -35,7 +41,11 @@ def host(request, tmp_path, monkeypatch):
     for service in ("corosync", "corosync-qdevice", "pacemaker", "sbd"):
         (tmp_path / service).touch()
     monkeypatch.setenv("PATH", str(program.parent))
-    monkeypatch.setattr(node, "LOCKSPACES", tmp_path / "lockspaces")
+    monkeypatch.delenv("COROSYNC_INSTANCE", raising=False)
+    for client in ("Cfg", "Cmap"):
+        monkeypatch.setattr(shutdown, client, Mock(side_effect=LibraryError("no daemon")))
+    monkeypatch.setattr(node, "FOLLOWERS", tmp_path / "followers")
+    monkeypatch.setattr(dlm, "LOCKSPACES", tmp_path / "lockspaces")
     monkeypatch.setattr(inspection, "daemon", lambda: ("running" if (tmp_path / "corosync").exists() else "stopped", None))
     init_system._is_systemd.cache_clear()
     yield tmp_path
@@ -63,15 +73,18 @@ def test_the_daemon_is_never_stopped_under_a_lockspace(host):
 
 def test_a_stop_is_complete_only_when_sbd_has_stopped(host, monkeypatch):
     (host / "sbd-hangs").touch()
-    monkeypatch.setattr(node, "SBD_SECONDS", 0)
+    monkeypatch.setattr(shutdown, "EXIT_SECONDS", 0)
     with pytest.raises(Failed, match="sbd has not stopped"):
         node._stop("", ALL)
 
 
 def test_a_record_is_stored_whole_and_a_damaged_one_is_reported(tmp_path):
-    config, record = f"{tmp_path}/corosync.yaml", Record("restart", Stage.STARTING, ["pacemaker"], None, ["a"], {}, {"b": "c"})
+    config, record = (
+        f"{tmp_path}/corosync.yaml",
+        Record("restart", Stage.STARTING, ["pacemaker"], None, ["a"], {}, {"b": "c"}, []),
+    )
     assert (node._store(config, Store(record)), node._read_record(config)[0]) == (Message(), record)
-    (tmp_path / node.RECORD_FILE).write_text('{"stage": 1}')
+    (tmp_path / restart_record.FILE).write_text('{"stage": 1}')
     with pytest.raises(Failed, match="is damaged"):
         node._read_record(config)
     node._store(config, Store())
@@ -89,7 +102,8 @@ MONITOR = """<pacemaker-result><summary><cluster_options maintenance-mode="true"
 <node name="b" id="2" online="true" pending="false" type="member" maintenance="true" resources_running="2"/>
 <node name="c" id="3" online="false" unclean="true" type="member"/>
 <node name="remote1" id="remote1" online="true" type="remote"/></nodes>
-<resources><clone><resource resource_agent="ocf::pacemaker:controld" active="true"/></clone></resources></pacemaker-result>"""
+<resources><clone id="c">
+<resource id="dlm" resource_agent="ocf::pacemaker:controld" active="true"/></clone></resources></pacemaker-result>"""
 
 
 def test_pacemakers_status_is_parsed():
@@ -99,4 +113,7 @@ def test_pacemakers_status_is_parsed():
         2: PacemakerNode("b", True, False, True, 2, {"standby": "off"}, {"standby": "on"}),
         3: PacemakerNode("c", unclean=True),
     }
-    assert view == Pacemaker(nodes, "b", True, True, {"maintenance-mode": "on"}, ["remote1"], True, [2, 7, 9])
+    expected = Pacemaker(
+        nodes, "b", True, True, {"maintenance-mode": "on"}, ["remote1"], ["dlm"], [2, 7, 9], [Role("dlm", False, [], ["c"])]
+    )
+    assert encode(view) == encode(expected)

@@ -4,8 +4,7 @@ import re
 
 import pytest
 
-from corosyncctl.cluster.timers import PROFILES
-from corosyncctl.device.timing import DEFAULT_SYNC_TIMEOUT_MS
+from corosyncctl.cluster.timers import PROFILES, SYNC_TIMEOUT_MS
 from corosyncd.totem.config import derive
 from corosyncsim.checkers.quorum_overlap import clean_bound, general_bound
 from corosyncsim.record.history import Timing
@@ -13,7 +12,7 @@ from tests.support.checkout import ROOT
 
 PAGE = (ROOT / "docs/reference/guarantees.md").read_text()
 FORMING = 0.25
-SYNC_TIMEOUT = DEFAULT_SYNC_TIMEOUT_MS / 1000
+SYNC_TIMEOUT = SYNC_TIMEOUT_MS / 1000
 
 
 def timing(name, device=0.0):

@@ -1,4 +1,4 @@
-"""Shuts the local daemon down so that it stays down.
+"""The one way to stop the local daemon: never under a client that would get the node fenced, and so that it stays down.
 
 A daemon that exits by itself leaves systemd without a stop job. corosync-qdevice and Pacemaker then fail and are restarted, which
 starts the daemon again, and sbd keeps running with an armed watchdog, since its PartOf follows only jobs (sbd.service).
@@ -10,23 +10,83 @@ from __future__ import annotations
 import os
 import socket
 import subprocess
+import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Final
 
-from coroipc.errors import Busy
+from coroipc.errors import Busy, LibraryError, NotExist, TryAgain
 from coroipc.handshake import listener_of
 from corosyncctl.cluster import units
 from corosyncctl.cluster.programs import output_of
-from corosyncctl.tool import listed
+from corosyncctl.cluster.snapshot import time_limit
+from corosyncctl.host import dlm, init_system, pacemaker, sbd
+from corosyncctl.tool import Failed, listed
 from libcfg import Cfg, ShutdownFlag
+from libcmap import Cmap
+
+DAEMON: Final = "corosync"
+PACEMAKER: Final = "pacemaker"
+EXIT_SECONDS: Final = 90.0
 
 
-def shut_down(*, force: bool) -> list[str]:
-    """Shut the daemon down, and return warnings about what may start it again.
+def shut_down(*, force: bool, ask_clients: bool = True) -> list[str]:
+    """Shut the daemon down, and return warnings about what may start it again. Raises CorosyncError.
 
-    Raises Busy, with nothing stopped, if a client objects and ``force`` is not set. Raises CorosyncError.
+    Unless ``force`` is set, raises Busy if a client objects, and Failed if Pacemaker or DLM needs the daemon; nothing is stopped
+    then. Without ``ask_clients``, the init system stops even a daemon that is hung.
     """
+    if not force:
+        require_released()
+    if not ask_clients and init_system.is_active(DAEMON):
+        init_system.stop(DAEMON)
+        return []
+    return _request(force)
+
+
+def shut_down_and_wait(*, ask_clients: bool) -> None:
+    """Shut the daemon down if it is running, and wait until it and sbd have exited. Raises Failed."""
+    try:
+        with time_limit(2 * EXIT_SECONDS):
+            with suppress(LibraryError):
+                shut_down(force=False, ask_clients=ask_clients)
+            while _is_listening():
+                time.sleep(0.1)
+    except Busy:
+        raise Failed("a client objects to the shutdown; stop it on this node first") from None
+    # sbd stops with the daemon, but not in order with it. A start would cancel its stop.
+    deadline = time.monotonic() + EXIT_SECONDS
+    while not _is_named_instance() and init_system.is_active(sbd.SERVICE):
+        if time.monotonic() > deadline:
+            raise Failed("sbd has not stopped with the daemon; see journalctl -u sbd")
+        time.sleep(0.2)
+
+
+def require_released() -> None:
+    """Raise Failed while Pacemaker or a lockspace needs the daemon. Either can have started since the guard was asked."""
+    if _is_named_instance():
+        return
+    if init_system.is_active(PACEMAKER) or pacemaker.is_responding():
+        raise Failed("Pacemaker is still running, so the daemon was left running; see crm_mon -1")
+    if lockspaces := dlm.lockspaces():
+        raise Failed(f"the DLM lockspace {listed(lockspaces)} is still in use, so the daemon was left running; unmount it")
+
+
+def _is_named_instance() -> bool:
+    return bool(os.environ.get("COROSYNC_INSTANCE"))
+
+
+def _is_listening() -> bool:
+    try:
+        with suppress(TryAgain, NotExist):  # An exiting daemon may remove a connection's files during the handshake.
+            Cmap().close()
+    except LibraryError:
+        return False
+    return True
+
+
+def _request(force: bool) -> list[str]:
     with Cfg() as cfg:
         flag = ShutdownFlag.REGARDLESS if force else ShutdownFlag.REQUEST
         if not _is_run_by_systemd(cfg):
@@ -37,9 +97,6 @@ def shut_down(*, force: bool) -> list[str]:
             # systemd stops Pacemaker before the daemon and sbd, so the resources are down before the watchdog is disarmed.
             if error := _stop_unit():
                 cfg.try_shutdown(flag)
-        elif units.are_running("pacemaker.service", "sbd.service"):
-            # A Pacemaker that is too old to object, or is still starting, would die and leave its resources without a watchdog.
-            raise Busy("Pacemaker and sbd are running")
         else:
             with _starts_deferred():
                 cfg.try_shutdown(flag)

@@ -10,16 +10,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import lru_cache
 from typing import Final, NamedTuple
 
-from corosyncctl.change.split_brain import Electorate, Holdings, find_split, splits_by_itself
-from corosyncctl.cluster.prediction import VOTING_KEY, Keys, Partition, weights
+from corosyncctl.cluster.prediction import Keys, Partition, weights
 from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.guard.split_brain import Electorate, Holdings, find_split, splits_by_itself
 from corosyncctl.tool import Failed, counted, listed
-from corosyncd.config import conf_file, source, yaml_file
-from corosyncd.config.document import read_document
-from corosyncd.config.problems import Problems
 from corosyncd.engines.votequorum.configuration import Conflict, StaticKeys, read
 from corosyncd.icmap.values import uint8
 
@@ -72,22 +68,7 @@ def check(plan: Plan) -> bool:
     return any(bridged)
 
 
-def keys_of(files: Mapping[str, str]) -> Keys:
-    """Return votequorum's keys in the file that a host reads. The result is empty if the file cannot be parsed."""
-    return next((_parsed(*file) for file in files.items()), {})
-
-
-@lru_cache(maxsize=16)  # Cached, because most nodes have identical files.
-def _parsed(name: str, text: str) -> Keys:
-    problems, data = Problems(), text.encode(errors="surrogateescape")
-    if is_conf := source.is_corosync_conf(name, data):
-        problems.corosync_confs.add(name)
-    tree = (conf_file if is_conf else yaml_file).parse(name, data, problems)
-    values = {} if problems.errors else read_document(tree, problems).values
-    return {key: value for key, value in values.items() if VOTING_KEY.match(key)}
-
-
-def _at_start(keys: Keys | None, node: int) -> Electorate | None:
+def at_start(keys: Keys | None, node: int) -> Electorate | None:
     """Return the quorum settings with which a node would start; None if the file is invalid or has no quorum provider."""
     if keys and "quorum.provider" in keys:
         with suppress(Conflict):
@@ -123,9 +104,7 @@ class _Guard:
         self._nodes: dict[int, _Node] = {}
         self._partitions: dict[int, Partition] = {}
         for each in plan.participants:
-            node = _Node(
-                each.current is None and not each.view, _at_start(each.current, each.id), _at_start(each.planned, each.id)
-            )
+            node = _Node(each.current is None and not each.view, at_start(each.current, each.id), at_start(each.planned, each.id))
             if each.view and each.view.votes:
                 if "quorum.provider" not in each.planned:
                     raise Failed("without quorum.provider every partition would be quorate; stop the cluster to remove it")

@@ -1,4 +1,4 @@
-"""Shell commands that control corosync-qdevice and corosync-qnetd, under systemd, OpenRC or no init system."""
+"""Shell commands that control corosync-qnetd under systemd, OpenRC or no init system. Its host need not have Python."""
 
 _CHOICE = """\
 if [ -d /run/systemd/system ]; then {systemd}
@@ -34,13 +34,3 @@ def runs(service: str, pid: str) -> str:
 def restart(service: str) -> str:
     """Return the command that restarts a service which the init system runs."""
     return _CHOICE.format(systemd=f"systemctl restart {service}", openrc=f"rc-service {service} restart", neither="false")
-
-
-def stop(service: str) -> str:
-    """Return the command that stops and disables a service, even if it was started manually."""
-    choice = _CHOICE.format(
-        systemd=f"systemctl disable --now {service}",
-        openrc=f"rc-update del {service}; rc-service {service} stop",
-        neither=":",
-    )
-    return f"{choice} && {{ {service}-tool -H >/dev/null 2>&1 || :; }}"

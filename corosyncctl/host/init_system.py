@@ -7,9 +7,8 @@ import shutil
 from collections.abc import Iterable
 from functools import cache
 
-from corosyncctl.change.service import SERVICE_SECONDS, run
 from corosyncctl.cluster import units
-from corosyncctl.cluster.programs import output_of
+from corosyncctl.cluster.programs import RUN_SECONDS, brief, output_of, run
 from corosyncctl.tool import Failed
 
 
@@ -25,6 +24,13 @@ def _is_systemd() -> bool:
 def is_running() -> bool:
     """Return whether the host has a supported init system."""
     return _is_systemd() or shutil.which("rc-service") is not None
+
+
+def has(service: str) -> bool:
+    """Return whether the init system can run a service."""
+    if _is_systemd():
+        return any(unit.get("LoadState") != "not-found" for unit in units.show([f"{service}.service"], "LoadState"))
+    return run("rc-service", "--exists", service)[0] == 0
 
 
 def is_active(service: str) -> bool:
@@ -49,24 +55,43 @@ def dependents(services: Iterable[str]) -> list[str]:
     return sorted(name.removesuffix(".service") for name in names if name.endswith(".service"))
 
 
-def start(service: str, seconds: float) -> None:
+def start(service: str, seconds: float = RUN_SECONDS) -> None:
     """Start a service, and wait for the init system's result. Raises Failed."""
     if _is_systemd():
         _systemctl("reset-failed", service)  # Earlier failures must not count towards its start limit.
     _control("start", service, seconds)
 
 
-def stop(service: str, seconds: float) -> None:
+def stop(service: str, seconds: float = RUN_SECONDS) -> None:
     """Stop a service, and wait for the init system's result. Raises Failed."""
     _control("stop", service, seconds)
+    if _is_systemd():
+        _systemctl("reset-failed", service)  # corosync-qdevice exits with 1 if the signal reaches its worker first.
 
 
 def enable(service: str, enabled: bool) -> None:
     """Set whether a service starts at boot. Raises Failed."""
     if _is_systemd():
-        _control("enable" if enabled else "disable", service, SERVICE_SECONDS)
+        _control("enable" if enabled else "disable", service, RUN_SECONDS)
     elif (done := run("rc-update", "add" if enabled else "del", service))[0]:
         raise Failed(f"rc-update failed for {service}: {' '.join(done[1].split())}")
+
+
+def start_and_enable(service: str) -> bool:
+    """Start a service now and at boot. Return False if there is no init system to do so. Raises Failed."""
+    if not is_running():  # Containers may have a systemctl that starts services without systemd.
+        return run("systemctl", "enable", "--now", service)[0] == 0
+    enable(service, True)
+    start(service)
+    return True
+
+
+def retire(service: str) -> None:
+    """Stop a service, and keep it from starting at boot. Raises Failed."""
+    if is_enabled(service):
+        enable(service, False)
+    if is_active(service):
+        stop(service)
 
 
 def _control(verb: str, service: str, seconds: float) -> None:
@@ -74,4 +99,4 @@ def _control(verb: str, service: str, seconds: float) -> None:
     status, output = run(*command, seconds=seconds)
     if status:
         log = f"journalctl -u {service}" if _is_systemd() else "its log"
-        raise Failed(f"could not {verb} {service}; see {log}: {' '.join(output.split())[-300:]}")
+        raise Failed(f"could not {verb} {service}; see {log}: {brief(output)}")

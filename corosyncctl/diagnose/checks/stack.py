@@ -1,0 +1,57 @@
+"""``doctor``'s checks of the software above the daemon. Each docstring is the reasoning that ``doctor RULE`` prints."""
+
+from __future__ import annotations
+
+from corosyncctl.cluster.prediction import keys_from
+from corosyncctl.cluster.restart_record import FORMER_MAINTENANCE
+from corosyncctl.diagnose.checks.facts import Facts
+from corosyncctl.diagnose.checks.result import Result
+from corosyncctl.diagnose.model.findings import Severity
+from corosyncctl.guard.facts import Node
+from corosyncctl.guard.judge import judge
+from corosyncctl.guard.sbd import FENCE_TIMEOUT
+from corosyncctl.guard.steps import Continue
+
+
+def sbd(facts: Facts) -> Result:
+    """The watchdog must outlast any pause that the ring survives, and Pacemaker must wait until a cut-off node has been reset.
+
+    Without a disk, sbd also resets its host if a quorum device's sync_timeout exceeds the watchdog's timeout, or if the node is
+    left alone with two_node. Only this node's sbd is checked.
+    """
+    own, values = facts.dependents.sbd, facts.running or facts.written
+    if own is None:
+        return Result(Severity.PASS, "sbd is neither running nor enabled")
+    if not values:
+        return Result(Severity.SKIP, facts.unknown)
+    keys = keys_from({key: value for key, value in values.items() if isinstance(value, int | str)})
+    verdict = judge({0: Node("this node", facts.snapshot is not None, facts.snapshot, keys, facts.dependents)}, [Continue()])
+    if found := [text.partition(". ") for text in (*(each.text for each in verdict.objections), *verdict.warnings)]:
+        remedies = dict.fromkeys(f"{remedy}." for _, _, remedy in found)
+        severity = Severity.FAIL if verdict.objections else Severity.WARN
+        return Result(severity, "\n".join(problem for problem, _, _ in found), "\n".join(remedies))
+    if own.timeout is None:
+        return Result(Severity.SKIP, "sbd's watchdog timeout could not be read")
+    if own.outdated:
+        return Result(Severity.SKIP, "sbd's configuration was edited after sbd started, so its timeouts in force are not known")
+    text = f"the watchdog timeout is {own.timeout} s"
+    if own.msgwait is not None:
+        return Result(Severity.PASS, f"{text}, and msgwait {own.msgwait} s")
+    if (fence := facts.dependents.cluster_property(FENCE_TIMEOUT)) is None:
+        return Result(Severity.SKIP, f"{text}; Pacemaker's {FENCE_TIMEOUT} could not be read")
+    return Result(Severity.PASS, f"{text}, and {FENCE_TIMEOUT} is {fence or 'unset, so fencing needs another device'}")
+
+
+def unfinished(facts: Facts) -> Result:
+    """A restart that fails or is killed can leave a node down, or Pacemaker in maintenance mode, in which it recovers nothing.
+
+    This check reads the local node's record and Pacemaker's properties. corosyncctl status --ssh reads every node's record.
+    """
+    view = facts.dependents.pacemaker
+    if view and view.maintenance and FORMER_MAINTENANCE in view.properties:
+        return Result(
+            Severity.WARN,
+            "an unfinished restart has Pacemaker in maintenance mode, in which nothing is recovered",
+            "Unless it is still running, rerun it: corosyncctl restart --maintenance, with the same arguments.",
+        )
+    return Result(Severity.PASS, "this node has no record of a restart in progress")

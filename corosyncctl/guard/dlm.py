@@ -1,0 +1,77 @@
+"""The conditions of DLM, from dlm_controld's member.c and the kernel's fs/dlm/lowcomms.c.
+
+A node that leaves with a lockspace is fenced, and dlm_controld does not object to a shutdown. It gives the kernel a node's
+addresses only when that node joins. The kernel connects to the first one with TCP, or to all with SCTP.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from corosyncctl.cluster.prediction import Keys, links_of
+from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.guard.facts import Dlm, Node, Nodes
+from corosyncctl.guard.steps import How, Reconfigure, Step, Stop
+from corosyncctl.guard.verdict import Verdict
+from corosyncctl.tool import listed
+from corosyncd.icmap.values import text_of
+
+_STOP_DLM: Final = "Unmount its file systems and stop DLM on all nodes first; under Pacemaker, corosyncctl stop --all does both"
+
+
+def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
+    """Add this party's findings to the verdict."""
+    for number, node in nodes.items():
+        if (dlm := node.dependents.dlm) is None:
+            continue
+        if isinstance(step, Stop) and number in step.nodes:
+            _check_stop(number, node, dlm, step, verdict)
+        elif isinstance(step, Reconfigure) and number in step.keys and node.view:
+            _check_change(node.view, dlm, step.keys[number], verdict)
+
+
+def _check_stop(number: int, node: Node, dlm: Dlm, step: Stop, verdict: Verdict) -> None:
+    pacemaker = node.dependents.pacemaker
+    if step.how is How.KILL:
+        if dlm.lockspaces:
+            verdict.effects.append(f"If {node.name} uses a DLM lockspace, that will block until {node.name} has been fenced.")
+    elif not (pacemaker and pacemaker.dlm_resources):
+        if dlm.lockspaces:
+            verdict.refuse(
+                f"{node.name} uses the DLM lockspace {listed(dlm.lockspaces)}, and would be fenced; unmount or release it first"
+            )
+    elif step.maintenance or pacemaker.maintenance:
+        verdict.refuse(
+            f"DLM is in use on {node.name}, and would not survive the daemon's stop in maintenance mode; do without that mode"
+        )
+    elif kept := [name for name in pacemaker.dlm_resources if step.forecast and name in step.forecast.left_running]:
+        verdict.refuse(f"Pacemaker would leave DLM running on {node.name}; let it manage {listed(kept)} and what uses it first")
+    elif (own := pacemaker.nodes.get(number)) and (foreign := [each for each in dlm.mounts if not {*each} & {*own.directories}]):
+        verdict.refuse(
+            f"no resource has mounted {listed(points[0] for points in foreign)} on {node.name}, so Pacemaker would fail to stop "
+            "DLM, and fence the node; unmount it first",
+            forceable=True,  # A resource can also mount a file system without naming its directory.
+        )
+
+
+def _check_change(view: Snapshot, dlm: Dlm, keys: Keys, verdict: Verdict) -> None:
+    (own,) = view.named([str(view.node)])
+    before = sorted(link.number for link in own.links)
+    after = links_of(keys).get(view.node) or before
+    if removed := [str(link) for link in (before if dlm.sctp else before[:1]) if link not in after]:
+        verdict.refuse(f"DLM on {own.name} uses the addresses of link {listed(removed)}, and cannot change them. {_STOP_DLM}")
+    elif before and after[0] != before[0]:
+        verdict.refuse(
+            f"DLM on {own.name} uses link {before[0]}, but a restarted node would use link {after[0]}. Choose a higher number "
+            f"with --link. Otherwise: {_STOP_DLM[0].lower()}{_STOP_DLM[1:]}"
+        )
+    elif len(after) > len(before) == 1 and not dlm.sctp:
+        verdict.warnings.append(
+            f"DLM keeps using only link {before[0]}. Kernels from before mid-2025 cannot mount again with several links, unless "
+            "dlm.conf has protocol=sctp on all nodes"
+        )
+    if dlm.mounts and (name := text_of(keys.get("totem.cluster_name"))) and name != view.cluster:
+        verdict.refuse(
+            f"{dlm.mounts[0][0]} belongs to the cluster '{view.cluster}', and could not be mounted after a restart until its "
+            f"lock table is renamed. {_STOP_DLM}"
+        )

@@ -1,0 +1,153 @@
+"""What the guard knows about a cluster. The dataclasses travel in the agent's replies, so a new field needs a default."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from corosyncctl.cluster.prediction import Keys
+from corosyncctl.cluster.snapshot import Snapshot
+
+
+@dataclass(frozen=True)
+class Role:
+    """The nodes on which a resource is started or promoted. A promoted instance counts in both roles."""
+
+    resource: str
+    promoted: bool
+    nodes: Sequence[str]
+    parents: Sequence[str] = ()
+    """The clone, bundle and group that contain the resource, outermost first."""
+
+    @property
+    def label(self) -> str:
+        """The name in messages, which also identifies the role."""
+        return f"{self.resource} (promoted)" if self.promoted else self.resource
+
+    def is_among(self, names: Collection[str]) -> bool:
+        """Return whether the resource, or anything that contains it, has one of these names."""
+        return any(name in names for name in (self.resource, *self.parents))
+
+
+@dataclass(frozen=True)
+class PacemakerNode:
+    """A cluster node in Pacemaker's configuration."""
+
+    name: str
+    online: bool = False
+    unclean: bool = False
+    """Whether the node has failed, and has not been fenced."""
+    maintenance: bool = False
+    resources: int = 0
+    """The number of active resources."""
+    permanent: Mapping[str, str] = field(default_factory=dict)
+    transient: Mapping[str, str] = field(default_factory=dict)
+    """The node attributes that are lost when Pacemaker stops there."""
+    fences: int = 0
+    """The number of completed and pending fences of this node in the fencer's history."""
+    directories: Sequence[str] = ()
+    """The mount points of its active resources."""
+
+
+@dataclass(frozen=True)
+class Pacemaker:
+    """The cluster as one node's Pacemaker sees it."""
+
+    nodes: Mapping[int, PacemakerNode]
+    dc: str = ""
+    """The name of the designated controller; empty during an election."""
+    idle: bool = False
+    maintenance: bool = False
+    properties: Mapping[str, str] = field(default_factory=dict)
+    remote_nodes: Sequence[str] = ()
+    """The Pacemaker Remote and guest nodes that are online."""
+    dlm_resources: Sequence[str] = ()
+    """The active resources that run dlm_controld."""
+    remembered: Sequence[int] = ()
+    """The ids in the controller's cache or in the CIB's status, from which a removed node can be written back."""
+    roles: Sequence[Role] = ()
+    """Every resource that is meant to run, even if it runs nowhere. Fence devices are omitted."""
+    failures: Sequence[str] = ()
+    """Descriptions of the failed actions."""
+
+
+@dataclass(frozen=True)
+class Forecast:
+    """What Pacemaker's scheduler would do if some nodes stopped."""
+
+    before: Sequence[Role] = ()
+    after: Sequence[Role] = ()
+    blocked: Sequence[str] = ()
+    """The nodes whose shutdown would never finish."""
+    left_running: Sequence[str] = ()
+    """The resources that would still be active on the stopped nodes."""
+    error: str = ""
+    """Why there is no forecast."""
+
+
+@dataclass(frozen=True)
+class Sbd:
+    """A node's sbd, which is running or will start with the daemon."""
+
+    running: bool = True
+    diskless: bool = True
+    """Whether the watchdog is fed only while the cluster is healthy: there is no disk, or sbd cannot rely on its disks."""
+    timeout: int | None = None
+    """The configured watchdog timeout in seconds; None if it could not be read."""
+    outdated: bool = False
+    """Whether the configuration has been edited since sbd started, so that ``timeout`` may not be in force."""
+    msgwait: int | None = None
+
+
+@dataclass(frozen=True)
+class Dlm:
+    """The kernel's DLM on a node that runs dlm_controld."""
+
+    lockspaces: Sequence[str] = ()
+    mounts: Sequence[Sequence[str]] = ()
+    """The mount points of each cluster file system."""
+    sctp: bool = False
+
+
+@dataclass(frozen=True)
+class Dependents:
+    """The software on a node that acts on the daemon's membership and quorum."""
+
+    pacemaker: Pacemaker | None = None
+    """None unless Pacemaker is responding."""
+    stored_properties: Mapping[str, str] | None = None
+    """The cluster properties in the CIB file of a Pacemaker that is not responding."""
+    sbd: Sbd | None = None
+    dlm: Dlm | None = None
+    dlm_fences_at_start: bool = False
+    """Whether DLM's own service is enabled, and fences the nodes that it has not seen."""
+    proxmox_ha: bool = False
+    """Whether Proxmox VE's HA manager has armed the watchdog."""
+
+    @property
+    def any_running(self) -> bool:
+        """Whether a loss of quorum would stop a service or reset the host."""
+        return bool(self.pacemaker or self.dlm or self.proxmox_ha or (self.sbd and self.sbd.running))
+
+    def cluster_property(self, name: str) -> str | None:
+        """Return a property of Pacemaker: "" if it is unset, and None if the CIB was not read."""
+        known = self.pacemaker.properties if self.pacemaker else self.stored_properties
+        # Pacemaker 3.0.2 has renamed the stonith- properties.
+        return None if known is None else known.get(name.replace("stonith-", "fencing-"), known.get(name, ""))
+
+
+class Node(NamedTuple):
+    """A node that a command has inspected, or assumes to be set up like the local one."""
+
+    name: str
+    running: bool
+    view: Snapshot | None
+    """None if the daemon is stopped, or was not asked."""
+    keys: Keys
+    """The quorum settings and timers in force or, on a stopped node, in its file."""
+    dependents: Dependents
+
+
+Nodes = Mapping[int, Node]
+"""The nodes by id."""

@@ -1,0 +1,152 @@
+"""The conditions of Pacemaker. Its scheduler says what a stop does to the resources, so there is no rule per kind of resource."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+
+from corosyncctl.guard import quorum
+from corosyncctl.guard.facts import Dependents, Forecast, Nodes, Pacemaker, PacemakerNode, Role
+from corosyncctl.guard.steps import How, Start, Step, Stop
+from corosyncctl.guard.verdict import Harm, Verdict
+from corosyncctl.tool import counted, listed
+
+
+def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
+    """Add this party's findings to the verdict."""
+    if isinstance(step, Start):
+        _check_start(nodes, step.nodes, verdict)
+    elif isinstance(step, Stop):
+        for number in step.nodes:
+            viewers = sorted(nodes, key=lambda viewer: viewer != number)
+            for dependents in (nodes[viewer].dependents for viewer in viewers):
+                if dependents.pacemaker and number in dependents.pacemaker.nodes:
+                    _check_node(dependents, dependents.pacemaker.nodes[number], step, verdict)
+                    break
+        if step.forecast and not step.maintenance:
+            _check_forecast(nodes, step, step.forecast, verdict)
+
+
+def lost(before: Iterable[Role], after: Iterable[Role], *, instances: bool = False) -> list[Role]:
+    """Return the roles that ran and now run nowhere or, with ``instances``, on fewer nodes.
+
+    A resource that the administrator has since disabled or deleted is not lost.
+    """
+    counts = {role.label: len(role.nodes) for role in after}
+    running = (role for role in before if role.nodes and role.label in counts)
+    return [role for role in running if counts[role.label] < (len(role.nodes) if instances else 1)]
+
+
+def stranded(step: Stop) -> list[Role]:
+    """Return the roles that would have nowhere to run, except for the allowed outages."""
+    roles = lost(step.forecast.before, step.forecast.after) if step.forecast else []
+    return [role for role in roles if not role.is_among(step.allowed_outages)]
+
+
+def _is_on(dependents: Dependents, name: str) -> bool:
+    """Return whether a property that defaults to true is known to be on."""
+    value = dependents.cluster_property(name)
+    return value is not None and value.lower() not in ("false", "no", "n", "off", "0")
+
+
+def _check_node(dependents: Dependents, node: PacemakerNode, step: Stop, verdict: Verdict) -> None:
+    assert dependents.pacemaker is not None
+    if step.how in (How.STOP, How.RESTART):
+        _check_shutdown(dependents.pacemaker, node, step, verdict)
+    elif step.how is How.KILL and node.online:
+        if _is_on(dependents, "stonith-enabled") and not dependents.pacemaker.maintenance:
+            verdict.effects.append(f"Pacemaker will fence {node.name}.")
+        elif node.resources:
+            text = f"Pacemaker would not fence {node.name}, whose resources would keep running; use corosyncctl stop {node.name}"
+            verdict.refuse(text, forceable=True)
+    elif node.online:
+        verdict.refuse(f"Pacemaker is running on {node.name}; move its resources away first: corosyncctl stop {node.name}")
+    elif step.how is How.REMOVE and node.unclean:  # Removing it would count as fencing it.
+        verdict.refuse(f"{node.name} is unclean in Pacemaker, and may still run resources; fence it, or see --assume-down")
+
+
+def _check_shutdown(view: Pacemaker, node: PacemakerNode, step: Stop, verdict: Verdict) -> None:
+    if not node.online:
+        return
+    if step.maintenance or view.maintenance:
+        if view.remote_nodes:
+            verdict.refuse(
+                f"the Pacemaker Remote node {listed(view.remote_nodes)} would lose its connection in maintenance mode; do "
+                "without that mode"
+            )
+    elif node.maintenance and node.resources:
+        verdict.refuse(
+            f"{node.name} is in maintenance with {counted(node.resources, 'active resource')}, which Pacemaker would start "
+            "a second time elsewhere; end the node's maintenance, or use corosyncctl restart --maintenance"
+        )
+    if step.how is How.RESTART and (unclean := [each.name for each in view.nodes.values() if each.unclean]):
+        verdict.refuse(f"{listed(unclean)} is unclean in Pacemaker, which moves no resource until it is fenced", forceable=True)
+
+
+def _check_forecast(nodes: Nodes, step: Stop, forecast: Forecast, verdict: Verdict) -> None:
+    names = listed(nodes[number].name for number in step.nodes)
+    others = [node for number, node in nodes.items() if number not in step.nodes]
+    if forecast.error:
+        verdict.refuse(f"Pacemaker cannot tell what happens without {names}: {forecast.error}", forceable=True)
+        return
+    if forecast.blocked:
+        verdict.refuse(
+            f"Pacemaker cannot stop {listed(forecast.left_running) or 'its resources'} on {listed(forecast.blocked)}, so its "
+            "shutdown would hang, and can end in a fence. See crm_mon -1 for a resource that is unmanaged or blocked, and manage "
+            "it again or clean it up",
+            forceable=True,
+        )
+    elif forecast.left_running and step.how is How.STOP and any(node.dependents.pacemaker for node in others):
+        verdict.refuse(
+            f"{listed(forecast.left_running)} is unmanaged or in maintenance mode, and would keep running on {names}, which is "
+            "fenced if that ends while the node is stopped. Manage it again first",
+            forceable=True,
+        )
+    # Stopping the whole cluster is a request to stop its services.
+    if (others or step.how is not How.STOP) and (roles := stranded(step)):
+        verdict.refuse(_outage(names, roles, step, any(node.running for node in others)), forceable=True, harm=Harm.OUTAGE)
+    if moves := list(_moves(forecast)):
+        verdict.effects.append(f"Without {names}: {'; '.join(moves)}.")
+
+
+def _outage(names: str, roles: Collection[Role], step: Stop, has_company: bool) -> str:
+    advice = "Check crm_mon -1 --show-detail --neg-locations for a ban, a failure or a node in standby"
+    if not has_company:
+        advice = "Start another node first" + ", or use corosyncctl stop --all" * (step.how is How.STOP)
+    elif any(role.promoted for role in roles):
+        advice += ", or wait until a replica has caught up"
+    outermost = dict.fromkeys((*role.parents, role.resource)[0] for role in roles)
+    return (
+        f"without {names}, {listed(role.label for role in roles)} would have nowhere to run. {advice}. To accept the outage, "
+        f"add {' '.join(f'--allow-outage {name}' for name in outermost)}"
+    )
+
+
+def _moves(forecast: Forecast) -> Iterator[str]:
+    after = {role.label: role.nodes for role in forecast.after}
+    for role in forecast.before:
+        nodes = after.get(role.label, ())
+        gone, new = sorted({*role.nodes} - {*nodes}), sorted({*nodes} - {*role.nodes})
+        if gone and new:
+            yield f"{role.label} moves to {listed(new)}"
+        elif gone:
+            yield f"{role.label} continues on {listed(nodes)}" if nodes else f"{role.label} stops"
+
+
+def _check_start(nodes: Nodes, starting: Collection[int], verdict: Verdict) -> None:
+    """Refuse to gain quorum without a node that is up but stopped: Pacemaker and DLM fence a node that they have not seen."""
+    running = [number for number, node in nodes.items() if node.running or number in starting]
+    views = [view for node in nodes.values() if (view := node.dependents.pacemaker)]
+    seen = {number for view in views for number, node in view.nodes.items() if not node.unclean}
+    unseen = [node.name for number, node in nodes.items() if number not in running and number not in seen]
+    has_quorum = any(node.view and node.view.quorate for node in nodes.values())
+    has_decided = has_quorum and any(node.dependents.pacemaker or node.dependents.dlm for node in nodes.values())
+    fences = any(
+        each.dlm_fences_at_start or (_is_on(each, "stonith-enabled") and _is_on(each, "startup-fencing"))
+        for each in (nodes[number].dependents for number in running)
+    )
+    if unseen and fences and not has_decided and (has_quorum or quorum.is_gained(nodes, running)):
+        verdict.refuse(
+            f"once it has quorum, the cluster would fence {listed(unseen)}, which it has not seen. Use corosyncctl start --all, "
+            f"and stop that node afterwards. To accept the fence, add {' '.join(f'--skip {name}' for name in unseen)}",
+            forceable=True,
+        )

@@ -1,0 +1,164 @@
+"""The conditions of sbd, from sbd-cluster.c and sbd-inquisitor.c of version 1.5, and the rules of docs/reference/guarantees.md.
+
+Without a disk, sbd feeds the watchdog only while its node has quorum and it trusts that quorum. It does not trust a node that is
+left alone with two_node, or a device whose sync_timeout exceeds the watchdog's timeout. It tracks these keys in the map, but
+ignores their deletion.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Collection, Iterator
+from typing import Final
+
+from corosyncctl.cluster.prediction import Keys
+from corosyncctl.cluster.timers import Timers
+from corosyncctl.guard.facts import Node, Nodes, Sbd
+from corosyncctl.guard.steps import Continue, How, Reconfigure, Start, Step, Stop
+from corosyncctl.guard.verdict import Verdict
+from corosyncctl.guard.vote_change import TWO_NODE
+from corosyncd.icmap.values import integer_of
+
+FENCE_TIMEOUT: Final = "stonith-watchdog-timeout"
+RECONNECT_SECONDS: Final = 4
+"""How long Pacemaker can need to reconnect after an engine failure."""
+REACTION_SECONDS: Final = 5
+"""How long sbd keeps feeding the watchdog after its node has lost quorum."""
+FORMING_SECONDS: Final = 0.25
+_UNITS: Final = {"ms": 0.001, "us": 0.000001, "s": 1, "m": 60, "h": 3600}
+
+
+def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
+    """Add this party's findings to the verdict."""
+    for number, node in nodes.items():
+        if (sbd := node.dependents.sbd) is None:
+            continue
+        match step:
+            case Continue():
+                _check_start(node, sbd, verdict)
+                verdict.warnings += _broken_rules(node, sbd, node.keys)
+            case Reconfigure() if number in step.keys:
+                _check_change(node, sbd, step.keys[number], verdict)
+            case Stop() if number not in step.nodes:
+                _check_survivor(nodes, number, step.nodes, step.how is How.REMOVE and verdict.stand_alone, verdict)
+            case Stop(how=How.RESTART):
+                _check_start(node, sbd, verdict)
+            case Start() if number in step.nodes and not sbd.running:
+                _check_start(node, sbd, verdict)
+
+
+def seconds_of(text: str) -> int | None:
+    """Parse a duration as Pacemaker and sbd do, in whole seconds. Return None if it is invalid."""
+    found = re.fullmatch(r"\s*([+-]?\d{1,12})(?:\.\d*)?\s*(?:(ms|us|s|m|h)[a-z]*)?\s*", text.lower())
+    return int(int(found[1]) * _UNITS[found[2] or "s"]) if found else None
+
+
+def advised_timeouts(timers: Timers, watchdog: int = 0) -> tuple[int, int]:
+    """Return SBD_WATCHDOG_TIMEOUT, no less than ``watchdog``, and stonith-watchdog-timeout, rounded up to 5 s."""
+    shortest = max(timers.ring_ms / 1000 + RECONNECT_SECONDS, _device_seconds(timers) + 1)
+    watchdog = max(watchdog, math.ceil(shortest / 5) * 5)
+    return watchdog, math.ceil(_latest_reset(timers, watchdog) / 5) * 5
+
+
+def _device_seconds(timers: Timers) -> int:
+    return timers.sync_timeout_ms // 1000 if timers.has_device else 0
+
+
+def _latest_reset(timers: Timers, watchdog: int) -> float:
+    """Return how long a cut-off node can outlive the others' new ring."""
+    return watchdog + REACTION_SECONDS + 2 * timers.ring_ms / 1000 + FORMING_SECONDS + _device_seconds(timers)
+
+
+def _remedy(sbd: Sbd, timers: Timers) -> str:
+    watchdog, fence = advised_timeouts(timers, sbd.timeout or 0)
+    restart = "restart sbd with corosyncctl restart --all, or stop --all and start --all"
+    if sbd.msgwait is not None:
+        return f"Create sbd's disks again with a watchdog timeout of {watchdog} s and twice that as msgwait, and {restart}"
+    then = f", and {restart}" if sbd.running else ""
+    return f"Set Pacemaker's {FENCE_TIMEOUT} to {fence}, then SBD_WATCHDOG_TIMEOUT to {watchdog} on every node{then}"
+
+
+def _has_two_node(keys: Keys) -> bool:
+    return bool(integer_of(keys.get(TWO_NODE), 0))
+
+
+def _distrust(sbd: Sbd, timers: Timers) -> str:
+    """Return why sbd does not trust the quorum with these timers, and the remedy; "" if it does."""
+    if not sbd.diskless or sbd.timeout is None or _device_seconds(timers) <= sbd.timeout:
+        return ""
+    return (
+        f"the quorum device's sync_timeout, {_device_seconds(timers)} s, exceeds the watchdog timeout, {sbd.timeout} s. "
+        f"{_remedy(sbd, timers)}"
+    )
+
+
+def _check_start(node: Node, sbd: Sbd, verdict: Verdict) -> None:
+    timers = Timers.of(node.keys)
+    fence = seconds_of(node.dependents.cluster_property(FENCE_TIMEOUT) or "")
+    if distrust := _distrust(sbd, timers):
+        verdict.refuse(f"sbd cannot start on {node.name}: {distrust}", forceable=True)
+    elif sbd.msgwait is None and sbd.timeout and fence and 0 < fence < sbd.timeout:
+        offline = "" if node.dependents.pacemaker else "restore SBD_WATCHDOG_TIMEOUT, start the node, and "
+        verdict.refuse(
+            f"Pacemaker cannot start on {node.name}: {FENCE_TIMEOUT}, {fence} s, is below sbd's watchdog timeout, "
+            f"{sbd.timeout} s. First {offline}raise the property to {advised_timeouts(timers, sbd.timeout)[1]}",
+            forceable=True,
+        )
+
+
+def _check_change(node: Node, sbd: Sbd, keys: Keys, verdict: Verdict) -> None:
+    before, after = Timers.of(node.keys), Timers.of(keys)
+    if sbd.diskless and _device_seconds(after) > _device_seconds(before):
+        if distrust := _distrust(sbd, after):
+            verdict.refuse(f"sbd would {'reset' if sbd.running else 'not start on'} {node.name}: {distrust}")
+        elif sbd.outdated:
+            verdict.refuse(
+                f"sbd's configuration on {node.name} was edited after sbd started, and a watchdog timeout below "
+                f"{_device_seconds(after)} s would reset the host. Restart sbd first: corosyncctl restart --all, or stop --all "
+                "and start --all"
+            )
+        elif sbd.timeout is None:
+            verdict.refuse(f"sbd's watchdog timeout on {node.name} cannot be read; check its configuration and its disks")
+    if sbd.diskless and sbd.running and _has_two_node(node.keys) and TWO_NODE not in keys:
+        verdict.refuse(
+            f"sbd on {node.name} would not notice that two_node is deleted, and would reset the host when it is next alone. "
+            f"Run corosyncctl config set {TWO_NODE}=0 first"
+        )
+    known = list(_broken_rules(node, sbd, node.keys))
+    verdict.warnings += [text for text in _broken_rules(node, sbd, keys) if text not in known]
+
+
+def _check_survivor(nodes: Nodes, number: int, stopping: Collection[int], gets_two_node: bool, verdict: Verdict) -> None:
+    node = nodes[number]
+    peers = {other for other, each in nodes.items() if other != number and each.dependents.sbd and each.dependents.sbd.running}
+    sbd, is_left_alone = node.dependents.sbd, bool(peers) and peers.issubset(stopping)
+    if sbd and sbd.running and sbd.diskless and is_left_alone and (gets_two_node or _has_two_node(node.keys)):
+        verdict.refuse(
+            f"sbd would reset {node.name}: with two_node and without a disk, it needs both nodes. Stop both with corosyncctl "
+            "stop --all, or add a quorum device"
+        )
+
+
+def _broken_rules(node: Node, sbd: Sbd, keys: Keys) -> Iterator[str]:
+    """Yield the conditions under which the next failure would reset a healthy host, or run a service twice."""
+    timers = Timers.of(keys)
+    if sbd.diskless and _has_two_node(keys):
+        yield "with two_node and without a disk, sbd resets the node that outlives the other. Add a quorum device or a disk"
+    if sbd.timeout is None:
+        return
+    if sbd.timeout < int(timers.ring_ms / 1000) + RECONNECT_SECONDS:
+        yield (
+            f"sbd's watchdog timeout, {sbd.timeout} s, can reset a host during a pause that the ring survives "
+            f"({timers.ring_ms / 1000:.0f} s). {_remedy(sbd, timers)}"
+        )
+    elif sbd.msgwait is not None and sbd.msgwait < 2 * sbd.timeout:
+        yield f"sbd's msgwait, {sbd.msgwait} s, is below twice its watchdog timeout. {_remedy(sbd, timers)}"
+    # A negative value stands for twice the watchdog timeout. Without a value, Pacemaker does not rely on the watchdog.
+    if sbd.diskless and (fence := seconds_of(node.dependents.cluster_property(FENCE_TIMEOUT) or "")):
+        fence, latest = fence if fence > 0 else 2 * sbd.timeout, _latest_reset(timers, sbd.timeout)
+        if fence < latest:
+            yield (
+                f"Pacemaker assumes a reset after {fence} s, but a cut-off node can run for {math.ceil(latest)} s. "
+                f"Raise {FENCE_TIMEOUT} to {advised_timeouts(timers, sbd.timeout)[1]}"
+            )

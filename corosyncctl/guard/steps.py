@@ -1,0 +1,70 @@
+"""The steps in which a command describes itself to the guard. Nodes are given by id."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from corosyncctl.cluster.prediction import Keys
+from corosyncctl.guard.facts import Forecast
+from corosyncctl.guard.vote_change import Plan
+
+
+class How(Enum):
+    """The ways in which a node stops."""
+
+    STOP = auto()
+    """Pacemaker stops first, and then the daemon."""
+    RESTART = auto()
+    """The same, and the node starts again before the next step."""
+    LEAVE = auto()
+    """The daemon shuts down. Pacemaker must have been stopped before."""
+    REMOVE = auto()
+    """The same, as part of a ``Reconfigure`` that accounts for its votes."""
+    KILL = auto()
+    """The daemon exits under its clients."""
+
+
+@dataclass(frozen=True)
+class Stop:
+    """These nodes stop together."""
+
+    nodes: Collection[int]
+    how: How
+    forecast: Forecast | None = None
+    """None if none of them is online in Pacemaker."""
+    maintenance: bool = False
+    """Whether the command turns Pacemaker's maintenance mode on first."""
+    allowed_outages: Collection[str] = ()
+
+
+@dataclass(frozen=True)
+class Start:
+    """These nodes start together, with their services."""
+
+    nodes: Collection[int]
+
+
+@dataclass(frozen=True)
+class Reconfigure:
+    """These nodes get new settings, which the running ones apply."""
+
+    keys: Mapping[int, Keys]
+    plan: Plan | None = None
+    """The phases of a rollout; None if the command has seen only the local node."""
+
+
+@dataclass(frozen=True)
+class Expect:
+    """The expected votes are set."""
+
+    votes: int
+
+
+@dataclass(frozen=True)
+class Continue:
+    """Nothing changes: the cluster is judged as it is."""
+
+
+Step = Stop | Start | Reconfigure | Expect | Continue

@@ -1,0 +1,28 @@
+"""Gathers the guard's facts about the software on this host that depends on the daemon."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Final
+
+from corosyncctl.guard.facts import Dependents
+from corosyncctl.host import dlm, pacemaker, sbd
+
+PROXMOX_WATCHDOG: Final = Path("/run/watchdog-mux.active")
+"""watchdog-mux keeps this directory while Proxmox VE's HA manager is connected to it."""
+
+
+def read() -> Dependents:
+    """Return what runs above the daemon. None of it can connect to a named instance."""
+    if os.environ.get("COROSYNC_INSTANCE"):
+        return Dependents()
+    view = pacemaker.status()
+    return Dependents(
+        pacemaker=view,
+        stored_properties=None if view else pacemaker.stored_properties(),
+        sbd=sbd.read(),
+        dlm=dlm.read(),
+        dlm_fences_at_start=dlm.fences_at_start(),
+        proxmox_ha=PROXMOX_WATCHDOG.exists(),
+    )

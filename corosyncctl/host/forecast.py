@@ -1,0 +1,96 @@
+"""Asks Pacemaker's scheduler what happens when nodes stop, by running crm_simulate on a copy of the CIB."""
+
+from __future__ import annotations
+
+import tempfile
+import time
+from collections.abc import Collection
+from copy import deepcopy
+from pathlib import Path
+from typing import Final
+from xml.etree import ElementTree
+from xml.etree.ElementTree import Element, SubElement
+
+from corosyncctl.cluster.programs import brief, run
+from corosyncctl.guard.facts import Forecast
+from corosyncctl.host import pacemaker
+from corosyncctl.tool import Failed
+
+TRANSITIONS: Final = 5
+"""The most transitions to simulate. A resource that follows a promoted one, for example, can need a second."""
+
+
+def forecast(
+    cib: Element | None, stopping: Collection[int], *, restarted: Collection[int] = (), killed: bool = False
+) -> Forecast:
+    """Predict a shutdown or, if ``killed``, a failure. The ``restarted`` nodes will have forgotten their failures by then."""
+    if cib is None:
+        return Forecast(error="it does not respond")
+    with tempfile.TemporaryDirectory() as folder:  # Only its owner can open it, and a CIB can contain passwords.
+        try:
+            return _simulate(Path(folder, "cib.xml"), deepcopy(cib), stopping, restarted, killed)
+        except Failed as failure:
+            return Forecast(error=str(failure))
+
+
+def _simulate(file: Path, cib: Element, stopping: Collection[int], restarted: Collection[int], killed: bool) -> Forecast:
+    file.write_bytes(ElementTree.tostring(cib))
+    before = _status(file)
+    online = {node.get("id"): node.get("name", "") for node in before.iterfind("nodes/node[@online='true']")}
+    names = [online[str(number)] for number in stopping if str(number) in online]
+    for state in cib.iterfind("status/node_state"):
+        if state.get("id", "") in map(str, restarted):
+            _forget_failures(state)
+        if state.get("id", "") in map(str, stopping) and not killed:
+            _request_shutdown(state)
+    file.write_bytes(ElementTree.tostring(cib))
+    graph = _transition(file, *(f"--node-fail={name}" for name in names if killed))
+    for _ in range(TRANSITIONS - 1):
+        if graph.find("synapse/action_set/rsc_op") is None:
+            break
+        graph = _transition(file)
+    released = [each.get("on_node") for each in graph.iterfind("synapse/action_set/crm_event[@operation='do_shutdown']")]
+    after = _status(file)
+    left = {name: pacemaker.active_on(after, name) for name in names}
+    return Forecast(
+        pacemaker.roles(before),
+        pacemaker.roles(after),
+        blocked=[name for name in names if left[name] and name not in released and not killed],
+        left_running=sorted({resource for resources in left.values() for resource in resources}),
+    )
+
+
+def _request_shutdown(state: Element) -> None:
+    """Set the attribute with which a stopping Pacemaker asks the DC for its shutdown."""
+    parent = state
+    for tag in ("transient_attributes", "instance_attributes"):
+        child = parent.find(tag)
+        parent = SubElement(parent, tag, id=f"{tag}-{state.get('id')}") if child is None else child
+    for pair in parent.findall("nvpair[@name='shutdown']"):
+        parent.remove(pair)
+    SubElement(parent, "nvpair", id=f"shutdown-{state.get('id')}", name="shutdown", value=str(int(time.time())))
+
+
+def _forget_failures(state: Element) -> None:
+    for parent in list(state.iter()):
+        for each in list(parent):
+            if each.get("name", "").startswith("fail-count-") or each.get("id", "").endswith("_last_failure_0"):
+                parent.remove(each)
+
+
+def _transition(file: Path, *events: str) -> Element:
+    """Apply the next transition to the CIB in this file, and return its graph."""
+    graph, result = file.with_name("graph.xml"), file.with_name("result.xml")
+    options = ("--simulate", "--quiet", f"--xml-file={file}", f"--save-output={result}", f"--save-graph={graph}")
+    status, output = run("crm_simulate", *options, *events)
+    if status:
+        raise Failed(f"crm_simulate failed with status {status}: {brief(output)}")
+    result.replace(file)
+    return ElementTree.parse(graph).getroot()
+
+
+def _status(file: Path) -> Element:
+    monitor = pacemaker.xml_of("env", f"CIB_file={file}", "crm_mon", "--output-as=xml", "--inactive")
+    if monitor is None:
+        raise Failed("crm_mon cannot read a copy of the CIB")
+    return monitor

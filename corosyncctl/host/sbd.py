@@ -1,0 +1,69 @@
+"""Reads this host's sbd: its configuration, the header of its disk, and its processes. Source: sbd(8) and sbd-inquisitor.c."""
+
+from __future__ import annotations
+
+import getopt
+import platform
+import re
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from corosyncctl.cluster.programs import output_of
+from corosyncctl.guard.facts import Sbd
+from corosyncctl.guard.sbd import seconds_of
+from corosyncctl.host import init_system
+
+SERVICE: Final = "sbd"
+FILES: Final = (Path("/etc/default/sbd"), Path("/etc/sysconfig/sbd"), Path("/etc/conf.d/sbd"))
+PID_FILE: Final = Path("/run/sbd.pid")
+PROCESSES: Final = Path("/proc")
+_OPTIONS: Final = "czC:DPRTWZhvw:d:n:p:1:2:3:4:5:t:I:F:S:s:r:"
+_DEFAULT_TIMEOUT: Final = "15" if platform.machine().startswith("s390") else "5"
+
+
+def read() -> Sbd | None:
+    """Return sbd's settings, or None if it neither runs nor starts with the daemon."""
+    running = init_system.is_active(SERVICE)
+    file = next((each for each in FILES if each.exists()), None)
+    if not (running or (file and init_system.is_enabled(SERVICE))):
+        return None
+    try:
+        variables = _variables(file.read_text(errors="replace") if file else "")
+        options, _ = getopt.gnu_getopt(variables.get("SBD_OPTS", "").split(), _OPTIONS)
+    except (OSError, getopt.GetoptError):
+        return Sbd(running)
+    disks = [value for name, value in options if name == "-d"] or variables.get("SBD_DEVICE", "").replace(";", " ").split()
+    outdated, usable = False, len(disks)
+    if running:
+        with suppress(OSError, ValueError):
+            outdated = file is not None and file.stat().st_mtime > PID_FILE.stat().st_mtime
+            usable = _watched_disks(int(PID_FILE.read_text())) if disks else 0
+    # One of two disks is enough. With -z, the cluster's health counts even if the disks work.
+    diskless = usable < (2 if len(disks) > 2 else 1) or "-z" in dict(options)
+    if disks:
+        header = _header(disks)
+        return Sbd(running, diskless, header.get("watchdog"), outdated, header.get("msgwait"))
+    timeout = dict(options).get("-1") or variables.get("SBD_WATCHDOG_TIMEOUT") or _DEFAULT_TIMEOUT
+    return Sbd(running, diskless, seconds_of(timeout), outdated)
+
+
+def _variables(text: str) -> dict[str, str]:
+    assignments = re.findall(r"^[ \t]*(SBD_\w+)[ \t]*=(.*)", text.replace("\\\n", ""), re.MULTILINE)
+    return {name: value.strip().strip("\"'").strip() for name, value in assignments}
+
+
+def _header(disks: list[str]) -> dict[str, int]:
+    """Return the timeouts on the first disk that can be read. sbd requires the same ones on all."""
+    dump = next(filter(None, (output_of(["sbd", "-d", disk, "dump"], 10) for disk in disks)), "")
+    return {name: int(value) for name, value in re.findall(r"^Timeout \((\w+)\) *: (\d+)", dump, re.MULTILINE)}
+
+
+def _watched_disks(inquisitor: int) -> int:
+    """Count the processes that have a slot on a disk. Such a process exits when its disk fails."""
+    count = 0
+    for process in PROCESSES.glob("[0-9]*"):
+        with suppress(OSError):
+            if f"\nPPid:\t{inquisitor}\n".encode() in (process / "status").read_bytes():
+                count += bool(re.match(rb"sbd: watcher: /", (process / "cmdline").read_bytes()))
+    return count
