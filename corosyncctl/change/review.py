@@ -51,6 +51,19 @@ def show_effects(users: Mapping[TargetHost, Collection[str]], replies: Mapping[T
     print(flush=True)
 
 
+def warn_of_lost_protection(states: Mapping[TargetHost, State], files: Mapping[TargetHost, Mapping[str, str]]) -> None:
+    """Warn if a host's new file turns off the cipher or the hash. Validation accepts that silently when it is explicit."""
+    pairs = {(*old, *new) for host in files for old, new in zip(states[host].files.items(), files[host].items(), strict=False)}
+    changes = [(settings_of(*pair[:2]), settings_of(*pair[2:])) for pair in pairs]
+    lost = [
+        name
+        for key, name in (("totem.crypto_cipher", "encryption"), ("totem.crypto_hash", "authentication"))
+        if any(old.get(key, "none") != new.get(key, "none") == "none" for old, new in changes)
+    ]
+    if lost:
+        print(f"Warning: this ends {listed(lost)} of the cluster's traffic.")
+
+
 def show_end_state(states: Mapping[TargetHost, State], files: Mapping[TargetHost, Mapping[str, str]]) -> None:
     """Print the votes before and after all steps of a change, if they differ."""
     for host in (host for host in files if host.local):

@@ -276,6 +276,7 @@ class Rollout:
         replies = self.step("validate", operations.CHECK, requests, "valid")
         review.show_diffs(self.states, self.files)
         refuse_isolation(self.files, replies)
+        review.warn_of_lost_protection(self.states, self.files)
         review.show_effects(self.users, replies)
         self.needs_restart = [name for reply in replies.values() for name in reply.needs_restart]
         refuse_loopback(replies)

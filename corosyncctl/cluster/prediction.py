@@ -28,13 +28,15 @@ Keys = Mapping[str, Value]
 
 _RUNTIME: Final = "runtime.votequorum."
 VOTING_KEY: Final = re.compile(r"quorum\.|runtime\.votequorum\.|nodelist\.node\.\d+\.(nodeid|quorum_votes)$")
+COMPRESSION_KEY: Final = "totem.knet_compression_model"
+_OTHER_KEYS: Final = (*IN_FORCE, COMPRESSION_KEY)
 _TIE_BREAKER_KEYS: Final = ("quorum.auto_tie_breaker", "quorum.auto_tie_breaker_node")
 
 
 def voting_values(cmap: Cmap) -> dict[str, int | str]:
-    """Return the keys in force that concern votequorum or its timing, in a form that suits JSON. Raises CorosyncError."""
-    items = (item for prefix in (*configuration.PREFIXES, _RUNTIME, *IN_FORCE) for item in cmap.items(prefix))
-    wanted = ((key, value.value) for key, value in items if VOTING_KEY.match(key) or key in IN_FORCE)
+    """Return votequorum's keys in force, and the others that the guard compares, as JSON values. Raises CorosyncError."""
+    items = (item for prefix in (*configuration.PREFIXES, _RUNTIME, *_OTHER_KEYS) for item in cmap.items(prefix))
+    wanted = ((key, value.value) for key, value in items if VOTING_KEY.match(key) or key in _OTHER_KEYS)
     return {key: value for key, value in wanted if isinstance(value, int | str)}
 
 

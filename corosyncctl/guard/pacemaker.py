@@ -109,7 +109,7 @@ def _check_forecast(nodes: Nodes, step: Stop, forecast: Forecast, verdict: Verdi
 
 
 def _outage(names: str, roles: Collection[Role], step: Stop, has_company: bool) -> str:
-    advice = "Check crm_mon -1 --show-detail --neg-locations for a ban, a failure or a node in standby"
+    advice = "Check crm_mon -1 --neg-locations for a ban, a failure or a node in standby"
     if not has_company:
         advice = "Start another node first" + ", or use corosyncctl stop --all" * (step.how is How.STOP)
     elif any(role.promoted for role in roles):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 
-from corosyncctl.cluster.prediction import Keys, Partition, links_of
+from corosyncctl.cluster.prediction import COMPRESSION_KEY, Keys, Partition, links_of
 from corosyncctl.cluster.snapshot import VOTING, Snapshot
 from corosyncctl.cluster.timers import Timers
 from corosyncctl.guard import vote_change
@@ -14,6 +14,7 @@ from corosyncctl.guard.steps import Expect, How, Reconfigure, Step, Stop
 from corosyncctl.guard.verdict import Harm, Verdict
 from corosyncctl.tool import Failed, counted, listed
 from corosyncd.engines.votequorum.configuration import Conflict
+from corosyncd.icmap.values import text_of
 
 
 def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
@@ -94,6 +95,9 @@ def _check_change(nodes: Nodes, step: Reconfigure, verdict: Verdict) -> None:
     for number, keys in step.keys.items():
         if view := nodes[number].view:
             _check_links(view, keys, step.plan.leaver if step.plan else None, verdict)
+            was_zstd, is_zstd = (text_of(each.get(COMPRESSION_KEY)) == "zstd" for each in (nodes[number].keys, keys))
+            if was_zstd != is_zstd and not view.corosyncd:
+                verdict.refuse(f"a switch to or from zstd can crash Corosync on {nodes[number].name}; stop that node first")
             if not (step.plan and step.plan.device_stopped):
                 _check_device_timeout(nodes[number], keys, verdict)
     if step.plan is None:
@@ -147,4 +151,4 @@ def _check_expected(nodes: Nodes, votes: int, verdict: Verdict) -> None:
             missing = listed(node.name for node in view.missing)
             own = nodes[view.node].dependents
             fence = "; with quorum, this one fences the nodes that it has lost" if own.any_running and not view.quorate else ""
-            verdict.warnings.append(f"unless {missing} is powered off, two partitions can have quorum at once{fence}")
+            verdict.warnings.append(f"unless you have powered off {missing}, two partitions can have quorum at once{fence}")

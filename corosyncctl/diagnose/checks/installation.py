@@ -81,6 +81,8 @@ def selinux(facts: Facts) -> Result:
     if facts.process is None or not facts.process.security_context:
         return Result(Severity.SKIP, "the daemon's security context is not known")
     context = printable(facts.process.security_context)
+    if context == "kernel":
+        return Result(Severity.PASS, "SELinux has no policy loaded")
     if set(context.split(":")).intersection(CLUSTER_DOMAINS):
         return Result(Severity.PASS, f"the daemon runs as {context}")
     text = f"the daemon runs as {context}, not in the domain {CLUSTER_DOMAINS[0]}"

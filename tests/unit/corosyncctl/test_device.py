@@ -388,3 +388,10 @@ def test_the_administrator_s_server_options_are_preserved(before, after):
     before, after = (text.replace("V=", "COROSYNC_QNETD_OPTIONS=") for text in (before, after))
     after = re.sub(r"""(?<=["'])S""", "-S dpd_interval_coefficient=2.25", after)
     assert server_options.with_coefficient(before, 2.25) == server_options.with_coefficient(after, 2.25) == after
+
+
+def test_a_dry_run_shows_the_votes_after_the_algorithm_has_changed(cluster, capsys):
+    assert (run("device add arbiter"), run(f"{node_add(3)} --dry-run")) == (0, 0)
+    output = capsys.readouterr().out
+    assert "Now:        2 nodes and a quorum device with 1 vote; 2 of 3 votes needed" in output
+    assert "Afterwards: 3 nodes and a quorum device with 2 votes; 3 of 5 votes needed" in output

@@ -366,3 +366,30 @@ def test_a_late_write_does_not_overwrite_a_newer_file(tmp_path):
     with pytest.raises(Failed, match="changed by someone else"):
         agent._write("", request)
     assert file.read_text() == "newer"
+
+
+@pytest.mark.parametrize(
+    ("dependents", "line", "reason"),
+    [
+        ({"dlm": {"lockspaces": ["gfs"]}}, "node remove n2", "n2 uses the DLM lockspace"),
+        ({"dlm": {}}, "link remove 0", "DLM on n1 uses the addresses of link 0"),
+        ({"sbd": {"timeout": 15}}, "node remove n2", "sbd would reset n1"),
+    ],
+)
+def test_a_change_respects_what_depends_on_the_daemon(cluster, capsys, dependents, line, reason):
+    cluster.form(1, 2)
+    cluster.extra = {"dependents": dependents}
+    assert main(line.split()) == 1
+    assert (reason in capsys.readouterr().err, cluster.changes()) == (True, [])
+
+
+def test_ending_encryption_is_pointed_out(cluster, capsys):
+    assert main(["config", "set", "totem.crypto_cipher=none", "totem.crypto_hash=none", "--dry-run"]) == 0
+    assert "Warning: this ends encryption and authentication" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("corosyncd", "model", "status"), [(False, "zstd", 1), (False, "zlib", 0), (True, "zstd", 0)])
+def test_a_running_corosync_is_not_switched_to_zstd(cluster, corosyncd, model, status):
+    view = cluster.view
+    cluster.view = lambda node, voting: view(node, voting)._replace(corosyncd=corosyncd or node != 3)
+    assert main(["config", "set", f"totem.knet_compression_model={model}"]) == status

@@ -1,13 +1,17 @@
 """A node's side of ``start``, ``stop`` and ``restart``, against scripted init systems and Pacemaker's output."""
 
+import os
+import time
 from unittest.mock import Mock
 from xml.etree import ElementTree
 
 import pytest
 
 from coroipc.errors import LibraryError
+from corosyncctl.__main__ import main
 from corosyncctl.change import inspection
 from corosyncctl.change.codec import encode
+from corosyncctl.change.operations import Inspect
 from corosyncctl.change.protocol import Message
 from corosyncctl.cluster import restart_record
 from corosyncctl.guard.facts import Pacemaker, PacemakerNode, Role
@@ -15,6 +19,7 @@ from corosyncctl.host import dlm, init_system, pacemaker, shutdown
 from corosyncctl.stack import node
 from corosyncctl.stack.operations import Record, Services, Stage, Store
 from corosyncctl.tool import Failed
+from tests.support.checkout import ROOT
 
 INIT_SYSTEMS = {
     "systemctl": """case $1 in
@@ -117,3 +122,34 @@ def test_pacemakers_status_is_parsed():
         nodes, "b", True, True, {"maintenance-mode": "on"}, ["remote1"], ["dlm"], [2, 7, 9], [Role("dlm", False, [], ["c"])]
     )
     assert encode(view) == encode(expected)
+
+
+def test_a_record_of_version_1_is_read_and_a_later_version_is_refused(tmp_path):
+    config, path = f"{tmp_path}/corosync.yaml", tmp_path / restart_record.FILE
+    path.write_bytes((ROOT / "tests/data/restart_record_1.0.0rc6.json").read_bytes())
+    record = node._read_record(config)[0]
+    assert record == Record('["restart", [], "true"]', Stage.STOPPING, ["pacemaker"], True, [], {}, {"standby": "on"})
+    node._store(config, Store(record))
+    path.write_text(path.read_text().replace('"version": 2', '"version": 3'))
+    with pytest.raises(Failed, match="written by a later corosyncctl"):
+        node._read_record(config)
+
+
+@pytest.mark.parametrize(
+    ("stage", "days", "reported"), [(Stage.STOPPING, 9, True), (Stage.DONE, 0, True), (Stage.DONE, 2, False)]
+)
+def test_status_reports_a_record_that_a_rerun_would_use(tmp_path, monkeypatch, capsys, stage, days, reported):
+    config = f"{tmp_path}/corosync.yaml"
+    monkeypatch.setenv("COROSYNC_INSTANCE", "absent")
+    node._store(config, Store(Record("restart", stage, [], None)))
+    os.utime(tmp_path / restart_record.FILE, (time.time() - days * 86400,) * 2)
+    main(["status", "--json", "-c", config])
+    assert ("restart-unfinished" in capsys.readouterr().out) is reported
+
+
+def test_start_knows_the_other_units_that_stop_took_down(host, monkeypatch):
+    monkeypatch.setattr(init_system, "has", lambda name: name != "uninstalled")
+    monkeypatch.setattr(inspection, "inspect", lambda *_: Mock(daemon="stopped", files={}))
+    node._stop("", Services(ALL.names, ["corosync-notifyd", "uninstalled"]))
+    node._stop("", ALL)
+    assert node._inspect(f"{host}/corosync.yaml", Inspect()).configured[-1] == "corosync-notifyd"

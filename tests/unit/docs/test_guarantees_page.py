@@ -4,7 +4,8 @@ import re
 
 import pytest
 
-from corosyncctl.cluster.timers import PROFILES, SYNC_TIMEOUT_MS
+from corosyncctl.cluster.timers import PROFILES, SYNC_TIMEOUT_MS, Timers
+from corosyncctl.guard.sbd import advised_timeouts
 from corosyncd.totem.config import derive
 from corosyncsim.checkers.quorum_overlap import clean_bound, general_bound
 from corosyncsim.record.history import Timing
@@ -39,6 +40,7 @@ def test_sbd_timeouts_follow_the_rules(name, device):
     *_, watchdog, reaction, bound, total, chosen = numbers("sbd", f"`{name}`" + " with a device" * bool(device))
     assert watchdog >= timing(name).round + 4
     assert watchdog > device
+    assert (watchdog, chosen) == advised_timeouts(Timers(round(timing(name).round * 1000), bool(device), 0, SYNC_TIMEOUT_MS))
     assert bound == pytest.approx(general_bound(timing(name, device)), abs=0.06)
     assert chosen >= total == pytest.approx(watchdog + reaction + bound)
 

@@ -1,0 +1,182 @@
+"""The conditions of sbd, DLM, Proxmox VE and Pacemaker. Those on votes are in test_quorum_guard.py."""
+
+from dataclasses import replace
+
+import pytest
+
+from corosyncctl.change.file_keys import all_keys_of
+from corosyncctl.cluster.prediction import keys_from
+from corosyncctl.cluster.timers import Timers
+from corosyncctl.guard.facts import Dependents, Dlm, Forecast, Node, Pacemaker, PacemakerNode, Role, Sbd
+from corosyncctl.guard.judge import judge
+from corosyncctl.guard.sbd import seconds_of
+from corosyncctl.guard.steps import Expect, How, Reconfigure, Start, Stop
+from tests.unit.corosyncctl.test_rollout import PATH, Cluster
+
+DEVICE = {"quorum.device.model": "net", "quorum.device.votes": 1}
+GFS2 = Dlm(["shared"], [["/mnt"]])
+ONLINE = Pacemaker({node: PacemakerNode(f"n{node}", True, resources=1, directories=["/mnt"]) for node in (1, 2, 3)})
+WITH_DLM = replace(ONLINE, dlm_resources=["dlm"])
+
+
+def cluster(count=3, *, two_node=False, stopped=(), keys=None, **dependents):
+    scripted = Cluster()
+    scripted.form(*range(1, count + 1), two_node=two_node)
+    scripted.members -= set(stopped)
+    in_force = {**all_keys_of({PATH: scripted.in_force}), **keys_from(keys or {})}
+    views = {node: scripted.view(node, in_force) for node in scripted.members}
+    return {node: Node(f"n{node}", node in views, views.get(node), in_force, Dependents(**dependents)) for node in scripted.files}
+
+
+def change(nodes, keys=None, *, without="none"):
+    planned = {key: value for key, value in nodes[1].keys.items() if not key.endswith(without)} | keys_from(keys or {})
+    return judge(nodes, [Reconfigure(dict.fromkeys(nodes, planned))])
+
+
+def expect(verdict, reason):
+    """Require an objection with this text or, for "", that there is none."""
+    texts = "\n".join(each.text for each in verdict.objections)
+    assert reason in texts if reason else not texts
+
+
+@pytest.mark.parametrize(
+    ("sbd", "reason"),
+    [
+        (Sbd(timeout=15), "stonith-watchdog-timeout to 90, then SBD_WATCHDOG_TIMEOUT to 35"),
+        (Sbd(timeout=29), "sbd would reset n1"),
+        (Sbd(timeout=30), ""),
+        (Sbd(running=False, timeout=15), "sbd would not start on n1"),
+        (Sbd(timeout=35, outdated=True), "Restart sbd first"),
+        (Sbd(), "cannot be read"),
+        (Sbd(diskless=False, timeout=15, msgwait=30), ""),
+    ],
+)
+def test_a_device_needs_a_watchdog_that_outlasts_its_sync_timeout(sbd, reason):
+    expect(change(cluster(sbd=sbd), DEVICE), reason)
+
+
+@pytest.mark.parametrize(("sync_timeout", "reason"), [(35999, ""), (36000, "sbd would reset")])
+def test_sync_timeout_is_compared_in_whole_seconds(sync_timeout, reason):
+    expect(change(cluster(keys=DEVICE, sbd=Sbd(timeout=35)), {"quorum.device.sync_timeout": sync_timeout}), reason)
+
+
+def test_a_cluster_whose_sbd_cannot_start_can_be_repaired():
+    nodes = cluster(stopped=[1, 2, 3], keys=DEVICE, sbd=Sbd(running=False, timeout=15))
+    expect(judge(nodes, [Start(nodes)]), "sbd cannot start")
+    expect(change(nodes, {"quorum.device.sync_timeout": 20000}), "")
+
+
+def test_a_restart_is_refused_if_pacemaker_would_reject_the_new_watchdog_timeout():
+    pacemaker = replace(ONLINE, properties={"fencing-watchdog-timeout": "30s"})
+    expect(judge(cluster(sbd=Sbd(timeout=35), pacemaker=pacemaker), [Stop([2], How.RESTART)]), "Pacemaker cannot start on n2")
+
+
+@pytest.mark.parametrize("how", How)
+@pytest.mark.parametrize(("diskless", "reason"), [(True, "sbd would reset n1"), (False, "")])
+def test_diskless_sbd_with_two_node_needs_both_nodes(how, diskless, reason):
+    nodes = cluster(2, two_node=True, sbd=Sbd(diskless=diskless, timeout=15))
+    expect(judge(nodes, [Stop([2], how)]), reason)
+    expect(judge(nodes, [Stop([1, 2], How.STOP)]), "")
+
+
+def test_two_node_must_be_turned_off_before_it_is_deleted_under_sbd():
+    nodes = cluster(2, two_node=True, sbd=Sbd(timeout=35))
+    expect(change(nodes, without="two_node"), "config set quorum.two_node=0")
+    expect(change(nodes, {"quorum.two_node": 0}), "")
+
+
+def test_a_watchdog_rule_is_mentioned_only_by_the_change_that_breaks_it():
+    assert "SBD_WATCHDOG_TIMEOUT to 70" in change(cluster(sbd=Sbd(timeout=15)), {"totem.token": 30000}).lines()[0]
+    assert change(cluster(sbd=Sbd(timeout=5)), {"logging.debug": "on"}).lines() == []
+
+
+@pytest.mark.parametrize(("text", "seconds"), [("15", 15), (" 2min", 120), ("1500ms", 1), ("-1", -1), ("9 s", 9), ("soon", None)])
+def test_durations_are_read_as_pacemaker_does(text, seconds):
+    assert seconds_of(text) == seconds
+
+
+def test_only_nodes_on_link_0_lengthen_the_token_timeout():
+    on_link = [keys_from({f"nodelist.node.{node}.ring{link}_addr": "a" for node in range(4)}) for link in (0, 1)]
+    assert [Timers.of(keys).ring_ms for keys in on_link] == [9460, 6600]
+
+
+@pytest.mark.parametrize(("token", "reason"), [(22000, ""), (23000, "resets every host")])
+def test_a_failover_must_end_before_the_proxmox_watchdog_expires(token, reason):
+    expect(change(cluster(proxmox_ha=True), {"totem.token": token}), reason)
+
+
+@pytest.mark.parametrize("how", [How.STOP, How.RESTART, How.LEAVE, How.REMOVE])
+def test_no_node_stops_under_a_lockspace_or_an_armed_watchdog(how):
+    expect(judge(cluster(dlm=GFS2), [Stop([1], how)]), "uses the DLM lockspace shared")
+    expect(judge(cluster(proxmox_ha=True), [Stop([1], how)]), "HA watchdog is armed")
+    expect(judge(cluster(dlm=Dlm()), [Stop([1], how)]), "")
+
+
+@pytest.mark.parametrize(
+    ("mounts", "left", "reason"),
+    [
+        ([["/mnt"]], [], ""),
+        ([["/mnt"], ["/backup"]], [], "no resource has mounted /backup"),
+        ([["/mnt"]], ["dlm", "fs"], "would leave DLM running"),
+    ],
+)
+def test_pacemaker_must_be_able_to_release_every_lockspace(mounts, left, reason):
+    nodes = cluster(dlm=Dlm(["shared"], mounts), pacemaker=WITH_DLM)
+    expect(judge(nodes, [Stop([2], How.RESTART, Forecast(left_running=left))]), reason)
+
+
+@pytest.mark.parametrize(
+    ("dlm", "link", "reason"),
+    [(GFS2, 0, "link 0"), (Dlm(), 0, "link 0"), (GFS2, 1, ""), (Dlm(sctp=True), 1, "link 1"), (None, 0, "")],
+)
+def test_a_link_that_dlm_uses_cannot_be_removed(dlm, link, reason):
+    expect(change(cluster(dlm=dlm), without=f"ring{link}_addr"), reason)
+
+
+def test_a_new_link_must_not_come_before_the_one_that_dlm_uses():
+    nodes = cluster(dlm=GFS2)
+    view = nodes[1].view
+    nodes[1] = nodes[1]._replace(view=view._replace(nodes=tuple(each._replace(links=each.links[1:]) for each in view.nodes)))
+    expect(change(nodes), "a restarted node would use link 0")
+
+
+def test_the_cluster_of_a_mounted_file_system_cannot_be_renamed():
+    expect(change(cluster(dlm=GFS2), {"totem.cluster_name": "other"}), "could not be mounted")
+
+
+def test_an_allowed_outage_covers_only_its_own_resources():
+    before = [Role("ip", False, ["n2"], ["group"]), Role("db", True, ["n2"], ["dbs"]), Role("idle", False, [])]
+    forecast, nodes = Forecast(before, [replace(role, nodes=[]) for role in before]), cluster(pacemaker=ONLINE)
+    step = Stop([2], How.RESTART, forecast)
+    expect(judge(nodes, [step]), "add --allow-outage group --allow-outage dbs")
+    expect(judge(nodes, [replace(step, allowed_outages=["group"])]), "n2, db (promoted) would have nowhere")
+    step = replace(step, allowed_outages=["group", "db"])
+    expect(judge(nodes, [step]), "")
+    expect(judge(nodes, [replace(step, forecast=replace(forecast, blocked=["n2"]))]), "shutdown would hang")
+    expect(judge(cluster(stopped=[3], pacemaker=ONLINE), [step]), "would lose quorum")
+
+
+def test_expel_announces_the_fence_and_refuses_without_one():
+    assert judge(cluster(pacemaker=ONLINE), [Stop([2], How.KILL)]).lines() == ["Pacemaker will fence n2."]
+    unfenced = replace(ONLINE, properties={"stonith-enabled": "false"})
+    expect(judge(cluster(pacemaker=unfenced), [Stop([2], How.KILL)]), "resources would keep running")
+
+
+@pytest.mark.parametrize(
+    ("starting", "dependents", "reason"),
+    [
+        ([1, 2], {"stored_properties": {}}, "would fence n3"),
+        ([1, 2], {"dlm_fences_at_start": True}, "would fence n3"),
+        ([1, 2], {"stored_properties": {"startup-fencing": "off"}}, ""),
+        ([1, 2], {"stored_properties": {"stonith-enabled": "false"}}, ""),
+        ([1, 2], {}, ""),
+        ([1], {"stored_properties": {}}, ""),
+        ([1, 2, 3], {"stored_properties": {}}, ""),
+    ],
+)
+def test_a_partial_start_must_not_fence_the_nodes_that_stay_stopped(starting, dependents, reason):
+    expect(judge(cluster(stopped=[1, 2, 3], **dependents), [Start(starting)]), reason)
+
+
+def test_lowering_the_expected_votes_states_its_risk():
+    assert "unless you have powered off n2 and n3" in judge(cluster(stopped=[2, 3]), [Expect(1)]).lines()[0]

@@ -1,0 +1,152 @@
+"""No command changes a cluster without asking the guard."""
+
+import argparse
+from types import SimpleNamespace
+from unittest.mock import MagicMock
+
+import pytest
+
+from corosyncctl.__main__ import main, parser
+from corosyncctl.change import hosts, lock
+from corosyncctl.change.file_keys import all_keys_of
+from corosyncctl.commands import administration, dry_run, key, key_rotation, local_guard, quorum
+from corosyncctl.commands import map as map_command
+from corosyncctl.device.server import Server
+from corosyncctl.guard import proxmox
+from corosyncctl.guard.facts import Dependents, Sbd
+from corosyncctl.ssh import TargetHost
+from tests.unit.corosyncctl.scripted_stack import Stacks
+from tests.unit.corosyncctl.test_device import DeviceCluster
+from tests.unit.corosyncctl.test_rollout import FILE, PATH, Cluster
+
+READ_ONLY = "status,groups,events,explain,doctor,report,metrics,serve,wait,quarantine,map list,map get,map watch"
+LOCAL_FILES = "config new,config check,config show,config convert,config diff,key generate,install,reopen-logs"
+UNGUARDED = {
+    *READ_ONLY.split(","),
+    *LOCAL_FILES.split(","),
+    "agent",  # It carries out the steps of a command that has asked.
+    "quarantine release",  # It only lets a node rejoin, as Corosync always does.
+}
+OVER_SSH = {
+    "setup": (Cluster, "n8=192.0.2.8 --force"),
+    "node add": (Cluster, "n4=192.0.2.4,198.51.100.4"),
+    "node remove": (Cluster, "n3"),
+    "node set": (Stacks, "n2=192.0.2.22,198.51.100.22"),
+    "link add": (Cluster, "n1=203.0.113.1 n2=203.0.113.2 n3=203.0.113.3"),
+    "link remove": (Cluster, "1"),
+    "device add": (DeviceCluster, "arbiter"),
+    "device remove": (DeviceCluster, ""),
+    "config set": (Cluster, "totem.token=4000"),
+    "config sync": (Cluster, ""),
+    "start": (Stacks, "--all"),
+    "stop": (Stacks, "--all"),
+    "restart": (Stacks, "--all --maintenance"),
+}
+LOCAL = {
+    "reload": "",
+    "leave": "",
+    "expel": "n2",
+    "quorum": "expect 3",
+    "map set": "quorum.expected_votes 3 --type u32",
+    "map delete": "quorum.two_node",
+    "key rotate": "--ssh",
+}
+
+
+def commands(current, *words):
+    if current.get_default("run"):
+        yield " ".join(words)
+    for action in current._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            for name, each in action.choices.items():
+                yield from commands(each, *words, name)
+
+
+def test_every_command_is_classified():
+    assert set(commands(parser(None))) == {*UNGUARDED, *OVER_SSH, *LOCAL}
+
+
+@pytest.fixture
+def veto(monkeypatch):
+    monkeypatch.setattr(proxmox, "check", lambda _nodes, _step, verdict: verdict.refuse("the guard objects"))
+
+
+def scripted(monkeypatch, kind):
+    cluster = kind()
+    monkeypatch.delenv("COROSYNC_INSTANCE", raising=False)
+    monkeypatch.setattr(hosts.Agents, "ask", cluster.ask)
+    monkeypatch.setattr(lock.ClusterLock, "acquire", cluster.acquire)
+    return cluster
+
+
+@pytest.mark.parametrize("option", ["", "--dry-run"])
+@pytest.mark.parametrize("command", OVER_SSH)
+def test_an_objection_stops_a_cluster_command_before_any_change(veto, monkeypatch, capsys, command, option):
+    kind, arguments = OVER_SSH[command]
+    cluster = scripted(monkeypatch, kind)
+    monkeypatch.setattr(Server, "inspect", lambda _: cluster.server)
+    if command == "setup":
+        cluster.members = set()
+    if command == "device remove":
+        cluster.previous = {1: "quorum:\n  device:\n    model: net\n"}
+    assert main(f"{command} {arguments} {option}".split()) == 1
+    assert ("the guard objects" in capsys.readouterr().err, cluster.changes()) == (True, [])
+
+
+@pytest.fixture
+def changes(monkeypatch, tmp_path):
+    """Give the local commands a node with diskless sbd. Return a mock that records what they change."""
+    keys, done, cmap = all_keys_of({PATH: FILE}), MagicMock(), MagicMock()
+    view = scripted(monkeypatch, Cluster).view(1, keys)
+    for module in (administration, local_guard, quorum):
+        monkeypatch.setattr(module, "take", lambda: view)
+    monkeypatch.setattr(local_guard, "keys_in_force", lambda: keys)
+    monkeypatch.setattr(local_guard.dependents, "read", lambda: Dependents(sbd=Sbd(timeout=15)))
+    monkeypatch.setattr(dry_run, "planned_keys", lambda _path: keys)
+    for name in ("Cfg", "shut_down", "reload_cluster"):
+        monkeypatch.setattr(administration, name, done)
+    monkeypatch.setattr(quorum, "Votequorum", done)
+    values = [(name, SimpleNamespace(value=value.python())) for name, value in keys.items()]
+    cmap.__enter__.return_value = SimpleNamespace(items=lambda _prefix: values, set=done, delete=done)
+    monkeypatch.setattr(map_command, "_connect", lambda _: cmap)
+    (tmp_path / "key").write_bytes(b"key")
+    monkeypatch.setattr(key, "_hosts", lambda: [TargetHost(f"n{node}", node, "", node == 1) for node in (1, 2, 3)])
+    monkeypatch.setattr(key, "_rotatable", lambda _: (f"{tmp_path}/key", SimpleNamespace(knet_key=b"key"), []))
+    monkeypatch.setattr(key_rotation, "_prepare", done)
+    monkeypatch.setattr(key_rotation, "_INTERRUPTS", ())
+    return done
+
+
+@pytest.mark.parametrize("command", LOCAL)
+def test_an_objection_stops_a_local_command_before_any_change(veto, changes, capsys, command):
+    assert main(f"{command} {LOCAL[command]}".split()) == 1
+    assert ("the guard objects" in capsys.readouterr().err, changes.called) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "reason"),
+    [
+        ("quorum.expected_votes 9 --type u32", "would lose quorum: 3 votes present, 5 needed"),
+        ("quorum.device.model net --type str", "sbd would reset n1"),
+        ("quorum.expected_votes 9 --type u32 --force", ""),
+        ("quorum.expected_votes 4 --type u32", ""),
+        ("own.key 9 --type u32", ""),
+    ],
+)
+def test_map_set_refuses_only_what_does_harm(changes, capsys, arguments, reason):
+    assert main(["map", "set", *arguments.split()]) == bool(reason)
+    assert (reason in capsys.readouterr().err, changes.called) == (True, not reason)
+
+
+def test_any_setting_is_accepted_where_nothing_depends_on_the_daemon(changes, monkeypatch):
+    monkeypatch.setattr(local_guard.dependents, "read", Dependents)
+    assert (main(["map", "set", "quorum.expected_votes", "9", "--type", "u32"]), changes.called) == (0, True)
+
+
+@pytest.mark.parametrize(
+    ("line", "text"),
+    [("expel n2", "kill the daemon on n2"), ("quorum expect 5", "3 needed instead of 2"), ("leave", "may leave")],
+)
+def test_a_local_dry_run_changes_nothing(changes, capsys, line, text):
+    assert main([*line.split(), "--dry-run"]) == 0
+    assert (text in capsys.readouterr().out, changes.called) == (True, False)

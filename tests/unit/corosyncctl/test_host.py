@@ -1,0 +1,66 @@
+"""Reading sbd and DLM from a host's files."""
+
+import os
+
+import pytest
+
+from corosyncctl.guard.facts import Dlm, Sbd
+from corosyncctl.host import dlm, init_system, sbd
+
+
+def write(folder, files):
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+
+
+@pytest.fixture
+def read_sbd(tmp_path, monkeypatch):
+    monkeypatch.setattr(init_system, "is_active", lambda _: True)
+    monkeypatch.setattr(sbd, "FILES", [tmp_path / "sbd"])
+    monkeypatch.setattr(sbd, "PID_FILE", tmp_path / "pid")
+    monkeypatch.setattr(sbd, "PROCESSES", tmp_path)
+    monkeypatch.setattr(sbd, "output_of", lambda *_: "Timeout (watchdog) : 20\nTimeout (msgwait)  : 40\n")
+
+    def read(text, disks=0, *, edited=0):
+        write(tmp_path, {"sbd": text, "pid": "        10\n"})
+        for pid, title in enumerate(["Cluster", *["/dev/sdb - slot: 1"] * disks], 11):
+            write(tmp_path, {f"{pid}/status": "Name:\tsbd\nPPid:\t10\n", f"{pid}/cmdline": f"sbd: watcher: {title}"})
+        os.utime(tmp_path / "pid", (100, 100))
+        os.utime(tmp_path / "sbd", (edited, edited))
+        return sbd.read()
+
+    return read
+
+
+@pytest.mark.parametrize(
+    ("text", "disks", "expected"),
+    [
+        ('#SBD_DEVICE="/dev/sdb"\nSBD_DEVICE=""\nSBD_WATCHDOG_TIMEOUT=9\n SBD_WATCHDOG_TIMEOUT="15s"\r\n', 0, Sbd(timeout=15)),
+        ("SBD_WATCHDOG_TIMEOUT=35\nSBD_OPTS='-v -1 12'", 0, Sbd(timeout=12)),
+        ("SBD_WATCHDOG_TIMEOUT=long", 0, Sbd()),
+        ("SBD_WATCHDOG_TIMEOUT=35\nSBD_DEVICE=/dev/sdb", 1, Sbd(diskless=False, timeout=20, msgwait=40)),
+        ("SBD_OPTS=-d /dev/sdb -d /dev/sdc", 1, Sbd(diskless=False, timeout=20, msgwait=40)),
+        ('SBD_DEVICE="/dev/sdb;/dev/sdc;/dev/sdd"', 1, Sbd(timeout=20, msgwait=40)),
+        ("SBD_DEVICE=/dev/sdb\nSBD_OPTS=-z", 1, Sbd(timeout=20, msgwait=40)),
+    ],
+)
+def test_sbd_is_read_as_it_reads_its_settings(read_sbd, text, disks, expected):
+    assert read_sbd(text, disks) == expected
+
+
+def test_an_edit_after_the_start_of_sbd_is_not_taken_to_be_in_force(read_sbd):
+    assert read_sbd("SBD_WATCHDOG_TIMEOUT=35", edited=200).outdated
+    assert read_sbd("SBD_DEVICE=/dev/sdb", edited=200).diskless
+
+
+def test_dlm_is_read_from_the_kernel(tmp_path, monkeypatch):
+    for name in ("LOCKSPACES", "SETTINGS", "MOUNTS"):
+        monkeypatch.setattr(dlm, name, tmp_path / name)
+    write(tmp_path, {"SETTINGS/protocol": "1\n"})
+    assert dlm.read() is None
+    write(tmp_path, {"SETTINGS/comms/1/local": "1"})
+    assert dlm.read() == Dlm([], [], sctp=True)
+    mounts = "/dev/sda / ext4 rw 0 0\n/dev/sdb /my\\040data gfs2 rw 0 0\n/dev/sdb /srv gfs2 rw 0 0\n"
+    write(tmp_path, {"LOCKSPACES/shared/id": "", "MOUNTS": mounts})
+    assert dlm.read() == Dlm(["shared"], [["/my data", "/srv"]], sctp=True)

@@ -1,0 +1,114 @@
+"""What ``stop`` and ``restart`` do about Pacemaker's resources, against scripted hosts."""
+
+import pytest
+
+from corosyncctl.__main__ import main
+from corosyncctl.change import rollout
+from corosyncctl.stack import resources
+from tests.unit.corosyncctl import test_stack
+from tests.unit.corosyncctl.scripted_stack import NEW, OLD
+from tests.unit.corosyncctl.test_stack import ONLINE, READDRESS, UPGRADE, take_down
+
+cluster, new_cluster = test_stack.cluster, test_stack.new_cluster
+WEB, PRIMARY = ("web", False), ("db", True)
+STOPPING_N2 = [["stop", "n2"], ["restart", "n2"], READDRESS]
+
+
+@pytest.fixture(autouse=True)
+def no_grace(monkeypatch):
+    monkeypatch.setattr(resources, "GRACE_SECONDS", 0)
+
+
+def after(cluster, operation, action):
+    original = getattr(cluster, operation)
+    setattr(cluster, operation, lambda node, request: (original(node, request), action(node))[0])
+
+
+@pytest.mark.parametrize("line", STOPPING_N2)
+def test_the_only_host_of_a_resource_stops_only_if_its_outage_is_allowed(cluster, capsys, line):
+    cluster.candidates[WEB] = [2]
+    assert (main(line), main([*line, "--allow-outage", "wbe"]), cluster.changes()) == (1, 1, [])
+    assert "web would have nowhere to run" in capsys.readouterr().err
+    assert main([*line, "--allow-outage", "web"]) == 0
+
+
+@pytest.mark.parametrize("line", [*STOPPING_N2, ["stop", "--all"]])
+@pytest.mark.parametrize("forecast", [{"blocked": ["n2"]}, {"error": "no crm_simulate"}])
+def test_a_shutdown_that_may_hang_is_not_requested(cluster, line, forecast):
+    cluster.forecast = forecast
+    assert (main(line), cluster.changes()) == (1, [])
+
+
+def test_stopped_resources_and_old_failures_need_no_option(cluster, capsys):
+    cluster.candidates["broken", False], cluster.failures = [], ["broken_start_0 on n2"]
+    assert main([*UPGRADE, "--dry-run"]) == 0
+    assert "Without n1: web moves to n2." in capsys.readouterr().out
+    assert main(UPGRADE) == 0
+    assert capsys.readouterr().out.endswith(f"n1, n2 and n3: {OLD} → {NEW}.\n")
+
+
+def test_a_bad_upgrade_spares_the_last_good_node(cluster, capsys):
+    after(cluster, "stack_run", cluster.broken.add)
+    assert main(UPGRADE) == 1
+    assert (cluster.commands, cluster.services, cluster.records[1]) == ([2, 3], ONLINE, None)
+    assert "n1 was brought back unchanged, and every resource runs again" in capsys.readouterr().err
+    assert (main(["start", "--all"]), any(cluster.records.values())) == (0, False)
+
+
+def test_a_stop_is_undone_if_no_node_takes_over(cluster):
+    cluster.broken = {2, 3}
+    assert (main(["stop", "n1"]), cluster.services, cluster.members) == (1, ONLINE, {1, 2, 3})
+
+
+@pytest.mark.parametrize("options", [["--allow-outage", "web"], ["--force"], ["--maintenance"]])
+def test_a_resource_that_does_not_return_ends_the_restart_and_its_reruns(cluster, capsys, options):
+    cluster.candidates[WEB] = [2]
+    after(cluster, "stack_run", cluster.broken.add)
+    assert [main([*UPGRADE, *options]) for _ in range(2)] == [1, 1]
+    assert (cluster.commands, cluster.in_maintenance) == ([2], "--maintenance" in options)
+    assert "web no longer runs anywhere" in capsys.readouterr().err
+    after(cluster, "stack_run", cluster.broken.discard)
+    assert (main([*UPGRADE[:-1], OLD, *options]), cluster.in_maintenance) == (0, False)
+
+
+def test_a_lost_instance_of_a_clone_ends_the_restart(cluster, capsys):
+    cluster.reported_by_pacemaker["roles"] = [clone := {"resource": "fs", "promoted": False, "nodes": ["n1", "n2", "n3"]}]
+    after(cluster, "stack_run", lambda node: clone["nodes"].remove(f"n{node}"))
+    assert (main(UPGRADE), cluster.commands) == (1, [2])
+    assert "fs no longer runs on n2" in capsys.readouterr().err
+
+
+def test_a_resource_that_is_disabled_meanwhile_is_not_lost(cluster):
+    after(cluster, "stack_run", lambda _: cluster.candidates.clear())
+    assert main(UPGRADE) == 0
+
+
+@pytest.mark.parametrize("catches_up", [True, False])
+def test_the_primary_waits_for_its_replica(cluster, monkeypatch, capsys, catches_up):
+    monkeypatch.setattr(rollout, "FIRST_EXPLAIN_SECONDS", -1)
+    cluster.candidates[PRIMARY], polls = [1, 2], []
+
+    def poll(_node):
+        polls.extend(cluster.commands[1:])
+        if len(polls) == 5:
+            assert len(cluster.stops) == 2
+            cluster.candidates[PRIMARY] += [2] * catches_up
+            cluster.failures += ["db_monitor_3000 on n2"] * (not catches_up)
+
+    after(cluster, "stack_run", lambda node: node == 2 and cluster.candidates[PRIMARY].remove(2))
+    after(cluster, "pacemaker_forecast", poll)
+    assert (main(UPGRADE), len(cluster.stops)) == ((0, 3) if catches_up else (1, 2))
+    assert "no replica of db can be promoted yet" in capsys.readouterr().out
+
+
+def test_a_fence_is_reported_as_a_fence(cluster, capsys):
+    def fence(node):
+        take_down(cluster, node)
+        cluster.fences[node], cluster.failures, cluster.failing = 1, ["web_stop_0 on n2"], {("stack-inspect", node)}
+
+    cluster.fences[3] = 4
+    after(cluster, "stack_stop", fence)
+    assert main(["restart", "n2"]) == 1
+    output = capsys.readouterr()
+    assert output.err.startswith("corosyncctl: n2 was fenced")
+    assert "Failed action: web_stop_0 on n2" in output.out
