@@ -72,7 +72,12 @@ def _check_settings(_app: Sphinx, env: BuildEnvironment) -> None:
 
 def corosyncctl_parser() -> argparse.ArgumentParser:
     """Return the parser with every subcommand loaded."""
-    return parser(None)
+    top = parser(None)
+    for action in top._actions:
+        for command in action.choices.values() if isinstance(action, argparse._SubParsersAction) else ():
+            if command._subparsers:
+                command.epilog = None  # Its example would appear under its last subcommand.
+    return top
 
 
 class CommandSummary(SphinxDirective):

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import argparse
 from importlib import import_module
-from typing import Final
+from typing import Final, NoReturn
 
+from corosyncctl.commands.help import ADVICE, GROUPS, Formatter, add_examples
 from corosyncd import VERSION
 
 COMMANDS: Final = {
@@ -32,7 +33,7 @@ COMMANDS: Final = {
     "stop": ("commands.stack", "stop Pacemaker, the quorum device and the daemon on nodes, over ssh"),
     "restart": ("commands.stack", "restart, upgrade or migrate nodes one at a time, over ssh"),
     "reload": ("commands.administration", "reload the configuration on every node"),
-    "leave": ("commands.administration", "stop this node's daemon, unless the other nodes would lose quorum"),
+    "leave": ("commands.administration", "stop this node's daemon, unless quorum or a service needs it"),
     "expel": ("commands.administration", "kill the daemon on another node"),
     "reopen-logs": ("commands.administration", "reopen this node's log files after rotation"),
     "config": ("commands.config", "create, check, show, convert, compare, change or distribute configuration files"),
@@ -56,14 +57,27 @@ def common_options() -> argparse.ArgumentParser:
 
 def parser(chosen: str | None) -> argparse.ArgumentParser:
     """Build the parser. Only the ``chosen`` command's module is imported to add its arguments; None imports all."""
-    top = argparse.ArgumentParser(
-        prog="corosyncctl", description="Inspect and operate a Corosync cluster.", parents=[common_options()]
-    )
-    commands = top.add_subparsers(metavar="COMMAND", required=True)
-    # The other commands appear only in the help and in the error for an unknown one, and their parsers are slow to create.
+    top = _Parser(prog="corosyncctl", description=_overview(), parents=[common_options()], formatter_class=Formatter)
+    commands = top.add_subparsers(metavar="COMMAND", required=True, help="one of the above; COMMAND --help has an example")
+    # The other commands appear only in the error for an unknown one, and their parsers are slow to create.
     for name in [chosen] if chosen in COMMANDS else COMMANDS:
         module, text = COMMANDS[name]
-        command = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
+        command = commands.add_parser(name, description=f"{text[0].upper()}{text[1:]}. {ADVICE.get(name, '')}".strip())
         if chosen in (name, None):
             getattr(import_module(f"corosyncctl.{module}"), f"add_{name.replace('-', '_')}")(command)
+            add_examples(command, name)
     return top
+
+
+def _overview() -> str:
+    lines = ["Inspect and operate a Corosync cluster."]
+    for group, names in GROUPS.items():
+        lines += ["", f"{group}:", *(f"  {name:12} {COMMANDS[name][1]}" for name in names)]
+    return "\n".join(lines)
+
+
+class _Parser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        """Answer a guess such as ``node list`` with the command that does it."""
+        advice = ADVICE.get(self.prog.removeprefix("corosyncctl ")) if "COMMAND" in message else None
+        super().error(f"{message}\n{advice}" if advice else message)

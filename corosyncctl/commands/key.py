@@ -108,6 +108,7 @@ def _rotatable(config: str) -> tuple[str, Outcome, list[str]]:
 def by_hand(names: Iterable[str], path: str) -> str:
     """Return the manual steps that are equivalent to ``--ssh``."""
     return f"""\
+Nothing was changed.
 A node with a different key from the others is cut off, so give the new one to all: {", ".join(names)}.
 'corosyncctl key rotate --ssh' does and checks all of this. By hand:
 
