@@ -12,7 +12,7 @@ from corosyncctl.change.protocol import Message
 from corosyncctl.cluster.programs import PACEMAKER_CIB, run
 from corosyncctl.host.forecast import forecast
 from corosyncctl.host.pacemaker import TOOL_SECONDS, is_responding, properties, read_cib
-from corosyncctl.stack import operations
+from corosyncctl.stack import node_cache, operations
 from corosyncctl.tool import Failed, printable
 
 
@@ -35,6 +35,7 @@ def _set(_config: str, request: operations.Attributes) -> Message:
 
 def _forget(_config: str, request: operations.Forget) -> Done:
     if is_responding():
+        node_cache.purge(request.node)
         _tool("crm_node", "--force", f"--remove={request.node}")
         return Done("asked Pacemaker to remove the node")
     entry = f"configuration/nodes/node[@id='{request.node}']"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from corosyncctl.change.edits import TOTEM
+from corosyncctl.change.protocol import HostFailure
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack import operations
@@ -49,8 +50,9 @@ class Removal:
             holders = [host for host in running if host in failures or self._is_known(cluster, host)]
             problem = "" if clean_before and not holders else f"Pacemaker still lists {self._leaver.name}; see crm_node --list"
             clean_before = not holders
-            cluster.rollout.agents.ask(operations.FORGET, dict.fromkeys(holders, self._request))
-            return dict.fromkeys(waiting, problem)
+            replies = cluster.rollout.agents.ask(operations.FORGET, dict.fromkeys(holders, self._request))
+            failures |= {host: reply.reason for host, reply in replies.items() if isinstance(reply, HostFailure)}
+            return {host: failures.get(host, problem) for host in waiting}
 
         cluster.rollout.poll("pacemaker", running, f"no longer knows {self._leaver.name}", look)
 
