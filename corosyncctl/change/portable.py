@@ -2,6 +2,7 @@
 
 A restart replaces the installed software: before a migration and after a rollback a host has no corosyncctl, and before an
 upgrade it has an older one. The copy is pure Python, and stays in /run until the host reboots.
+``make deb`` puts the same copy into a zip file, with which a migration begins.
 """
 
 from __future__ import annotations
@@ -11,11 +12,12 @@ import io
 import os
 import sys
 import tarfile
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from functools import cache
-from importlib.util import find_spec
-from pathlib import Path
+from importlib.resources import files
+from importlib.resources.abc import Traversable
 from typing import Final
+from zipimport import zipimporter
 
 from corosyncctl.change.protocol import HostFailure
 from corosyncctl.ssh import Ssh, TargetHost
@@ -44,9 +46,14 @@ _SCRIPT: Final = "; ".join(
 )
 
 
+def is_copy() -> bool:
+    """Return whether this process runs from a copy, and not from an installation."""
+    return __file__.startswith(f"{FOLDER}/") or isinstance(__spec__.loader, zipimporter)
+
+
 def host_facts() -> HostFacts:
-    """Return how this agent validates a file. A copy does not run in the daemon's Python, so its libraries prove nothing."""
-    return HostFacts(check_libraries=lambda _document: None) if __file__.startswith(f"{FOLDER}/") else THIS_HOST
+    """Return how to validate a file. A copy does not run in the daemon's Python, so its libraries prove nothing."""
+    return HostFacts(check_libraries=lambda _document: None) if is_copy() else THIS_HOST
 
 
 def deploy(ssh: Ssh, hosts: Collection[TargetHost]) -> dict[TargetHost, list[str] | HostFailure]:
@@ -59,19 +66,25 @@ def deploy(ssh: Ssh, hosts: Collection[TargetHost]) -> dict[TargetHost, list[str
     }
 
 
+def sources() -> dict[str, bytes]:
+    """Return the files of a copy by their paths. Python can run them from a directory or a zip file."""
+    return {"__main__.py": _MAIN} | {path: data for name in _PACKAGES for path, data in _modules(files(name), name)}
+
+
+def _modules(folder: Traversable, path: str) -> Iterator[tuple[str, bytes]]:
+    for entry in sorted(folder.iterdir(), key=lambda entry: entry.name):
+        if entry.name.endswith(".py"):
+            yield f"{path}/{entry.name}", entry.read_bytes()
+        elif entry.is_dir():
+            yield from _modules(entry, f"{path}/{entry.name}")
+
+
 @cache
 def _archive() -> tuple[str, bytes]:
     """Return a name that identifies the sources, and the sources as a compressed tar file."""
-    files = {"__main__.py": _MAIN}
-    for package in _PACKAGES:
-        spec = find_spec(package)
-        assert spec is not None
-        assert spec.origin is not None
-        folder = Path(spec.origin).parent
-        files |= {str(path.relative_to(folder.parent)): path.read_bytes() for path in sorted(folder.rglob("*.py"))}
     digest, output = hashlib.sha256(), io.BytesIO()
     with tarfile.open(fileobj=output, mode="w:gz", compresslevel=3) as archive:
-        for name, data in files.items():
+        for name, data in sources().items():
             digest.update(f"{name} {len(data)} ".encode() + data)
             entry = tarfile.TarInfo(name)
             entry.size = len(data)

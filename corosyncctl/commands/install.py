@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from coroipc.server.local_group import MONITOR_GROUP, LocalGroup
+from corosyncctl.change import portable
 from corosyncctl.cluster import programs
 from corosyncctl.commands.arguments import parser
 from corosyncctl.tool import Failed
@@ -85,6 +86,8 @@ def add_install(parser: argparse.ArgumentParser) -> None:
 
 def install(options: argparse.Namespace) -> int:
     """Show the planned changes, ask for confirmation, and apply them. Return 1 if the user declines."""
+    if portable.is_copy():
+        raise Failed("this portable corosyncctl has no daemon to install; install the package, or a virtual environment")
     packaging = options.root != Path("/")
     todo = []
     for line, action in _plan(options.root, openrc=options.openrc, remove=options.remove):

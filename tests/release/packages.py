@@ -4,10 +4,10 @@ from tests.interop.test_package import DEBIAN
 from tests.release.cache import CHECKOUT, build, commit, debian, source_files
 
 RELEASE = "bookworm"
-EARLIER = "a56503e3"
-"""A build of 1.0.0rc1, which has no ``corosyncctl restart``."""
-SINGLE = "15c73cd8"
-"""A build of 1.0.0rc4 whose one package is tied to a minor version of Python."""
+EARLIER = "da2a78a2"
+"""The latest release, 1.0.0rc6."""
+SINGLE = ("a56503e3", "15c73cd8")
+"""Builds of 1.0.0rc1 and 1.0.0rc4, whose one package is tied to a minor version of Python."""
 _EARLIER_TIME, _CURRENT_TIME = 1_780_000_000, 1_790_000_000
 """Fixed build times, so that the order of the versions does not depend on the order in which the cache was filled."""
 PURE = """
@@ -60,6 +60,12 @@ def current_package(release=RELEASE):
     """Return the pure package of the working tree."""
     (package,) = build("pure-package", release, PURE, CHECKOUT, _product()).iterdir()
     return package
+
+
+def portable_tool():
+    """Return the working tree's corosyncctl as the single file that ``make deb`` provides."""
+    script = "mkdir /root/dist; packaging/portable /root/dist/corosyncctl"
+    return build("portable", RELEASE, script, CHECKOUT, _product()) / "corosyncctl"
 
 
 def current_dist(release):
