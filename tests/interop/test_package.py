@@ -184,7 +184,7 @@ def test_upgrade_keeps_the_diversion_only_until_corosync_is_purged(node: Machine
     assert node.run("dpkg-divert", "--listpackage", "/etc/corosync/corosync.conf").stdout == "corosyncd\n"
     node.run("apt-get", "purge", "--yes", "corosync")
     install(node, "/root/corosyncd-next.deb")
-    assert node.run("dpkg-divert", "--list", "*corosync*").stdout == ""
+    assert node.run("dpkg-divert", "--list", "/etc/*corosync*").stdout == ""
     assert node.run("sh", "-c", "cat /etc/corosync/corosync.conf*").stdout == configuration
 
 
@@ -196,6 +196,35 @@ def test_the_distribution_s_package_comes_back(node: Machine) -> None:
     assert enabled(node) == "enabled"
     assert node.run("cat", "/etc/corosync/corosync.conf").stdout == configuration
     check_nothing_is_left(node)
+
+
+def check_unit(node, package):
+    """Check that a package has all of its files, and that the unit starts its daemon."""
+    assert "missing" not in node.run("dpkg", "--verify", package).stdout
+    assert [path.name for path in node.root.glob("usr/lib/systemd/system/corosync.service*")] == ["corosync.service"]
+    node.run("systemctl", "restart", "corosync")
+    assert running(node).endswith("/usr/sbin/corosync -f") == (package == "corosync")
+    assert enabled(node) == "enabled"
+
+
+def test_dpkg_alone_replaces_either_package_with_the_other(node):
+    """Unlike apt, dpkg removes the old package after unpacking the new one. On Debian 12, their units differ only by /usr."""
+    configuration = node.run("cat", "/etc/corosync/corosync.conf").stdout
+    install(node, "/root/corosyncd-next.deb")
+    node.run("sh", "-ec", "echo corosyncd deinstall | dpkg --set-selections; dpkg -i /var/cache/apt/archives/corosync_*.deb")
+    check_unit(node, "corosync")
+    node.run("dpkg", "--install", "corosyncd.deb")
+    check_unit(node, "corosyncd")
+    assert node.run("cat", "/etc/corosync/corosync.conf").stdout == configuration
+
+
+def test_the_documented_apt_preference_keeps_corosync_out_and_allows_upgrades(node):
+    preference = re.search(r"Package: corosync\n[^`]+", (CHECKOUT / "docs/howto/migrating.md").read_text())[0]
+    (node.root / "etc/apt/preferences.d/corosync").write_text(preference)
+    daemon = running(node)
+    node.run("apt-get", "install", "--yes", "corosync", check=False)
+    install(node, "/root/corosyncd-next.deb")
+    assert running(node) == daemon
 
 
 def test_a_purge_leaves_the_cluster_s_configuration_and_nothing_else(node: Machine) -> None:

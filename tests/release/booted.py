@@ -120,7 +120,7 @@ class Command:
 
 
 class BootedCluster:
-    """The machines of a layout in CLUSTERS. Each has Debian's corosync and, in /root, the two packages of corosyncd."""
+    """The machines of a layout in CLUSTERS. Each has Debian's corosync and, in /root, two packages and the portable tool."""
 
     def __init__(self, layout, folder, network):
         self.folder = folder
@@ -160,8 +160,8 @@ class BootedCluster:
         shutil.copy(AGENTS / "fence_lab", root / "usr/sbin")
         shutil.copy(AGENTS / "Recorded", root / "usr/lib/ocf/resource.d/heartbeat")
         shutil.copytree(packages.corosync_archive(), root / "srv/debian")
-        for package in (self.earlier_package, self.current_package):
-            shutil.copy(package, root / "root")
+        for file in (self.earlier_package, self.current_package, packages.portable_tool()):
+            shutil.copy(file, root / "root")
         switch = self.folder / f"node{number}/power-off"
         switch.write_text(POWER_OFF.format(name=machine.name))
         switch.chmod(0o700)

@@ -9,7 +9,18 @@ import pytest
 from corosynclab import wait_until
 from tests.interop.machine import NAME, Machine
 from tests.interop.test_package import *  # noqa: F403 - its tests, which use the fixture ``installed`` of this module
-from tests.interop.test_package import DEBIAN, SERVICES, STOCK, enabled, install, migrate, restart_policy, running, wait_online
+from tests.interop.test_package import (
+    DEBIAN,
+    SERVICES,
+    STOCK,
+    check_unit,
+    enabled,
+    install,
+    migrate,
+    restart_policy,
+    running,
+    wait_online,
+)
 from tests.release import packages
 from tests.release.cache import CHECKOUT, PREVIOUS, TIME_LIMIT, build, commit, debian
 
@@ -194,8 +205,8 @@ def test_upgrade_from_the_previous_package_keeps_configuration_and_state(release
 
 
 @pytest.mark.parametrize("release", ["bookworm"], indirect=True)
-@pytest.mark.parametrize("earlier", [packages.EARLIER, packages.SINGLE])
-def test_daemon_of_a_single_package_survives_the_move_of_its_modules(release, dist, earlier):
+@pytest.mark.parametrize("earlier", [*packages.SINGLE, packages.EARLIER])
+def test_daemon_of_an_earlier_package_survives_the_replacement_of_its_modules(release, dist, earlier):
     def journal():
         return node.run("journalctl", "--boot", "--unit=corosync").stdout
 
@@ -215,6 +226,34 @@ def test_daemon_of_a_single_package_survives_the_move_of_its_modules(release, di
         node.boot()
         wait_online(node)
         assert "corosyncd runs compiled" in journal()
+
+
+@pytest.mark.parametrize("release", ["bookworm"], indirect=True)
+def test_the_unit_survives_an_upgrade_a_downgrade_and_a_rollback(release, dist):
+    with stocked(release, dist) as node:
+        shutil.copy(packages.earlier_package(), node.root / "root/corosyncd-previous.deb")
+        migrate(node, "/root/corosyncd-previous.deb")
+        node.boot()
+        for package in ("corosyncd.deb", "corosyncd-previous.deb"):
+            node.run("dpkg", "--install", package)
+            check_unit(node, "corosyncd")
+        install(node, "corosync")
+        check_unit(node, "corosync")
+
+
+def test_the_portable_tool_accepts_an_encrypted_cluster_on_a_host_without_our_libraries(release, dist):
+    with stocked(release, dist) as node:
+        shutil.copy(dist / "corosyncctl", node.root / "root")
+        node.boot()
+        assert node.run("python3", "-c", "import cryptography", check=False).returncode == 1
+        encrypt = "s/crypto_cipher: none/crypto_cipher: aes256/; s/crypto_hash: none/crypto_hash: sha256/"
+        node.run("sh", "-ec", f"corosync-keygen; sed -i '{encrypt}' /etc/corosync/corosync.conf; systemctl restart corosync")
+        node.run("./corosyncctl", "config", "check")
+        doctor = node.run("./corosyncctl", "doctor", check=False)
+        assert (doctor.stderr, "aes256" in doctor.stdout, "pip install" in doctor.stdout) == ("", True, False), doctor.stdout
+        node.run("./corosyncctl", "config", "set", "totem.token=5000")
+        assert node.run("corosync-cmapctl", "-g", "runtime.config.totem.token").stdout.endswith("= 5000\n")
+        assert "no daemon to install" in node.run("./corosyncctl", "install", "--yes", check=False).stderr
 
 
 def test_compiled_modules_never_outlive_their_sources(node):

@@ -24,6 +24,7 @@ pytestmark = pytest.mark.timeout(2 * TIME_LIMIT)
 
 IN_VENV = "/opt/corosyncd/bin/corosyncctl"
 """The working tree's command, whichever package is installed."""
+PORTABLE = "/root/corosyncctl"
 ROLL_BACK = "apt-get install -y -o Dpkg::Options::=--force-confold corosync"
 STEPS = ("guard", "stop", "run", "start", "ready")
 RECORD = "hostname >>/lab/ran"
@@ -164,16 +165,16 @@ def attributes(cluster, selectors):
 
 
 @modes
-def test_corosync_is_migrated_upgraded_and_rolled_back(on_corosync, layout, type_in, mode):
+def test_corosync_is_migrated_upgraded_downgraded_and_rolled_back(on_corosync, layout, type_in, mode):
     cluster = on_corosync
     with attributes(cluster, STANDBY[layout]):
         since = now()
-        for package in (cluster.earlier_package, cluster.current_package):
+        for package in (cluster.earlier_package, cluster.current_package, cluster.earlier_package):
             with rolling_restart(cluster, mode):
-                succeed(type_in(restart(IN_VENV, mode, f"apt-get install -y /root/{package.name}")))
+                succeed(type_in(restart(PORTABLE, mode, f"apt-get install -y --allow-downgrades /root/{package.name}")))
             check_daemons(cluster, package)
         with rolling_restart(cluster, mode):
-            succeed(type_in(restart("corosyncctl", mode, ROLL_BACK)))
+            succeed(type_in(restart(PORTABLE, mode, ROLL_BACK)))
         check_rolled_back(cluster)
         assert {host for host, _ in cluster.events("start", since=since)} <= {"node1"}, "a node in standby ran the resource"
 

@@ -16,6 +16,7 @@ from corosynclab import DEADLINE, Lab
 from corosynclab.lab import ENCRYPTED_KNET
 from corosynclab.node import PACKAGES
 from tests.release.cache import PREVIOUS, commit
+from tests.release.packages import EARLIER
 from tests.support.replaced_files import install, use_everything
 
 pytestmark = pytest.mark.timeout(600)
@@ -84,7 +85,7 @@ class LibraryReplica(Replica):
         return self.expect(f"{key} is now") == "b'value'"
 
 
-BUILDS = {PREVIOUS: Replica, "c1725da": LibraryReplica, "a56503e3": LibraryReplica}
+BUILDS = {PREVIOUS: Replica, "c1725da": LibraryReplica, "a56503e3": LibraryReplica, EARLIER: LibraryReplica}
 """The builds from which upgrades are tested, each with its example client."""
 
 
