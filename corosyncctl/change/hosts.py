@@ -30,7 +30,7 @@ class Agents:
         self._options = [f"--config={config}"] if config else []
         self.ssh = ssh.Ssh()
         self.lock = ClusterLock(self.ssh, config)
-        self._copies: dict[TargetHost, list[str]] | None = None
+        self._copies: dict[TargetHost, list[str]] | None = {} if portable.is_copy() else None
 
     def use_own_copy(self) -> None:
         """From now on, run a copy of this corosyncctl on the hosts instead of the installed one. Raises Failed."""

@@ -9,6 +9,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
 
+from corosyncctl.change import portable
 from corosyncctl.change.options import add_common_arguments
 from corosyncctl.cluster.in_force import in_force, quorum_contradiction
 from corosyncctl.commands import new_cluster
@@ -66,7 +67,7 @@ def add_config(parser: argparse.ArgumentParser) -> None:
 
 
 def _check(options: argparse.Namespace) -> int:
-    loaded = load(options.file, strict=options.strict, hint=options.node)
+    loaded = load(options.file, strict=options.strict, hint=options.node, host=portable.host_facts())
     file = source.choose(options.file)[0]
     errors = loaded.errors
     if not errors and (contradiction := quorum_contradiction(loaded)):
@@ -86,7 +87,7 @@ def _check(options: argparse.Namespace) -> int:
 
 
 def _show(options: argparse.Namespace) -> int:
-    loaded = load(options.file, hint=options.node)
+    loaded = load(options.file, hint=options.node, host=portable.host_facts())
     if loaded.errors:
         _print_problems(loaded.errors, to=sys.stderr)
         return BAD

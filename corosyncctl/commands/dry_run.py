@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from corosyncctl.change import portable
 from corosyncctl.cluster.node_list import setting
 from corosyncctl.cluster.prediction import Keys
 from corosyncctl.cluster.reload_preview import KEY, Change, DryRun, differences, predict
@@ -30,4 +31,4 @@ def planned_keys(path: str = "") -> Keys:
 def _load(path: str) -> Outcome:
     with Cfg() as cfg, Cmap() as cmap:
         own, path = cfg.local_nodeid(), source.specified(path) or str(setting(cmap, FILE_KEY) or "")
-    return load(path, hint=str(own))
+    return load(path, hint=str(own), host=portable.host_facts())

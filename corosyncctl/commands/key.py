@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from coroipc.errors import NotExist
+from corosyncctl.change import portable
 from corosyncctl.change.new_key import KEY_BYTES, write_key
 from corosyncctl.cluster.node_list import configured_nodes
 from corosyncctl.cluster.reload_preview import KEY, PREDICT_SECONDS, predict
@@ -97,7 +98,7 @@ def _rotatable(config: str) -> tuple[str, Outcome, list[str]]:
         path = _text(cmap, "totem.keyfile") or KEY_FILE
         if _text(cmap, "totem.key"):
             raise Failed("the key is set in the configuration itself, as totem.key; change it there, on every node, and reload")
-    loaded = load(config, hint=str(own))
+    loaded = load(config, hint=str(own), host=portable.host_facts())
     with time_limit(PREDICT_SECONDS):
         pending = predict(loaded)
     if pending.refused:

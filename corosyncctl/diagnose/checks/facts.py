@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from corosyncctl.change import portable
 from corosyncctl.cluster import programs, versions
 from corosyncctl.cluster.confinement import Confinement, confinement
 from corosyncctl.cluster.snapshot import Snapshot
@@ -131,7 +132,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
     path = source.specified(path) or (snapshot.config_file if snapshot else "")
     known = _from_maps() if snapshot else {}
     running = known.get("running", {})
-    loaded = case.loaded or load(path)
+    loaded = case.loaded or load(path, host=portable.host_facts())
     known |= _without_file(case, running) if loaded.errors else _from_file(loaded, case)
     for name in ("token", "consensus"):
         if isinstance(value := running.get(f"runtime.config.totem.{name}"), int):
