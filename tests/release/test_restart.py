@@ -109,6 +109,11 @@ def restart(program, mode, command=None):
     return shlex.join([*program.split(), "restart", "--all", *mode.split(), *(("--run", command) if command else ())])
 
 
+def restart_beside_standby(program, mode, command):
+    """With STANDBY, the resource has nowhere to move while node1 restarts."""
+    return restart(program, mode or "--allow-outage service", command)
+
+
 def succeed(command):
     assert command.wait() == 0, command.output()
     return command.output()
@@ -171,10 +176,12 @@ def test_corosync_is_migrated_upgraded_downgraded_and_rolled_back(on_corosync, l
         since = now()
         for package in (cluster.earlier_package, cluster.current_package, cluster.earlier_package):
             with rolling_restart(cluster, mode):
-                succeed(type_in(restart(PORTABLE, mode, f"apt-get install -y --allow-downgrades /root/{package.name}")))
+                succeed(
+                    type_in(restart_beside_standby(PORTABLE, mode, f"apt-get install -y --allow-downgrades /root/{package.name}"))
+                )
             check_daemons(cluster, package)
         with rolling_restart(cluster, mode):
-            succeed(type_in(restart(PORTABLE, mode, ROLL_BACK)))
+            succeed(type_in(restart_beside_standby(PORTABLE, mode, ROLL_BACK)))
         check_rolled_back(cluster)
         assert {host for host, _ in cluster.events("start", since=since)} <= {"node1"}, "a node in standby ran the resource"
 
@@ -216,10 +223,21 @@ def test_control_a_resource_restart_a_quorum_loss_and_a_fence_are_detected(on_co
     assert cluster.most_down(since) == len(cluster.numbers)
 
 
+@contextlib.contextmanager
+def device_worker_exiting_first(node):
+    """Decide a race in corosync-qdevice: systemd signals it together with its worker, and it fails if the worker exits first."""
+    folder = "/run/systemd/system/corosync-qdevice.service.d"
+    hooks = "ExecStop=pkill --parent $MAINPID\nExecStop=tail --follow --pid $MAINPID /dev/null"
+    shell(node, f"mkdir {folder}; echo '[Service]\n{hooks}' >{folder}/race.conf; systemctl daemon-reload")
+    yield
+    shell(node, f"rm -r {folder}; systemctl daemon-reload")
+
+
 def test_stop_and_start_of_all_nodes_fence_nobody(on_corosyncd, type_in):
     cluster = on_corosyncd
     settings, since = cluster.settings(), now()
-    succeed(type_in("corosyncctl stop --all"))
+    with device_worker_exiting_first(cluster[2]):
+        succeed(type_in("corosyncctl stop --all"))
     for node in cluster.nodes:
         assert node.run("systemctl", "is-active", *cluster.units, check=False).stdout.split() == ["inactive"] * len(cluster.units)
     assert cluster.resource_hosts() == set()
@@ -329,7 +347,7 @@ def test_a_cluster_made_by_setup_is_rolled_back(on_corosyncd, layout, type_in, m
         shell(node, "test -e /etc/corosync/corosync.yaml; test ! -e /etc/corosync/corosync.conf")
     shell(cluster[2], "systemctl disable corosync")  # Debian's package enables it.
     with attributes(cluster, STANDBY[layout]), rolling_restart(cluster, mode):
-        succeed(type_in(restart("corosyncctl", mode, ROLL_BACK)))
+        succeed(type_in(restart_beside_standby("corosyncctl", mode, ROLL_BACK)))
     check_rolled_back(cluster)
 
 
