@@ -82,11 +82,16 @@ def add_leave(parser: argparse.ArgumentParser) -> None:
 def leave(options: argparse.Namespace) -> int:
     """Stop the local daemon, through systemd if that runs it. Return 1 if the guard or a client objects."""
     snapshot = take()
-    verdict = judge(local_guard.members(snapshot), [Stop([snapshot.node], How.LEAVE)])
+    nodes = local_guard.members(snapshot)
+    # Scripts check before they stop Pacemaker.
+    stops_pacemaker = options.check and nodes[snapshot.node].dependents.pacemaker is not None
+    verdict = judge(nodes, [Stop([snapshot.node], How.STOP if stops_pacemaker else How.LEAVE)])
     if not local_guard.permits(verdict, force=options.force):
         return REFUSED
     if options.check:
         print(f"This node may leave: {'the others stay' if _others_quorate(snapshot) else 'this partition is not'} quorate.")
+        if stops_pacemaker:
+            print("Stop Pacemaker first. corosyncctl stop --dry-run also checks its resources.")
         return 0
     try:
         warnings = shut_down(force=options.force)

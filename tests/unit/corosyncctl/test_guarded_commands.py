@@ -13,7 +13,7 @@ from corosyncctl.commands import administration, dry_run, key, key_rotation, loc
 from corosyncctl.commands import map as map_command
 from corosyncctl.device.server import Server
 from corosyncctl.guard import proxmox
-from corosyncctl.guard.facts import Dependents, Sbd
+from corosyncctl.guard.facts import Dependents, Pacemaker, PacemakerNode, Sbd
 from corosyncctl.ssh import TargetHost
 from tests.unit.corosyncctl.scripted_stack import Stacks
 from tests.unit.corosyncctl.test_device import DeviceCluster
@@ -150,3 +150,8 @@ def test_any_setting_is_accepted_where_nothing_depends_on_the_daemon(changes, mo
 def test_a_local_dry_run_changes_nothing(changes, capsys, line, text):
     assert main([*line.split(), "--dry-run"]) == 0
     assert (text in capsys.readouterr().out, changes.called) == (True, False)
+
+
+def test_leave_can_be_checked_before_pacemaker_is_stopped(changes, monkeypatch):
+    monkeypatch.setattr(local_guard.dependents, "read", lambda: Dependents(Pacemaker({1: PacemakerNode("n1", online=True)})))
+    assert (main(["leave", "--check"]), main(["leave"]), changes.called) == (0, 1, False)
