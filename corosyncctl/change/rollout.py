@@ -420,7 +420,8 @@ class Rollout:
         with terminal.progress(title, (host.name for host in waiting)) as finished:
             while waiting:
                 self.agents.lock.verify()
-                late = time.monotonic() > began + seconds
+                asked = time.monotonic()
+                late = asked > began + seconds
                 problems = look(waiting)
                 for host, problem in problems.items():
                     if late or not problem:
@@ -431,8 +432,9 @@ class Rollout:
                 if waiting and time.monotonic() > explain_at:
                     explain_at = time.monotonic() + EXPLAIN_SECONDS
                     print(printable(f"{'waiting':9} {waiting[0].name}  {problems[waiting[0]]}"), flush=True)
-                if waiting:  # Each poll starts an agent, so a long wait must not load the hosts.
-                    time.sleep(POLL_SECONDS * min(1 + (time.monotonic() - began) / 5, LONGEST_POLL))
+                if waiting:  # Each poll starts an agent, so pause longer in a long wait, and if the hosts are slow to reply.
+                    factor = 1 + (asked - began) / 5 + 2 * (time.monotonic() - asked)
+                    time.sleep(POLL_SECONDS * min(factor, LONGEST_POLL))
 
     def wait_connected(self, hosts: Collection[TargetHost]) -> None:
         """Wait until these hosts are members of one ring, with all links between them up."""

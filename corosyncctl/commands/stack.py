@@ -18,7 +18,7 @@ from corosyncctl.guard.steps import How, Start
 from corosyncctl.guard.verdict import Harm, Verdict
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack import attributes, checks, cycle, preconditions
-from corosyncctl.stack.cluster import Cluster
+from corosyncctl.stack.cluster import QUICK, Cluster
 from corosyncctl.stack.operations import Command, Stack, Stage
 from corosyncctl.tool import Failed, listed, printable
 
@@ -126,7 +126,7 @@ def _is_as_left(stack: Stack) -> bool:
 
 def _end_maintenance(cluster: Cluster, *, keep: bool) -> None:
     """End a restart's maintenance mode, unless resources may be running on a node whose Pacemaker it has stopped."""
-    cluster.reinspect()
+    cluster.reinspect(QUICK)
     attributes.end_maintenance(cluster, keep=keep or any(stack.unfinished for stack in cluster.stacks.values()))
 
 
@@ -242,5 +242,5 @@ def _restart_node(cluster: Cluster, host: TargetHost, purpose: str, options: arg
         unfinished = cluster.stacks[host].unfinished
         assert unfinished is not None
         cluster.resources.expect(cluster.pacemakers, unfinished.roles)
-        checks.verify_resources(cluster, seen_by=host)
+        checks.verify_resources(cluster, seen_by=[host])
         cycle.store(cluster, {host: replace(unfinished, stage=Stage.DONE)})

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import re
 import shutil
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import cache
+from typing import Final
 
 from corosyncctl.cluster import units
 from corosyncctl.cluster.programs import RUN_SECONDS, brief, output_of, run
 from corosyncctl.tool import Failed
+
+_INACTIVE: Final = ("inactive", "failed", "unknown")
 
 
 def _systemctl(*arguments: str) -> str:
@@ -36,8 +39,16 @@ def has(service: str) -> bool:
 def is_active(service: str) -> bool:
     """Return whether a service is running, starting or stopping."""
     if _is_systemd():
-        return _systemctl("is-active", service) not in ("inactive", "failed", "unknown")
+        return _systemctl("is-active", service) not in _INACTIVE
     return bool(re.search(r"status: (started|starting|stopping)", run("rc-service", service, "status")[1]))
+
+
+def active(services: Sequence[str]) -> list[str]:
+    """Return those of the services that are active, with one query if the init system answers for all of them."""
+    states = _systemctl("is-active", *services).split() if _is_systemd() else []
+    if len(states) != len(services):
+        return list(filter(is_active, services))
+    return [service for service, state in zip(services, states, strict=True) if state not in _INACTIVE]
 
 
 def is_enabled(service: str) -> bool | None:

@@ -11,7 +11,7 @@ from corosyncctl.guard.steps import How, Stop
 from corosyncctl.guard.verdict import Harm, Verdict
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack import operations, resources
-from corosyncctl.stack.cluster import THOROUGH, Cluster
+from corosyncctl.stack.cluster import FOR_GUARD, Cluster
 from corosyncctl.stack.operations import PACEMAKER, PACEMAKER_SECONDS
 from corosyncctl.tool import Failed, listed
 
@@ -50,15 +50,18 @@ def wait_stoppable(cluster: Cluster, host: TargetHost, *, maintenance: bool) -> 
         outage = "" if force else next((each.text for each in objections), "")
         return cluster.resources.reason_to_wait(views, stranded(step) if outage else (), outage, patient=True)
 
-    cluster.wait("guard", [host], "may stop", obstacle, seconds=PACEMAKER_SECONDS, watched=cluster.stacks, request=THOROUGH)
+    cluster.wait("guard", [host], "may stop", obstacle, seconds=PACEMAKER_SECONDS, watched=cluster.stacks, request=FOR_GUARD)
     assert step is not None
     return step
 
 
 def verify_resources(
-    cluster: Cluster, *, but: Collection[str] = (), instances: bool = True, seen_by: TargetHost | None = None
+    cluster: Cluster, *, but: Collection[str] = (), instances: bool = True, seen_by: Collection[TargetHost] = ()
 ) -> None:
-    """Wait until Pacemaker is idle, and require that what ran before runs now: with ``instances``, on as many nodes."""
+    """Wait until Pacemaker is idle, and require that what ran before runs now: with ``instances``, on as many nodes.
+
+    Pacemaker is asked on one host, preferably one of ``seen_by``.
+    """
 
     def obstacle(host: TargetHost) -> str:
         views = cluster.pacemakers
@@ -72,7 +75,7 @@ def verify_resources(
         return cluster.resources.reason_to_wait(views, missing, resources.describe(missing, views), patient=patient)
 
     if cluster.resources.expected:
-        viewers = sorted(cluster.pacemakers, key=lambda host: host != seen_by)
+        viewers = sorted(cluster.pacemakers, key=lambda host: host not in seen_by)
         cluster.wait("resources", viewers[:1], "sees no resource lost", obstacle, seconds=PACEMAKER_SECONDS)
 
 

@@ -26,6 +26,7 @@ from corosyncctl.tool import Failed, listed, printable
 SETTLE_TOKENS: Final = 3
 """A wait lasts at least this many token timeouts, from which the links' timers are derived."""
 THOROUGH: Final = Inspect(details=True, installed=True)
+FOR_GUARD: Final = Inspect(details=True, compare=False)
 QUICK: Final = Inspect(compare=False)
 
 
@@ -40,7 +41,7 @@ class Cluster:
         self.resources = Resources(self.pacemakers, self.stacks)
 
     def judge(self, steps: Iterable[Step]) -> Verdict:
-        """Ask the guard, with the facts of the last inspection, which must have been thorough."""
+        """Ask the guard, with the facts of the last inspection, which must have had details."""
         return judge(facts_of({host: stack.state for host, stack in self.stacks.items()}), steps)
 
     def require(self, steps: Iterable[Step]) -> None:
@@ -101,9 +102,9 @@ class Cluster:
             self.rollout.agents.lock.essential = None
             self._lost.clear()
 
-    def reinspect(self) -> None:
+    def reinspect(self, request: Inspect = THOROUGH) -> None:
         """Inspect all hosts again, all of which must reply."""
-        for host, reason in self.refresh(self.stacks).items():
+        for host, reason in self.refresh(self.stacks, request).items():
             raise Failed(f"{host.name}: {reason}")
 
     def wait(
@@ -116,11 +117,17 @@ class Cluster:
         seconds: float = 0,
         watched: Collection[TargetHost] = (),
         request: Inspect = QUICK,
+        just_seen: bool = False,
     ) -> None:
-        """Poll the hosts, and also the ``watched`` ones, until ``obstacle`` reports no reason to wait."""
+        """Poll the hosts, and also the ``watched`` ones, until ``obstacle`` reports no reason to wait.
+
+        With ``just_seen``, the last inspection serves as the first poll.
+        """
 
         def look(waiting: Collection[TargetHost]) -> Mapping[TargetHost, str]:
-            failures = self.refresh({*waiting, *watched}, request)
+            nonlocal just_seen
+            failures = {} if just_seen else self.refresh({*waiting, *watched}, request)
+            just_seen = False
             unknown = "; ".join(f"{host.name}: {reason}" for host, reason in failures.items())
             return {host: unknown or obstacle(host) for host in waiting}
 

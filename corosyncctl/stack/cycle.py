@@ -16,7 +16,7 @@ from corosyncctl.guard.steps import Stop
 from corosyncctl.guard.verdict import Refused
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack import attributes, checks, operations, preconditions
-from corosyncctl.stack.cluster import Cluster
+from corosyncctl.stack.cluster import FOR_GUARD, Cluster
 from corosyncctl.stack.operations import DAEMON, DEVICE, DLM, PACEMAKER, PACEMAKER_SECONDS, Record, Services, Stack, Stage
 from corosyncctl.stack.resources import Lost
 from corosyncctl.tool import Failed, listed, printable
@@ -94,12 +94,11 @@ def stop(cluster: Cluster, hosts: Collection[TargetHost], step: Stop) -> None:
 
 
 def _verify_takeover(cluster: Cluster, step: Stop, already_lost: Collection[str]) -> None:
-    cluster.reinspect()
-    if step.forecast and not any(view.maintenance for view in cluster.pacemakers.values()):
+    survivors = [host for host in cluster.pacemakers if host.id not in step.nodes]
+    if step.forecast and survivors and not any(view.maintenance for view in cluster.pacemakers.values()):
         foreseen = [*step.allowed_outages, *step.forecast.left_running, *(role.resource for role in stranded(step))]
-        checks.verify_resources(cluster, but=[*foreseen, *already_lost], instances=False)
-        cluster.reinspect()
-    # Moving the resources may have taken minutes.
+        checks.verify_resources(cluster, but=[*foreseen, *already_lost], instances=False, seen_by=survivors)
+    cluster.reinspect(FOR_GUARD)  # Moving the resources may have taken minutes.
     cluster.judge([replace(step, forecast=None)]).enforce(force=cluster.rollout.force)
 
 
@@ -160,7 +159,12 @@ def bring_up(
     managers = [host for host in hosts if PACEMAKER in services[host]]
     cluster.wait("online", managers, "is online in Pacemaker", lambda host: checks.offline(cluster, host), seconds=ONLINE_SECONDS)
     cluster.wait(
-        "settle", managers, "Pacemaker is idle", lambda host: checks.transition(cluster, host), seconds=PACEMAKER_SECONDS
+        "settle",
+        managers,
+        "Pacemaker is idle",
+        lambda host: checks.transition(cluster, host),
+        seconds=PACEMAKER_SECONDS,
+        just_seen=len(managers) == 1,
     )
     for host in records.keys() & managers:
         attributes.restore(cluster, host, records[host])
@@ -173,7 +177,7 @@ def bring_up(
             return ""
         return faults
 
-    cluster.wait("ready", hosts, "is ready" if strict else "is up", obstacle)
+    cluster.wait("ready", hosts, "is ready" if strict else "is up", obstacle, just_seen=len(hosts) == len(managers) == 1)
 
 
 def _not_joined(cluster: Cluster, host: TargetHost, starting: Collection[TargetHost]) -> str:

@@ -19,8 +19,11 @@ from corosyncctl.change.edits import settings_of
 from corosyncctl.change.files import read_text, replace_file
 from corosyncctl.change.operations import Done, Inspect
 from corosyncctl.change.protocol import Message
+from corosyncctl.change.state import State
 from corosyncctl.cluster import programs, restart_record, versions
+from corosyncctl.guard.facts import Dependents
 from corosyncctl.host import init_system, sbd, shutdown
+from corosyncctl.host.pacemaker import status as pacemaker_status
 from corosyncctl.stack import operations, pacemaker
 from corosyncctl.stack.operations import DAEMON, DEVICE, DLM, PACEMAKER, Record, Stack
 from corosyncctl.tool import Failed, listed
@@ -30,32 +33,41 @@ FOLLOWERS: Final = Path(portable.FOLDER, "stopped")
 """Lists the other services that the last stop took down. After a reboot, the init system decides what runs."""
 OUTPUT_LINES: Final = 20
 """How many lines of a failed command's output are shown."""
+_KNOWN: Final = (DEVICE, DLM, PACEMAKER)
+_PMXCFS: Final = "pve-cluster"
 _START_SECONDS: Final = 660.0
 """A little more than the daemon's unit allows."""
 
 
 def _inspect(config: str, request: Inspect) -> Stack:
-    state = inspection.inspect(config, replace(request, dependents=True))
-    known = [DEVICE, DLM, PACEMAKER]
-    others = [name for name in init_system.dependents([DAEMON, *known]) if name not in (*known, sbd.SERVICE)]
+    """Without ``details``, report only what a wait needs: polling must not load a host that is starting its services."""
+    state = inspection.inspect(config, request)
+    if not request.details:
+        state = replace(state, dependents=Dependents(pacemaker_status()))
+    others = [name for name in init_system.dependents([DAEMON, *_KNOWN]) if name not in (*_KNOWN, sbd.SERVICE)]
+    active = init_system.active([*_KNOWN, *others, _PMXCFS])
+    record, seconds = _read_record(config)
+    return Stack(
+        state,
+        has_init=init_system.is_running(),
+        services=[name for name in (*_KNOWN, *others) if name in active],
+        configured=_configured(state) if request.details else (),
+        enabled=init_system.is_enabled(DAEMON) if request.details else None,
+        pmxcfs=_PMXCFS in active,
+        record=record,
+        record_seconds=seconds,
+    )
+
+
+def _configured(state: State) -> list[str]:
     settings = next((settings_of(*file) for file in state.files.items()), {})
-    configured = {
+    wanted = {
         DEVICE: "quorum.device.model" in settings,
         DLM: init_system.is_enabled(DLM),
         PACEMAKER: programs.has_pacemaker_cluster() or init_system.is_enabled(PACEMAKER),
     }
     followers = (read_text(str(FOLLOWERS)) or "").split() if state.daemon == "stopped" else []
-    record, seconds = _read_record(config)
-    return Stack(
-        state,
-        has_init=init_system.is_running(),
-        services=[name for name in (*known, *others) if init_system.is_active(name)],
-        configured=[*(name for name in known if configured[name]), *filter(init_system.has, followers)],
-        enabled=init_system.is_enabled(DAEMON),
-        pmxcfs=init_system.is_active("pve-cluster"),
-        record=record,
-        record_seconds=seconds,
-    )
+    return [*(name for name in _KNOWN if wanted[name]), *filter(init_system.has, followers)]
 
 
 def _read_record(config: str) -> tuple[Record | None, float]:

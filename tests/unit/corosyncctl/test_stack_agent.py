@@ -152,4 +152,4 @@ def test_start_knows_the_other_units_that_stop_took_down(host, monkeypatch):
     monkeypatch.setattr(inspection, "inspect", lambda *_: Mock(daemon="stopped", files={}))
     node._stop("", Services(ALL.names, ["corosync-notifyd", "uninstalled"]))
     node._stop("", ALL)
-    assert node._inspect(f"{host}/corosync.yaml", Inspect()).configured[-1] == "corosync-notifyd"
+    assert node._inspect(f"{host}/corosync.yaml", Inspect(details=True)).configured[-1] == "corosync-notifyd"
