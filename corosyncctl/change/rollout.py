@@ -460,7 +460,7 @@ class Rollout:
 
 
 def _skip_hint(hosts: Iterable[TargetHost]) -> str:
-    flags = " ".join(f"--skip {host.name}" for host in hosts)
+    flags = " ".join(f"--skip {host.name}" for host in hosts if not host.local)
     return flags and f"; to skip the nodes that are down, add {flags}"
 
 

@@ -67,7 +67,7 @@ def _check_change(view: Snapshot, dlm: Dlm, keys: Keys, verdict: Verdict) -> Non
         )
     elif len(after) > len(before) == 1 and not dlm.sctp:
         verdict.warnings.append(
-            f"DLM keeps using only link {before[0]}. Kernels from before mid-2025 cannot mount again with several links, unless "
+            f"DLM keeps using only link {before[0]}. Older kernels cannot mount again with several links, unless "
             "dlm.conf has protocol=sctp on all nodes"
         )
     if dlm.mounts and (name := text_of(keys.get("totem.cluster_name"))) and name != view.cluster:
