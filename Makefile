@@ -41,9 +41,9 @@ help:
 
 setup: $(STAMP)  ## create .venv with the development dependencies
 
-$(STAMP): pyproject.toml
+$(STAMP): pyproject.toml constraints.txt
 	test -x $(BIN)/pip || $(PYTHON) -m venv $(VENV)  # another Python would corrupt an existing one
-	$(BIN)/pip install --quiet --disable-pip-version-check --editable '.[dev]'
+	$(BIN)/pip install --quiet --disable-pip-version-check --constraint constraints.txt --editable '.[dev]'
 	touch $@
 
 demo: $(STAMP)  ## start three local nodes, kill one, and watch it rejoin
