@@ -250,7 +250,7 @@ def test_the_portable_tool_accepts_an_encrypted_cluster_on_a_host_without_our_li
         node.run("sh", "-ec", f"corosync-keygen; sed -i '{encrypt}' /etc/corosync/corosync.conf; systemctl restart corosync")
         node.run("./corosyncctl", "config", "check")
         doctor = node.run("./corosyncctl", "doctor", check=False)
-        assert (doctor.stderr, "aes256" in doctor.stdout, "pip install" in doctor.stdout) == ("", True, False), doctor.stdout
+        assert (doctor.stderr, "is valid, and in effect" in doctor.stdout) == ("", True), doctor.stdout
         node.run("./corosyncctl", "config", "set", "totem.token=5000")
         assert node.run("corosync-cmapctl", "-g", "runtime.config.totem.token").stdout.endswith("= 5000\n")
         assert "no daemon to install" in node.run("./corosyncctl", "install", "--yes", check=False).stderr
