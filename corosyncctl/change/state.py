@@ -90,7 +90,7 @@ def facts_of(states: Mapping[TargetHost, State]) -> Nodes:
     nodes = {}
     for host, state in states.items():
         similar = local if local and state.snapshot else state
-        voting = state.voting or similar.voting
+        voting = state.voting if state.dependents else {**(similar.voting or {}), **(state.voting or {})}
         keys = keys_from(voting) if voting else all_keys_of(state.files)
         dependents = state.dependents or similar.dependents or Dependents()
         nodes[host.id] = Node(host.name, state.daemon != "stopped", state.snapshot, keys, dependents)

@@ -10,7 +10,7 @@ from typing import Final
 
 from coroipc.errors import Busy, LibraryError, TryAgain
 from corosyncctl.change.options import add_outage_argument
-from corosyncctl.cluster.reload import reload_cluster, table
+from corosyncctl.cluster.reload import Result, reload_cluster, table
 from corosyncctl.cluster.snapshot import ObservedNode, Snapshot, take
 from corosyncctl.cluster.units import restarting_dependents
 from corosyncctl.commands import local_guard
@@ -58,6 +58,9 @@ def reload(options: argparse.Namespace) -> int:
         print(json.dumps(result.as_json()) if options.json else result.report())
         return REFUSED if result.refused else 0
     if not local_guard.permits(verdict, force=force):
+        if options.json:
+            refusals = (Result(node.id, node.name, "refused", verdict.objections[0].text) for node in take().nodes)
+            print(json.dumps({"schema": 1, "nodes": [each._asdict() for each in refusals]}))
         return REFUSED
     results = reload_cluster()
     if options.json:

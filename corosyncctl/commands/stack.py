@@ -14,7 +14,7 @@ from corosyncctl.change.options import add_outage_argument
 from corosyncctl.cluster.restart_record import RESUME_SECONDS
 from corosyncctl.guard.facts import Pacemaker
 from corosyncctl.guard.pacemaker import stranded
-from corosyncctl.guard.steps import How, Start
+from corosyncctl.guard.steps import How, Start, Stop
 from corosyncctl.guard.verdict import Harm, Verdict
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack import attributes, checks, cycle, preconditions
@@ -106,7 +106,8 @@ def _start(options: argparse.Namespace) -> int:
         cluster.require([Start([host.id for host in hosts])])
         if not options.dry_run:
             was_down = any(_is_as_left(cluster.stacks[host]) for host in hosts)
-            cluster.resources.expect(cluster.pacemakers)
+            recorded = [record.roles for host in hosts if (record := cluster.stacks[host].unfinished) and was_down]
+            cluster.resources.expect(cluster.pacemakers, next(iter(recorded), None))
             cycle.bring_up(cluster, hosts, strict=False)
             if any(cluster.stacks[host].record for host in hosts):  # Give the restart up, so that a new one skips no node.
                 others = [host for host, stack in cluster.stacks.items() if not stack.unfinished]
@@ -202,13 +203,21 @@ def _check(cluster: Cluster, hosts: list[TargetHost], maintenance: bool) -> None
     """Refuse in advance what would fail at a later node."""
     untouched = [host for host in hosts if not cluster.stacks[host].unfinished]
     cycle.require_startable(cluster, untouched)
-    verdict = cluster.judge(
-        checks.stop_of(cluster, [host], How.RESTART, maintenance=maintenance, after=hosts[:index])
-        for index, host in enumerate(hosts)
-    )
+    verdict = cluster.judge(_planned_stop(cluster, host, hosts[:index], maintenance) for index, host in enumerate(hosts))
     if untouched != hosts:  # A vote and a place for resources are missing until the first node is back.
         verdict = Verdict([each for each in verdict.objections if each.harm is Harm.OTHER and not each.forceable])
     cluster.rollout.obey(verdict, force=cluster.rollout.force)
+
+
+def _planned_stop(cluster: Cluster, host: TargetHost, earlier: list[TargetHost], maintenance: bool) -> Stop:
+    """Describe a node's stop. If a failed replica is restarted earlier, only the check at that time can see its new score."""
+    step = checks.stop_of(cluster, [host], How.RESTART, maintenance=maintenance, after=earlier)
+    views, roles = cluster.pacemakers.values(), stranded(step)
+    names = {view.nodes[each.id].name for view in views for each in earlier if each.id in view.nodes}
+    repaired = {failure.resource for view in views for failure in view.failures if failure.node in names}
+    if any(role.promoted and role.resource in repaired for role in roles):
+        return replace(step, allowed_outages=[*step.allowed_outages, *(role.resource for role in roles)])
+    return step
 
 
 def _restart_each(cluster: Cluster, hosts: list[TargetHost], purpose: str, options: argparse.Namespace) -> None:
@@ -241,6 +250,6 @@ def _restart_node(cluster: Cluster, host: TargetHost, purpose: str, options: arg
         cycle.bring_up(cluster, [host])
         unfinished = cluster.stacks[host].unfinished
         assert unfinished is not None
-        cluster.resources.expect(cluster.pacemakers, unfinished.roles)
+        cluster.resources.expect(cluster.pacemakers, None if options.force else unfinished.roles)
         checks.verify_resources(cluster, seen_by=[host])
         cycle.store(cluster, {host: replace(unfinished, stage=Stage.DONE)})

@@ -10,7 +10,7 @@ from typing import Final
 
 from corosyncctl.cluster.prediction import Keys, links_of
 from corosyncctl.cluster.snapshot import Snapshot
-from corosyncctl.guard.facts import Dlm, Node, Nodes
+from corosyncctl.guard.facts import Dlm, Node, Nodes, Pacemaker
 from corosyncctl.guard.steps import How, Reconfigure, Step, Stop
 from corosyncctl.guard.verdict import Verdict
 from corosyncctl.tool import listed
@@ -36,7 +36,7 @@ def _check_stop(number: int, node: Node, dlm: Dlm, step: Stop, verdict: Verdict)
         if dlm.lockspaces:
             verdict.effects.append(f"If {node.name} uses a DLM lockspace, that will block until {node.name} has been fenced.")
     elif not (pacemaker and pacemaker.dlm_resources):
-        if dlm.lockspaces:
+        if dlm.lockspaces and not (pacemaker and _unmounts_all(pacemaker, number, dlm, step)):
             verdict.refuse(
                 f"{node.name} uses the DLM lockspace {listed(dlm.lockspaces)}, and would be fenced; unmount or release it first"
             )
@@ -52,6 +52,14 @@ def _check_stop(number: int, node: Node, dlm: Dlm, step: Stop, verdict: Verdict)
             "DLM, and fence the node; unmount it first",
             forceable=True,  # A resource can also mount a file system without naming its directory.
         )
+
+
+def _unmounts_all(pacemaker: Pacemaker, number: int, dlm: Dlm, step: Stop) -> bool:
+    """Return whether Pacemaker releases every lockspace of a DLM that runs as a service of its own."""
+    if step.maintenance or pacemaker.maintenance or (step.forecast and step.forecast.left_running):
+        return False
+    directories = pacemaker.nodes[number].directories if number in pacemaker.nodes else ()
+    return sum(not set(points).isdisjoint(directories) for points in dlm.mounts) == len(dlm.lockspaces)
 
 
 def _check_change(view: Snapshot, dlm: Dlm, keys: Keys, verdict: Verdict) -> None:

@@ -31,6 +31,16 @@ class Role:
 
 
 @dataclass(frozen=True)
+class Failure:
+    """A failed action of a resource."""
+
+    resource: str
+    node: str
+    text: str
+    """The action, its time and its result."""
+
+
+@dataclass(frozen=True)
 class PacemakerNode:
     """A cluster node in Pacemaker's configuration."""
 
@@ -48,6 +58,7 @@ class PacemakerNode:
     """The number of completed and pending fences of this node in the fencer's history."""
     directories: Sequence[str] = ()
     """The mount points of its active resources."""
+    standby: bool = False
 
 
 @dataclass(frozen=True)
@@ -68,8 +79,7 @@ class Pacemaker:
     """The ids in the controller's cache or in the CIB's status, from which a removed node can be written back."""
     roles: Sequence[Role] = ()
     """Every resource that is meant to run, even if it runs nowhere. Fence devices are omitted."""
-    failures: Sequence[str] = ()
-    """Descriptions of the failed actions."""
+    failures: Sequence[Failure] = ()
 
 
 @dataclass(frozen=True)

@@ -111,7 +111,9 @@ def _check_forecast(nodes: Nodes, step: Stop, forecast: Forecast, verdict: Verdi
 def _outage(names: str, roles: Collection[Role], step: Stop, has_company: bool) -> str:
     advice = "Check crm_mon -1 --neg-locations for a ban, a failure or a node in standby"
     if not has_company:
-        advice = "Start another node first" + ", or use corosyncctl stop --all" * (step.how is How.STOP)
+        advice = (
+            f"No other node is running; start one, or use {'stop --all' if step.how is How.STOP else 'restart --maintenance'}"
+        )
     elif any(role.promoted for role in roles):
         advice += ", or wait until a replica has caught up"
     outermost = dict.fromkeys((*role.parents, role.resource)[0] for role in roles)
@@ -138,7 +140,8 @@ def _check_start(nodes: Nodes, starting: Collection[int], verdict: Verdict) -> N
     views = [view for node in nodes.values() if (view := node.dependents.pacemaker)]
     seen = {number for view in views for number, node in view.nodes.items() if not node.unclean}
     unseen = [node.name for number, node in nodes.items() if number not in running and number not in seen]
-    has_quorum = any(node.view and node.view.quorate for node in nodes.values())
+    needs_none = any(nodes[number].dependents.cluster_property("no-quorum-policy") == "ignore" for number in running)
+    has_quorum = needs_none or any(node.view and node.view.quorate for node in nodes.values())
     has_decided = has_quorum and any(node.dependents.pacemaker or node.dependents.dlm for node in nodes.values())
     fences = any(
         each.dlm_fences_at_start or (_is_on(each, "stonith-enabled") and _is_on(each, "startup-fencing"))
@@ -146,7 +149,7 @@ def _check_start(nodes: Nodes, starting: Collection[int], verdict: Verdict) -> N
     )
     if unseen and fences and not has_decided and (has_quorum or quorum.is_gained(nodes, running)):
         verdict.refuse(
-            f"once it has quorum, the cluster would fence {listed(unseen)}, which it has not seen. Use corosyncctl start --all, "
+            f"the cluster would fence {listed(unseen)}, which it has not seen. Use corosyncctl start --all, "
             f"and stop that node afterwards. To accept the fence, add {' '.join(f'--skip {name}' for name in unseen)}",
             forceable=True,
         )

@@ -10,7 +10,7 @@ from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
 from corosyncctl.cluster.programs import PACEMAKER_CIB, has_pacemaker_cluster, output_of
-from corosyncctl.guard.facts import Pacemaker, PacemakerNode, Role
+from corosyncctl.guard.facts import Failure, Pacemaker, PacemakerNode, Role
 from corosyncctl.tool import Failed
 
 TOOL_SECONDS: Final = 20.0
@@ -75,6 +75,7 @@ def parse(cib: Element, monitor: Element, dc: str, idle: bool, cache: str) -> Pa
                 resources=int(node.get("resources_running", 0)),
                 permanent=_pairs(cib, f"configuration/nodes/node[@id='{number}']/instance_attributes"),
                 transient=_pairs(cib, f"status/node_state[@id='{number}']/transient_attributes/instance_attributes"),
+                standby=node.get("standby") == "true",
                 fences=fenced.count(name),
                 directories=[os.path.normpath(path) for each in active_on(monitor, name) if (path := directories.get(each))],
             )
@@ -132,9 +133,11 @@ def _name(resource: Element) -> str:
     return resource.get("id", "").partition(":")[0]  # Without a clone's instance number.
 
 
-def _failure(failure: Element) -> str:
-    action, when = failure.get("op_key") or failure.get("id"), failure.get("last-rc-change", "an unknown time")
-    return f"{action} on {failure.get('node')} at {when}: {failure.get('exitreason') or failure.get('exitstatus')}"
+def _failure(failure: Element) -> Failure:
+    action, node = failure.get("op_key") or failure.get("id", ""), failure.get("node", "")
+    resource = re.sub(r"(:\d+)?_(migrate_to|migrate_from|last_failure|[a-z-]+)_\d+$", "", action)
+    result = failure.get("exitreason") or failure.get("exitstatus")
+    return Failure(resource, node, f"{action} on {node} at {failure.get('last-rc-change', 'an unknown time')}: {result}")
 
 
 def _pairs(parent: Element, sets: str) -> dict[str, str]:

@@ -41,7 +41,8 @@ def wait_stoppable(cluster: Cluster, host: TargetHost, *, maintenance: bool) -> 
         views = cluster.pacemakers
         if maintenance and not all(view.maintenance for view in views.values()):
             raise Failed("Pacemaker is not in maintenance mode: something else has turned it off")
-        cluster.resources.expect(views, earlier.roles if earlier else None)
+        cluster.resources.expect(views, earlier.roles if earlier and not force else None)
+        cluster.resources.require_sound_upgrade(views)
         if not earlier and (missing := cluster.resources.missing(views, instances=True)):
             return cluster.resources.reason_to_wait(views, missing, resources.describe(missing, views), patient=True)
         step = stop_of(cluster, [host], How.RESTART, maintenance=maintenance)
@@ -70,6 +71,7 @@ def verify_resources(
         if busy := transition(cluster, host):
             return busy
         views = {host: views[host]}
+        cluster.resources.require_sound_upgrade(views)
         missing = [role for role in cluster.resources.missing(views, instances=instances) if not role.is_among(but)]
         patient = instances and not views[host].maintenance
         return cluster.resources.reason_to_wait(views, missing, resources.describe(missing, views), patient=patient)

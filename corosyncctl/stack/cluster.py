@@ -149,8 +149,16 @@ class Cluster:
                         "rerun the command."
                     ) from None
                 if isinstance(failure, Lost):
-                    raise Halted(f"{failure}.\nNo further node was touched. Repair that before you rerun the command.") from None
+                    advice = "Repair that before you rerun the command."
+                    if any(view.maintenance for view in self.pacemakers.values()):
+                        advice = "Start it by hand and rerun the command, or give up, so that Pacemaker manages it again."
+                    raise Halted(f"{failure}.\nNo further node was touched. {advice}") from None
             raise
+        self._show_failed_actions()
+
+    def _show_failed_actions(self) -> None:
+        for failure in self.resources.new_failures(self.pacemakers):
+            print(printable(f"Failed action: {failure.text}"))
 
     def _show(self) -> None:
         failures = self.refresh(self.stacks)
@@ -164,8 +172,7 @@ class Cluster:
             table.add_row(*map(terminal.text, (host.name, *cells)))
         print()
         terminal.console().print(table)
-        for failure in self.resources.new_failures(self.pacemakers):
-            print(printable(f"Failed action: {failure}"))
+        self._show_failed_actions()
         if down := [host.name for host in sorted(self.stacks) if self.stacks[host].unfinished]:
             words = [*down, *(f"--skip {host.name}" for host in failures if host.name not in down)]
             print(printable(f"To give up instead of rerunning the command, run corosyncctl start {' '.join(words)}"))

@@ -12,7 +12,7 @@ from corosyncctl.change.command import Halted
 from corosyncctl.change.protocol import HostFailure, Message
 from corosyncctl.cluster.snapshot import VOTING, Snapshot
 from corosyncctl.guard.pacemaker import stranded
-from corosyncctl.guard.steps import Stop
+from corosyncctl.guard.steps import How, Stop
 from corosyncctl.guard.verdict import Refused
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack import attributes, checks, operations, preconditions
@@ -95,7 +95,9 @@ def stop(cluster: Cluster, hosts: Collection[TargetHost], step: Stop) -> None:
 
 def _verify_takeover(cluster: Cluster, step: Stop, already_lost: Collection[str]) -> None:
     survivors = [host for host in cluster.pacemakers if host.id not in step.nodes]
-    if step.forecast and survivors and not any(view.maintenance for view in cluster.pacemakers.values()):
+    regardless = cluster.rollout.force and step.how is How.STOP
+    in_maintenance = any(view.maintenance for view in cluster.pacemakers.values())
+    if step.forecast and survivors and not (regardless or in_maintenance):
         foreseen = [*step.allowed_outages, *step.forecast.left_running, *(role.resource for role in stranded(step))]
         checks.verify_resources(cluster, but=[*foreseen, *already_lost], instances=False, seen_by=survivors)
     cluster.reinspect(FOR_GUARD)  # Moving the resources may have taken minutes.
@@ -121,6 +123,7 @@ def _bring_back(cluster: Cluster, services: Mapping[TargetHost, Sequence[str]], 
 def run(cluster: Cluster, host: TargetHost, command: operations.Command) -> None:
     """Run the administrator's command on a stopped node. Its output is shown only if it fails."""
     cluster.rollout.agents.lock.verify()
+    cluster.resources.upgraded.add(host.id)
     with terminal.progress("run", [host.name]) as finished:
         ran = cluster.rollout.agents.ask(operations.RUN, {host: command})[host]
         problem = ran.reason if isinstance(ran, HostFailure) else f"exit status {ran.status}" if ran.status else ""

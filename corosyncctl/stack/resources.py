@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
-from corosyncctl.guard.facts import Pacemaker, Role
+from corosyncctl.guard.facts import Failure, Pacemaker, Role
 from corosyncctl.guard.pacemaker import lost
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed
@@ -29,6 +30,8 @@ class Resources:
         """Note the history so far. Only a fence of one of the ``hosts`` that has not already failed is the command's concern."""
         self.expected: Sequence[Role] | None = None
         """The roles to preserve; None until ``expect`` is called."""
+        self.upgraded: set[int] = set()
+        """The nodes on which the administrator's command has run."""
         self._failures = {failure for view in views.values() for failure in view.failures}
         failed = {number for view in views.values() for number, node in view.nodes.items() if node.unclean}
         self._fences = {host: _fences(views, host) for host in hosts if views and host.id not in failed}
@@ -40,10 +43,22 @@ class Resources:
             self.expected = recorded or [role for role in _roles(views) if role.nodes]
 
     def missing(self, views: Views, *, instances: bool) -> list[Role]:
-        """Return the expected roles that run nowhere or, with ``instances``, on fewer nodes."""
-        return lost(self.expected or (), _roles(views), instances=instances)
+        """Return the expected roles that run nowhere or, with ``instances``, on fewer of the nodes that are in service."""
+        away = {node.name for view in list(views.values())[:1] for node in view.nodes.values() if node.standby or not node.online}
+        roles = self.expected or ()
+        expected = (replace(role, nodes=[node for node in role.nodes if node not in away] or role.nodes[:1]) for role in roles)
+        return lost(expected, _roles(views), instances=instances)
 
-    def new_failures(self, views: Views) -> list[str]:
+    def require_sound_upgrade(self, views: Views) -> None:
+        """Raise Lost if a resource has begun to fail on an upgraded node, even if Pacemaker has recovered it."""
+        nodes = {node.name for view in views.values() for number, node in view.nodes.items() if number in self.upgraded}
+        watched = {(role.resource, node) for role in self.expected or () for node in nodes}
+        watched -= {(each.resource, each.node) for each in self._failures}
+        for each in self.new_failures(views):
+            if (each.resource, each.node) in watched:
+                raise Lost(f"{each.resource} has failed on {each.node} since the command ran there")
+
+    def new_failures(self, views: Views) -> list[Failure]:
         """Return the actions that have failed since the command began."""
         return [failure for view in list(views.values())[:1] for failure in view.failures if failure not in self._failures]
 
@@ -59,8 +74,7 @@ class Resources:
         if not roles:
             self._deadline = None
             return ""
-        causes = tuple(f"{role.resource}_" for role in roles)
-        if any(failure.startswith(causes) for failure in self.new_failures(views)):
+        if {role.resource for role in roles} & {failure.resource for failure in self.new_failures(views)}:
             raise Lost(problem)
         if patient and (promoted := [role.resource for role in roles if role.promoted]):
             return f"no replica of {listed(promoted)} can be promoted yet; it may be catching up"

@@ -133,6 +133,11 @@ def test_a_link_that_dlm_uses_cannot_be_removed(dlm, link, reason):
     expect(change(cluster(dlm=dlm), without=f"ring{link}_addr"), reason)
 
 
+@pytest.mark.parametrize(("lockspaces", "reason"), [(["shared"], ""), (["lvm_global", "shared"], "uses the DLM lockspace")])
+def test_pacemaker_may_mount_on_a_dlm_that_it_does_not_manage(lockspaces, reason):
+    expect(judge(cluster(dlm=Dlm(lockspaces, [["/mnt"]]), pacemaker=ONLINE), [Stop([2], How.STOP, Forecast())]), reason)
+
+
 def test_a_new_link_must_not_come_before_the_one_that_dlm_uses():
     nodes = cluster(dlm=GFS2)
     view = nodes[1].view
@@ -171,6 +176,7 @@ def test_expel_announces_the_fence_and_refuses_without_one():
         ([1, 2], {"stored_properties": {"stonith-enabled": "false"}}, ""),
         ([1, 2], {}, ""),
         ([1], {"stored_properties": {}}, ""),
+        ([1], {"stored_properties": {"no-quorum-policy": "ignore"}}, "would fence n2 and n3"),
         ([1, 2, 3], {"stored_properties": {}}, ""),
     ],
 )

@@ -1,6 +1,7 @@
 """No command changes a cluster without asking the guard."""
 
 import argparse
+import json
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
@@ -155,3 +156,8 @@ def test_a_local_dry_run_changes_nothing(changes, capsys, line, text):
 def test_leave_can_be_checked_before_pacemaker_is_stopped(changes, monkeypatch):
     monkeypatch.setattr(local_guard.dependents, "read", lambda: Dependents(Pacemaker({1: PacemakerNode("n1", online=True)})))
     assert (main(["leave", "--check"]), main(["leave"]), changes.called) == (0, 1, False)
+
+
+def test_a_refused_reload_still_prints_json(veto, changes, capsys):
+    assert main(["reload", "--json"]) == 1
+    assert {node["status"] for node in json.loads(capsys.readouterr().out)["nodes"]} == {"refused"}

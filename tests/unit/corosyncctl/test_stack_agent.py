@@ -153,3 +153,10 @@ def test_start_knows_the_other_units_that_stop_took_down(host, monkeypatch):
     node._stop("", Services(ALL.names, ["corosync-notifyd", "uninstalled"]))
     node._stop("", ALL)
     assert node._inspect(f"{host}/corosync.yaml", Inspect(details=True)).configured[-1] == "corosync-notifyd"
+
+
+@pytest.mark.parametrize("action", ["my_db_start_0", "my_db:1_monitor_10000", "my_db_migrate_to_0"])
+def test_a_failed_action_names_its_resource(action):
+    monitor = ElementTree.fromstring(f'<result><failures><failure op_key="{action}" node="b"/></failures></result>')
+    (failure,) = pacemaker.parse(ElementTree.fromstring(CIB), monitor, "b", True, "").failures
+    assert (failure.resource, failure.node) == ("my_db", "b")

@@ -19,6 +19,10 @@ def no_grace(monkeypatch):
     monkeypatch.setattr(resources, "GRACE_SECONDS", 0)
 
 
+def failure(resource, node, when=""):
+    return {"resource": resource, "node": f"n{node}", "text": f"{resource} on n{node}{when}"}
+
+
 def after(cluster, operation, action):
     original = getattr(cluster, operation)
     setattr(cluster, operation, lambda node, request: (original(node, request), action(node))[0])
@@ -40,7 +44,7 @@ def test_a_shutdown_that_may_hang_is_not_requested(cluster, line, forecast):
 
 
 def test_stopped_resources_and_old_failures_need_no_option(cluster, capsys):
-    cluster.candidates["broken", False], cluster.failures = [], ["broken_start_0 on n2"]
+    cluster.candidates["broken", False], cluster.failures = [], [failure("broken", 2)]
     assert main([*UPGRADE, "--dry-run"]) == 0
     assert "Without n1: web moves to n2." in capsys.readouterr().out
     assert main(UPGRADE) == 0
@@ -58,9 +62,10 @@ def test_a_bad_upgrade_spares_the_last_good_node(cluster, capsys):
 def test_a_stop_is_undone_if_no_node_takes_over(cluster):
     cluster.broken = {2, 3}
     assert (main(["stop", "n1"]), cluster.services, cluster.members) == (1, ONLINE, {1, 2, 3})
+    assert (main(["stop", "n1", "--force"]), cluster.members) == (0, {2, 3})
 
 
-@pytest.mark.parametrize("options", [["--allow-outage", "web"], ["--force"], ["--maintenance"]])
+@pytest.mark.parametrize("options", [["--allow-outage", "web"], ["--maintenance"]])
 def test_a_resource_that_does_not_return_ends_the_restart_and_its_reruns(cluster, capsys, options):
     cluster.candidates[WEB] = [2]
     after(cluster, "stack_run", cluster.broken.add)
@@ -93,7 +98,7 @@ def test_the_primary_waits_for_its_replica(cluster, monkeypatch, capsys, catches
         if len(polls) == 5:
             assert len(cluster.stops) == 2
             cluster.candidates[PRIMARY] += [2] * catches_up
-            cluster.failures += ["db_monitor_3000 on n2"] * (not catches_up)
+            cluster.failures += [failure("db", 2)] * (not catches_up)
 
     after(cluster, "stack_run", lambda node: node == 2 and cluster.candidates[PRIMARY].remove(2))
     after(cluster, "pacemaker_forecast", poll)
@@ -104,11 +109,38 @@ def test_the_primary_waits_for_its_replica(cluster, monkeypatch, capsys, catches
 def test_a_fence_is_reported_as_a_fence(cluster, capsys):
     def fence(node):
         take_down(cluster, node)
-        cluster.fences[node], cluster.failures, cluster.failing = 1, ["web_stop_0 on n2"], {("stack-inspect", node)}
+        cluster.fences[node], cluster.failures, cluster.failing = 1, [failure("web", 2)], {("stack-inspect", node)}
 
     cluster.fences[3] = 4
     after(cluster, "stack_stop", fence)
     assert main(["restart", "n2"]) == 1
     output = capsys.readouterr()
     assert output.err.startswith("corosyncctl: n2 was fenced")
-    assert "Failed action: web_stop_0 on n2" in output.out
+    assert "Failed action: web on n2" in output.out
+
+
+@pytest.mark.parametrize(("known", "upgraded"), [([], [2]), ([failure("web", 2, " last week")], [2, 3, 1])])
+def test_a_resource_that_begins_to_crash_on_an_upgraded_node_ends_the_restart(cluster, capsys, known, upgraded):
+    cluster.failures = known
+    after(cluster, "stack_run", lambda _: setattr(cluster, "failures", [failure("web", 2)]))
+    assert (main(UPGRADE), cluster.commands) == (int(not known), upgraded)
+    assert "Failed action: web on n2" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("line", "status"), [(["start", "n2"], 1), ([*UPGRADE, "--force"], 0)])
+def test_a_lost_resource_is_reported_when_giving_up_and_accepted_by_a_forced_rerun(cluster, line, status):
+    cluster.candidates[WEB] = [2]
+    after(cluster, "stack_run", cluster.broken.add)
+    assert (main([*UPGRADE, "--force"]), main(line), any(cluster.records.values())) == (1, status, False)
+
+
+def test_an_instance_on_a_node_that_has_left_service_is_not_lost(cluster):
+    cluster.reported_by_pacemaker["roles"] = [clone := {"resource": "fs", "promoted": False, "nodes": ["n1", "n2", "n3"]}]
+    after(cluster, "stack_run", lambda _: (clone["nodes"].remove("n3"), cluster.services[3].clear()))
+    assert main(["restart", "n2", "--run", NEW]) == 0
+
+
+def test_a_failed_replica_is_restarted_before_its_primary(cluster):
+    cluster.dc, cluster.candidates[PRIMARY], cluster.failures = 2, [1], [failure("db", 2)]
+    after(cluster, "stack_start", lambda node: node == 2 and cluster.candidates[PRIMARY].append(2))
+    assert (main(["restart", "--all"]), [node for node, _ in cluster.stops]) == (0, [3, 2, 1])
