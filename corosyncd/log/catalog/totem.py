@@ -56,7 +56,7 @@ TOTEM: Final[Templates] = {
         If("largest_received", _LARGEST),
         If(
             "mtu_suspected",
-            _MTU_ADVICE,
+            "Check for packet loss, for a path MTU below totem.netmtu and, with transport udp, that multicast is forwarded.",
             "Packets are being lost: check the interfaces for errors and drops (ip -s link), and totem.knet_mtu if it is set.",
         ),
     ),
@@ -102,7 +102,7 @@ TOTEM: Final[Templates] = {
         "The ring is not delivering: frame {first:x} is missing on this and other nodes, although the token announces "
         "frames up to {last:x} and has circulated for {seconds:.1f} s. Re-forming the ring. The token ",
         _FORGED,
-        " Otherwise the sender's large datagrams are being lost: check for packet loss, and the path MTU.",
+        " Otherwise the sender's frames are being lost: check for packet loss, the path MTU and, with transport udp, multicast.",
     ),
     "frame_forged": (
         "Received a frame that no member can have sent. Re-forming the ring, and discarding any requests to stop nodes or "
