@@ -6,9 +6,14 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+_PACKAGES = {"ctl": "pyyaml rich shtab", "knet": "cryptography", "compression": "lz4 zstandard"}
+"""The extras that a user of the plain wheel may need, who has no source tree."""
+
 
 def how_to_install(extra: str) -> str:
-    """Return the instructions for installing an extra. They name the source tree, as corosyncd is not on a package index."""
+    """Return the instructions for installing an extra. They do not name corosyncd, which is not on a package index."""
+    if extra in _PACKAGES:
+        return f"run pip install {_PACKAGES[extra]}"
     return f"run pip install '.[{extra}]' in corosyncd's source directory"
 
 

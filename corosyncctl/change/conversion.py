@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from corosyncd.config import conf_file, knet, rules, schema, source, yaml_file
+from corosyncd.config import conf_file, knet, rules, schema, source
 from corosyncd.config.differences import comparable, differences
 from corosyncd.config.document import read_document
 from corosyncd.config.kinds import Kind, translated
@@ -29,6 +29,8 @@ class Converted(NamedTuple):
 
 def convert(path: str, *, on_this_host: bool = True) -> Converted:
     """Convert a file to the other format. ``on_this_host`` also checks the result's addresses and key file."""
+    from corosyncd.config import yaml_file  # Imported lazily, so that reading corosync.conf does not need PyYAML.
+
     problems = Problems()
     tree = source.read(path, problems)
     if problems.errors:

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from corosyncctl.change.layout import ConfLayout, Layout, Splice, YamlLayout, occurrences
 from corosyncctl.tool import Failed
-from corosyncd.config import conf_file, schema, source, yaml_file
+from corosyncd.config import schema, source
 from corosyncd.config.kinds import Kind
 from corosyncd.config.problems import Problems
 from corosyncd.config.tree import NOWHERE, Mapping, Scalar
@@ -172,9 +172,7 @@ def editor(name: str, text: str) -> Editor:
 @lru_cache(maxsize=16)  # Cached, because most nodes have identical files.
 def _parse(name: str, text: str, is_conf: bool) -> list[_Section]:
     problems = Problems()
-    if is_conf:
-        problems.corosync_confs.add(name)
-    root = (conf_file if is_conf else yaml_file).parse(name, text.encode(errors="surrogateescape"), problems)
+    root = source.parse(name, text.encode(errors="surrogateescape"), problems, is_conf=is_conf)
     if problems.errors:  # Report only the line number, because the parser's message could quote totem.key.
         raise Failed(f"{name} is not a valid configuration (line {problems.errors[0].line}); run corosyncctl config check there")
     return list(_walk(_Section((), root, ())))

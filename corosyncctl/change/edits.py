@@ -13,7 +13,7 @@ from corosyncctl.change.conversion import convert
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.cluster.timers import LINK_TIMERS
 from corosyncctl.tool import Failed
-from corosyncd.config import conf_file, source, yaml_file
+from corosyncd.config import source
 from corosyncd.config.differences import comparable
 from corosyncd.config.document import read_document
 from corosyncd.config.problems import Problems
@@ -131,9 +131,7 @@ def _number(text: str) -> int:
 def settings_of(name: str, text: str) -> dict[str, str]:
     """Return a file's keys in a form that is independent of its format and order. The result is empty if parsing fails."""
     problems, data = Problems(), text.encode(errors="surrogateescape")
-    if is_conf := source.is_corosync_conf(name, data):
-        problems.corosync_confs.add(name)
-    tree = (conf_file if is_conf else yaml_file).parse(name, data, problems)
+    tree = source.parse(name, data, problems)
     return {} if problems.errors else comparable(read_document(tree, problems))
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 
 from corosyncctl.cluster.prediction import VOTING_KEY, Keys
-from corosyncd.config import conf_file, source, yaml_file
+from corosyncd.config import source
 from corosyncd.config.document import read_document
 from corosyncd.config.problems import Problems
 
@@ -24,7 +24,5 @@ def all_keys_of(files: Mapping[str, str]) -> Keys:
 @lru_cache(maxsize=16)  # Cached, because most nodes have identical files.
 def _parsed(name: str, text: str) -> Keys:
     problems, data = Problems(), text.encode(errors="surrogateescape")
-    if is_conf := source.is_corosync_conf(name, data):
-        problems.corosync_confs.add(name)
-    tree = (conf_file if is_conf else yaml_file).parse(name, data, problems)
+    tree = source.parse(name, data, problems)
     return {} if problems.errors else read_document(tree, problems).values

@@ -67,7 +67,12 @@ def read(path: str, problems: Problems) -> Mapping:
         if (path, place.line) not in problems.invisible:
             problems.invisible[path, place.line] = character
             problems.warning(place, "", f"the line contains the invisible character {character}; retype it")
-    if is_corosync_conf(path, data):
+    return parse(path, data, problems)
+
+
+def parse(path: str, data: bytes, problems: Problems, *, is_conf: bool | None = None) -> Mapping:
+    """Parse the content of a file. Without ``is_conf``, its format is detected."""
+    if is_corosync_conf(path, data) if is_conf is None else is_conf:
         problems.corosync_confs.add(path)
         return conf_file.parse(path, data, problems)
     from corosyncd.config import yaml_file  # Imported lazily: PyYAML is slow to load, and corosync.conf does not need it.

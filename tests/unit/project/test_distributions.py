@@ -104,7 +104,7 @@ def test_every_command_works_or_says_what_to_install(wheel: Path) -> None:
     ctl = [f"{SCRIPTS['corosyncctl']} {name} {arguments.get(name, '')}" for name in COMMANDS]
     output = run(wheel, *(f"{script} -h" for script in SCRIPTS.values()), *ctl)
     assert "pip install '.[daemon]'" in output
-    assert "pip install '.[ctl]'" in output
+    assert "pip install pyyaml rich shtab" in output
 
 
 def test_pytest_starts_with_the_plugins(wheel: Path) -> None:
