@@ -10,7 +10,7 @@ from contextlib import nullcontext
 from typing import Final
 
 from coroipc.errors import AccessDenied, CorosyncError, LibraryError, SecurityError, TryAgain
-from corosyncctl.commands.arguments import COMMANDS, MULTI_STEP, common_options, parser
+from corosyncctl.commands.arguments import COMMANDS, MULTI_STEP, common_options, parse, parser
 from corosyncctl.hangup import outliving_terminal
 from corosyncctl.startup import command_line
 from corosyncctl.tool import FAILURE, UNREACHABLE, Failed, printable_lines
@@ -31,7 +31,7 @@ def main(arguments: list[str] | None = None) -> int:
     if not words or (words[0].startswith("-") and words[0] not in ("-h", "--help")):
         words.insert(0, "status")
     with needs("ctl"):
-        options = parser(words[0]).parse_args(words)
+        options = parse(words)
     with outliving_terminal() if words[0] in MULTI_STEP else nullcontext():
         return _run(options)
 

@@ -93,9 +93,13 @@ _RENAMES = {
     "corosyncsim.spread": "corosyncsim.parallel",
 }
 MOVED = {f"{old}.{name}": f"{new}.{name}" for old, new, names in _MOVES for name in names.split()} | _RENAMES
-_COMMAND_PARTS = {"doctor": "checks.report", "events": "history.event collect.events", "explain": "analysis.answer"}
+_COMMAND_PARTS = {
+    "doctor": "diagnose.checks.report",
+    "events": "diagnose.history.event diagnose.collect.events",
+    "explain": "diagnose.analysis.answer diagnose.analysis.narrative commands.explain_input",
+}
 SPLIT = {
-    f"{old}.{name}": [*(f"corosyncctl.diagnose.{part}" for part in parts.split()), f"corosyncctl.commands.{name}"]
+    f"{old}.{name}": [*(f"corosyncctl.{part}" for part in parts.split()), f"corosyncctl.commands.{name}"]
     for old in ("corosyncctl", "corosyncctl.diagnose")
     for name, parts in _COMMAND_PARTS.items()
 }

@@ -81,3 +81,14 @@ class _Parser(argparse.ArgumentParser):
         """Answer a guess such as ``node list`` with the command that does it."""
         advice = ADVICE.get(self.prog.removeprefix("corosyncctl ")) if "COMMAND" in message else None
         super().error(f"{message}\n{advice}" if advice else message)
+
+
+def parse(words: list[str]) -> argparse.Namespace:
+    """Parse a command line. A command's ``paths`` may also follow its options, which argparse alone does not allow."""
+    top = parser(words[0])
+    options, rest = top.parse_known_args(words)
+    if rest and ("paths" not in options or any(word.startswith("-") and word != "-" for word in rest)):
+        top.error(f"unrecognized arguments: {' '.join(rest)}")
+    if rest:
+        options.paths += rest
+    return options

@@ -4,29 +4,28 @@ from __future__ import annotations
 
 import argparse
 import json
-from collections.abc import Iterable, Sequence
-from itertools import chain
-from pathlib import Path
+import re
+from collections.abc import Iterable
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 from corosyncctl.cluster.snapshot import SCHEMA
-from corosyncctl.cluster.verdict import verdict
-from corosyncctl.diagnose.analysis import logged
-from corosyncctl.diagnose.analysis.answer import (
-    answer,
-    links_down,
-)
-from corosyncctl.diagnose.analysis.wording import moment
-from corosyncctl.diagnose.collect import observe
-from corosyncctl.diagnose.collect.events import read_named
-from corosyncctl.diagnose.history.event import Event
+from corosyncctl.commands import events
+from corosyncctl.commands.explain_input import OF_THE_PRESENT, account, sort_arguments, with_files
+from corosyncctl.diagnose.analysis import narrative
+from corosyncctl.diagnose.analysis.answer import answer, links_down
+from corosyncctl.diagnose.analysis.past import Past, past
 from corosyncctl.diagnose.history.explanation import Cause, Explanation
+from corosyncctl.diagnose.log_files import LogFiles
 from corosyncctl.diagnose.model import findings
 from corosyncctl.diagnose.model.case import Case
-from corosyncctl.diagnose.model.findings import Finding, Severity
-from corosyncctl.tool import Failed, listed, printable_lines
+from corosyncctl.diagnose.model.findings import Finding
+from corosyncctl.tool import Failed, printable_lines
 
-WIDTH: Final = 160
+_NO_CLUSTER: Final = (
+    "this host has no running daemon, no record of one and no usable configuration (corosyncctl config check). "
+    "To explain log files, run: corosyncctl explain [NODE] PATH..., where - is standard input"
+)
 
 
 def add_explain(parser: argparse.ArgumentParser) -> None:
@@ -40,11 +39,21 @@ def add_explain(parser: argparse.ArgumentParser) -> None:
         "that left last)",
     )
     parser.add_argument(
+        "paths",
+        nargs="*",
+        metavar="PATH",
+        help="explain these logs, folders or archives, instead of this host; - is standard input",
+    )
+    parser.add_argument(
+        "--until", type=_until, metavar="TIME", help="ignore later incidents: 10:00, 2026-12-17 10:00:05, 30m, 2h or 1d"
+    )
+    parser.add_argument(
         "--record",
+        action="extend",
         nargs="+",
         default=[],
         metavar="NODE=FILE",
-        help="another node's log, flight record or corosyncctl events --json output",
+        help="another node's log, flight record or corosyncctl events --json output; may be repeated",
     )
     parser.add_argument("--ssh", action="store_true", help="fetch the records and views of all other nodes over ssh")
     parser.add_argument("--report", metavar="FILE", help="explain a support bundle from corosyncctl report, instead of this host")
@@ -53,10 +62,28 @@ def add_explain(parser: argparse.ArgumentParser) -> None:
         "--config",
         default="",
         metavar="FILE",
-        help="configuration file to use if no daemon is running (default: the daemon's own file)",
+        help="configuration file that names the nodes of PATH, or to use if no daemon is running (default: the daemon's own)",
     )
     parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(run=explain)
+
+
+def _until(text: str) -> str:
+    events.since(text)
+    return text
+
+
+def _limit(case: Case, text: str) -> datetime:
+    """Return the end of the day, minute or second that is named. In files, a time of day is on the last day that has it."""
+    time = events.since(text)
+    clock = re.search(r"\d:\d\d(:\d\d)?", text)
+    seconds = 86400 if re.fullmatch(r"\d+-\d+-\d+", text) else 60 if clock and not clock[1] else 1
+    if not case.is_live and re.fullmatch(r"\d\d?:[\d:]+", text):
+        times = [each.time for each in past(case).outages]
+        limits = [datetime.combine(each.date(), time.time()).astimezone() for each in times]
+        fitting = [limit for limit, each in zip(limits, times, strict=True) if each < limit + timedelta(seconds=seconds)]
+        time = max(fitting or limits or [time])
+    return time + timedelta(seconds=seconds, microseconds=-1)
 
 
 def explain(options: argparse.Namespace) -> int:
@@ -64,82 +91,31 @@ def explain(options: argparse.Namespace) -> int:
 
     Without ``--json``, return 1 if the reason for a departure is unknown.
     """
-    if options.what.endswith(".tar.gz"):
-        options.report, options.what = options.what, ""
-    case, what = gather(options), options.what
-    found, explanations = answer(case, what)
+    options = argparse.Namespace(**{"paths": [], "until": None} | vars(options))
+    sort_arguments(options)
+    (case, files), what = with_files(options), options.what
+    has_nothing = case.is_live and not case.records and case.snapshot is None and not case.hung
+    if has_nothing and not (case.here or options.json or options.config):
+        raise Failed(f"{what and f'there is no file {what}, and '}{_NO_CLUSTER}")
+    node = case.node(what) if what and what not in OF_THE_PRESENT else None
+    earlier = None if what in OF_THE_PRESENT else past(case, node, options.until and _limit(case, options.until))
+    found: list[Finding] = []
+    if earlier and (options.until or not case.is_live):
+        # With --record alone, the JSON field keeps its meaning: why the node last left.
+        outage = earlier.chosen if options.paths or options.until else next(reversed(earlier.outages), None)
+        explanations = list(outage.departures) if outage else [] if node is None else [Explanation(node)]
+        text = narrative.of_past(case, what, earlier)
+    else:
+        found, explanations = answer(case, what)
+        text = narrative.of_present(case, what, found, explanations, earlier)
     if options.json:
-        print(json.dumps(as_json(case, explanations) | findings.as_json(each for each in found if each.severity)))
+        fields = as_json(case, explanations) | findings.as_json(each for each in found if each.severity)
+        print(json.dumps(fields | _past_as_json(case, earlier or Past([], None, [], ()), files)))
     else:
-        print(printable_lines(_as_text(case, what, found)))
-    if not case.records and case.snapshot is None and not case.hung:
-        raise Failed(f"there is no flight record; specify a daemon log: --record {case.name(case.here)}=FILE")
+        print(printable_lines(f"{text}\n\n{account(files)}" if files and files.used else text))
+    if has_nothing:
+        raise Failed("there is no flight record; to explain log files, run: corosyncctl explain PATH...")
     return int(not options.json and any(each.cause is Cause.UNKNOWN for each in explanations))
-
-
-def _as_text(case: Case, what: str, found: list[Finding]) -> str:
-    parts = [in_words(case, each) for each in found if each.id != logged.ID]
-    if what == "quorum" and case.snapshot and case.snapshot.quorate:
-        parts.insert(0, f"{case.snapshot.cluster} is {verdict(case.snapshot)}.")
-    nothing = {"": "No node is missing, and none has left", "links": "All members reach each other"}
-    parts = parts or [f"{nothing.get(what, f'{what}: no departure is recorded')}{since(case)}."]
-    if others := [line for each in found if each.id == logged.ID for line in each.evidence]:
-        parts.append("\n".join([f"Other warnings in the log [{logged.ID}]:", *_quoted(case, others)]))
-    return "\n\n".join(parts)
-
-
-def gather(options: argparse.Namespace) -> Case:
-    """Collect the observations and records that the options select. Raises Failed."""
-    if options.report:
-        from corosyncctl.diagnose.bundle import read_bundle
-
-        case = read_bundle(options.report)
-    elif options.ssh:
-        from corosyncctl.diagnose.collect.remote import everywhere  # Imported lazily, because it is slow to load.
-
-        case = everywhere(options.config)
-    else:
-        case = observe.thoroughly(options.config)
-    if options.what in ("quorum", "links") and case.snapshot is None:
-        if options.report:
-            raise Failed(f"no daemon was responding when {options.report} was written")
-        observe.fail_without_daemon(case)
-    for word in options.record:
-        name, _, file = word.partition("=")
-        if not file:
-            raise Failed(f"--record needs NODE=FILE, not {word}")
-        aliases = {each: list(filter(None, (own, case.addresses.get(each)))) for each, own in case.names.items()}
-        if events := read_named([Path(file)], aliases.pop(case.node(name)), list(chain.from_iterable(aliases.values()))):
-            case.records[case.node(name)] = events
-    return case
-
-
-def since(case: Case) -> str:
-    """Return a clause that states how far back the records go."""
-    if not case.history:
-        return " as far as is known without a flight record (specify a daemon log with --record)"
-    return f" since the start of the record ({moment(min(events[0].time for events in case.history.values()))})"
-
-
-def in_words(case: Case, finding: Finding) -> str:
-    """Format a finding in full, with its certainty, evidence and next step."""
-    lines = [finding.summary + f" [{finding.id}]" * (finding.severity > Severity.PASS), _certainty(case, finding)]
-    lines += [""] * bool(finding.evidence) + _quoted(case, finding.evidence)
-    return "\n".join(lines + ["", f"Next: {finding.next_step}"] * bool(finding.next_step))
-
-
-def _quoted(case: Case, evidence: Sequence[tuple[int, Event]]) -> list[str]:
-    width = max((len(case.name(node)) for node, _ in evidence), default=0)
-    lines = (f"{case.name(node):{width}}  {event.line()}" for node, event in evidence)
-    return [line if len(line) <= WIDTH else f"{line[: WIDTH - 1]}…" for line in lines]
-
-
-def _certainty(case: Case, finding: Finding) -> str:
-    if not finding.candidates:
-        return "This is certain."
-    lacking = [case.name(node) for node in finding.nodes if node not in case.records and not finding.links]
-    more = f": there is no record of {listed(lacking)} here (--record {lacking[0]}=FILE)" if lacking else ""
-    return f"This is likely, not certain{more}.\n{finding.doubt}"
 
 
 def as_json(case: Case, found: Iterable[Explanation]) -> dict[str, Any]:
@@ -148,20 +124,44 @@ def as_json(case: Case, found: Iterable[Explanation]) -> dict[str, Any]:
         "schema": SCHEMA,
         "quorate": case.snapshot and case.snapshot.quorate,
         "records": sorted(case.records),
-        "links_down": list(links_down(case)),
-        "explanations": [
-            {
-                "node": each.node,
-                "name": case.name(each.node),
-                "cause": each.cause.value,
-                "confidence": each.confidence.value,
-                "left": each.at and each.at.isoformat(),
-                "back": each.back and each.back.isoformat(),
-                "then": each.then and each.then.cause.value,
-                "culprits": each.culprits,
-                "detail": each.detail,
-                "evidence": [{"node": node, **json.loads(event.as_json())} for node, event in each.evidence],
-            }
-            for each in found
-        ],
+        "links_down": list(links_down(case)) if case.is_live else [],
+        "explanations": [_explanation(case, each) for each in found],
     }
+
+
+def _explanation(case: Case, each: Explanation) -> dict[str, Any]:
+    fenced = each.fence and (each.fence.done or each.fence.own)
+    return {
+        "node": each.node,
+        "name": case.name(each.node),
+        "cause": each.cause.value,
+        "confidence": each.confidence.value,
+        "left": each.at and each.at.isoformat(),
+        "back": each.back and each.back.isoformat(),
+        "then": each.then and each.then.cause.value,
+        "fenced": fenced.time.isoformat() if fenced else None,
+        "culprits": each.culprits,
+        "detail": each.detail,
+        "evidence": [{"node": node, **json.loads(event.as_json())} for node, event in each.evidence],
+    }
+
+
+def _past_as_json(case: Case, earlier: Past, files: LogFiles | None) -> dict[str, Any]:
+    incidents = [
+        {
+            "time": each.time.isoformat(),
+            "nodes": [one.node for one in each.departures],
+            "causes": [one.cause.value for one in each.departures],
+            "planned": each.is_planned,
+            "chosen": each is earlier.chosen,
+            "summary": narrative.headline(case, each),
+        }
+        for each in earlier.outages
+    ]
+    timeline = [
+        {"node": node, "time": each.time.isoformat(), "text": each.text, "file": each.file or None, "line": each.number or None}
+        for node, each in earlier.timeline
+    ]
+    notes = [*narrative.clock_notes(case, earlier.timeline), *files.notes, *map(": ".join, files.problems)] if files else []
+    used = [each.name for each in files.used] if files else []
+    return {"incidents": incidents, "timeline": timeline, "files": used, "notes": notes}

@@ -26,6 +26,7 @@ EXAMPLES: Final = (
     "metrics",
     "serve --listen 127.0.0.1:8080",
     "explain node2 --ssh",
+    "explain node2 sosreport-node1.tar.xz sosreport-node2.tar.xz",
     "doctor --json",
     "events --follow",
     "report --ssh",

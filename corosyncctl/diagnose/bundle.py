@@ -77,6 +77,8 @@ def collect(config: str) -> dict[str, str]:
         "time": case.now.isoformat(),
         "boot": case.boot,
         "hung": bool(case.hung),
+        "device_connected": case.device_connected,
+        "multicast": case.multicast,
     }
     links = case.vantages[case.here].links if case.snapshot else []
     heard = [(node.id, link.number) for node, link in links if link.handshake == Handshake.UNANSWERED]
@@ -138,6 +140,8 @@ def case_of(files: dict[str, str], events: list[Event] | None = None) -> Case:
         ),
         now=datetime.fromisoformat(observed["time"]).astimezone(),
         boot=observed["boot"],
+        device_connected=observed.get("device_connected"),
+        multicast=bool(observed.get("multicast")),
         addresses={int(node): printable(address) for node, address in observed.get("addresses", {}).items()},
     )
 
@@ -177,15 +181,17 @@ def read_bundle(path: str) -> Case:
         manifest = json.loads(folders.pop("")["manifest.json"])
         cases = {folder: case_of(files, records[folder]) for folder, files in folders.items()}
         case = cases.pop(f"node-{manifest['node']}")
-        for other in cases.values():
-            if other.here in case.names and other.here != case.here:
-                case.records.update(other.records)
-                case.hung.update(other.hung)
-                case.views.update({other.here: other.snapshot} if other.snapshot else {})
+        others = [other for folder, other in cases.items() if other.here in case.names and folder == f"node-{other.here}"]
+        for other in others:
+            case.records.update(other.records)
+            case.hung.update(other.hung)
+            case.views.update({other.here: other.snapshot} if other.snapshot else {})
     except (tarfile.TarError, zlib.error, EOFError, ValueError, KeyError, TypeError, AttributeError):
         raise Failed(f"{path} is not a bundle from corosyncctl report, or it is damaged") from None
     if not case.names:
         raise Failed(f"{path} is from a host without a daemon or a valid configuration; see its doctor.txt")
-    others = [other for other in cases.values() if other.here in case.names and other.here != case.here]
     stopped = {other.here for other in others if not other.snapshot and not other.hung}
-    return replace(case, asked=True, stopped=stopped, boots={other.here: other.boot for other in others})
+    strangers = {
+        node: own.snapshot for node in case.names if (own := cases.get(f"node-{node}")) and own.here != node and own.snapshot
+    }
+    return replace(case, strangers=strangers, asked=True, stopped=stopped, boots={other.here: other.boot for other in others})

@@ -200,7 +200,7 @@ class Explanation(TypedDict):
     """Why a node is missing, or why it last left."""
 
     node: int
-    """The node id."""
+    """The node id; negative if log files name a host but do not show its id."""
     name: str
     """The node's name."""
     cause: str
@@ -213,12 +213,40 @@ class Explanation(TypedDict):
     """When the node rejoined; null if it has not."""
     then: str | None
     """How the daemon's run ended afterwards, such as `host failed` if the node was then fenced."""
+    fenced: str | None
+    """When another program reported the node fenced; null if the logs do not show that."""
     culprits: list[int]
     """The ids of the nodes at fault, if the cause identifies any."""
     detail: str
     """Additional information, such as an exit status."""
     evidence: list[Event]
     """The supporting messages. Their `node` is the node that logged them, unless the event has a field of that name."""
+
+
+class Incident(TypedDict):
+    """Departures that happened together, or a fence without a recorded departure."""
+
+    time: str
+    """When it happened, in ISO 8601 format. `--until` accepts this value."""
+    nodes: list[int]
+    """The ids of the nodes concerned."""
+    causes: list[str]
+    """The cause for each of these nodes."""
+    planned: bool
+    """Whether all of them were shut down cleanly, and none was fenced."""
+    chosen: bool
+    """Whether the timeline is about this incident."""
+    summary: str
+    """A human-readable description."""
+
+
+class Quotation(Evidence):
+    """A line of a timeline."""
+
+    file: str | None
+    """The file; null unless it was named on the command line, or is in a folder or archive that was."""
+    line: int | None
+    """The line number in that file."""
 
 
 class Explain(Diagnosed):
@@ -231,7 +259,15 @@ class Explain(Diagnosed):
     links_down: list[str]
     """A sentence for each direction of a link between members that is down."""
     explanations: list[Explanation]
-    """An explanation for each node concerned."""
+    """An explanation for each node concerned. With `PATH` or `--until`, those of the chosen incident."""
+    incidents: list[Incident]
+    """The recorded incidents, the earliest first."""
+    timeline: list[Quotation]
+    """The lines that bear on the chosen incident."""
+    files: list[str]
+    """The files that were used."""
+    notes: list[str]
+    """What was skipped, assumed or corrected in reading them."""
     faults: list[Fault]
     """A subset of the findings, in an older format that is kept for compatibility."""
 

@@ -6,10 +6,13 @@ import codecs
 import io
 import json
 import re
-from collections.abc import Iterator
+import sys
+from collections.abc import Callable, Generator, Iterator
 from importlib import import_module
 from typing import IO, Any, Final
 
+from corosyncctl.logs.lazy_pattern import LazyPattern
+from corosyncctl.logs.remarks import TAGGED
 from corosyncctl.logs.skipped import Reason, Skipped
 from corosyncctl.tool import Failed
 
@@ -17,37 +20,55 @@ LONGEST_LINE: Final = 1 << 20
 """The maximum line length in characters. The longest entry of a flight record is a quarter of this."""
 LARGEST_LOG: Final = 4 << 30
 """The maximum size of a log in bytes, after decompression."""
-_CHUNK: Final = 1 << 16
+_CHUNK: Final = 1 << 18
 _HEAD: Final = 512
 _LAYERS: Final = 3
 """The limit on nested compression, which occurs if a logrotate pattern matches its own output."""
-_COMPRESSED: Final = {b"\x1f\x8b": "gzip", b"\xfd7zXZ\0": "lzma", b"BZh": "bz2"}
+_ZSTD: Final = "compression.zstd" if sys.version_info >= (3, 14) else "zstandard"
+_COMPRESSED: Final = {
+    b"\x28\xb5\x2f\xfd": _ZSTD,
+    b"\x50\x2a\x4d\x18": _ZSTD,
+    b"\x1f\x8b": "gzip",
+    b"\xfd7zXZ\0": "lzma",
+    b"BZh": "bz2",
+}
 _UNSUPPORTED: Final = {
-    rb"\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18": "is compressed with zstd; decompress it first: zstd -d",
     rb"\x04\x22\x4d\x18": "is compressed with lz4; decompress it first: lz4 -d",
     rb"PK\x03\x04": "is a zip archive; extract the log first",
-    rb".{257}ustar[\0 ]": "is a tar archive; extract the log first, or open a support bundle with corosyncctl explain --report",
-    rb"LPKSHHRH": "is a binary journal; convert it first: journalctl -t corosync -o json --file",
+    rb".{257}ustar[\0 ]": "is a tar archive; extract the log first, or use corosyncctl explain",
+    rb"LPKSHHRH": "is a binary journal; convert it first: journalctl -o json --file",
 }
 _EXPORTED: Final = frozenset(
     {b"__REALTIME_TIMESTAMP", b"_SOURCE_REALTIME_TIMESTAMP"}
     | {b"_BOOT_ID", b"_HOSTNAME", b"_COMM", b"_PID", b"SYSLOG_IDENTIFIER", b"PRIORITY", b"MESSAGE"}
 )
+_CANDIDATE: Final = LazyPattern(
+    r"(?a)\n(?![A-Z2]..[ 0-9]........[:0-9][:0-9].[^ ]*+ [^ ]++ (?<!: )"  # A timestamp of either kind, and a host.
+    rf"(?!{TAGGED})[a-zA-Z(][^ ]*+ (?<=: ))(-- .*\n)?(.*)"
+)
+"""Any line but an irrelevant one in syslog's usual layouts. A boot marker takes the next line along, for its host and time."""
 
 Lines = Iterator[tuple[int, str]]
 
 
-class _Source(io.RawIOBase):
+class Source(io.RawIOBase):
     """A stream whose first bytes can be inspected, even if it is a pipe. Damaged compressed data is treated as EOF."""
 
     def __init__(self, file: IO[bytes], name: str, skipped: Skipped, compressed: bool) -> None:
-        self._file, self._name, self._skipped, self._compressed = file, name, skipped, compressed
+        self._file, self._name, self._skipped, self.compressed = file, name, skipped, compressed
+        self.limit = LARGEST_LOG
+        self.on_read: Callable[[int], None] | None = None
         self._size = 0
         self._ended = False
         self.head = b""
         while len(self.head) < _HEAD and (more := self._read(_HEAD)):
             self.head += more
         self._unread = self.head
+
+    @property
+    def is_binary(self) -> bool:
+        """Whether the first bytes are not those of a log."""
+        return not self.head.startswith(b"__") and len(re.findall(b"[\1-\10]", self.head)) > 4
 
     def readable(self) -> bool:
         return True
@@ -65,38 +86,46 @@ class _Source(io.RawIOBase):
             # Unlike read, read1 does not discard the good data that precedes an error.
             data: bytes = getattr(self._file, "read1", self._file.read)(size)
         except Exception as error:  # Each decompressor has its own exception types.
-            if not self._compressed:
+            if not self.compressed:
                 raise
             self._skipped.damage = self._skipped.damage or str(error)
             data = b""
         self._ended, self._size = not data, self._size + len(data)
-        if self._size > LARGEST_LOG:
-            raise Failed(f"{self._name} has more than {LARGEST_LOG >> 30} GiB; extract the lines of interest first")
+        if self.on_read:
+            self.on_read(len(data))
+        if self._size > self.limit:
+            raise Failed(f"{self._name} has more than {self.limit >> 30} GiB; extract the lines of interest first")
         return data
 
 
 def lines_of(file: IO[bytes], name: str, skipped: Skipped) -> Lines:
     """Yield the lines, and each multi-line JSON or journal entry as one line of JSON. Raises Failed, OSError."""
-    source = _decompressed(file, name, skipped)
+    return lines_in(decompressed(file, name, skipped), name, skipped)
+
+
+def lines_in(source: Source, name: str, skipped: Skipped) -> Lines:
+    """Like ``lines_of``, for a stream that is already decompressed."""
+    for magic, problem in _UNSUPPORTED.items():
+        if re.match(magic, source.head, re.DOTALL):
+            raise Failed(f"{name} {problem}")
     if source.head.startswith((b"__CURSOR=", b"__REALTIME_TIMESTAMP=")):
         return _exported(io.BufferedReader(source), skipped)
     encoding = "utf-16" if source.head.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8"
     return _joined(_split(io.TextIOWrapper(io.BufferedReader(source), encoding, errors="replace"), skipped), skipped)
 
 
-def _decompressed(file: IO[bytes], name: str, skipped: Skipped) -> _Source:
-    source = _Source(file, name, skipped, compressed=False)
+def decompressed(file: IO[bytes], name: str, skipped: Skipped) -> Source:
+    """Undo any compression. Raises Failed, OSError."""
+    source = Source(file, name, skipped, compressed=False)
     for _ in range(_LAYERS):
         module = next((module for magic, module in _COMPRESSED.items() if source.head.startswith(magic)), None)
         if module is None:
             break
         try:
-            source = _Source(import_module(module).open(io.BufferedReader(source)), name, skipped, compressed=True)
+            source.limit = sys.maxsize  # The limit applies to the decompressed data.
+            source = Source(import_module(module).open(io.BufferedReader(source)), name, skipped, compressed=True)
         except ImportError:
             raise Failed(f"{name} is compressed, and this Python lacks the module {module}; decompress it first") from None
-    for magic, problem in _UNSUPPORTED.items():
-        if re.match(magic, source.head, re.DOTALL):
-            raise Failed(f"{name} {problem}")
     return source
 
 
@@ -104,8 +133,11 @@ def _split(text: IO[str], skipped: Skipped) -> Lines:
     """Split into lines, treating NULs as a line break. A crash or ``copytruncate`` can leave a run of them in a file."""
     number, pending, too_long = 1, "", False
     while chunk := text.read(_CHUNK):
-        *complete, pending = (pending + chunk).split("\n")
-        for line in complete:
+        block, newline, pending = (pending + chunk).rpartition("\n")
+        if newline and not too_long and len(block) <= LONGEST_LINE and "\0" not in block:
+            number = yield from _sifted(block, number, skipped)
+            continue
+        for line in block.split("\n") if newline else ():
             if too_long or len(line) > LONGEST_LINE:
                 skipped.add(Reason.TOO_LONG, number)
             elif "\0" in line:
@@ -121,6 +153,23 @@ def _split(text: IO[str], skipped: Skipped) -> Lines:
         skipped.add(Reason.TOO_LONG, number)
     else:
         yield from ((number, part) for part in pending.split("\0"))
+
+
+def _sifted(block: str, number: int, skipped: Skipped) -> Generator[tuple[int, str], None, int]:
+    """Yield the lines that may be relevant, and return the next line number. Python code never sees the other lines."""
+    block, end, passed, first = f"\n{block}\n", 0, 0, 0
+    for match in list(_CANDIDATE.finditer(block)):  # The last match is the empty line that was just added.
+        if count := block.count("\n", end, match.start()):
+            first, passed, number = first or number, passed + count, number + count
+        if match[1]:
+            yield number, match[1][:-1]
+            number += 1
+        if (end := match.end()) < len(block):
+            yield number, match[2]
+            number += 1
+    if passed:
+        skipped.add(Reason.OTHER_PROGRAM, first, passed)
+    return number
 
 
 def _joined(lines: Lines, skipped: Skipped) -> Lines:
@@ -148,23 +197,25 @@ def _joined(lines: Lines, skipped: Skipped) -> Lines:
 def _exported(file: IO[bytes], skipped: Skipped) -> Lines:
     """Parse the journal export format: ``NAME=value`` lines, or a name followed by a 64-bit length and binary data."""
     entry: dict[str, str] = {}
-    number = 0
+    number = message = 0
     while line := file.readline(LONGEST_LINE):
         number += 1
         name, equals, value = line.rstrip(b"\r\n").partition(b"=")
         if not name:
             if entry:
-                yield number - 1, json.dumps(entry)
+                yield message, json.dumps(entry)
             entry = {}
             continue
         if len(line) == LONGEST_LINE:
             while line and not line.endswith(b"\n"):
                 line = file.readline(LONGEST_LINE)
             continue
+        if name == b"MESSAGE" or not entry:
+            message = number
         if not equals:
             left = int.from_bytes(file.read(8), "little") + 1
             value = file.read(min(left, LONGEST_LINE))
-            left -= len(value)
+            left, number = left - len(value), number + value.count(b"\n")
             while left and (more := file.read(min(left, _CHUNK))):
                 left -= len(more)
             if left:
@@ -173,4 +224,4 @@ def _exported(file: IO[bytes], skipped: Skipped) -> Lines:
         if name in _EXPORTED:
             entry[name.decode()] = value.decode(errors="replace")
     if entry:
-        yield number, json.dumps(entry)
+        yield message, json.dumps(entry)

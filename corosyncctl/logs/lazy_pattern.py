@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import cached_property
 
 
@@ -24,3 +24,7 @@ class LazyPattern:
     @cached_property
     def sub(self) -> Callable[[str, str], str]:
         return re.compile(self.source).sub
+
+    @cached_property
+    def finditer(self) -> Callable[[str], Iterator[re.Match[str]]]:
+        return re.compile(self.source).finditer

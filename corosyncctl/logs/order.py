@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from corosyncctl.logs.formats import Line
-from corosyncctl.logs.times import JITTER
+from corosyncctl.logs.times import JITTER, ring_sequence
 
-_RING: Final = re.compile(r"A new membership \([0-9a-f]{1,8}\.([0-9a-f]{1,16})\)")
+_RING: Final = re.compile(r"A new membership \(([^)]+)\)")
 
 
 def in_written_order(lines: Sequence[Line]) -> Iterator[list[Line]]:
@@ -34,7 +34,9 @@ def in_written_order(lines: Sequence[Line]) -> Iterator[list[Line]]:
 
 def _continues(earlier: Sequence[Line], later: Sequence[Line]) -> bool:
     """Return whether ``later`` was written after ``earlier``. Uptimes and ring sequence numbers only ever rise."""
-    before, after = ([int(ring[1], 16) for line in lines if (ring := _RING.match(line.entry.text))] for lines in (earlier, later))
+    before, after = (
+        [ring_sequence(ring[1]) for line in lines if (ring := _RING.match(line.entry.text))] for lines in (earlier, later)
+    )
     if before and after:
         return after[0] > before[-1]
     last, first = earlier[-1].entry, later[0].entry

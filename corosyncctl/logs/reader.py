@@ -16,15 +16,17 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from corosyncctl.cluster.flight_record import Entry
 from corosyncctl.logs.files import lines_of
-from corosyncctl.logs.formats import Line, Parser
+from corosyncctl.logs.formats import OTHER, Line, Parser
 from corosyncctl.logs.levels import ROUTINE, UNKNOWN, level_of
+from corosyncctl.logs.remarks import BOOTED
 from corosyncctl.logs.skipped import Reason, Skipped
 from corosyncctl.logs.texts import is_known
 from corosyncctl.logs.times import NO_YEAR, Years
 
 KEPT_BYTES: Final = 32 << 20
-"""The memory limit for each of three classes of lines: known events, other problems, and routine messages.
+"""The memory limit for each class of lines: known events, other problems, routine messages, and remarks that are only quoted.
 
 A flood of lines displaces only lines of its own class.
 """
@@ -44,6 +46,8 @@ class Log(NamedTuple):
     hosts: list[str]
     """All hosts that have lines in the log, including those that were filtered out."""
     skipped: Skipped
+    has_zone: bool = True
+    has_year: bool = True
 
 
 class _Kept(NamedTuple):
@@ -54,6 +58,7 @@ class _Kept(NamedTuple):
     named: bool | None
     """Whether the host was logging function names when it wrote this line; None if no earlier line shows that."""
     line: Line
+    is_routine: bool
 
 
 def read_file(path: Path, hosts: Collection[str] = (), known: int = 0) -> Log:
@@ -66,8 +71,12 @@ def read_file(path: Path, hosts: Collection[str] = (), known: int = 0) -> Log:
     with path.open("rb") as file:
         if known > _OVERLAP:
             file.seek(known - _OVERLAP)
-        written = datetime.fromtimestamp(min(os.fstat(file.fileno()).st_mtime, datetime.now().timestamp()))
-        return reader.read(lines_of(file, str(path), reader.skipped), written if written > _PLAUSIBLE else None)
+        return reader.read(lines_of(file, str(path), reader.skipped), written_at(os.fstat(file.fileno()).st_mtime))
+
+
+def written_at(modified: float) -> datetime | None:
+    """Return a file's modification time, if it is plausible."""
+    return datetime.fromtimestamp(modified) if _PLAUSIBLE.timestamp() < modified < datetime.now().timestamp() else None
 
 
 def same_host(one: str, other: str) -> bool:
@@ -85,9 +94,13 @@ def distinct(hosts: Collection[str]) -> list[str]:
 class Reader:
     """Reads one log."""
 
-    def __init__(self, hosts: Collection[str] = (), kept_bytes: int = KEPT_BYTES) -> None:
+    def __init__(
+        self, hosts: Collection[str] = (), kept_bytes: int = KEPT_BYTES, *, remarks: bool = False, skipped: Skipped | None = None
+    ) -> None:
         """Set the limits. If a log has several hosts and ``hosts`` is not empty, only their lines are kept."""
-        self.skipped = Skipped()
+        self.skipped = skipped or Skipped()
+        self._remarks = remarks
+        self._has_zone = self._has_year = True
         self._wanted = hosts
         self._limit = kept_bytes
         self._hosts: dict[str, bool] = {}
@@ -95,26 +108,41 @@ class Reader:
         self._named: dict[str, bool] = {}
         self._first_named: dict[str, bool] = {}
         self._years = Years()
-        self._kept: tuple[deque[_Kept], ...] = (deque(), deque(), deque())
-        self._sizes = [0, 0, 0]
+        self._kept: tuple[deque[_Kept], ...] = (deque(), deque(), deque(), deque())
+        self._sizes = [0, 0, 0, 0]
 
     def read(self, lines: Iterable[tuple[int, str]], written: datetime | None = None, zone: tzinfo | None = None) -> Log:
         """Read numbered lines. ``written`` is the log's modification time (default: now), ``zone`` its zone (default: local)."""
-        parser = Parser()
+        for number, text, line in self._parsed(lines):
+            if line.channel == OTHER and not (self._remarks and line.entry.event):
+                self.skipped.add(Reason.OTHER_PROGRAM, number)
+            elif self._admits(line.host):
+                self._keep(number, _cost(text), line)
+            else:
+                self.skipped.add(Reason.OTHER_HOST, number)
+        hosts = distinct(self._hosts)
+        found = list(self._settled(self._years.first(written or datetime.now()), zone, len(hosts) > 1))
+        steps = sum((one < two) - (one > two) for one, two in pairwise(line.entry.time.timestamp() for line in found))
+        if steps < 0 and all(line.channel for line in found):  # The log is in reverse order, as from journalctl --reverse.
+            found.reverse()
+        return Log(_without_echoes(found), hosts, self.skipped, self._has_zone, self._has_year)
+
+    def _parsed(self, lines: Iterable[tuple[int, str]]) -> Iterator[tuple[int, str, Line]]:
+        """Parse the lines. A boot marker gets the host and the time of the next line, or else of the previous one."""
+        parser, marker, previous = Parser(), None, None
         for number, text in lines:
             line = parser.parse(text)
             if isinstance(line, Reason):
                 self.skipped.add(line, number)
-            elif line and self._admits(line.host):
-                self._keep(number, _cost(text), line)
             elif line:
-                self.skipped.add(Reason.OTHER_HOST, number)
-        hosts = distinct(self._hosts)
-        found = list(self._settled(self._years.first(written or datetime.now()), zone, len(hosts) > 1))
-        steps = sum((one.entry.time < two.entry.time) - (one.entry.time > two.entry.time) for one, two in pairwise(found))
-        if steps < 0 and all(line.channel for line in found):  # The log is in reverse order, as from journalctl --reverse.
-            found.reverse()
-        return Log(_without_echoes(found), hosts, self.skipped)
+                if marker and (previous is None or same_host(previous.host, line.host)):  # Between hosts, it could be either's.
+                    yield _boot(*marker, line)
+                marker, previous = None, line
+                yield number, text, line
+            elif parser.marker and self._remarks:
+                marker = number, parser.marker
+        if marker and previous:
+            yield _boot(*marker, previous, undated=True)
 
     def _admits(self, host: str) -> bool:
         """Return whether to keep a host's lines. The first host's are always kept, in case it turns out to be the only one."""
@@ -126,22 +154,26 @@ class Reader:
 
     def _keep(self, number: int, cost: int, line: Line) -> None:
         entry = line.entry
-        named = self._has_function(line.host, entry.text) if line.ambiguous else False
+        known = is_known(entry.text)
+        named = self._has_function(line.host, entry.text, known) if line.ambiguous else False
         text = entry.text.partition(" ")[2] if named else entry.text
-        rank = 0 if entry.event or is_known(text) else 2 if (entry.level or level_of(text)) in ROUTINE else 1
+        rank = (
+            0 if entry.event or (is_known(text) if named else known) else 2 if (entry.level or level_of(text)) in ROUTINE else 1
+        )
+        rank = 3 if entry.event.endswith("_trouble") else rank
         year = self._years.follow(entry.time) if entry.time.year == NO_YEAR and not entry.time.tzinfo else 0
         kept = self._kept[rank]
-        kept.append(_Kept(number, cost, year, named, line))
+        kept.append(_Kept(number, cost, year, named, line, rank == 2))
         self._sizes[rank] += cost
         while self._sizes[rank] > self._limit:
             oldest = kept.popleft()
             self._sizes[rank] -= oldest.cost
             self.skipped.add(Reason.OVER_LIMIT, oldest.number)
 
-    def _has_function(self, host: str, text: str) -> bool | None:
+    def _has_function(self, host: str, text: str, known: bool) -> bool | None:
         """Return whether a text begins with a function name. If that is ambiguous, follow the host's last unambiguous line."""
-        word = _FUNCTION.match(text)
-        if word is None or is_known(text) or level_of(text) != UNKNOWN:
+        word = None if known else _FUNCTION.match(text)
+        if word is None or level_of(text) != UNKNOWN:
             named = False
         elif is_known(rest := text[word.end() :]) or level_of(rest) != UNKNOWN:
             named = True
@@ -153,21 +185,28 @@ class Reader:
 
     def _settled(self, first_year: int, zone: tzinfo | None, several_hosts: bool) -> Iterator[Line]:
         previous: datetime | None = None
-        for number, _, year, named, line in merge(*map(_drained, self._kept), key=lambda kept: kept.number):
+        for number, _, year, named, line, is_routine in merge(*map(_drained, self._kept), key=lambda kept: kept.number):
             if several_hosts and not self._hosts[line.host]:
                 self.skipped.add(Reason.OTHER_HOST, number)
                 continue
             moment, text = line.entry.time, line.entry.text
+            self._has_zone &= moment.tzinfo is not None
             try:
                 if moment.year == NO_YEAR and not moment.tzinfo:
-                    moment = moment.replace(year=first_year + year)
+                    moment, self._has_year = moment.replace(year=first_year + year), False
                 previous = _local(moment, zone, previous)
             except (ValueError, OverflowError):
                 self.skipped.add(Reason.BAD_TIME, number)
                 continue
             if self._first_named.get(line.host) if named is None else named:
                 text = text.partition(" ")[2]
-            yield line._replace(entry=line.entry._replace(time=previous, text=text, level=line.entry.level or level_of(text)))
+            entry = Entry(previous, line.entry.subsystem, line.entry.level or level_of(text), text, *line.entry[4:])
+            yield Line(entry, line.host, line.ambiguous, line.channel, number, is_routine)
+
+
+def _boot(number: int, text: str, beside: Line, **fields: bool) -> tuple[int, str, Line]:
+    entry = Entry(beside.entry.time, "journal", "notice", text, "", BOOTED, fields)
+    return number, text, Line(entry, beside.host, channel=OTHER)
 
 
 def _cost(text: str) -> int:
@@ -197,7 +236,7 @@ def _without_echoes(lines: list[Line]) -> list[Line]:
 
     The first copy is kept, with the log level of the copy from standard error.
     """
-    if len({line.channel for line in lines} - {""}) < 2:
+    if len({line.channel for line in lines} - {"", OTHER}) < 2:
         return lines
     found: list[Line] = []
     unpaired: dict[tuple[str, str, str], deque[int]] = {}

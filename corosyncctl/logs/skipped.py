@@ -31,16 +31,21 @@ class Skipped:
         """Why the rest of the file could not be read."""
         self._first: dict[Reason, int] = {}
 
-    def add(self, reason: Reason, number: int) -> None:
-        """Count the line with this number."""
-        self.counts[reason] += 1
-        self._first[reason] = min(number, self._first.get(reason, number))
+    def add(self, reason: Reason, number: int, count: int = 1) -> None:
+        """Count lines, of which the first has this number."""
+        self.counts[reason] += count
+        if number < self._first.setdefault(reason, number):
+            self._first[reason] = number
 
-    def notes(self) -> list[str]:
+    def counted(self) -> list[str]:
         """Return one message for each reason."""
-        found = [
+        return [
             f"skipped {counted(self.counts[reason], 'line')} {reason.value} (first: line {self._first[reason]})"
             for reason in Reason
             if self.counts[reason]
         ]
+
+    def notes(self) -> list[str]:
+        """Return the counts, and any damage."""
+        found = self.counted()
         return [*found, f"skipped the rest of the file, which is damaged: {self.damage}"] if self.damage else found

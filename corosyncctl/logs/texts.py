@@ -6,6 +6,7 @@ Source of upstream's texts: docs/protocol/configuration.md §18.4. A pattern kee
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 from typing import Any, Final
 
 from corosyncctl.logs.lazy_pattern import LazyPattern
@@ -13,7 +14,7 @@ from corosyncd.log.event import Fields
 
 _MS: Final = r"\d+(?:\.\d+)?"
 _PATTERNS: Final = (
-    ("daemon_starting", r"Corosync Cluster Engine (?:'?[\w.]+'? )?(?:starting up|\(.*started and ready)"),
+    ("daemon_starting", r"Corosync Cluster Engine (?:'?[\w.+~-]*'? )?(?:starting up|\(.*started and ready)"),
     ("daemon_exiting", r"Corosync Cluster Engine exiting(?: with status (?P<status>-?\d+))?"),
     ("shutdown_signal", r"Node was shut down by a signal"),
     ("node_shut_down", r"Node (?P<node>\d+) was shut down by"),
@@ -57,6 +58,7 @@ _PATTERNS: Final = (
 PATTERNS: Final = tuple((name, LazyPattern(pattern)) for name, pattern in _PATTERNS)
 """The patterns, matched against the start of a text. The first match wins, and its groups become the event's fields."""
 _VERSION_MISMATCH: Final = "Received config version ("
+_LONGEST_CACHED: Final = 200
 _GROUP: Final = re.compile(r"\(\?P<(\w+)>")
 _ANY: Final = LazyPattern("|".join(_GROUP.sub("(?:", pattern) for _, pattern in _PATTERNS))
 _REQUIRED: Final = {name: tuple(_GROUP.findall(pattern)) for name, pattern in _PATTERNS}
@@ -90,6 +92,12 @@ def recognise(text: str) -> tuple[str, dict[str, Any]] | None:
     """Return the event name and the fields of a known text."""
     if not is_known(text):
         return None
+    found = _recognised(text) if len(text) < _LONGEST_CACHED else _recognised.__wrapped__(text)
+    return found and (found[0], dict(found[1]))
+
+
+@lru_cache(1024)  # A large log repeats a few texts, such as those of a flapping link.
+def _recognised(text: str) -> tuple[str, dict[str, Any]] | None:
     if text.startswith(_VERSION_MISMATCH):  # This event's template is just "{reason}", so it has no pattern.
         return "config_version_mismatch", {"reason": text}
     for name, pattern in PATTERNS:

@@ -17,6 +17,7 @@ NO_YEAR: Final = 4
 DISORDER_DAYS: Final = 62
 """A backward jump of more days than this starts a new year. Smaller jumps occur when rotated files are concatenated."""
 
+_RING: Final = LazyPattern(r"(?::([0-9]{1,20})|\.([0-9a-f]{1,16}))$")
 _CLOCK: Final = r"(?P<clock>\d\d:\d\d:\d\d(?:[.,]\d{1,9})?)"
 _STAMPS: Final = tuple(
     LazyPattern(rf"{pattern}[ \t]+")
@@ -84,6 +85,12 @@ def _time(parts: dict[str, str], booted: datetime | None) -> datetime | Reason:
     if hours is None:
         return Reason.UNKNOWN_ZONE
     return datetime.fromisoformat(local).replace(tzinfo=timezone(timedelta(hours=hours)))
+
+
+def ring_sequence(ring: str) -> int:
+    """Return the part of a ring id that rises with time, or 0. Before 3.0.3, Corosync logged it in decimal, after a colon."""
+    match = _RING.search(ring)
+    return 0 if match is None else int(match[1]) if match[1] else int(match[2], 16)
 
 
 class Years:

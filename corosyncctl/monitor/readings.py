@@ -17,7 +17,7 @@ from corosyncctl.cluster.flight_record import DEFAULT_FOLDER
 from corosyncctl.cluster.node_list import ConfiguredNode, node_list, setting
 from corosyncctl.cluster.probe import STALL_SECONDS, Probe
 from corosyncctl.cluster.snapshot import Reader, Snapshot, number
-from corosyncctl.diagnose.collect.files import daemon_errors, files_of
+from corosyncctl.diagnose.collect.files import daemon_errors, files_of, host_facts
 from corosyncctl.diagnose.model.case import Files
 from corosyncd.config import source
 from corosyncd.config.load import load
@@ -148,7 +148,7 @@ class DaemonMonitor:
 def compare_files(config: str, snapshot: Snapshot) -> tuple[Files | None, list[str]]:
     """Compare the configuration and key file with the daemon. Return the result, and the paths of the files."""
     config = source.specified(config) or snapshot.config_file
-    loaded = load(config, hint=str(snapshot.node))
+    loaded = load(config, hint=str(snapshot.node), host=host_facts(snapshot))
     key_file = str(next((value.python() for key, value in loaded.keys if key == "totem.keyfile"), KEY_FILE))
     paths = [*filter(None, source.choose(config)), key_file]
     # Without access to the key and to the daemon's directories, the settings can still be compared.

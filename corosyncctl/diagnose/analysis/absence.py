@@ -13,8 +13,9 @@ from corosyncctl.cluster.quarantine import reason
 from corosyncctl.cluster.snapshot import ObservedNode
 from corosyncctl.diagnose.analysis import local
 from corosyncctl.diagnose.history.departure import MARGIN, between, departure, ending
-from corosyncctl.diagnose.history.event import Event, members_changed
+from corosyncctl.diagnose.history.event import KINDS, Event, members_changed
 from corosyncctl.diagnose.history.explanation import Cause, Confidence, Evidence, Explanation
+from corosyncctl.diagnose.history.outages import outages
 from corosyncctl.diagnose.model.case import REPEATED, Daemon, Files, since_start
 from corosyncctl.diagnose.model.case import Case as Case
 from corosyncctl.tool import listed
@@ -50,7 +51,7 @@ def why(case: Case, node: int) -> Explanation:
         past = replace(past, confidence=Confidence.LIKELY)
     found = _process(case, node) or _ended(case, node, past)
     if found is None and missing:
-        rules = (_cut_off, _settings, _key, _node_list, _pair, _links_up, _running, _outdated, _silent)
+        rules = (_stranger, _cut_off, _settings, _key, _node_list, _pair, _links_up, _running, _outdated, _silent)
         found = _quarantined(case, next(filter(None, (rule(case, missing, past) for rule in rules)), past))
     return replace(found, at=found.at or past.at, back=None) if found else past
 
@@ -112,23 +113,31 @@ def _ended(case: Case, node: int, past: Explanation) -> Explanation | None:
         return None
     if not events:
         return past if past.cause in EXITS else Explanation(node, Cause.ENDED, Confidence.CERTAIN)
-    # Treat the present as the next start, so that an end without an exit is explained as it will be afterwards.
-    boot = case.boot if node == case.here else case.boots.get(node, "")
-    present = Event(max(case.now, events[-1].time), "MAIN", "notice", "start", "", "", boot=boot)
+    present = case.present(node)
+    boot = present.boot
     ended = ending([*events, present], len(events), node)
-    if ended.cause is Cause.DAEMON_FAILED and past.cause is Cause.DAEMON_FAILED and past.evidence:
+    if ended.cause in (Cause.DAEMON_FAILED, Cause.ENDED) and past.cause is Cause.DAEMON_FAILED and past.evidence:
         ended = replace(past, confidence=ended.confidence if len(case.history) == 1 else Confidence.CERTAIN, then=None)
     elif past.cause is ended.cause:
         ended = replace(past, confidence=ended.confidence, then=None)
     found = _with_last_error(ended, events)
     has_rebooted = bool(boot and events[-1].boot) and boot != events[-1].boot
     if any(each.kind == "ring" for each in since_start(events)) and (has_rebooted or ended.cause not in _ORDERLY):
-        whole = departure({**case.history, node: [*events, present]}, node)
+        whole = departure(case.incidents_until_now, node)
         if whole.back is None and whole.then:
             found = replace(whole, then=whole.then if has_rebooted else found)
         elif whole.back is None and whole.cause is found.cause:
             found = found.citing(*whole.evidence)
-    return replace(found, evidence=tuple(line for line in found.evidence if line[1] is not present))
+    return replace(found, evidence=tuple(line for line in found.evidence if line[1] != present))
+
+
+def _stranger(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:
+    """Detect that the daemon on the node's host has replied with another node id."""
+    view = case.strangers.get(node.id)
+    if view is None:
+        return None
+    detail = f"node id: it runs as node {view.node} of the cluster {view.cluster or 'without a name'}"
+    return _found(node, Cause.SETTINGS, True, node.id, detail)
 
 
 def _cut_off(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
@@ -280,9 +289,6 @@ def _silent(case: Case, node: ObservedNode, past: Explanation) -> Explanation | 
     """Explain a node that sends nothing and has no recorded exit."""
     if past.cause in (Cause.KEY, Cause.NODE_LIST):  # The recorded mismatch is obsolete, or it would still be being logged.
         past = Explanation(node.id)
-    # ENDED is inferred from the lack of a token timeout, which is unreliable: a second fault can hide the timeout.
-    if past.cause is Cause.ENDED:
-        past = replace(past, cause=Cause.SILENCE, may_have_exited=True)
     if past.cause in (Cause.SILENCE, Cause.UNKNOWN) and case.network.answers(*node.links):
         return replace(past, cause=Cause.UNRESPONSIVE, confidence=Confidence.LIKELY)
     return past
@@ -309,12 +315,26 @@ def _blame_quarantine(case: Case, found: Explanation, node: int, cause: str, pee
 
 def _recorded(case: Case, node: int) -> Explanation:
     """Return how the node last left, citing its daemon's last error if it exited."""
-    found = departure(case.history, node, case.here if node in case.absent else None)
-    events = case.history.get(node, [])
+    found = departure(case.incidents, node, case.here if node in case.absent else None)
+    if case.remarks:
+        known = (each for outage in outages(case.incidents, case.remarks, node) for each in outage.departures)
+        found = next((each for each in known if each.at and each.at == found.at), found)
+    return _with_exit(case, found)
+
+
+def with_details(case: Case, found: Explanation) -> Explanation:
+    """Add to a past departure the daemon's last error, or the quarantine that kept the node out."""
+    return _once_quarantined(case, _with_exit(case, found))
+
+
+def _with_exit(case: Case, found: Explanation) -> Explanation:
     if found.cause not in EXITS or found.at is None:
         return found
-    stops = [place for place, each in enumerate(events) if each.kind == "stop" and abs(each.time - found.at) < BRIEF]
-    return _with_last_error(found, events[: stops[-1] + 1]) if stops else found
+    stops = [
+        each for node, each in case.incidents.named("daemon_exiting", found.at - BRIEF, found.at + BRIEF) if node == found.node
+    ]
+    stops = [each for each in stops if not found.back or each.time <= found.back]
+    return _with_last_error(found, case.incidents.run_until(found.node, stops[-1])) if stops else found
 
 
 def _with_last_error(found: Explanation, events: Sequence[Event]) -> Explanation:
@@ -334,7 +354,9 @@ def _once_quarantined(case: Case, found: Explanation) -> Explanation:
     """Add to an explanation any quarantine that was recorded during the member's last absence."""
     if found.at is None or found.back is None:
         return found
-    during = [each for each in case.history.get(case.here, []) if found.at - BRIEF <= each.time <= found.back + MARGIN]
+    names = (name for name, kind in KINDS.items() if kind in ("quarantined", "readmitted"))
+    lines = (line for name in names for line in case.incidents.named(name, found.at - BRIEF, found.back + MARGIN))
+    during = sorted((each for node, each in lines if node == case.here), key=lambda each: each.time)
     history = quarantine_history(during, found.node) or quarantine_history(during, case.here)
     began = next((each for each in reversed(history) if each.kind == "quarantined"), None)
     if began is None or any(each.kind == "readmitted" and began.time < each.time < found.at for each in history):

@@ -75,7 +75,7 @@ def _concerns(case: Case, finding: Finding, node: int) -> bool:
 
 def last_to_leave(case: Case) -> list[int]:
     """Return the nodes of the latest recorded departure, which may be this node's own restart."""
-    return departure.last_to_leave(case.history, case.names)
+    return departure.last_to_leave(case.incidents, case.names)
 
 
 def last_incident(case: Case) -> list[Finding]:

@@ -19,6 +19,10 @@ from corosyncctl.tool import listed
 
 _ROOT_CAUSES: Final = ("address-missing", "no-carrier", "name-unresolved", "duplicate-address", "path-mtu")
 """The findings that account for any other fault on their links."""
+_LIKE_LOST_MULTICAST: Final = (
+    *("firewall", "network-failed", "node-flapping", "node-missing", "node-silent", "node-unresponsive"),
+    *("quarantined", "ring-stalled"),
+)
 _OF_ONE_END: Final = _ROOT_CAUSES[:2]
 """The findings that affect a node's link to every peer."""
 
@@ -55,8 +59,18 @@ def diagnose(case: Case) -> Diagnosis:
     if not any(each.id == "daemon-waiting" and case.here in each.nodes for each in found):
         found += local.files(case)
     found += local.unfinished_restart(case)
+    if case.multicast:
+        found = [_with_multicast(each) for each in found]
     # Split brain comes first, because repairing its cause merges two sets of running services.
     return Diagnosis([*ring.split_brain(case), *found, *ring.disagreements(case, found)], absences)
+
+
+def _with_multicast(finding: Finding) -> Finding:
+    """Add the cause that neither ping nor the token reveals, since both are unicast."""
+    if finding.id not in _LIKE_LOST_MULTICAST:
+        return finding
+    step = f"{finding.next_step}\nCheck that the switches forward multicast (omping): IGMP snooping needs a querier."
+    return finding._replace(next_step=step, candidates=finding.candidates and ("multicast is not forwarded", *finding.candidates))
 
 
 def _once_each(findings: Iterable[Finding]) -> list[Finding]:

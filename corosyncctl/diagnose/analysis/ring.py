@@ -10,7 +10,7 @@ from typing import Final
 from corosyncctl.cluster.snapshot import VOTING
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.analysis.absence import EXITS, quarantine_history, signs_of_life
-from corosyncctl.diagnose.analysis.vote_advice import quorum_advice, removal_advice, to_lower_expected_votes
+from corosyncctl.diagnose.analysis.vote_advice import DO_NOT, quorum_advice, removal_advice, to_lower_expected_votes
 from corosyncctl.diagnose.analysis.wording import moment
 from corosyncctl.diagnose.history.event import Event, members_changed
 from corosyncctl.diagnose.history.explanation import Explanation
@@ -21,6 +21,7 @@ from corosyncctl.tool import counted, listed
 
 REPEATS: Final = 3
 """The number of recent departures of a node, or of rings with unchanged members, that is reported as a finding."""
+_WITHHELD: Final = ("it votes for another partition", "it has not decided yet", "this partition is too small for its vote")
 _NO_VOTE: Final = ("corosync-qnetd is down or unreachable", "it votes for another partition", "corosync-qdevice is hung")
 
 
@@ -93,7 +94,7 @@ def unstable(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
     explained = any(each.links or each.id == "node-flapping" for each in inner)
     if len(rings) >= REPEATS and not explained and not any(node.reachable for node in seen.view.missing):
         summary = f"The ring has re-formed {len(rings)} times since {moment(rings[0].time)}, although no node joined or left."
-        causes = ("packet loss", "a member pauses", "a second host has a node's address")
+        causes = ("packet loss", "a member pauses", "the token timeouts differ", "a second host has a node's address")
         found = seen.finding("ring-unstable", Severity.WARN, summary, "Check the members' logs.", rings)
         yield found.uncertain("corosyncctl doctor, on each node", *causes)
 
@@ -138,10 +139,19 @@ def device(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
         summary = f"The quorum device is not voting on {listed(map(seen.view.name, nodes))}: corosync-qdevice is not running."
         step = f"R{remedy.in_words(seen.view.name)[1:]}"
         yield seen.finding("device-not-voting", Severity.WARN, summary, step)._replace(remedy=remedy)
-    if names := listed(node.name for node in seen.view.nodes if node.device == "not voting"):
+    names = listed(node.name for node in seen.view.nodes if node.device == "not voting")
+    if names and _is_refused(seen):
+        summary = f"The quorum device is not voting on {names}: it is reachable, and withholds its vote."
+        found = seen.finding("device-not-voting", Severity.WARN, summary, "Restore the contact between the nodes.")
+        yield found.uncertain("corosync-qnetd-tool -lv, on the device's host", *_WITHHELD)
+    elif names:
         summary = f"The quorum device is not voting on {names}: corosync-qdevice is registered, but casts no vote."
         step = "Check corosync-qnetd on the device's host, and the network path to it (TCP port 5403)."
         yield seen.finding("device-not-voting", Severity.WARN, summary, step).uncertain("corosync-qdevice-tool -sv", *_NO_VOTE)
+
+
+def _is_refused(seen: Vantage) -> bool:
+    return bool(seen.device_connected) and any(node.id == seen.view.node and node.device != VOTING for node in seen.view.nodes)
 
 
 def expected_votes(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
@@ -197,8 +207,14 @@ def no_quorum(case: Case, seen: Vantage, inner: Sequence[Finding]) -> Iterator[F
     since = "".join(f" It was lost at {moment(each.time)}." for each in changes if each.kind == "no quorum")
     if any(IDS[each.id] == "network" and each.observer == case.here for each in inner):
         step, remedy = "Repair this node's network first. The others may have quorum: do not lower the expected votes.", None
+    elif quorate := listed(node.name for node in view.missing if node.id in case.views and case.views[node.id].quorate):
+        step, remedy = f"The partition of {quorate} has quorum. Restore the contact with it; {DO_NOT}", None
+    elif view.missing and _is_refused(seen):
+        step, remedy = f"The quorum device has probably chosen the other side. Restore the contact with it; {DO_NOT}", None
     else:
         running = [node for node in view.missing if signs_of_life(case, node) or case.network.answers(*node.links)]
         step, remedy = quorum_advice(view, running if running or case.probed else None)
+        if remedy and seen.device_connected is not False and any(node.device == "not voting" for node in view.nodes):
+            step, remedy = f"The quorum device may have chosen the other side (as root: corosync-qdevice-tool -s); {DO_NOT}", None
     summary = f"{view.cluster or 'The cluster'} has {verdict(view)}.{since}"
     yield seen.finding("no-quorum", Severity.CRITICAL, summary, step)._replace(remedy=remedy)

@@ -13,7 +13,7 @@ from corosyncctl.tool import counted, listed
 if TYPE_CHECKING:
     from corosyncctl.cluster.prediction import Partition
 
-_DO_NOT: Final = "do not lower the expected votes (risk of split brain)."
+DO_NOT: Final = "do not lower the expected votes (risk of split brain)."
 
 
 class Advice(NamedTuple):
@@ -34,10 +34,10 @@ def quorum_advice(snapshot: Snapshot, running: Sequence[ObservedNode] | None = (
         return Advice("Quorum returns when the quorum device or more nodes vote.")
     voters = _missing_voters(snapshot, votes)
     if alive := [node.name for node in absent if node.reachable or node in (running or ())]:
-        return Advice(f"{voters} {listed(alive)} still {'answers' if len(alive) == 1 else 'answer'}: {_DO_NOT}")
+        return Advice(f"{voters} {listed(alive)} still {'answers' if len(alive) == 1 else 'answer'}: {DO_NOT}")
     if held := [node.name for node in snapshot.quarantined]:
         are = "is" if len(held) == 1 else "are"
-        return Advice(f"{voters} {listed(held)} {are} quarantined, so missing nodes may be running: {_DO_NOT}")
+        return Advice(f"{voters} {listed(held)} {are} quarantined, so missing nodes may be running: {DO_NOT}")
     if running is None:
         return Advice(f"{voters} To check whether the missing nodes are still running: corosyncctl explain quorum")
     commands = _commands_for_quorum(snapshot, votes)

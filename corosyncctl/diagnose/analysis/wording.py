@@ -11,6 +11,7 @@ from shlex import quote
 from typing import Final, NamedTuple
 
 from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.diagnose.analysis import fence_wording
 from corosyncctl.diagnose.analysis.absence import EXITS
 from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanation
 from corosyncctl.diagnose.model.case import Case, Daemon, Files
@@ -146,7 +147,34 @@ WORDS: Final = {
         f"its daemon is not running; {_DARK}; {_INCOMPATIBLE}",
     ),
 }
+_IN_THE_PAST: Final = {
+    Cause.ENDED: Words(
+        "daemon-down",
+        "its run ended without a record",
+        "Check whether {culprits} booted at that time (last -x reboot), and its system log.",
+        "the host was reset or fenced; the daemon crashed or was killed; lines are missing from the log",
+    ),
+    Cause.SILENCE: WORDS[Cause.SILENCE]._replace(
+        because="it stopped responding",
+        next="Read the last lines that {culprits} logged, and the event log of its management controller or hypervisor.",
+        candidates="the host failed, hung or was reset; its network failed, or a firewall blocked it; its daemon died or hung",
+    ),
+    Cause.UNKNOWN: Words("node-missing", "the logs do not show why", "", "a shutdown; a failure of the host, daemon or network"),
+}
+"""The wording of a departure where it differs from that of a present absence."""
+_LABELS: Final = {
+    Cause.STOPPED: "clean stop",
+    Cause.KILLED: "expelled",
+    Cause.DAEMON_FAILED: "daemon died",
+    Cause.HOST_FAILED: "host reset",
+    Cause.ENDED: "ended without a record",
+    Cause.NOT_SCHEDULED: "paused",
+    Cause.NETWORK: "lost contact",
+    Cause.SILENCE: "fell silent",
+    Cause.UNKNOWN: "cause unknown",
+}
 _SEQUELS: Final = {
+    Cause.ENDED: "The run of {} then ended without a record.",
     Cause.HOST_FAILED: "The host of {} was then reset, as fencing or a watchdog would do.",
     Cause.STOPPED: "The daemon of {} was then shut down.",
     Cause.KILLED: "The daemon of {} was then killed by another node.",
@@ -154,6 +182,7 @@ _SEQUELS: Final = {
 _OTHER_SEQUEL: Final = "The daemon of {} then failed, or its host was reset."
 _SHARED: Final = "Check first what all nodes share: the switch, the VLAN, or a firewall rule that every host has received."
 _NO_FAILURES: Final = (Cause.STOPPED, Cause.ENDED, Cause.UNKNOWN, Cause.UNRESPONSIVE, Cause.JOINING)
+_ORDERLY: Final = (Cause.STOPPED, Cause.KILLED)
 _NEED_SYNC: Final = (Cause.CONFIG_VERSION, Cause.NODE_LIST, Cause.SETTINGS)
 _DEPARTURES: Final = (*EXITS, Cause.HOST_FAILED, Cause.NOT_SCHEDULED, Cause.NETWORK, Cause.SILENCE, Cause.BROKEN_PAIR)
 """The causes that are events, as opposed to lasting states."""
@@ -167,13 +196,27 @@ def moment(time: datetime) -> str:
     return f"{time:%H:%M:%S}" if time.date() == datetime.now().astimezone().date() else f"{time:%Y-%m-%d %H:%M:%S}"
 
 
+def label(found: Explanation) -> str:
+    """Describe a departure in a few words."""
+    words = [_LABELS.get(each.cause, each.cause.value) for each in (found, found.then) if each]
+    if fence := found.fence:
+        outcome = "fenced" if fence.done or fence.own else "fencing failed" if fence.failed else "fencing requested"
+        words = [outcome] if fence.is_cause or not found.at else [words[0], outcome]
+    return ", then ".join(words)
+
+
+def _words(case: Case, found: Explanation) -> Words:
+    return WORDS[found.cause] if found.node in case.absent else _IN_THE_PAST.get(found.cause, WORDS[found.cause])
+
+
 def findings_of(case: Case, explanations: Iterable[Explanation]) -> list[Finding]:
     """Return one finding for each group of nodes that share a cause."""
     groups: dict[tuple[object, ...], list[Explanation]] = defaultdict(list)
     for each in explanations:
         at = each.at if each.cause in _DEPARTURES else None
         daemon = case.daemon(each.node) if each.node in case.absent else None
-        groups[each.cause, each.partitions or each.confidence, each.culprits, each.detail, at, daemon].append(each)
+        alone = each.node if each.fence and (each.fence.is_cause or not each.at) else None
+        groups[each.cause, each.partitions or each.confidence, each.culprits, each.detail, at, daemon, alone].append(each)
     return [_finding(case, group) for group in groups.values()]
 
 
@@ -183,7 +226,7 @@ def _finding(case: Case, group: Sequence[Explanation]) -> Finding:
     candidates = _candidates(case, found, absent=severity > Severity.PASS)
     remedy = _remedy(case, found, nodes) if severity > Severity.PASS else None
     step = _next_step(case, found, nodes, remedy)
-    if severity is Severity.PASS and "{remedy}" in WORDS[found.cause].next:
+    if severity is Severity.PASS and "{remedy}" in _words(case, found).next:
         step = ""  # The daemon has already been restarted.
     elif candidates == _RESTARTED and found.cause not in _NEED_SYNC:
         step = f"If the daemon is still down, {step[0].lower()}{step[1:]}"
@@ -199,7 +242,7 @@ def _filled(text: str, case: Case, found: Explanation, nodes: Sequence[int], rem
 
 
 def _lost_all_others(case: Case, found: Explanation, nodes: Sequence[int]) -> bool:
-    return 1 < len(nodes) == len(case.names) - 1 and case.here not in nodes and found.cause in _OWN_SIDE
+    return case.is_live and 1 < len(nodes) == len(case.names) - 1 and case.here not in nodes and found.cause in _OWN_SIDE
 
 
 def _summary(case: Case, group: Sequence[Explanation]) -> str:
@@ -207,7 +250,14 @@ def _summary(case: Case, group: Sequence[Explanation]) -> str:
     names, several = listed(map(case.name, nodes)), len(group) > 1
     at = f" at {moment(found.at)}" if found.at else ""
     back = max(filter(None, (each.back for each in group)), default=None) if all(each.back for each in group) else None
-    if found.partitions and found.cause is Cause.NETWORK:
+    if found.fence and not found.at:
+        return f"{names} {fence_wording.fenced(found.fence)}. Corosync logged no departure in these files."
+    if found.fence and found.fence.is_cause:
+        return f"{_subject(case, found, names, several)}: it {fence_wording.fenced(found.fence)}."
+    if found.lost and found.cause is Cause.NETWORK:
+        healed = f", and {'were' if several else 'was'} back at {moment(back)}" if back else ""
+        summary = f"{names} lost contact with {listed(map(case.name, found.lost))}{at}{healed}."
+    elif found.partitions and found.cause is Cause.NETWORK:
         parts = listed((f"[{', '.join(map(case.name, sorted(each)))}]" for each in found.partitions), 8)
         healed = f", and was whole again at {moment(back)}" if back else ""
         summary = f"The cluster split into {parts}{at}{healed}: the network between them failed."
@@ -215,7 +265,7 @@ def _summary(case: Case, group: Sequence[Explanation]) -> str:
         healed = f", and was back at {moment(back)}" if back else ""
         summary = f"{case.name(case.here)} lost contact with all other nodes ({names}){at}{healed}."
     else:
-        because = _filled(WORDS[found.cause].because, case, found, nodes)
+        because = _filled(_words(case, found).because, case, found, nodes)
         because = f"in each case, {because}" if several and re.search(r"\bits?\b", because) else because
         summary = f"{_subject(case, replace(found, back=back), names, several)}: {because}."
     return " ".join(filter(None, (summary, _quorum_loss(case, group), *_sequels(case, group))))
@@ -232,13 +282,19 @@ def _quorum_loss(case: Case, group: Sequence[Explanation]) -> str:
 
 
 def _sequels(case: Case, group: Sequence[Explanation]) -> Iterator[str]:
+    yield from (f"{case.name(each.node)} {fence_wording.fenced(each.fence)}." for each in group if each.fence)
+    group = [each for each in group if not (each.fence and (each.fence.done or each.fence.own)) or each.last.cause in _ORDERLY]
     for cause in dict.fromkeys(each.then.cause for each in group if each.then):
         names = listed(case.name(each.node) for each in group if each.then and each.then.cause is cause)
         yield _SEQUELS.get(cause, _OTHER_SEQUEL).format(names)
 
 
 def _next_step(case: Case, found: Explanation, nodes: Sequence[int], remedy: Remedy | None) -> str:
-    text = WORDS[found.cause].next
+    if found.fence and (found.fence.is_cause or not found.at):
+        return fence_wording.next_step(found.fence, case.name(found.node))
+    if found.node in case.strangers and found.cause is Cause.SETTINGS:
+        return "Check that ssh reached the right host, and that it has this cluster's file, then restart its daemon."
+    text = _words(case, found).next
     if len(found.partitions) > 2:
         text = _SHARED
     elif found.partitions and found.cause is Cause.NETWORK:
@@ -252,13 +308,13 @@ def _next_step(case: Case, found: Explanation, nodes: Sequence[int], remedy: Rem
         text += "\nThen {remedy}"
     commands = remedy.in_words(case.name) if remedy else "make it match the file of the other nodes, and restart the daemon."
     step = _filled(text, case, found, nodes, commands)
-    return step[0].upper() + step[1:]
+    return step[:1].upper() + step[1:]
 
 
 def _remedy(case: Case, found: Explanation, nodes: tuple[int, ...]) -> Remedy | None:
     """Return the commands that end an absence, unless something is known to stand in their way."""
     if found.cause in _NEED_SYNC:
-        return _sync(case, found.culprits or nodes)
+        return None if found.node in case.strangers else _sync(case, found.culprits or nodes)
     is_down = found.last.cause in EXITS or case.daemon(found.node) is Daemon.STOPPED
     if not is_down or any(case.files[node].errors for node in nodes if node in case.files):
         return None
@@ -323,13 +379,24 @@ def _candidates(case: Case, found: Explanation, *, absent: bool) -> str:
         return _RESTARTED
     if found.confidence is Confidence.CERTAIN:
         return ""
-    if found.cause is Cause.SILENCE and found.may_have_exited:
+    if found.fence and found.fence.is_cause:
+        return "the fence; another failure just before it struck"
+    if found.fence and not found.at:
+        return "it failed or was cut off first; it was fenced while it was a member; it had never joined"
+    if found.cause is Cause.ENDED and absent and found.since:
+        return _IN_THE_PAST[found.cause].candidates
+    if found.cause is Cause.SILENCE and found.may_have_exited and absent:
         return f"{WORDS[found.cause].candidates}; {_RESTARTED}"
-    return WORDS[found.cause].candidates or _UNRECORDED
+    return _words(case, found).candidates or _UNRECORDED
 
 
 def _command(case: Case, found: Explanation) -> str:
     name = case.name(found.node)
+    if not case.is_live:
+        lacking = [node for node in case.names if node not in case.records]
+        if lacking:
+            return f"add the system log of {name if found.node in lacking else listed(map(case.name, lacking))}"
+        return f"the fencing history, and the whole system log of {name}"
     if found.last.cause is Cause.HOST_FAILED and (case.asked or found.node == case.here) and not found.then:
         return f"the fencing history (stonith_admin --history '*'), and on {name}: journalctl -b -1 -e"
     if found.node == case.here and case.snapshot is None and found.cause in (*EXITS, Cause.HUNG, Cause.REFUSING):

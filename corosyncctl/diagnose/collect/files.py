@@ -7,13 +7,26 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
+from corosyncctl.cluster import versions
 from corosyncctl.cluster.reload_preview import KEY, Change, predict
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.diagnose.model.case import Files
 from corosyncctl.tool import printable
+from corosyncd.config.document import Document
+from corosyncd.config.load import THIS_HOST, HostFacts
 from corosyncd.config.problems import Outcome
 
 _RIGHTS: Final = re.compile(r"Permission denied|not writable by this user")
+
+
+def host_facts(snapshot: Snapshot | None) -> HostFacts:
+    """Return how to validate the daemon's file. This Python's packages matter only if the daemon runs in it."""
+
+    def check_libraries(document: Document) -> None:
+        if versions.has_corosyncd() and (snapshot.corosyncd if snapshot else "corosyncd" in (versions.installed(None) or "")):
+            THIS_HOST.check_libraries(document)
+
+    return HostFacts(check_libraries=check_libraries)
 
 
 def daemon_errors(errors: Iterable[object], *, privileged: bool) -> list[str]:

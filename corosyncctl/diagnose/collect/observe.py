@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import os
+import re
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Final, NoReturn
 
-from coroipc.errors import LibraryError, TimedOut
+from coroipc.errors import CorosyncError, LibraryError, TimedOut
 from corosyncctl.cluster import restart_record
-from corosyncctl.cluster.flight_record import DEFAULT_FOLDER, state_directory
+from corosyncctl.cluster.flight_record import ASK_SECONDS, DEFAULT_FOLDER, state_directory
 from corosyncctl.cluster.handshakes import listen
 from corosyncctl.cluster.node_list import setting
-from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, take_probed
+from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, take_probed, time_limit
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect.events import events_in, recent, recorded, supersedes
 from corosyncctl.diagnose.history.event import Event
@@ -42,13 +44,14 @@ def quickly(config: str = "") -> Case:
         return _with_restart(without_daemon(config, hung=not isinstance(error, LibraryError)), config)
     case = of_snapshot(snapshot, recent(state_directory()) if snapshot.corosyncd else [])
     case = _with_restart(case, config or snapshot.config_file)
+    case = _with_surroundings(case, snapshot)
     doubtful = [node for node in snapshot.nodes if not node.member or not all(link.connected for link in node.links)]
     return _probed(case, snapshot) if 0 < len(doubtful) <= PROBED_NODES else case
 
 
 def thoroughly(config: str = "") -> Case:
     """Probe the network, read the whole record, and compare the files with the daemon. Raises CorosyncError."""
-    from corosyncctl.diagnose.collect.files import files_of
+    from corosyncctl.diagnose.collect.files import files_of, host_facts
     from corosyncd.config import source
     from corosyncd.config.load import load
 
@@ -57,12 +60,13 @@ def thoroughly(config: str = "") -> Case:
     except (LibraryError, TimedOut, Hung) as error:
         return _with_restart(without_daemon(config, hung=not isinstance(error, LibraryError), thorough=True), config)
     case = _with_restart(_probed(of_snapshot(snapshot, []), snapshot), config or snapshot.config_file)
+    case = _with_surroundings(case, snapshot)
     if snapshot.corosyncd:
         events = recorded(state_directory())
     else:  # The daemon is Corosync, so any flight record is left over from an earlier corosyncd.
         with Cmap() as cmap:
             events = _log(partial(setting, cmap))
-    loaded = load(source.specified(config) or snapshot.config_file, hint=str(case.here))
+    loaded = load(source.specified(config) or snapshot.config_file, hint=str(case.here), host=host_facts(snapshot))
     files = files_of(loaded, snapshot)
     return replace(case, records={case.here: events} if events else {}, files={case.here: files} if files else {}, loaded=loaded)
 
@@ -83,6 +87,19 @@ def _probed(case: Case, snapshot: Snapshot) -> Case:
     return replace(case, snapshot=later, network=network.result(), probed=True)
 
 
+def _with_surroundings(case: Case, snapshot: Snapshot) -> Case:
+    """In a troubled cluster, find out whether the ring needs multicast, and whether the quorum device is reachable."""
+    if snapshot.missing or snapshot.stalled:
+        with suppress(CorosyncError, Hung), time_limit(ASK_SECONDS), Cmap() as cmap:
+            case = replace(case, multicast=setting(cmap, "totem.transport") == "udp")
+    if any(node.device == "not voting" for node in snapshot.nodes) and not os.environ.get("COROSYNC_INSTANCE"):
+        from corosyncctl.cluster.programs import output_of
+
+        state = re.search(r"^State:\s*(.*\S)", output_of(("corosync-qdevice-tool", "-s"), ASK_SECONDS) or "", re.MULTILINE)
+        case = replace(case, device_connected=state[1] == "Connected" if state else None)
+    return case
+
+
 def _log(value_of: Callable[[str], object]) -> list[Event]:
     """Read the log file that these settings name. Without one, use the journal or syslog, unless an instance is selected."""
     from corosyncctl.logs.hosts import fetch
@@ -101,10 +118,10 @@ def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -
 
     The local node's id is 0 if the file does not identify it.
     """
-    from corosyncctl.diagnose.collect.files import files_of
+    from corosyncctl.diagnose.collect.files import files_of, host_facts
     from corosyncd.config.load import DEFAULT_RUN_DIRECTORY, load
 
-    loaded = load(config, starting=True)
+    loaded = load(config, starting=True, host=host_facts(None))
     here = loaded.local.node_id if loaded.local else 0
     names = {node.node_id: printable(node.name) or f"node {node.node_id}" for node in loaded.nodes}
     names.setdefault(here, socket.gethostname())

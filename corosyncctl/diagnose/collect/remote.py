@@ -13,6 +13,7 @@ from corosyncctl.change.edits import shared_settings
 from corosyncctl.change.hosts import Agents, State, TargetHost
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.restart_scope import needing_all_stopped
+from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.diagnose.collect.events import events_in, parse, report_skipped, supersedes
 from corosyncctl.diagnose.collect.files import daemon_errors
 from corosyncctl.diagnose.collect.observe import thoroughly
@@ -44,7 +45,7 @@ def other_hosts(case: Case) -> list[TargetHost]:
 def records_of(case: Case) -> dict[int, list[Event]]:
     """Fetch the flight record of every other node, or its log if Corosync has run there more recently than corosyncd."""
     ssh, found = Ssh(), {}
-    replies = ssh.run(dict.fromkeys(other_hosts(case), _EVENTS))
+    replies = ssh.run({host: _EVENTS for host in other_hosts(case) if host.id not in case.strangers})
     upstream = {node for node, view in case.views.items() if not view.corosyncd}
     records = {host: [] if host.id in upstream else list(parse(reply.output.split("\n"))) for host, reply in replies.items()}
     logs = fetch(
@@ -75,13 +76,19 @@ def survey(config: str, *, probe: bool = False) -> dict[TargetHost, State | str]
 
 
 def with_states(case: Case, states: Mapping[TargetHost, State | str]) -> Case:
-    """Add the agents' replies to the observations. A reply from a node other than the one addressed is ignored."""
+    """Add the agents' replies to the observations. A daemon with another id than the one addressed has no view of this ring."""
     known = {host.id: state for host, state in states.items() if not isinstance(state, str) and state.node in (host.id, None)}
     others = {node: state for node, state in known.items() if node != case.here}
     return replace(
         case,
         asked=True,
         views={node: state.snapshot for node, state in others.items() if state.snapshot},
+        strangers={
+            host.id: state.snapshot
+            for host, state in states.items()
+            if not isinstance(state, str) and state.snapshot and host.id not in (*known, case.here)
+            if not _is_another_node(case, state.snapshot)
+        },
         boots={node: state.boot for node, state in others.items()},
         hung=case.hung | {node for node, state in others.items() if state.daemon == Daemon.HUNG.value},
         stopped={node for node, state in others.items() if state.daemon == Daemon.STOPPED.value},
@@ -90,9 +97,16 @@ def with_states(case: Case, states: Mapping[TargetHost, State | str]) -> Case:
     )
 
 
+def _is_another_node(case: Case, view: Snapshot) -> bool:
+    """Return whether a daemon has this cluster's nodelist, so that ssh has merely reached the wrong host."""
+    return {node.id: node.name for node in view.nodes} == case.names
+
+
 def _files_in(state: State) -> Files | None:
     if state.errors:
         errors = daemon_errors(state.errors, privileged=False)
+        if not state.version.startswith("corosyncd"):
+            errors = [each for each in errors if "the Python package" not in each]  # Corosync needs none.
         return Files(errors) if errors else None
     settings = None
     with suppress(Failed):

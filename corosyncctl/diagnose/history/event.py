@@ -3,9 +3,10 @@
 import json
 import re
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Final
 
+from corosyncctl.logs import remarks
 from corosyncctl.logs.levels import ROUTINE
 from corosyncctl.logs.texts import recognise, validated
 from corosyncctl.tool import printable
@@ -13,6 +14,7 @@ from corosyncd.log.event import NO_FIELDS, Fields
 
 KINDS: Final = {
     "daemon_starting": "start",
+    remarks.BOOTED: "start",
     "daemon_exiting": "stop",
     "membership_formed": "ring",
     "token_lost": "token lost",
@@ -34,6 +36,7 @@ KINDS: Final = {
     "config_reloaded": "reload",
 }
 """The kind under which an event is listed. Any other event is listed under its subsystem."""
+_MEMBERS: Final = re.compile(r"\s*(?:Sync m|M)embers\[(\d{1,5})\]:((?: \d{1,10})+)\s*")
 _IMPLIED: Final = re.compile(
     r"^(?:Corosync Cluster Engine exiting|A new membership \S+ was formed\.|A processor failed, forming new configuration\.?"
     r"|Token has not been received in|Killed by node|Node(?! \d+ (?:\(this node\) )?is (?:no longer )?quarantined)"
@@ -65,6 +68,21 @@ class Event:
     up: float | None = field(default=None, compare=False)
     """Seconds since the boot, which a step of the clock does not affect."""
     pid: int = field(default=0, compare=False)
+    file: str = field(default="", compare=False)
+    number: int = field(default=0, compare=False)
+    """The line number in ``file``, if the user named the log."""
+    shift: timedelta = field(default=timedelta(), compare=False)
+    """What was added to the logged time, to correct the host's clock or time zone."""
+
+    @property
+    def is_remark(self) -> bool:
+        """Whether another program logged the event. ``subsystem`` is then its name."""
+        return self.name in remarks.NAMES
+
+    @property
+    def is_about_fencing_of_peer(self) -> bool:
+        """Whether the event is a step of fencing, with a ``target`` field."""
+        return self.name in remarks.NAMES and self.name != "peer_state" and "target" in self.fields
 
     def is_notable(self) -> bool:
         """Return whether the event has a known kind, or is a warning or worse."""
@@ -94,6 +112,9 @@ def event(
     fields: Fields = NO_FIELDS,
     up: float | None = None,
     pid: int = 0,
+    *,
+    file: str = "",
+    number: int = 0,
 ) -> Event:
     """Classify a log entry by its event name. Only an entry without usable fields is recognised by its text."""
     known = validated(name, fields) if name else None
@@ -106,9 +127,16 @@ def event(
     if name == "process_paused":
         detail = f"{known['pause_ms']} ms"
     ring = known["ring"] if name == "membership_formed" else None
-    return Event(moment, subsystem, level, kind, text, detail, ring, boot, name, known, up=up, pid=pid)
+    return Event(moment, subsystem, level, kind, text, detail, ring, boot, name, known, up=up, pid=pid, file=file, number=number)
 
 
 def members_changed(ring: Event) -> tuple[set[int], set[int]]:
     """Return the nodes that joined and those that left in a membership event."""
     return (set(ring.fields["joined"]), set(ring.fields["left"])) if ring.name == "membership_formed" else (set(), set())
+
+
+def members_listed(each: Event) -> set[int]:
+    """Return the members, if the event lists all of them."""
+    match = None if each.name else _MEMBERS.fullmatch(each.text)
+    nodes = set(map(int, match[2].split())) if match else set()
+    return nodes if match and len(nodes) == int(match[1]) else set()

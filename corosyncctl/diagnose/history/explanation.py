@@ -20,7 +20,7 @@ class Cause(Enum):
     DAEMON_FAILED = "daemon failed"
     HOST_FAILED = "host failed"
     ENDED = "ended"
-    """The daemon stopped, was killed or failed. The ring re-formed without a timeout, so the host is up."""
+    """The daemon's run ended, and no record shows how."""
     NOT_SCHEDULED = "not scheduled"
     NETWORK = "network"
     BROKEN_PAIR = "broken pair"
@@ -59,6 +59,50 @@ class Confidence(Enum):
 
 
 @dataclass(frozen=True, slots=True)
+class Fence:
+    """An attempt to fence a node, as other programs logged it."""
+
+    lines: Evidence
+    is_cause: bool = False
+    """Whether it struck a node that was still a member."""
+
+    def first(self, name: str, field: str = "") -> Event | None:
+        """Return the first remark that has this name, and this field if one is given."""
+        return next((each for _, each in self.lines if each.name == name and (not field or field in each.fields)), None)
+
+    @property
+    def begun(self) -> datetime:
+        """The time of the first line."""
+        return self.lines[0][1].time
+
+    @property
+    def done(self) -> Event | None:
+        """The report of success."""
+        return self.first("fence_done")
+
+    @property
+    def failed(self) -> Event | None:
+        """The first report of a failure."""
+        return self.first("fence_failed")
+
+    @property
+    def own(self) -> Event | None:
+        """The target's own announcement of its reset."""
+        return self.first("self_fence")
+
+    @property
+    def motive(self) -> Event | None:
+        """The line with the scheduler's reason, or else with the client that asked."""
+        return self.first("fence_scheduled", "reason") or self.first("fence_requested", "client")
+
+    @property
+    def key_lines(self) -> Evidence:
+        """The beginning, the reason and the results."""
+        wanted = (self.lines[0][1], self.motive, self.failed, self.own, self.done)
+        return tuple(line for line in self.lines if any(line[1] is each for each in wanted))
+
+
+@dataclass(frozen=True, slots=True)
 class Explanation:
     """The cause of a node's absence or last departure, with its evidence."""
 
@@ -83,6 +127,18 @@ class Explanation:
     """The parts into which the cluster split, if none is the largest and so none can be blamed."""
     then: Explanation | None = None
     """How the daemon's run ended afterwards, as when the node was fenced."""
+    silent: datetime | None = None
+    """When the witnesses last had the token, if they logged that."""
+    lost: tuple[int, ...] = ()
+    """The nodes that it lost contact with, if none of them has a record of that."""
+    fence: Fence | None = None
+
+    @property
+    def time(self) -> datetime:
+        """The time of a recorded departure, or of a fence without one."""
+        time = self.at or (self.fence and self.fence.begun)
+        assert time
+        return time
 
     @property
     def last(self) -> Explanation:

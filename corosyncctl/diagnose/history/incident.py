@@ -6,7 +6,8 @@ belong to one *incident*. They are matched by ring id, not by time, since a node
 
 from __future__ import annotations
 
-import re
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -14,15 +15,15 @@ from functools import cached_property
 from itertools import takewhile
 from typing import Final
 
-from corosyncctl.diagnose.history.event import Event, members_changed
+from corosyncctl.diagnose.history.event import Event, members_changed, members_listed
 from corosyncctl.diagnose.history.records import Records
 
 Partition = frozenset[int]
 RESET_WINDOW: Final = timedelta(minutes=10)
 """How soon after losing its peers a node that kept quorum must be back from a reset for the two to be related."""
+_PROMPTLY: Final = timedelta(seconds=10)
 _SAME_TIME: Final = timedelta(seconds=90)
 """How far apart two sides may form their rings, with long timeouts."""
-_MEMBERS: Final = re.compile(r"Members\[\d+\]:((?: \d+)+)")
 
 
 @dataclass(frozen=True, eq=False)
@@ -92,30 +93,107 @@ def main_partition(partitions: Sequence[Partition]) -> Partition | None:
 
 
 class Incidents:
-    """The incidents in a set of records."""
+    """The incidents in a set of records, with indexes, so that explaining one does not go through the records again."""
 
     def __init__(self, records: Records) -> None:
         """``records`` must be on a common clock."""
-        self._records = records
-        everyone = frozenset(records).union(
-            *(nodes for events in records.values() for each in events for nodes in members_changed(each))
-        )
-        self._breaks = [each for node, events in records.items() for each in _breaks(node, events, everyone)]
-        self._of = {node: [each for each in self._breaks if each.node == node] for node in records}
-        self._after = {(each.node, ring): each for each in self._breaks for ring in each.rings}
+        self.records = records
+        self._named: dict[str, list[tuple[int, Event]]] = defaultdict(list)
+        self._rings: dict[tuple[int, str | None], list[int]] = defaultdict(list)
+        self._runs: dict[int, slice] = {}
+        """The run that each exit ends, by the identity of its event."""
+        everyone = set(records)
+        for node, events in records.items():
+            start = 0
+            for place, each in enumerate(events):
+                if each.kind == "start":
+                    start = place
+                elif each.kind == "stop":
+                    self._runs[id(each)] = slice(start, place + 1)
+                self._named[each.name].append((node, each))
+                if each.ring:
+                    self._rings[node, each.ring].append(place)
+                    everyone.update(*members_changed(each))
+        self._sorted: set[str] = set()
+        self.lacking = everyone - records.keys()
+        """The members whose records are missing."""
+        self._of = {node: list(_breaks(node, events, frozenset(everyone))) for node, events in records.items()}
+        breaks = (each for own in self._of.values() for each in own)
+        self._breaks = sorted(breaks, key=lambda each: (each.time, each.node, each.place), reverse=True)
+        self._after: dict[tuple[int, str], list[Break]] = defaultdict(list)
+        for one in self._breaks:
+            for ring in one.rings:
+                self._after[one.node, ring].append(one)
+        self._found: dict[Break, Incident] = {}
 
     def __iter__(self) -> Iterator[Incident]:
-        """Yield the incidents, the latest first, once for each of their breaks."""
-        return map(self._around, sorted(self._breaks, key=lambda each: (each.time, each.node, each.place), reverse=True))
+        """Yield the incidents, the latest first. One may appear again, as another node saw it."""
+        seen: set[int] = set()
+        for incident in map(self._around, self._breaks):
+            if id(incident) not in seen:
+                seen.add(id(incident))
+                yield incident
+
+    def named(self, name: str, since: datetime, until: datetime) -> list[tuple[int, Event]]:
+        """Return all nodes' events of this name in an interval, in chronological order."""
+        lines = self._named[name]
+        if name not in self._sorted:
+            lines.sort(key=_time)
+            self._sorted.add(name)
+        return lines[bisect_left(lines, since, key=_time) : bisect_right(lines, until, key=_time)]
+
+    def run_until(self, node: int, stop: Event) -> list[Event]:
+        """Return the events of the run that ends with this exit."""
+        return self.records[node][self._runs[id(stop)]]
+
+    def place_of(self, node: int, ring: Event) -> int | None:
+        """Return where a node's record has the ring that another node has logged."""
+        places = self._rings.get((node, ring.ring), ())
+        return min(places, key=lambda place: abs(self.records[node][place].time - ring.time), default=None)
 
     def _around(self, known: Break) -> Incident:
-        found = {}
-        for node in self._records:
-            matches = [each for ring in known.rings if (each := self._after.get((node, ring)))]
-            matches = matches or [each for each in self._of[node] if _coincide(known, each)]
-            if matches or node == known.node:
-                found[node] = known if node == known.node else max(matches, key=lambda each: each.place)
-        return Incident(found)
+        if known not in self._found:
+            matches = {node: known if node == known.node else self._match(known, node) for node in self.records}
+            incident = self._found[known] = Incident({node: each for node, each in matches.items() if each})
+            for each in incident.breaks.values():
+                if each.rings and each.rings == known.rings and each.ring == known.ring:
+                    self._found.setdefault(each, incident)
+        return self._found[known]
+
+    def _match(self, known: Break, node: int) -> Break | None:
+        """Return a node's part in the same incident. Ring ids repeat if the cluster was set up again."""
+
+        def distance(other: Break) -> timedelta:
+            return abs(other.time - known.time)
+
+        matches = [min(same, key=distance) for ring in known.rings if (same := self._after.get((node, ring)))]
+        if latest := max(matches, key=lambda each: each.place, default=None):
+            return latest
+        candidates = self._of[node][:1] if known.rings else self._of[node]
+        return min((each for each in candidates if self._coincide(known, each)), key=distance, default=None)
+
+    def _coincide(self, one: Break, other: Break) -> bool:
+        """Return whether two breaks belong together although one of the records begins after their last common ring."""
+        if one.ring is not None and one.ring == other.ring:
+            return True
+        is_later = any((b.node, ring) in self._rings for a, b in ((one, other), (other, one)) for ring in a.rings)
+        if (one.rings and other.rings) or is_later:
+            return False
+        if one.lost and other.lost:
+            paused = sum((timedelta(milliseconds=it.pause.fields["pause_ms"]) for it in (one, other) if it.pause), timedelta())
+            return one.node in other.lost and other.node in one.lost and abs(one.time - other.time) < _SAME_TIME + paused
+        witness, ended = (one, other) if one.lost else (other, one)
+        if not witness.lost:
+            return one.time < self._restart(other) and other.time < self._restart(one)
+        last = self.records[ended.node][ended.place - 1]
+        if last.kind == "stop" and not last.fields["status"] and witness.time - last.time > _PROMPTLY:
+            return False
+        is_near = ended.time - _SAME_TIME < witness.time < self._restart(ended) + _SAME_TIME
+        return is_near and ended.node in witness.lost and not (ended.previous and witness.node in ended.previous.lost)
+
+    def _restart(self, end: Break) -> datetime:
+        events = self.records[end.node]
+        return events[min(end.place, len(events) - 1)].time
 
     def origin(self, incident: Incident, node: int) -> Incident:
         """Return the incident in which a node's absence began. A node that is fenced has dropped out before its run ends."""
@@ -138,18 +216,13 @@ class Incidents:
         return left
 
     def _led_to(self, isolation: Break, end: Break) -> bool:
-        events = self._records[end.node]
+        events = self.records[end.node]
         changes = [each.kind for each in events[isolation.place : end.place] if each.kind in ("quorate", "no quorum")]
-        return changes[-1:] == ["no quorum"] or events[min(end.place, len(events) - 1)].time - isolation.time < RESET_WINDOW
+        return changes[-1:] == ["no quorum"] or self._restart(end) - isolation.time < RESET_WINDOW
 
 
-def _coincide(one: Break, other: Break) -> bool:
-    """Return whether two breaks belong together although one of the records begins after their last common ring."""
-    if one.rings and other.rings:
-        return False
-    is_opposite = one.node in other.lost and (other.node in one.lost or not one.lost)
-    is_opposite |= other.node in one.lost and not other.lost
-    return (one.ring is not None and one.ring == other.ring) or (is_opposite and abs(one.time - other.time) < _SAME_TIME)
+def _time(line: tuple[int, Event]) -> datetime:
+    return line[1].time
 
 
 def _first_members(node: int, events: Sequence[Event], everyone: Partition) -> tuple[Partition, bool]:
@@ -158,8 +231,8 @@ def _first_members(node: int, events: Sequence[Event], everyone: Partition) -> t
     for each in events:
         if each.kind == "start":
             break
-        if listed := _MEMBERS.fullmatch(each.text.strip()):
-            return frozenset(map(int, listed[1].split())) - joined_first | left_first, False
+        if not each.text.startswith("Sync") and (listed := members_listed(each)):  # That list precedes its ring.
+            return frozenset(listed) - joined_first | left_first, False
         joined, left = members_changed(each)
         left_first |= left - joined_first
         joined_first |= joined - left_first
@@ -172,6 +245,8 @@ def _breaks(node: int, events: Sequence[Event], everyone: Partition) -> Iterator
     rings, previous = set[str](), None
     is_serving = has_met = ever_met = bool(events) and events[0].kind != "start" and _begins_in_service(events)
     exited = any(each.kind in ("stop", "killed") for each in events[-3:]) and events[-1].kind not in ("start", "ring")
+    last_lines = takewhile(lambda each: each.kind not in ("start", "ring"), reversed(events))
+    exited |= any(each.name == "shutdown_signal" and each.file for each in last_lines)  # syslog may stop before the daemon.
     for place, each in enumerate([*events, *[None] * exited]):
         if each is None or each.kind == "start":
             if (rings or is_serving) and (has_met or not ever_met):
@@ -181,7 +256,7 @@ def _breaks(node: int, events: Sequence[Event], everyone: Partition) -> Iterator
         elif each.ring:
             joined, left = members_changed(each)
             if lost := frozenset(left - {node}):
-                silent = any(later.name == "leave_not_received" for later in events[place + 1 : place + 3])
+                silent = unannounced(events, place)
                 pause = _pause_before(events, place)
                 previous = Break(
                     node,
@@ -205,6 +280,21 @@ def _breaks(node: int, events: Sequence[Event], everyone: Partition) -> Iterator
             rings.add(each.ring)
 
 
+def since_last_ring(events: Sequence[Event], place: int) -> Iterator[Event]:
+    """Yield the events that led to the ring at ``place``, the latest first."""
+    earlier = map(events.__getitem__, range(place - 1, -1, -1))
+    return takewhile(lambda each: each.kind not in ("ring", "start") and events[place].time - each.time < RESET_WINDOW, earlier)
+
+
+def unannounced(events: Sequence[Event], place: int) -> set[int]:
+    """Return the nodes that left the ring at ``place`` without notice. Excerpts and old releases may show only the lost token."""
+    for each in takewhile(lambda each: not each.ring, events[place + 1 : place + 6]):
+        if each.name == "leave_not_received":
+            return set(each.fields["nodes"])
+    is_failure = any(each.name == "token_lost" for each in since_last_ring(events, place))
+    return members_changed(events[place])[1] if is_failure else set()
+
+
 def _begins_in_service(events: Sequence[Event]) -> bool:
     """Return whether a record without its start is that of a daemon in a ring, rather than of refused starts."""
     first_run = takewhile(lambda each: each.kind != "start", events)
@@ -213,9 +303,7 @@ def _begins_in_service(events: Sequence[Event]) -> bool:
 
 def _pause_before(events: Sequence[Event], place: int) -> Event | None:
     """Return a pause of more than the token timeout after which this was the first ring, unless the token was lost before it."""
-    since_ring = list(
-        takewhile(lambda each: each.kind not in ("ring", "start"), map(events.__getitem__, range(place - 1, -1, -1)))
-    )
+    since_ring = list(since_last_ring(events, place))
     for each in since_ring:
         if each.name == "process_paused" and 0 < each.fields["token_ms"] < each.fields["pause_ms"]:
             began = each.time - timedelta(milliseconds=each.fields["pause_ms"])

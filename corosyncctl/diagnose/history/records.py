@@ -15,6 +15,7 @@ Records = Mapping[int, list[Event]]
 """Each node's events in the order of writing, by node id."""
 ALREADY_RUNNING: Final = 18
 """The exit status of a daemon that finds another one running."""
+_SERVING: Final = ("SERV", "QB", "CFG", "CPG", "QUORUM", "VOTEQ", "KNET")
 UNKNOWN_GAP: Final = timedelta(minutes=10)
 """The time assumed to have passed across a backward step in a log without uptimes. Earlier events are then no longer recent."""
 
@@ -28,7 +29,7 @@ def prepared(records: Records, here: int, running: Collection[int] = ()) -> dict
 
 
 def _moved(event: Event, shift: timedelta) -> Event:
-    return replace(event, time=event.time + shift) if shift else event
+    return replace(event, time=event.time + shift, shift=event.shift + shift) if shift else event
 
 
 def of_the_daemon(events: Sequence[Event], *, running: bool = False) -> list[Event]:
@@ -48,7 +49,8 @@ def _ran_beside(events: Sequence[Event], stop: int, running: bool) -> bool:
     """Return whether a process that never formed a ring exited while an earlier one went on serving."""
     visit = _lines_of_visit(events, stop)
     if not events[stop].fields["status"] and not any(events[place].kind == "start" for place in visit):
-        return True  # It has only checked the configuration.
+        # A process that only checks the configuration runs no service, and is not told to shut down.
+        return not any(events[place].subsystem in _SERVING or events[place].name == "shutdown_signal" for place in visit)
     daemon = next((each for each in reversed(events[:stop]) if each.kind == "ring"), None)
     later = events[stop + 1 :]
     if daemon is None or daemon.boot != events[stop].boot:

@@ -13,7 +13,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from corosyncctl.cluster.flight_record import boot_id
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot
 from corosyncctl.diagnose.history.event import Event
-from corosyncctl.diagnose.history.records import Records, prepared
+from corosyncctl.diagnose.history.identity import short
+from corosyncctl.diagnose.history.incident import Incidents
+from corosyncctl.diagnose.history.records import Records, of_the_daemon, prepared
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.tool import Failed
 
@@ -117,12 +119,26 @@ class Case:
     """The local configuration, if it was compared with the running daemon."""
     restarting: Collection[int] = ()
     """The nodes that have the record of an unfinished restart."""
+    remarks: Records = field(default_factory=dict)
+    """The relevant lines of other programs, on the clock of ``history``."""
+    aliases: Mapping[str, int] = field(default_factory=dict)
+    """The other names that the logs have for the nodes."""
+    is_live: bool = True
+    """False if there are only log files. Nothing is then known about the present, and ``here`` is 0."""
+    strangers: Mapping[int, Snapshot] = field(default_factory=dict)
+    """The snapshots of the hosts whose daemon runs with another node id than this node's list gives them."""
+    device_connected: bool | None = None
+    """Whether the local corosync-qdevice is connected to its server. It is asked only while the device does not vote."""
+    multicast: bool = False
+    """Whether the ring is known to use multicast."""
 
     def node(self, name: str) -> int:
         """Return the node with this name or id. Raises Failed."""
         for node, own in self.names.items():
             if name in (own, str(node)):
                 return node
+        if short(name) in self.aliases:
+            return self.aliases[short(name)]
         raise Failed(f"unknown node {name}; the nodes are {', '.join(self.names.values())}")
 
     def name(self, node: int) -> str:
@@ -131,7 +147,7 @@ class Case:
 
     def daemon(self, node: int) -> Daemon:
         """Return the observed state of a node's daemon."""
-        if node in self.vantages:
+        if node in self.vantages or node in self.strangers:
             return Daemon.RUNNING
         if node in self.hung:
             return Daemon.HUNG
@@ -152,7 +168,9 @@ class Case:
         views = {each: view for each, view in self.views.items() if each != node}
         stopped = {*self.stopped, self.here} - self.hung
         moved = replace(self, here=node, boot=self.boots.get(node, ""), boots={**self.boots, self.here: self.boot})
-        return replace(moved, snapshot=self.views[node], views=views, stopped=stopped, process=None, probed=False)
+        return replace(
+            moved, snapshot=self.views[node], views=views, stopped=stopped, process=None, probed=False, device_connected=None
+        )
 
     @property
     def absent(self) -> list[int]:
@@ -160,6 +178,8 @@ class Case:
 
         Without a local daemon, these are this node and the others known to be stopped or hung.
         """
+        if not self.is_live:
+            return []
         if self.snapshot:
             return [node.id for node in self.snapshot.missing]
         return [self.here, *sorted({*self.stopped, *self.hung} - {self.here, *self.views})]
@@ -173,7 +193,25 @@ class Case:
     @cached_property
     def history(self) -> Records:
         """The records, aligned to this node's clock."""
+        if not self.is_live:  # The files were aligned as they were read.
+            return {node: own for node, events in self.records.items() if (own := of_the_daemon(events))}
         return prepared(self.records, self.here, {*self.views, *[self.here] * bool(self.snapshot)})
+
+    @cached_property
+    def incidents(self) -> Incidents:
+        """The incidents in ``history``."""
+        return Incidents(self.history)
+
+    def present(self, node: int) -> Event:
+        """Return the present as a start of a stopped daemon, so that its end is explained as it will be afterwards."""
+        boot = self.boot if node == self.here else self.boots.get(node, "")
+        return Event(max(self.now, self.history[node][-1].time), "MAIN", "notice", "start", "", "", boot=boot)
+
+    @cached_property
+    def incidents_until_now(self) -> Incidents:
+        """The incidents, including the ends of the daemons that are now stopped."""
+        stopped = (node for node in self.history if self.daemon(node) is Daemon.STOPPED)
+        return Incidents({**self.history, **{node: [*self.history[node], self.present(node)] for node in stopped}})
 
     @cached_property
     def vantages(self) -> dict[int, Vantage]:
@@ -183,7 +221,10 @@ class Case:
             if view is not None:
                 run = since_start(self.history.get(node, []))
                 network = self.network if node == self.here else Network()
-                found[node] = Vantage(view, run, self.within(run, RECENT), self.now, network, node == self.here, self.history)
+                connected = self.device_connected if node == self.here else None
+                found[node] = Vantage(
+                    view, run, self.within(run, RECENT), self.now, network, node == self.here, self.history, connected
+                )
         return found
 
 
@@ -199,6 +240,7 @@ class Vantage(NamedTuple):
     local: bool
     history: Records
     """The records of all nodes."""
+    device_connected: bool | None = None
 
     @property
     def name(self) -> str:

@@ -8,9 +8,9 @@ from string import Formatter
 import pytest
 
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot
-from corosyncctl.commands.explain import in_words
 from corosyncctl.diagnose.analysis.absence import why
 from corosyncctl.diagnose.analysis.answer import answer, last_to_leave, links_down
+from corosyncctl.diagnose.analysis.narrative import in_words
 from corosyncctl.diagnose.analysis.wording import WORDS
 from corosyncctl.diagnose.collect.events import parse
 from corosyncctl.diagnose.history.departure import why_left

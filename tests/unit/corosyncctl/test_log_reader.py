@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+import zstandard
 
 from corosyncctl.__main__ import main
 from corosyncctl.commands import events as command
@@ -100,6 +101,7 @@ CONTAINERS = {
     "gzip": gzip.compress(LINE[:30]) + gzip.compress(LINE[30:]),
     "gzip twice": gzip.compress(gzip.compress(LINE)),
     "xz": lzma.compress(LINE, preset=0),
+    "zstd": zstandard.compress(LINE[:30]) + zstandard.compress(LINE[30:]),
     "bzip2": bz2.compress(LINE),
     "CRLF and BOM": b"\xef\xbb\xbf" + LINE.replace(b"\n", b"\r\n"),
     "CR": b"\r" + LINE.replace(b"\n", b"\r"),
@@ -224,8 +226,8 @@ def test_skipped_lines_are_reported(saved, capsys, line, note):
 
 
 def test_unsupported_damaged_and_endless_files(saved, monkeypatch):
-    with pytest.raises(Failed, match="compressed with zstd; decompress it first"):
-        read([saved(b"\x28\xb5\x2f\xfd" + LINE)])
+    with pytest.raises(Failed, match="compressed with lz4; decompress it first"):
+        read([saved(b"\x04\x22\x4d\x18" + LINE)])
     log = read_file(saved(gzip.compress(LINE * 3)[:-6]))
     assert len(log.lines) == 3
     assert "damaged" in log.skipped.notes()[0]

@@ -1,0 +1,178 @@
+"""Decides what ``corosyncctl explain`` is asked about: log files, a support bundle, or the cluster of this host."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shutil
+import sys
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from datetime import timedelta
+from pathlib import Path
+from typing import Final
+
+from coroipc.errors import AccessDenied, SecurityError
+from corosyncctl.diagnose.log_files import LogFiles
+from corosyncctl.diagnose.model.case import Case
+from corosyncctl.logs.archives import STANDARD_INPUT
+from corosyncctl.logs.files import LONGEST_LINE, decompressed
+from corosyncctl.logs.node_names import NodeNames, names_in
+from corosyncctl.logs.skipped import Skipped
+from corosyncctl.tool import Failed, counted, listed, printable
+
+OF_THE_PRESENT: Final = ("quorum", "links")
+PROGRESS_SECONDS: Final = 0.25
+
+
+def sort_arguments(options: argparse.Namespace) -> None:
+    """Move a first argument that is not a node to ``paths``, and a support bundle to ``report``. Raises Failed."""
+    if options.what and _is_path(options):
+        options.what, options.paths = "", [options.what, *options.paths]
+    if len(options.paths) == 1 and _is_bundle(options.paths[0]):
+        options.report = options.paths.pop()
+    if options.paths and (options.ssh or options.report):
+        raise Failed("log files are explained on their own; to add one to --ssh or --report, use --record NODE=FILE")
+    if options.what in OF_THE_PRESENT and (options.paths or options.until):
+        raise Failed(f"explain {options.what} describes the present; for past incidents, name a node or nothing")
+    for word in options.record:
+        if not all(word.partition("=")):
+            raise Failed(f"--record needs NODE=FILE, not {word}")
+
+
+def _is_path(options: argparse.Namespace) -> bool:
+    """Tell a path from a node. A report has a folder for each node, so a word may name both."""
+    word = options.what
+    if word == STANDARD_INPUT or "/" in word or word.endswith((".tar.gz", ".log")):
+        return True
+    if word in OF_THE_PRESENT or not os.path.exists(word):
+        return False
+    if options.paths:
+        return not (os.path.isdir(word) and any(Path(word).resolve().is_relative_to(Path(it).resolve()) for it in options.paths))
+    if options.ssh or options.report or options.record or word.isdecimal():
+        return False
+    from corosyncd.config import source
+
+    with suppress(OSError, Failed):
+        return not any(word in names for names in _configured(source.candidates(options.config)[0]).values())
+    return True
+
+
+def _is_bundle(path: str) -> bool:
+    if os.path.isfile(path):
+        with suppress(Failed, OSError), open(path, "rb") as file:
+            return decompressed(file, path, Skipped()).head.startswith(b"corosync-report/")
+    return False
+
+
+def _configured(path: str) -> NodeNames:
+    with open(path, "rb") as file:
+        return names_in(path, file.read(LONGEST_LINE))
+
+
+def gather(options: argparse.Namespace) -> Case:
+    """Collect the observations and records that the options select. Raises Failed."""
+    return with_files(options)[0]
+
+
+def with_files(options: argparse.Namespace) -> tuple[Case, LogFiles | None]:
+    """Like ``gather``, but also return the account of the files."""
+    paths = getattr(options, "paths", [])
+    live = None if paths else _observed(options)
+    if live and not options.record:
+        return live, None
+    if live:
+        nodes: NodeNames = {node: [name, *filter(None, [live.addresses.get(node)])] for node, name in live.names.items()}
+    else:
+        nodes = _configured(options.config) if options.config else {}
+    with _progress() as show:
+        files = LogFiles(nodes, show)
+        for path in dict.fromkeys(paths):
+            files.add(path)
+        for node, _, path in (word.partition("=") for word in options.record):
+            files.add(path, str(live.node(node)) if live else node)
+    read = files.case()
+    _report_problems(files)
+    if not (live or read.records or read.remarks):
+        raise Failed("found no timestamped lines of Corosync, and none about fencing")
+    return _combined(live, read) if live else read, files
+
+
+def _observed(options: argparse.Namespace) -> Case | None:
+    """Observe the cluster. Return None if ``--record`` is all there is to go by. The imports are slow, so they are lazy."""
+    from corosyncctl.diagnose.collect import observe
+
+    can_do_without = options.record and options.what not in OF_THE_PRESENT
+    if options.report:
+        from corosyncctl.diagnose.bundle import read_bundle
+
+        case = read_bundle(options.report)
+    elif options.ssh:
+        from corosyncctl.diagnose.collect.remote import everywhere
+
+        case = everywhere(options.config)
+    else:
+        try:
+            case = observe.thoroughly(options.config)
+        except (AccessDenied, SecurityError, PermissionError):
+            if can_do_without:
+                return None
+            raise
+        if can_do_without and not case.here:
+            return None
+    if options.what in OF_THE_PRESENT and case.snapshot is None:
+        if options.report:
+            raise Failed(f"no daemon was responding when {options.report} was written")
+        observe.fail_without_daemon(case)
+    return case
+
+
+def _combined(live: Case, read: Case) -> Case:
+    """Add the files to the observations. The remarks follow their node's record to the local clock."""
+    case = replace(live, records=live.records | read.records)
+    remarks = {}
+    for node, events in read.remarks.items():
+        moved = case.history.get(node, []) if node in read.records else []
+        shift = moved[-1].shift - read.records[node][-1].shift if moved else timedelta()
+        remarks[node] = [replace(each, time=each.time + shift, shift=each.shift + shift) for each in events]
+    return replace(case, remarks=remarks)
+
+
+@contextmanager
+def _progress() -> Iterator[Callable[[str, int], None]]:
+    """Yield a function that shows the progress on a terminal. It does without rich, which a plain installation lacks."""
+    due, is_shown = time.monotonic() + PROGRESS_SECONDS, False
+
+    def show(name: str, size: int) -> None:
+        nonlocal due, is_shown
+        if time.monotonic() >= due and sys.stderr.isatty() and not (name == "stdin" and sys.stdin.isatty()):
+            due, is_shown = time.monotonic() + PROGRESS_SECONDS, True
+            room = max(shutil.get_terminal_size().columns - 20, 1)
+            print(f"\r\x1b[K{size // 10**6} MB read: {printable(name)[-room:]}", end="", file=sys.stderr, flush=True)
+
+    try:
+        yield show
+    finally:
+        if is_shown:
+            print("\r\x1b[K", end="", file=sys.stderr, flush=True)
+
+
+def _report_problems(files: LogFiles) -> None:
+    names = defaultdict(list)
+    for name, problem in files.problems:
+        names[problem].append(name)
+    for problem, alike in names.items():
+        print(printable(f"corosyncctl: {listed(alike, 2)}: {problem}"), file=sys.stderr)
+
+
+def account(files: LogFiles) -> str:
+    """List the files that were used, and what had to be assumed."""
+    lines = ["Files used:"]
+    for each in files.used:
+        hosts = f" of {listed(each.hosts)}" if each.hosts else ""
+        lines.append(f"  {each.name}: {counted(each.lines, 'line') + hosts if each.lines else 'node names'}")
+    lines += [f"  ({counted(files.irrelevant, 'other file')} had no relevant lines)"] * bool(files.irrelevant)
+    return "\n".join(map(printable, lines + files.notes))

@@ -1,0 +1,37 @@
+"""Describes fencing. The reason is quoted from the program that decided it, not interpreted."""
+
+from __future__ import annotations
+
+from corosyncctl.diagnose.history.explanation import Fence
+
+_SCHEDULERS = ("pacemaker-controld", "crmd")
+
+
+def fenced(fence: Fence) -> str:
+    """Return what was done to a node, as a predicate."""
+    if done := fence.done:
+        if done.subsystem.startswith("pve-ha"):
+            return f"was declared fenced by Proxmox HA at {done.time:%H:%M:%S}{', after its watchdog expired' * bool(fence.own)}"
+        return f"was fenced by Pacemaker at {done.time:%H:%M:%S}{_motive(fence)}"
+    if own := fence.own:
+        return f"was fenced by its own {own.subsystem} at {own.time:%H:%M:%S}{_motive(fence)}"
+    outcome = "an attempt failed, and the logs show no success" if fence.failed else "the logs do not show the final result"
+    return f"was to be fenced at {fence.begun:%H:%M:%S}{_motive(fence)}; {outcome}"
+
+
+def _motive(fence: Fence) -> str:
+    fields = fence.motive.fields if fence.motive else {}
+    if "reason" in fields:
+        return f' ("{fields["reason"]}")'
+    return f" at the request of {fields['client']}" if fields and fields["client"] not in _SCHEDULERS else ""
+
+
+def next_step(fence: Fence, name: str) -> str:
+    """Return the advice for a fence that no departure accounts for."""
+    if not fence.is_cause:
+        return f"Add the system logs of {name} and of another node, from some minutes before that time."
+    if fence.own and not fence.motive:
+        return f"See what {fence.own.subsystem} logged on {name} before that. The ring was intact until then."
+    if not _motive(fence):
+        return "The reason is in the log of Pacemaker's designated controller (DC); add the logs of all nodes."
+    return "Follow up the reason for the fence. The ring was intact until then."

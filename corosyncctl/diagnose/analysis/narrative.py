@@ -1,0 +1,175 @@
+"""The text that ``explain`` prints."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import timedelta
+from typing import Final
+
+from corosyncctl.cluster.verdict import verdict
+from corosyncctl.diagnose.analysis import logged
+from corosyncctl.diagnose.analysis.past import Past
+from corosyncctl.diagnose.analysis.wording import findings_of, label, moment
+from corosyncctl.diagnose.history.clocks import zone_difference
+from corosyncctl.diagnose.history.event import Event
+from corosyncctl.diagnose.history.explanation import Evidence, Explanation
+from corosyncctl.diagnose.history.outages import Outage
+from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.findings import IDS, Finding, Severity
+from corosyncctl.logs.times import JITTER
+from corosyncctl.tool import counted, listed, printable
+
+WIDTH: Final = 160
+LISTED: Final = 10
+_QUOTED: Final = 240
+
+
+def of_present(case: Case, what: str, found: list[Finding], told: list[Explanation], past: Past | None) -> str:
+    """Describe a live cluster: its findings, then any unplanned incident that they leave out."""
+    parts = [in_words(case, each) for each in found if each.id != logged.ID]
+    if what == "quorum" and case.snapshot and case.snapshot.quorate:
+        parts.insert(0, f"{case.snapshot.cluster} is {verdict(case.snapshot)}.")
+    if past and past.chosen:
+        is_told = any(_covers(one, each) for one in told for each in past.chosen.departures)
+        if not is_told and not past.chosen.is_planned and not any(map(_is_pressing, found)):
+            parts.append(f"The latest unplanned incident:\n{_incident(case, past)}")
+        elif is_told and case.remarks:
+            parts.append(_timeline(case, past.timeline))
+        if len(past.outages) > 1 or not is_told:
+            parts.append(_listing(case, past))
+    nothing = {"": "No node is missing, and none has left", "links": "All members reach each other"}
+    parts = parts or [f"{nothing.get(what, f'{what}: no departure is recorded')}{since(case)}."]
+    if others := [line for each in found if each.id == logged.ID for line in each.evidence]:
+        parts.append("\n".join([f"Other warnings in the log [{logged.ID}]:", *_quoted(case, tuple(others))]))
+    return "\n\n".join(parts)
+
+
+def _is_pressing(finding: Finding) -> bool:
+    """Return whether a present fault should have the reader's attention, so that past incidents are only listed."""
+    return finding.severity > Severity.PASS and finding.id != "daemon-stopped" and IDS[finding.id] not in ("configuration", "log")
+
+
+def _covers(told: Explanation, departure: Explanation) -> bool:
+    is_same = told.at is None or told.at - departure.time <= JITTER or departure.back is None
+    return is_same and (departure.node in (told.node, *told.culprits) or told.node in departure.lost)
+
+
+def of_past(case: Case, what: str, past: Past) -> str:
+    """Describe the chosen incident, and list the others."""
+    if past.chosen:
+        return "\n\n".join([_incident(case, past), *[_listing(case, past)] * (len(past.outages) > 1)])
+    times = [each.time for source in (case.history, case.remarks) for events in source.values() for each in events]
+    span = f" The relevant lines run from {moment(min(times))} to {moment(max(times))}." if times else ""
+    if any(each.name in ("token_lost", "leave_not_received") for _, each in past.timeline) and not what:
+        span = f" The ring was disrupted, but no line lists the members that left.{span}"
+    headline = f"No departure or fence{what and ' of '}{what} is recorded.{span}"
+    return f"{headline}\n\n{_timeline(case, past.timeline)}" if past.timeline else headline
+
+
+def _findings(case: Case, outage: Outage) -> list[Finding]:
+    return findings_of(replace(case, is_live=False, snapshot=None, here=0), outage.departures)
+
+
+def _incident(case: Case, past: Past) -> str:
+    assert past.chosen
+    found = _findings(case, past.chosen)
+    lines = [line for each in found for line in (printable(each.summary), _certainty(case, each))]
+    lines += [printable(f"Before that: {each.summary}") for outage in past.related for each in _findings(case, outage)]
+    steps = [f"Next: {step}" for step in dict.fromkeys(each.next_step for each in found) if step]
+    return "\n\n".join(filter(None, ("\n".join(lines), _timeline(case, past.timeline), "\n".join(steps))))
+
+
+def headline(case: Case, outage: Outage) -> str:
+    """Summarise an incident in one line."""
+    names = defaultdict(list)
+    for each in outage.departures:
+        names[label(each)].append(case.name(each.node))
+    return "; ".join(f"{listed(nodes)}: {text}" for text, nodes in names.items())
+
+
+def _listing(case: Case, past: Past) -> str:
+    """List the latest incidents. A run of planned ones does not push the unplanned ones out."""
+    shown = {id(each) for each in (*past.outages[-LISTED:], *[each for each in past.outages if not each.is_planned][-LISTED:])}
+    lines = ["Incidents (--until TIME explains another):"]
+    lines += [f"  {counted(omitted, 'earlier one')} omitted"] if (omitted := len(past.outages) - len(shown)) else []
+    for each in past.outages:
+        if id(each) in shown:
+            lines.append(f"{'*' if each is past.chosen else ' '} {each.time:%Y-%m-%d %H:%M:%S}  {headline(case, each)}")
+    return "\n".join(lines)
+
+
+def _timeline(case: Case, lines: Evidence) -> str:
+    if not any(each.file for _, each in lines):
+        return "\n".join(_quoted(case, lines))
+    files = {(node, each.file) for node, each in lines}
+    rows = [(case.name(node), _place(each, [file for other, file in files if other == node])) for node, each in lines]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    found, day = [], None
+    for (_, each), (name, place) in zip(lines, rows, strict=True):
+        if day != each.time.date():
+            day = each.time.date()
+            found.append(f"{each.time:%Y-%m-%d (%Z)}")
+        program = each.subsystem if each.is_remark else "corosync"
+        text = _shortened(f"{program}: {each.text}", 60 if each.kind == "start" else _QUOTED)
+        found.append(f"{each.time:%H:%M:%S}  {name:{widths[0]}}  {place:{widths[1]}}  {text}")
+    return "\n".join(map(printable, [*found, *clock_notes(case, lines)]))
+
+
+def _place(each: Event, files: list[str]) -> str:
+    """Return the line number, after the shortest end of the path that tells the file from the node's others."""
+    parts = each.file.split("/")
+    ends = ("/".join(parts[-count:]) for count in range(1, len(parts)))
+    name = next((end for end in ends if sum(f"/{file}".endswith(f"/{end}") for file in files) == 1), each.file)
+    return name and f"{name}:{each.number}"
+
+
+def clock_notes(case: Case, lines: Evidence) -> Iterator[str]:
+    """Yield a sentence for each file whose times were corrected, or could not be checked."""
+    shifts = {(node, each.file): each.shift for node, each in lines if abs(each.shift) >= JITTER}
+    for (node, file), shift in shifts.items():
+        zone = zone_difference(shift, JITTER)
+        size = timedelta(seconds=round(abs(zone or shift).total_seconds()))
+        yield (
+            f"The {'time zones or ' * bool(zone)}clocks disagree: {file} of {case.name(node)} is {size} "
+            f"{'behind' if shift > timedelta() else 'ahead'}. Its times have been corrected."
+        )
+    rings = {node: {each.ring for each in events if each.ring} for node, events in case.history.items()}
+    rings = {node: own for node, own in rings.items() if any(not each.is_remark for each in case.history[node])}
+    apart = [node for node in rings if all(rings[node].isdisjoint(rings[other]) for other in rings if other != node)]
+    if len(rings) > 1 and apart and not shifts:
+        yield f"No ring of {listed(map(case.name, apart))} is in another node's log, so the times are taken as they stand."
+
+
+def since(case: Case) -> str:
+    """Return a clause that states how far back the records go."""
+    if not case.history:
+        return " as far as is known without a flight record (specify a daemon log with --record)"
+    return f" since the start of the record ({moment(min(events[0].time for events in case.history.values()))})"
+
+
+def in_words(case: Case, finding: Finding) -> str:
+    """Format a finding in full, with its certainty, evidence and next step."""
+    lines = [finding.summary + f" [{finding.id}]" * (finding.severity > Severity.PASS), _certainty(case, finding)]
+    lines += [""] * bool(finding.evidence) + _quoted(case, finding.evidence)
+    return "\n".join(lines + ["", f"Next: {finding.next_step}"] * bool(finding.next_step))
+
+
+def _quoted(case: Case, evidence: Evidence) -> list[str]:
+    width = max((len(case.name(node)) for node, _ in evidence), default=0)
+    return [_shortened(f"{case.name(node):{width}}  {event.line()}", WIDTH) for node, event in evidence]
+
+
+def _shortened(text: str, width: int) -> str:
+    return text if len(text) <= width else f"{text[: width - 3]}..."
+
+
+def _certainty(case: Case, finding: Finding) -> str:
+    if not finding.candidates:
+        return "This is certain."
+    lacking = [case.name(node) for node in finding.nodes if node not in case.records and not finding.links]
+    more = f": there is no record of {listed(lacking)} here (--record {lacking[0]}=FILE)" if lacking and case.is_live else ""
+    return (
+        f"This is likely, not certain{more}.\n{finding.doubt}" if case.is_live else f"The cause is not certain.\n{finding.doubt}"
+    )

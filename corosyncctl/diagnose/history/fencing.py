@@ -1,0 +1,118 @@
+"""Relates what other programs logged about fencing, and about the daemon's death, to the departures."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
+from typing import Final
+
+from corosyncctl.diagnose.history.event import Event
+from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanation, Fence
+from corosyncctl.diagnose.history.records import Records
+from corosyncctl.logs.remarks import BOOTED
+from corosyncctl.logs.times import JITTER
+
+_STEPS: Final = ("fence_scheduled", "fence_requested", "fence_failed", "fence_done", "self_fence")
+_NOTICED: Final = timedelta(seconds=90)
+"""How long the ring may take to notice that a node is gone."""
+_ECHO: Final = timedelta(seconds=10)
+"""How far apart the nodes may report the same result."""
+_PATIENCE: Final = timedelta(minutes=5)
+"""The longest interval between a departure and its fence, and between two steps of a fence."""
+_OPEN: Final = (Cause.UNKNOWN, Cause.SILENCE, Cause.ENDED, Cause.HOST_FAILED)
+"""The causes that say only that a node vanished. No other cause is ever replaced."""
+
+
+def with_remarks(departures: Sequence[Explanation], remarks: Records) -> list[Explanation]:
+    """Return the departures with their fences, and an entry for each fence that belongs to none."""
+    by_node: dict[int, list[Explanation]] = defaultdict(list)
+    deaths = {node: [each for each in events if each.name == "daemon_died"] for node, events in remarks.items()}
+    for each in sorted(departures, key=lambda each: each.time):
+        last = by_node[each.node][-1:]
+        found = _with_death(each, [it for it in deaths.get(each.node, []) if not last or it.time > last[0].time + JITTER])
+        by_node[each.node].append(_unless_alive(found, remarks.get(each.node, [])))
+    unmatched = []
+    for node, fence in _fences(remarks):
+        own = by_node[node]
+        if (place := _place(own, fence)) is None:
+            unmatched.append(_alone(node, fence))
+        elif (earlier := own[place].fence) and earlier.done:
+            own[place] = own[place].citing(*fence.key_lines)
+        else:
+            own[place] = _with_fence(own[place], Fence(earlier.lines + fence.lines) if earlier else fence)
+    return [each for own in by_node.values() for each in own] + unmatched
+
+
+def _with_death(found: Explanation, deaths: Sequence[Event]) -> Explanation:
+    since = found.since or (found.silent or found.time - _NOTICED) - _ECHO
+    death = next((each for each in deaths if since <= each.time <= found.time + JITTER), None)
+    if death is None or found.cause not in (*_OPEN, Cause.DAEMON_FAILED):
+        return found
+    then = found.last if found.last.cause is Cause.HOST_FAILED else None
+    found = replace(found, at=death.time, since=None) if found.since else found
+    return replace(found, cause=Cause.DAEMON_FAILED, confidence=Confidence.CERTAIN, then=then).citing((found.node, death))
+
+
+def _unless_alive(found: Explanation, own: Sequence[Event]) -> Explanation:
+    """Make a reset the sequel if other programs were still logging on the host after it had left."""
+    if found.cause is not Cause.HOST_FAILED or found.since or found.detail:
+        return found
+    boots = [each.time for _, each in found.evidence if each.name == BOOTED]
+    if not boots or not any(found.time < each.time < boots[0] - JITTER for each in own):
+        return found
+    return replace(found, cause=Cause.SILENCE, then=found)
+
+
+def _fences(remarks: Records) -> Iterator[tuple[int, Fence]]:
+    """Group the lines by target, and then into attempts that end with a success or are given up."""
+    by_target: dict[int, list[tuple[int, Event]]] = defaultdict(list)
+    for node, events in remarks.items():
+        for each in events:
+            if each.name in _STEPS:
+                by_target[each.fields.get("node", node)].append((node, each))
+    for target, lines in by_target.items():
+        lines.sort(key=lambda line: line[1].time)
+        first, done = 0, None
+        for place, (_, each) in enumerate(lines):
+            if place and (each.time - done > _ECHO if done else each.time - lines[place - 1][1].time > _PATIENCE):
+                yield target, Fence(tuple(lines[first:place]))
+                first, done = place, None
+            done = done or (each.time if each.name == "fence_done" else None)
+        yield target, Fence(tuple(lines[first:]))
+
+
+def _place(departures: Sequence[Explanation], fence: Fence) -> int | None:
+    """Return the departure that a fence ended in, or else caused, or else began in. It can strike after a node has rejoined."""
+    begun, ended = fence.begun, (fence.done or fence.lines[-1][1]).time
+
+    def absent(time: datetime) -> list[int]:
+        earlier = [(place, each) for place, each in enumerate(departures) if (each.since or each.time) - JITTER <= time]
+        return [place for place, each in earlier[-1:] if (time <= each.back if each.back else begun <= each.time + _PATIENCE)]
+
+    caused = [place for place, each in enumerate(departures) if begun + JITTER < each.time <= ended + _NOTICED]
+    return next(iter(absent(ended) or caused or absent(begun)), None)
+
+
+def _with_fence(found: Explanation, fence: Fence) -> Explanation:
+    """Take a fence for the cause only if it began while the node was still responding, and is known to have struck."""
+    found = replace(found, fence=fence).citing(*fence.key_lines)
+    if found.since:  # Without a witness, only the node's own lines show that it was still running.
+        came_first = any(node == found.node and each.time < found.time for node, each in fence.lines)
+    else:
+        came_first = fence.begun + JITTER < found.time and fence.begun <= (found.silent or found.time) + JITTER
+    result = fence.own or fence.done
+    if not came_first and result and found.cause is Cause.HOST_FAILED and not (found.since or found.detail):
+        # The fence accounts for the boot, and has destroyed any lines that were not yet on the disk.
+        is_after = all(each.time > fence.begun for _, each in found.evidence if each.kind == "start")
+        return replace(found, cause=Cause.SILENCE, then=found) if is_after else found
+    if not (came_first and result and found.cause in _OPEN):
+        return found
+    confidence = Confidence.CERTAIN if fence.done and found.silent and not fence.failed else Confidence.LIKELY
+    return replace(found, cause=Cause.HOST_FAILED, confidence=confidence, then=None, fence=replace(fence, is_cause=True))
+
+
+def _alone(node: int, fence: Fence) -> Explanation:
+    """Report a fence without a recorded departure. Why or whether the node left is unknown."""
+    return Explanation(node, fence=fence).citing(*fence.key_lines)
