@@ -43,7 +43,8 @@ def mentioned(logs: Iterable[Sequence[Event]]) -> set[int]:
 def identify(logs: Mapping[str, Sequence[Event]], configured: Mapping[str, int]) -> Identities:
     """Match hosts and ids. All names must be ``short``."""
     own = {host: _constraints(events) for host, events in logs.items()}
-    certain = {host: min(within) for host, (within, _) in own.items() if len(within) == 1}
+    listing = (host for host in logs if len(own[host][0]) == 1 and any(map(members_listed, logs[host])))
+    certain = {host: min(own[host][0]) for host in listing}
     ids = _unanimous(pair for events in logs.values() for pair in _stated(events)) | dict(configured) | certain
     everyone = mentioned(logs.values())
     choices = {
@@ -71,7 +72,7 @@ def identify(logs: Mapping[str, Sequence[Event]], configured: Mapping[str, int])
 
 def _constraints(events: Sequence[Event]) -> tuple[set[int], set[int]]:
     """Return the ids among which a host's own must be, if the log lists any, and the ids of its peers."""
-    lists, peers = [], set[int]()
+    lists, firsts, peers = [], [], set[int]()
     previous: Event | None = None
     for each in events:
         if listed := members_listed(each):
@@ -81,10 +82,11 @@ def _constraints(events: Sequence[Event]) -> tuple[set[int], set[int]]:
             peers |= left
             is_first = previous and previous.name == "daemon_starting" and each.time - previous.time <= timedelta(seconds=2)
             if is_first and joined and not left:
-                lists.append(joined)
+                firsts.append(joined)
         elif each.name in ("link_down", "link_up"):
             peers.add(each.fields["node"])
         previous = each if each.kind in ("start", "ring") else previous
+    lists = lists or firsts  # A daemon joins its own first ring, but an excerpt may omit that one.
     return set.intersection(*lists) if lists else set(), peers
 
 

@@ -65,7 +65,7 @@ TRUTHS |= {
     "corosync-two-power-crash": "node2: fell silent | node2: fenced",
     "corosyncd-two-power-partition": "node2: fell silent, then fenced",
     "corosyncd-three-sbd-partition": "node1: lost contact, then fenced",
-    "corosync-three-sbd-partition": "node1: lost contact, then fenced",
+    "corosync-three-sbd-partition": "node1: fell silent, then fenced",
 }
 
 
