@@ -8,10 +8,10 @@ from __future__ import annotations
 import sys
 import time
 from http.client import HTTPConnection
-from pathlib import Path
 from statistics import median
 from urllib.parse import urlsplit
 
+from bench.usage import exact_processor_time
 from corosynclab import Lab, Node
 
 SCRAPES = 10
@@ -25,10 +25,6 @@ def list_absent_nodes(lab: Lab, nodes: int) -> None:
     lab.configure(lab[1])
 
 
-def _cpu_seconds(node: Node) -> float:
-    return sum(int(Path(f"/proc/{pid}/schedstat").read_text().split()[0]) for pid in node.processes()) / 1e9
-
-
 def scrape_cost(node: Node) -> float:
     """Return the median CPU time of all the daemon's processes during one scrape that finds no cached reading."""
     server = node.popen(sys.executable, "-m", "corosyncctl", "serve", "--listen", "127.0.0.1:0")
@@ -37,12 +33,12 @@ def scrape_cost(node: Node) -> float:
     costs = []
     for _ in range(SCRAPES):
         time.sleep(1.5)
-        before = _cpu_seconds(node)
+        before = exact_processor_time(node.processes())
         with node.network():
             connection = HTTPConnection(address)
             connection.request("GET", "/metrics")
             connection.getresponse().read()
-        costs.append(_cpu_seconds(node) - before)
+        costs.append(exact_processor_time(node.processes()) - before)
     return median(costs)
 
 

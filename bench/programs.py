@@ -38,12 +38,13 @@ def compiled() -> Iterator[Programs]:
     """Compile the programs in a temporary directory. Raises MissingRequirement."""
     with TemporaryDirectory(prefix="corosyncd-bench-") as name:
         folder = Path(name)
-        cpg_load = _compile(folder, "cpg_load", "-lcpg", "-lcmap")
-        cmap_load = _compile(folder, "cmap_load", "-lcmap")
+        cpg_load = compile_program(folder, "cpg_load", "-lcpg", "-lcmap")
+        cmap_load = compile_program(folder, "cmap_load", "-lcmap")
         yield Programs(folder, cpg_load, cmap_load)
 
 
-def _compile(folder: Path, name: str, *libraries: str) -> Path:
+def compile_program(folder: Path, name: str, *libraries: str) -> Path:
+    """Compile one of the C programs into a directory. Raises MissingRequirement."""
     program = folder / name
     command = ["gcc", "-std=gnu11", "-O2", "-o", str(program), str(SOURCES / f"{name}.c"), *libraries]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -52,8 +53,8 @@ def _compile(folder: Path, name: str, *libraries: str) -> Path:
             (line for line in done.stderr.splitlines() if "error" in line or "cannot find" in line), done.stderr.strip()
         )
         raise MissingRequirement(
-            f"bench/{name}.c does not compile, which needs a C library's headers and libcpg and libcmap "
-            f"(packages libc6-dev, libcpg-dev, libcmap-dev): {reason}."
+            f"bench/{name}.c does not compile, which needs the packages libc6-dev, "
+            f"{', '.join(f'lib{each[2:]}-dev' for each in libraries)}: {reason}."
         )
     return program
 

@@ -26,6 +26,11 @@ def processor_time(pids: Collection[int]) -> float:
     return sum(_ticks(pid, with_children=True) for pid in pids) / _TICKS
 
 
+def exact_processor_time(pids: Collection[int]) -> float:
+    """Return the CPU seconds of these processes' living threads, to the nanosecond."""
+    return sum(int(path.read_text().split()[0]) for pid in pids for path in Path(f"/proc/{pid}/task").glob("*/schedstat")) / 1e9
+
+
 def _used(pids: Collection[int]) -> dict[int, int]:
     used = {}
     for pid in pids:

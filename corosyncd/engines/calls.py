@@ -111,8 +111,8 @@ class Calls:
     def change_keys(self, operations: Sequence[KeyOperation], token: Hashable = None) -> None:
         self.send(messages.ChangeKeys(None if token is None else self._expect(token), list(operations)))
 
-    def request_statistics(self, token: Hashable) -> None:
-        self.send(messages.RequestStatistics(self._expect(token)))
+    def request_statistics(self, token: Hashable, prefix: str = "") -> None:
+        self.send(messages.RequestStatistics(self._expect(token), prefix))
 
     def reload_configuration(self, token: Hashable) -> None:
         self.send(messages.Reload(self._expect(token)))

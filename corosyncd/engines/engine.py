@@ -225,8 +225,11 @@ class Host(Protocol):
     def save_state(self, blob: bytes) -> None:
         """Save state that is passed to the engine if it is restarted."""
 
-    def request_statistics(self, token: Hashable) -> None:
-        """Ask for the stats map; ``statistics(token, values)`` follows (a snapshot at most 100 ms old)."""
+    def request_statistics(self, token: Hashable, prefix: str = "") -> None:
+        """Ask for the stats map; ``statistics(token, values)`` follows (a snapshot at most 100 ms old).
+
+        Keys that lack the ``prefix`` may be omitted, and such a reply may overtake earlier ones.
+        """
 
     def clear_statistics(self, what: str) -> None:
         """Reset counters: ``totem``, ``knet``, ``ipc``, ``schedmiss`` or ``all``."""

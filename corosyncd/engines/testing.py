@@ -153,7 +153,7 @@ class FakeHost:
     def save_state(self, blob: bytes) -> None:
         self.saved_state = blob
 
-    def request_statistics(self, token: Hashable) -> None:
+    def request_statistics(self, token: Hashable, prefix: str = "") -> None:
         self.statistics_requests.append(token)
 
     def clear_statistics(self, what: str) -> None:

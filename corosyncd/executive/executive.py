@@ -28,6 +28,7 @@ from corosyncd.icmap.changes import KeyChange
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER
 from corosyncd.icmap.runtime_keys import RELEASE_KEY
+from corosyncd.icmap.statistics_parts import is_in_part
 from corosyncd.icmap.values import Value, text, uint32
 from corosyncd.link import messages
 from corosyncd.link.frames import Frame
@@ -77,6 +78,8 @@ class Executive:
         self.flow_control = FlowControl(state, self.router, throttle_delay)
         self.members = published_keys.Members(addresses)
         self._snapshots = Snapshots(state.running, lambda: totem_statistics() | self.router.statistics())
+        self.statistics_part: Callable[[str], Values] = lambda _prefix: totem_statistics()
+        """Returns the counters of the part that contains a prefix; see ``icmap.statistics_parts``."""
         self._connections = Connections(lambda: self.engines.get("cmap"))
         self._quorum_handshake = QuorumHandshake()
         self._clear: dict[str, Callable[[], None]] = {}
@@ -282,8 +285,11 @@ class Executive:
                 # A client that reads the statistics must see its own connection, and no closed connections.
                 self._snapshots.forget()
                 self._connections.changed(engine, added, values)
-            case messages.RequestStatistics(token):
-                self._snapshots.request(engine, token, state.now)
+            case messages.RequestStatistics(token, prefix):
+                if is_in_part(prefix):
+                    engine.send(messages.Statistics(token, self.statistics_part(prefix)))
+                else:
+                    self._snapshots.request(engine, token, state.now)
             case messages.Statistics(token, values):
                 self._snapshots.answer(engine, token, values, state.now)
             case messages.ClearStatistics(what):

@@ -85,9 +85,11 @@ class Alive(_Bare):
 
 
 class RequestStatistics(NamedTuple):
-    """Requests ``Statistics``. An engine replies with its own counters, the executive with the whole stats map."""
+    """Requests ``Statistics``. An engine replies with its own counters, the executive with the stats map."""
 
     token: int
+    prefix: str = ""
+    """The keys that the reply must have. It may have others too."""
 
 
 class Statistics(NamedTuple):

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from corosyncd.icmap.runtime_keys import HANDSHAKES
+from corosyncd.icmap.statistics_parts import links_to
 from corosyncd.icmap.values import Value, counter32, int32, text, uint8, uint16, uint32, uint64
 from corosyncd.knet.config import KnetConfig, LinkConfig
 from corosyncd.knet.knet import Knet
@@ -23,13 +24,7 @@ _NEVER: Final = (1 << 64) - 1
 
 def knet_keys(knet: Knet) -> dict[str, Value]:
     """Return ``stats.knet.*``: the counters of every link, including the local loopback link, and of encryption."""
-    own = f"stats.knet.node{knet.config.node_id}.link0."
-    keys = _link_keys(own, Link(knet.config.node_id, 0, "", LinkConfig(1.0, 1.0), PathMtu(0, Overhead(), 1.0, 0, 0.0), 0.0))
-    keys |= {own + "connected": uint8(1), own + "up_count": uint32(1), own + "mtu": uint32(LARGEST_PACKET)}
-    keys[own + "down_count"] = uint32(0)
-    for host in knet.hosts.values():
-        for link in host.links.values():
-            keys |= _link_keys(f"stats.knet.node{host.node_id}.link{link.number}.", link)
+    keys = {name: value for node in (knet.config.node_id, *knet.hosts) for name, value in node_keys(knet, node).items()}
     handle = dict.fromkeys(
         ("tx_crypt_byte_overhead", *(f"{timed}_time_{what}" for timed in _TIMED for what in ("ave", "max"))), 0
     )
@@ -40,6 +35,19 @@ def knet_keys(knet: Knet) -> dict[str, Value]:
         handle |= {f"{way}_compressed_{what}": getattr(counted, what) for what in ("packets", "original_bytes", "size_bytes")}
     handle |= {"key_number": knet.key, "key_fingerprint": knet.fingerprint}
     return keys | {f"stats.knet.handle.{name}": uint64(value) for name, value in handle.items()}
+
+
+def node_keys(knet: Knet, node_id: int) -> dict[str, Value]:
+    """Return the counters of the links to one node."""
+    keys: dict[str, Value] = {}
+    if node_id == knet.config.node_id:
+        own = f"{links_to(node_id)}link0."
+        keys = _link_keys(own, Link(node_id, 0, "", LinkConfig(1.0, 1.0), PathMtu(0, Overhead(), 1.0, 0, 0.0), 0.0))
+        keys |= {own + "connected": uint8(1), own + "up_count": uint32(1), own + "mtu": uint32(LARGEST_PACKET)}
+        keys[own + "down_count"] = uint32(0)
+    for link in knet.hosts[node_id].links.values() if node_id in knet.hosts else ():
+        keys |= _link_keys(f"{links_to(node_id)}link{link.number}.", link)
+    return keys
 
 
 def handshake_keys(knet: Knet, now: float) -> dict[str, Value]:

@@ -18,6 +18,7 @@ from corosyncd.engines.cfg.shutdown import DEFAULT_TIMEOUT_MS, Vote
 from corosyncd.engines.cfg.wire import SERVICE_ID, CryptoPhase, Function, KillNode, Reload, ReloadReport
 from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange, KeyOperation, Unconfirmed
 from corosyncd.icmap.runtime_keys import CLUSTER_MANAGER, RELOAD_ERROR, RELOAD_REPORTS, RESOLVED, engine_deaths
+from corosyncd.icmap.statistics_parts import links_to
 from corosyncd.icmap.values import Value, integer_of, uint8
 from libcfg import messages
 from libcfg.messages import NODE_STATUS_VERSION, Interface, Request, Response, ShutdownFlag
@@ -30,7 +31,7 @@ KILLED_STATUS = 255
 REQUESTS_OPEN = 32
 """The limit on a client's outstanding requests, beyond which it is disconnected. libcfg never has more than one."""
 READ_ONLY_REQUESTS_OPEN = 2
-"""The limit for a read-only client. It is lower because each request makes the executive send all statistics."""
+"""The limit for a read-only client. It is lower because a request can make the executive send all statistics."""
 
 _VOTE_TIMER = "shutdown vote"
 CPG_DEATHS = engine_deaths("cpg")
@@ -70,6 +71,8 @@ class CfgEngine(Engine):
         super().__init__(host, saved_state)
         self._connections: dict[Client, CfgConnection] = {}
         self._vote: Vote | None = None
+        self._positions: nodes.Positions = {}
+        """Cached until a key changes."""
         self._reports = ReloadReports(host)
         self._reload_sent_for: list[CfgConnection] = []
         """The clients whose reload request has not been delivered yet. They share one ring message."""
@@ -105,6 +108,7 @@ class CfgEngine(Engine):
 
         pacemakerd may wait for that disconnection before it restarts the daemons that have lost cpg.
         """
+        self._positions = {}
         self._reports.keys_changed(changes)
         if any(change.name == CPG_DEATHS for change in changes):
             for connection in list(self._connections.values()):
@@ -132,11 +136,17 @@ class CfgEngine(Engine):
 
     # Requests for node and link status.
 
-    def _with_link_states(self, connection: CfgConnection, answer: Callable[[Mapping[str, Value]], bytes]) -> bytes | None:
+    def _listed(self) -> nodes.Positions:
+        self._positions = self._positions or nodes.positions(self.host)
+        return self._positions
+
+    def _with_link_states(
+        self, connection: CfgConnection, prefix: str, answer: Callable[[Mapping[str, Value]], bytes]
+    ) -> bytes | None:
         """Build a reply with ``answer``. With knet, defer it until the statistics that hold the link states arrive."""
         if not nodes.uses_knet(self.host):
             return answer({})
-        self.host.request_statistics((connection, answer))
+        self.host.request_statistics((connection, answer), prefix)
         return None
 
     def statistics(self, token: Hashable, values: Mapping[str, Value]) -> None:
@@ -148,19 +158,19 @@ class CfgEngine(Engine):
     def _ring_status_get(self, connection: CfgConnection, request: messages.RingStatusRequest) -> bytes | None:
         def answer(statistics: Mapping[str, Value]) -> bytes:
             knet, interfaces = nodes.uses_knet(self.host), []
-            for link, address in nodes.link_addresses(self.host, self.host.node_id).items():
-                state = nodes.knet_link_flags(self.host, link, statistics) if knet else "OK"
+            for link, address in nodes.link_addresses(self.host, self._listed(), self.host.node_id).items():
+                state = nodes.knet_link_flags(self.host, self._listed(), link, statistics) if knet else "OK"
                 interfaces.append(Interface(f"{link} {address}", state))
             return encode(messages.RingStatusResponse(tuple(interfaces)))
 
-        return self._with_link_states(connection, answer)
+        return self._with_link_states(connection, "stats.knet.", answer)
 
     def _ring_reenable(self, connection: CfgConnection, request: messages.RingReenableRequest) -> bytes:
         return status_response(Response.RING_REENABLE, Status.NOT_SUPPORTED)
 
     def _get_node_addrs(self, connection: CfgConnection, request: messages.GetNodeAddrsRequest) -> bytes:
         node_id = request.nodeid or self.host.node_id
-        addresses = list(nodes.link_addresses(self.host, node_id).values())
+        addresses = list(nodes.link_addresses(self.host, self._listed(), node_id).values())
         if not addresses:
             return encode(messages.GetNodeAddrsResponse(), Status.NOT_EXIST)
         # The reply has a single address family.
@@ -171,17 +181,17 @@ class CfgEngine(Engine):
         return encode(messages.LocalGetResponse(self.host.node_id))
 
     def _node_status_get(self, connection: CfgConnection, request: messages.NodeStatusRequest) -> bytes | None:
-        if nodes.uses_knet(self.host) and request.nodeid not in nodes.positions(self.host):
+        if nodes.uses_knet(self.host) and request.nodeid not in self._listed():
             return encode(messages.NodeStatusError(), Status.FAILED_OPERATION)
         if request.version != NODE_STATUS_VERSION:
             return encode(messages.NodeStatusError(), Status.NOT_SUPPORTED)
 
         def answer(statistics: Mapping[str, Value]) -> bytes:
             if nodes.uses_knet(self.host):
-                return encode(nodes.knet_node_status(self.host, request.nodeid, statistics))
-            return encode(nodes.udp_node_status(self.host, request.nodeid))
+                return encode(nodes.knet_node_status(self.host, self._listed(), request.nodeid, statistics))
+            return encode(nodes.udp_node_status(self.host, self._listed(), request.nodeid))
 
-        return self._with_link_states(connection, answer)
+        return self._with_link_states(connection, links_to(request.nodeid), answer)
 
     def _kill_node(self, connection: CfgConnection, request: messages.KillNodeRequest) -> bytes:
         if not nodes.joined(self.host, request.nodeid):

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 
 from corosyncd.engines.engine import Host
 from corosyncd.icmap.runtime_keys import RESOLVED
+from corosyncd.icmap.statistics_parts import links_to
 from corosyncd.icmap.values import Value, integer_of, text_of
 from libcfg.messages import LINK_SLOTS, LinkStatus, NodeStatus
 
@@ -22,6 +23,9 @@ UDP_OVERHEAD = 90
 
 _NODE_ID_KEY = re.compile(r"nodelist\.node\.(\d+)\.nodeid")
 _LINK_ADDRESS = re.compile(r"r\((\d+)\) ip\(([^)]+)\)")
+
+Positions = Mapping[int, int]
+"""The result of ``positions``."""
 
 
 def positions(host: Host) -> dict[int, int]:
@@ -47,11 +51,11 @@ def joined(host: Host, node_id: int) -> bool:
     return text_of(host.key(f"runtime.members.{node_id}.status")) == "joined"
 
 
-def link_addresses(host: Host, node_id: int) -> dict[int, str]:
+def link_addresses(host: Host, listed: Positions, node_id: int) -> dict[int, str]:
     """Return a node's addresses by link number. An unknown node has none."""
     resolved = dict(_LINK_ADDRESS.findall(text_of(host.key(f"runtime.members.{node_id}.ip"))))
     found = {int(link): address for link, address in resolved.items() if _is_address(address)}
-    position = positions(host).get(node_id)
+    position = listed.get(node_id)
     if position is not None:
         for link in range(LINK_SLOTS):
             name = f"ring{link}_addr"
@@ -61,41 +65,41 @@ def link_addresses(host: Host, node_id: int) -> dict[int, str]:
     return dict(sorted(found.items()))
 
 
-def udp_node_status(host: Host, node_id: int) -> NodeStatus:
+def udp_node_status(host: Host, listed: Positions, node_id: int) -> NodeStatus:
     """Return a node's status on udp or udpu.
 
     As in Corosync, there is one link, whose ``source`` is the peer's address. A node that is not in the nodelist has no links.
     """
-    if node_id not in positions(host):
+    if node_id not in listed:
         return NodeStatus(node_id)
     reachable = joined(host, node_id)
     mtu = integer_of(host.key("totem.netmtu"), DEFAULT_NETMTU) - UDP_OVERHEAD
-    link = LinkStatus(True, reachable, False, max(mtu, 0), link_addresses(host, node_id).get(0, ""))
+    link = LinkStatus(True, reachable, False, max(mtu, 0), link_addresses(host, listed, node_id).get(0, ""))
     return NodeStatus(node_id, reachable, links=_slots({0: link}))
 
 
-def knet_node_status(host: Host, node_id: int, statistics: Mapping[str, Value]) -> NodeStatus:
+def knet_node_status(host: Host, listed: Positions, node_id: int, statistics: Mapping[str, Value]) -> NodeStatus:
     """Return a node's status on knet, with the state of each link to it."""
-    own = link_addresses(host, host.node_id)
+    own = link_addresses(host, listed, host.node_id)
     links = {}
-    for number, address in link_addresses(host, node_id).items():
+    for number, address in link_addresses(host, listed, node_id).items():
         if number < LINK_SLOTS:
             enabled, connected, mtu = _knet_link(statistics, node_id, number)
             links[number] = LinkStatus(bool(enabled), bool(connected), False, mtu, own.get(number, ""), address)
     return NodeStatus(node_id, joined(host, node_id), links=_slots(links))
 
 
-def knet_link_flags(host: Host, link: int, statistics: Mapping[str, Value]) -> str:
+def knet_link_flags(host: Host, listed: Positions, link: int, statistics: Mapping[str, Value]) -> str:
     """Return a link's status as one character per node, in id order: ``n`` for this node, else 1 (enabled) + 2 (connected)."""
     flags = ""
-    for node_id in sorted(positions(host)):
+    for node_id in sorted(listed):
         enabled, connected, _ = _knet_link(statistics, node_id, link)
         flags += "n" if node_id == host.node_id else str(bool(enabled) + 2 * bool(connected))
     return flags
 
 
 def _knet_link(statistics: Mapping[str, Value], node_id: int, link: int) -> tuple[int, ...]:
-    prefix = f"stats.knet.node{node_id}.link{link}."
+    prefix = f"{links_to(node_id)}link{link}."
     return tuple(integer_of(statistics.get(prefix + name), 0) for name in ("enabled", "connected", "mtu"))
 
 

@@ -7,9 +7,10 @@ docs/protocol/client-api.md §3.6.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from itertools import cycle
 
+from corosyncd.engines.cpg.processes import ProcessList
 from libcpg.messages import Iteration, IterationNextResponse
 
 ITERATIONS_OF_ONE_CLIENT = 64
@@ -17,16 +18,18 @@ ITERATIONS_OF_ONE_CLIENT = 64
 ITERATIONS_OF_ONE_USER = 64
 
 
-def listing(processes: Iterable[tuple[int, int, bytes]], kind: int, name: bytes) -> Iterator[IterationNextResponse | None]:
-    """Return an endless iterator over a snapshot of ``processes`` (node, pid, group), with None after each pass.
+def listing(processes: ProcessList, kind: int, name: bytes) -> Iterator[IterationNextResponse | None]:
+    """Return an endless iterator over a snapshot of ``processes``, with None after each pass.
 
     ``name`` is used only if ``kind`` is ONE_GROUP. Raises ValueError for an unknown kind.
     """
     wanted = Iteration(kind)
     found: dict[bytes, list[tuple[int, int]]] = {}
-    for node_id, pid, group in processes:
-        if wanted is not Iteration.ONE_GROUP or group == name:
+    if wanted is not Iteration.ONE_GROUP:
+        for node_id, pid, group in processes:
             found.setdefault(group, []).append((node_id, pid))
+    elif members := processes.members(name):
+        found[name] = members
     entries: list[IterationNextResponse] = []
     for group in reversed(found):
         first, *others = found[group]
