@@ -59,7 +59,7 @@ FIGURES: Final = (
     Figure("small_cpu", "daemons' CPU time per 64-byte message, µs", 1),
     Figure("all_rate", "messages of 64 bytes from all nodes, per second", windows=(ENCRYPTED,)),
     Figure("python_rate", "Python client, 256 in flight, messages per second", windows=(ENCRYPTED,)),
-    Figure("python_bulk_rate", "the same with mcast_many", windows=(ENCRYPTED,)),
+    Figure("python_bulk_rate", "Python client with mcast_many, messages per second", windows=(ENCRYPTED,)),
     Figure("other_python_rate", "the same with single sends and --libraries", windows=(ENCRYPTED,)),
     Figure("medium_rate", "messages of 1 KB, per second"),
     Figure("bulk_rate", "messages of 1 MB, MB per second", 1),

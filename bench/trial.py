@@ -129,7 +129,7 @@ def measure(ring: Cluster, programs: Programs, plan: Plan) -> Measured:
         figures["python_bulk_rate"] = run_python(ring, programs, plan.load_seconds, PACKAGES, "bulk")
         if plan.libraries is not None:
             figures["other_python_rate"] = run_python(ring, programs, plan.load_seconds, plan.libraries)
-        figures["all_rate"] = run_all_senders(ring, programs, SMALL, plan.load_seconds)
+        figures["all_rate"] = run_all_senders(ring, programs, SMALL, plan.load_seconds)["per_second"]
         figures["safe_p50"] = run_load(ring, programs, "safe-latency", SMALL, plan.round_trips)["p50_us"]
     return Measured(figures, realtime | ring.realtime())
 
@@ -170,8 +170,8 @@ def run_python(ring: Cluster, programs: Programs, seconds: float, libraries: Pat
     return float(client.result(DEADLINE + seconds)["per_second"])
 
 
-def run_all_senders(ring: Cluster, programs: Programs, size: int, seconds: float) -> float:
-    """Return the messages per second that each node delivers while all send. Raises BenchError if delivery orders differ."""
+def run_all_senders(ring: Cluster, programs: Programs, size: int, seconds: float) -> dict[str, Any]:
+    """Return a report of what each node delivers while all send. Raises BenchError if delivery orders differ."""
     group = f"bench-all-{size}"
     arguments = ("throughput", group, str(size), str(seconds), str(len(NODES)))
     clients = [
@@ -181,7 +181,7 @@ def run_all_senders(ring: Cluster, programs: Programs, size: int, seconds: float
     reports = [client.result(DEADLINE + seconds) for client in clients]
     if len({(report["messages"], report["order"]) for report in reports}) != 1:
         raise BenchError(f"{ring.side}, {ring.window.title}: the senders delivered different messages\n{reports}")
-    return float(reports[0]["messages"] / max(report["seconds"] for report in reports))
+    return reports[0] | {"per_second": reports[0]["messages"] / max(report["seconds"] for report in reports)}
 
 
 def _map(ring: Cluster, programs: Programs, seconds: float) -> dict[str, float]:
