@@ -47,7 +47,7 @@ class _Partial:
 class Defragmenter:
     """The defragmentation buffers and duplicate filter for one peer."""
 
-    __slots__ = ("_data_since_counter", "_latest", "_partial", "_ping_sequence", "_seen")
+    __slots__ = ("_data_since_counter", "_heartbeat_at", "_heartbeat_sequence", "_latest", "_partial", "_ping_sequence", "_seen")
 
     def __init__(self) -> None:
         self._ping_sequence = -1
@@ -56,7 +56,8 @@ class Defragmenter:
 
     def forget(self) -> None:
         """Reset the sequence state, after the peer has restarted or been unreachable."""
-        self._latest = 0
+        self._latest = self._heartbeat_sequence = 0
+        self._heartbeat_at = 0.0
         self._seen = bytearray(WINDOW)
         self._partial: dict[int, _Partial] = {}
 
@@ -99,14 +100,19 @@ class Defragmenter:
             if partial.idle_ticks >= PARTIAL_TICKS:
                 del self._partial[sequence]
 
-    def ping(self, sequence: int, timed: bool) -> None:
-        """Track the sequence number in a ping.
+    def ping(self, sequence: int, timed: bool, sent_at: float = 0.0) -> None:
+        """Track the sequence number in a ping. ``sent_at`` is on the peer's clock.
 
         A periodic (``timed``) ping can reveal a restart. An extra ping advances the duplicate detection window.
         """
         if timed:
-            if sequence == 0 and self._latest:
+            # The few pings with sequence 0 can be lost. Then a later ping with an earlier number shows the restart.
+            is_newest = sent_at > self._heartbeat_at
+            went_back = self._heartbeat_sequence > 0 and 0 < (self._heartbeat_sequence - sequence) & _MASK < WINDOW
+            if self._latest and (sequence == 0 or (is_newest and went_back)):
                 self.forget()
+            if is_newest:
+                self._heartbeat_at, self._heartbeat_sequence = sent_at, sequence
             return
         if sequence != self._ping_sequence:  # The same ping arrives on every link, so handle only the first copy.
             self._ping_sequence = sequence

@@ -142,7 +142,8 @@ class LinkMonitor:
             *_, sequence, timed = PING.unpack(packet)
             link.count("rx_ping", [packet])
             link.heard(now)
-            host.defragmenter.ping(sequence, bool(timed))
+            seconds, nanoseconds = TIME.unpack_from(packet, 7)
+            host.defragmenter.ping(sequence, bool(timed), seconds + nanoseconds / 1e9)
             self._answer(link, PacketType.PONG, packet, "tx_pong")
         elif kind == PacketType.PONG and len(packet) == PING.size:
             seconds, nanoseconds = TIME.unpack_from(packet, 7)

@@ -42,6 +42,16 @@ def test_incomplete_message_does_not_survive_a_restart_before_the_second_ping():
     assert feed(defragmenter, 1, NEW) == [NEW]
 
 
+@pytest.mark.parametrize(("sent_at", "delivered"), [(11.0, [NEW]), (9.0, [])], ids=["restarted", "delayed"])
+def test_a_restart_is_noticed_although_its_first_pings_were_lost(sent_at, delivered):
+    defragmenter = Defragmenter()
+    for sequence in (20, 900):
+        feed(defragmenter, sequence, NEW)
+    defragmenter.ping(900, True, 10.0)
+    defragmenter.ping(19, True, sent_at)
+    assert feed(defragmenter, 20, NEW) == delivered
+
+
 def test_fragments_of_different_sizes_are_not_combined():
     defragmenter = missing_first_fragment(7)
     assert feed(defragmenter, 7, NEW, slice(1), payload=11) == []
