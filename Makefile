@@ -184,7 +184,7 @@ bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root,
 failover: $(STAMP)
 	$(BIN)/python -m bench.failover
 
-deb:  ## build Debian packages and the portable corosyncctl in dist/ (needs apt build-dep ./packaging)
+deb:  ## build the packages and corosyncctl in dist/ (needs apt build-dep ./packaging)
 	packaging/debian/build
 
 wheel: $(STAMP)  ## build the pure and compiled wheels in dist/
