@@ -177,7 +177,10 @@ bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root,
 	$(BIN)/python -m bench.cluster_size --compiled $(COMPILED) --sched-rr no
 	$(BIN)/python -m bench.cluster_size --compiled $(COMPILED) --sizes 32 --sched-rr auto
 	$(BIN)/python -m bench.membership_phases --compiled $(COMPILED) --sched-rr no
+	$(BIN)/python -m bench.calls --compiled $(COMPILED)
+	$(BIN)/python -m bench.wakeups --compiled $(COMPILED)
 	$(BIN)/python -m bench.logs
+	$(BIN)/python -m bench.pacemaker.updates --compiled $(COMPILED)
 	$(BIN)/python -m bench.pacemaker --compiled $(COMPILED)
 
 # Compare failover times with Corosync.
