@@ -156,6 +156,8 @@ print([pattern for pattern in compiled if re.search("starting up|FAILED TO RECEI
     assert subprocess.run([sys.executable, "-c", program], text=True, capture_output=True, timeout=60).stdout == "[]\n"
 
 
-def test_parser_for_one_command_omits_the_others() -> None:
-    assert "quarantine" not in parser("status").format_help()
+def test_parser_for_one_command_omits_the_others(capsys) -> None:
+    with pytest.raises(SystemExit):
+        parser("status").parse_args(["quarantine"])
+    assert "invalid choice: 'quarantine'" in capsys.readouterr().err
     assert "quarantine" in parser("--help").format_help()
