@@ -5,18 +5,25 @@ from __future__ import annotations
 from corosyncctl.diagnose.history.explanation import Fence
 
 _SCHEDULERS = ("pacemaker-controld", "crmd")
+_POISON_PILL = "Received command"
 
 
 def fenced(fence: Fence) -> str:
     """Return what was done to a node, as a predicate."""
-    if done := fence.done:
+    if (done := fence.done) and not (fence.is_cause and _is_own_decision(fence)):
         if done.subsystem.startswith("pve-ha"):
             return f"was declared fenced by Proxmox HA at {done.time:%H:%M:%S}{', after its watchdog expired' * bool(fence.own)}"
         return f"was fenced by Pacemaker at {done.time:%H:%M:%S}{_motive(fence)}"
     if own := fence.own:
-        return f"was fenced by its own {own.subsystem} at {own.time:%H:%M:%S}{_motive(fence)}"
+        means = "a message on its sbd device" if _POISON_PILL in own.text else f"its own {own.subsystem}"
+        return f"was fenced by {means} at {own.time:%H:%M:%S}{_motive(fence)}"
     outcome = "an attempt failed, and the logs show no success" if fence.failed else "the logs do not show the final result"
     return f"was to be fenced at {fence.begun:%H:%M:%S}{_motive(fence)}; {outcome}"
+
+
+def _is_own_decision(fence: Fence) -> bool:
+    first = fence.lines[0][1]
+    return first is fence.own and _POISON_PILL not in first.text
 
 
 def _motive(fence: Fence) -> str:
@@ -30,7 +37,7 @@ def next_step(fence: Fence, name: str) -> str:
     """Return the advice for a fence that no departure accounts for."""
     if not fence.is_cause:
         return f"Add the system logs of {name} and of another node, from some minutes before that time."
-    if fence.own and not fence.motive:
+    if fence.own and _is_own_decision(fence):
         return f"See what {fence.own.subsystem} logged on {name} before that. The ring was intact until then."
     if not _motive(fence):
         return "The reason is in the log of Pacemaker's designated controller (DC); add the logs of all nodes."

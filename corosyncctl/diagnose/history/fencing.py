@@ -15,6 +15,7 @@ from corosyncctl.logs.remarks import BOOTED
 from corosyncctl.logs.times import JITTER
 
 _STEPS: Final = ("fence_scheduled", "fence_requested", "fence_failed", "fence_done", "self_fence")
+_DECISIONS: Final = ("fence_scheduled", "fence_requested")
 _NOTICED: Final = timedelta(seconds=90)
 """How long the ring may take to notice that a node is gone."""
 _ECHO: Final = timedelta(seconds=10)
@@ -109,6 +110,8 @@ def _with_fence(found: Explanation, fence: Fence) -> Explanation:
         return replace(found, cause=Cause.SILENCE, then=found) if is_after else found
     if not (came_first and result and found.cause in _OPEN):
         return found
+    if not found.since:  # The scheduler also condemns a node that has vanished, but that is not why it did.
+        fence = Fence(tuple(it for it in fence.lines if it[1].name not in _DECISIONS or it[1].time + JITTER < found.time))
     confidence = Confidence.CERTAIN if fence.done and found.silent and not fence.failed else Confidence.LIKELY
     return replace(found, cause=Cause.HOST_FAILED, confidence=confidence, then=None, fence=replace(fence, is_cause=True))
 

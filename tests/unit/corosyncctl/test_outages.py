@@ -10,7 +10,7 @@ from corosyncctl.diagnose.analysis.narrative import headline, of_past
 from corosyncctl.diagnose.analysis.past import past
 from corosyncctl.diagnose.history.explanation import Cause, Confidence
 from corosyncctl.diagnose.log_files import LogFiles
-from tests.support.journals import ALL, REST, Journals
+from tests.support.journals import ALL, LOST, REST, Journals
 from tests.support.series import series
 
 DIED = "corosync.service: Main process exited, code=killed, status=9/KILL"
@@ -126,6 +126,36 @@ def test_death_of_the_daemon_explains_only_one_departure(tmp_path):
     logs = Journals().wait(1).split(REST).wait(-2).say([3], "systemd[1]", DIED).wait(2).start(3).join(3)
     logs.condemn("peer process is no longer available").fence().split(REST).boot(3)
     assert told(read(tmp_path, {host: logs.lines(node) for node, host in logs.hosts.items()})) == "fir: daemon died | fir: fenced"
+
+
+def answer(folder, logs):
+    case = read(folder, {host: logs.lines(node) for node, host in logs.hosts.items()})
+    return of_past(case, "", past(case))
+
+
+@pytest.mark.parametrize(
+    ("node", "tag", "text", "words"),
+    [
+        (
+            1,
+            "pacemaker-fenced[4]",
+            "notice: Client stonith_admin.9 wants to fence (reboot) fir",
+            "at the request of stonith_admin",
+        ),
+        (3, "sbd[5]", "emerg: do_exit: Rebooting system: reboot", "it was fenced by its own sbd"),
+        (3, "sbd[5]", "notice: servant_md: Received command reset from oak on disk /dev/sdb", "it was fenced by Pacemaker"),
+    ],
+)
+def test_reason_precedes_the_departure(tmp_path, node, tag, text, words):
+    summary = answer(tmp_path, Journals().say([node], tag, text).split(REST).condemn().fence()).splitlines()[0]
+    assert words in summary
+    assert LOST not in summary
+
+
+def test_poison_pill_is_not_the_victims_decision(tmp_path):
+    text = answer(tmp_path, Journals().say([3], "sbd[5]", "Received command reset from oak on disk /dev/sdb").split(REST))
+    assert "it was fenced by a message on its sbd device" in text
+    assert "add the logs of all nodes" in text
 
 
 def agrees(part, whole):
