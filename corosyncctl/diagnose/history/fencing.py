@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -22,6 +23,8 @@ _ECHO: Final = timedelta(seconds=10)
 """How far apart the nodes may report the same result."""
 _PATIENCE: Final = timedelta(minutes=5)
 """The longest interval between a departure and its fence, and between two steps of a fence."""
+_RETRY: Final = timedelta(minutes=20)
+"""Pacemaker resumes a failed fence after cluster-recheck-interval, which is 15 minutes by default."""
 _OPEN: Final = (Cause.UNKNOWN, Cause.SILENCE, Cause.ENDED, Cause.HOST_FAILED)
 """The causes that say only that a node vanished. No other cause is ever replaced."""
 
@@ -36,9 +39,12 @@ def with_remarks(departures: Sequence[Explanation], remarks: Records) -> list[Ex
         by_node[each.node].append(_unless_alive(found, remarks.get(each.node, [])))
     unmatched = []
     for node, fence in _fences(remarks):
-        own = by_node[node]
+        own, requester = by_node[node], by_node[fence.lines[0][0]]
         if (place := _place(own, fence)) is None:
-            unmatched.append(_alone(node, fence))
+            if fence.done or fence.own or (place := _absence(requester, fence, fence.begun)) is None:
+                unmatched.append(_alone(node, fence))
+            else:  # A node that is cut off condemns the others, in vain.
+                requester[place] = requester[place].citing(*fence.key_lines)
         elif (earlier := own[place].fence) and earlier.done:
             own[place] = own[place].citing(*fence.key_lines)
         else:
@@ -87,13 +93,27 @@ def _fences(remarks: Records) -> Iterator[tuple[int, Fence]]:
 def _place(departures: Sequence[Explanation], fence: Fence) -> int | None:
     """Return the departure that a fence ended in, or else caused, or else began in. It can strike after a node has rejoined."""
     begun, ended = fence.begun, (fence.done or fence.lines[-1][1]).time
+    if fence.lines[0][1].subsystem.startswith("pve-ha"):  # Proxmox HA only waits for an absent node's watchdog.
+        return _absence(departures, fence, begun)
+    if (place := _absence(departures, fence, ended)) is not None:
+        return place
+    place = bisect_right(departures, begun + JITTER, key=lambda each: each.time)
+    is_caused = place < len(departures) and departures[place].time <= ended + _NOTICED
+    return place if is_caused else _absence(departures, fence, begun)
 
-    def absent(time: datetime) -> list[int]:
-        earlier = [(place, each) for place, each in enumerate(departures) if (each.since or each.time) - JITTER <= time]
-        return [place for place, each in earlier[-1:] if (time <= each.back if each.back else begun <= each.time + _PATIENCE)]
 
-    caused = [place for place, each in enumerate(departures) if begun + JITTER < each.time <= ended + _NOTICED]
-    return next(iter(absent(ended) or caused or absent(begun)), None)
+def _absence(departures: Sequence[Explanation], fence: Fence, time: datetime) -> int | None:
+    """Return the departure that lasted at this time. One without a recorded return must be recent when the fence begins."""
+    place = bisect_right(departures, time + JITTER, key=lambda each: each.since or each.time) - 1
+    if place < 0:
+        return None
+    each = departures[place]
+    limit = (
+        each.fence.lines[-1][1].time + _RETRY
+        if each.fence and each.fence.failed and not each.fence.done
+        else each.time + _PATIENCE
+    )
+    return place if (time <= each.back if each.back else fence.begun <= limit) else None
 
 
 def _with_fence(found: Explanation, fence: Fence) -> Explanation:

@@ -158,6 +158,24 @@ def test_poison_pill_is_not_the_victims_decision(tmp_path):
     assert "add the logs of all nodes" in text
 
 
+def test_proxmox_declaration_causes_no_departure(tmp_path):
+    logs = silent().say([1], "pve-ha-crm[9]", "node 'fir': state changed from 'unknown' => 'fence'").boot(3).restart()
+    logs.wait(25).say([1], "pve-ha-crm[9]", "fencing: acknowledged - got agent lock for node 'fir'").wait(40).split(REST)
+    assert answer(tmp_path, logs).splitlines()[0].endswith("it stopped responding.")
+
+
+def test_retry_belongs_to_the_same_departure(tmp_path):
+    logs = silent().condemn().fence("No route to host").wait(900).condemn().fence()
+    assert "it stopped responding. fir was fenced by Pacemaker" in answer(tmp_path, logs)
+
+
+def test_request_of_the_loser_is_only_quoted(tmp_path):
+    logs = cut_off().say([3], "pacemaker-schedulerd[4]", f"warning: Cluster node oak will be fenced: {LOST}").condemn().fence()
+    text = answer(tmp_path, logs)
+    assert "oak was to be fenced" not in text
+    assert "Cluster node oak will be fenced" in text
+
+
 def agrees(part, whole):
     """Return whether an explanation claims no more than the one from the whole logs."""
     margin = timedelta(seconds=15)
