@@ -137,6 +137,7 @@ def clock_notes(case: Case, lines: Evidence) -> Iterator[str]:
         )
     rings = {node: {each.ring for each in events if each.ring} for node, events in case.history.items()}
     rings = {node: own for node, own in rings.items() if any(not each.is_remark for each in case.history[node])}
+    rings |= {node: set() for node, each in lines if each.is_about_fencing_of_peer and node not in rings}
     apart = [node for node in rings if all(rings[node].isdisjoint(rings[other]) for other in rings if other != node)]
     if len(rings) > 1 and apart and not shifts:
         yield f"No ring of {listed(map(case.name, apart))} is in another node's log, so the times are taken as they stand."

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Final
@@ -29,8 +29,11 @@ _OPEN: Final = (Cause.UNKNOWN, Cause.SILENCE, Cause.ENDED, Cause.HOST_FAILED)
 """The causes that say only that a node vanished. No other cause is ever replaced."""
 
 
-def with_remarks(departures: Sequence[Explanation], remarks: Records) -> list[Explanation]:
-    """Return the departures with their fences, and an entry for each fence that belongs to none."""
+def with_remarks(departures: Sequence[Explanation], remarks: Records, recorded: Container[int]) -> list[Explanation]:
+    """Return the departures with their fences, and an entry for each fence that belongs to none.
+
+    Only the ``recorded`` nodes have lines of the daemon, by which their clocks could be checked.
+    """
     by_node: dict[int, list[Explanation]] = defaultdict(list)
     deaths = {node: [each for each in events if each.name == "daemon_died"] for node, events in remarks.items()}
     for each in sorted(departures, key=lambda each: each.time):
@@ -48,7 +51,7 @@ def with_remarks(departures: Sequence[Explanation], remarks: Records) -> list[Ex
         elif (earlier := own[place].fence) and earlier.done:
             own[place] = own[place].citing(*fence.key_lines)
         else:
-            own[place] = _with_fence(own[place], Fence(earlier.lines + fence.lines) if earlier else fence)
+            own[place] = _with_fence(own[place], Fence(earlier.lines + fence.lines) if earlier else fence, recorded)
     return [each for own in by_node.values() for each in own] + unmatched
 
 
@@ -116,7 +119,7 @@ def _absence(departures: Sequence[Explanation], fence: Fence, time: datetime) ->
     return place if (time <= each.back if each.back else fence.begun <= limit) else None
 
 
-def _with_fence(found: Explanation, fence: Fence) -> Explanation:
+def _with_fence(found: Explanation, fence: Fence, recorded: Container[int]) -> Explanation:
     """Take a fence for the cause only if it began while the node was still responding, and is known to have struck."""
     found = replace(found, fence=fence).citing(*fence.key_lines)
     if found.since:  # Without a witness, only the node's own lines show that it was still running.
@@ -128,11 +131,15 @@ def _with_fence(found: Explanation, fence: Fence) -> Explanation:
         # The fence accounts for the boot, and has destroyed any lines that were not yet on the disk.
         is_after = all(each.time > fence.begun for _, each in found.evidence if each.kind == "start")
         return replace(found, cause=Cause.SILENCE, then=found) if is_after else found
-    if not (came_first and result and found.cause in _OPEN):
+    is_fabric = found.cause is Cause.NETWORK and fence.done and fence.done.time + JITTER < found.time
+    if not (came_first and result and (found.cause in _OPEN or is_fabric)):
         return found
     if not found.since:  # The scheduler also condemns a node that has vanished, but that is not why it did.
         fence = Fence(tuple(it for it in fence.lines if it[1].name not in _DECISIONS or it[1].time + JITTER < found.time))
-    confidence = Confidence.CERTAIN if fence.done and found.silent and not fence.failed else Confidence.LIKELY
+    if is_fabric:
+        return replace(found, confidence=Confidence.LIKELY, fence=replace(fence, is_cause=True))
+    is_prompt = fence.done and found.silent and found.silent <= fence.done.time + _ECHO  # A node survives storage fencing.
+    confidence = Confidence.CERTAIN if is_prompt and not fence.failed and fence.lines[0][0] in recorded else Confidence.LIKELY
     return replace(found, cause=Cause.HOST_FAILED, confidence=confidence, then=None, fence=replace(fence, is_cause=True))
 
 

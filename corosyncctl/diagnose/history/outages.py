@@ -40,7 +40,7 @@ class Outage(NamedTuple):
 
 def outages(incidents: Incidents, remarks: Records, node: int | None = None) -> list[Outage]:
     """Return the outages of one node or of all, the earliest first."""
-    found = with_remarks(_without_repeats(list(_departures(incidents, node))), remarks)
+    found = with_remarks(_without_repeats(list(_departures(incidents, node))), remarks, incidents.records)
     groups: list[list[Explanation]] = []
     for each in sorted((each for each in found if node in (None, each.node)), key=lambda each: (each.time, each.node)):
         if not groups or each.time - groups[-1][0].time > MARGIN or any(each.node == other.node for other in groups[-1]):

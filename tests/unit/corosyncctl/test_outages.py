@@ -176,6 +176,24 @@ def test_request_of_the_loser_is_only_quoted(tmp_path):
     assert "Cluster node oak will be fenced" in text
 
 
+def test_node_that_outlives_its_fence_leaves_a_doubt(tmp_path):
+    assert "not certain" in answer(tmp_path, Journals().condemn("db failed there").fence().wait(70).split(REST))
+
+
+def test_fabric_fence_is_no_network_fault(tmp_path):
+    text = answer(tmp_path, Journals().condemn("db failed there").fence().split(REST, [3]))
+    assert "not certain" in text
+    assert "cables" not in text
+
+
+def test_unchecked_clock_proves_no_order(tmp_path):
+    logs = silent().condemn().fence()
+    case = read(tmp_path, {"oak": [line for line in logs.lines(1, ahead=-9) if "pacemaker" in line], "elm": logs.lines(2)})
+    text = of_past(case, "", past(case))
+    assert "not certain" in text
+    assert "the times are taken as they stand" in text
+
+
 def agrees(part, whole):
     """Return whether an explanation claims no more than the one from the whole logs."""
     margin = timedelta(seconds=15)
