@@ -251,9 +251,9 @@ def _summary(case: Case, group: Sequence[Explanation]) -> str:
     at = f" at {moment(found.at)}" if found.at else ""
     back = max(filter(None, (each.back for each in group)), default=None) if all(each.back for each in group) else None
     if found.fence and not found.at:
-        return f"{names} {fence_wording.fenced(found.fence)}. Corosync logged no departure in these files."
+        return f"{names} {fence_wording.fenced(found.fence)}. These files show no departure at that time."
     if found.fence and found.fence.is_cause:
-        return f"{_subject(case, found, names, several)}: it {fence_wording.fenced(found.fence)}."
+        return f"{_subject(case, found, names, several)}: it {fence_wording.fenced(found.fence, found.at)}."
     if found.lost and found.cause is Cause.NETWORK:
         healed = f", and {'were' if several else 'was'} back at {moment(back)}" if back else ""
         summary = f"{names} lost contact with {listed(map(case.name, found.lost))}{at}{healed}."
@@ -282,7 +282,7 @@ def _quorum_loss(case: Case, group: Sequence[Explanation]) -> str:
 
 
 def _sequels(case: Case, group: Sequence[Explanation]) -> Iterator[str]:
-    yield from (f"{case.name(each.node)} {fence_wording.fenced(each.fence)}." for each in group if each.fence)
+    yield from (f"{case.name(each.node)} {fence_wording.fenced(each.fence, each.at)}." for each in group if each.fence)
     group = [each for each in group if not (each.fence and (each.fence.done or each.fence.own)) or each.last.cause in _ORDERLY]
     for cause in dict.fromkeys(each.then.cause for each in group if each.then):
         names = listed(case.name(each.node) for each in group if each.then and each.then.cause is cause)

@@ -194,6 +194,24 @@ def test_unchecked_clock_proves_no_order(tmp_path):
     assert "the times are taken as they stand" in text
 
 
+def test_manual_confirmation_is_named(tmp_path):
+    logs = (
+        silent()
+        .condemn()
+        .say([1], "pacemaker-controld[4]", "notice: Peer fir was terminated (off) by a human on behalf of a: OK")
+    )
+    assert "fir was declared fenced by hand" in answer(tmp_path, logs)
+
+
+def test_fence_on_another_day_has_its_date(tmp_path):
+    logs = Journals().stop().wait(3 * 86400).condemn().fence().boot(3).restart()
+    assert "was fenced by Pacemaker at 2025-06-0" in answer(tmp_path, logs)
+
+
+def test_late_fence_does_not_clear_the_ring(tmp_path):
+    assert answer(tmp_path, STORIES["late fence"][0]).count("Next: Follow up the reason for the fence.\n") == 1
+
+
 def agrees(part, whole):
     """Return whether an explanation claims no more than the one from the whole logs."""
     margin = timedelta(seconds=15)
