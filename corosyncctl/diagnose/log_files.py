@@ -80,7 +80,8 @@ class LogFiles:
             raise Failed(f"{path} has lines of several hosts ({listed(hosts, 8)}), and none is {node}; name it without --record")
         if not own and hosts and hosts[0] in ids:
             raise Failed(f"{path} is the log of another node, {hosts[0]}")
-        self._spelling[short(node)] = (hosts[0] if hosts else f"node {node}") if node.isdecimal() else node
+        logged = (stream.host for host, stream in streams if host in (own or hosts))
+        self._spelling[short(node)] = next(logged, f"node {node}") if node.isdecimal() else node
         return [(short(node), stream) for host, stream in streams if not own or host in own or "/" in host]
 
     def _read(self, file: File) -> None:
@@ -105,7 +106,7 @@ class LogFiles:
                 host = hosts[0] if len(hosts) == 1 else f"/{_ROTATION.sub('', file.name, 1)}"
             self._spelling.setdefault(short(host), host.removeprefix("/"))
             events = [event(*line.entry, file=file.name, number=line.number) for line in _thinned(part)]
-            self._streams.append((short(host), Stream(events, log.has_zone, log.has_year)))
+            self._streams.append((short(host), Stream(events, log.has_zone, log.has_year, host)))
             self._events += len(events)
         if self._events > MAXIMUM_EVENTS:
             raise TooMuch(f"the logs have more than {MAXIMUM_EVENTS} relevant lines; name fewer files")
@@ -119,6 +120,8 @@ class LogFiles:
         """Return what the files show. Raises Failed if they are of different clusters."""
         self._adopt_configuration()
         streams = self._by_host()
+        for alike in streams.values():
+            _check_one_host(alike)
         logs = {host: merged(own) for host, own in streams.items()}
         ids, assumed = identify(logs, self._configured() | {host: int(host) for host in logs if host.isdecimal()})
         hosts: dict[int, list[str]] = defaultdict(list)
@@ -182,10 +185,26 @@ def _with_target(each: Event, ids: Mapping[str, int]) -> Event:
     return replace(each, fields={**each.fields, "node": ids[short(each.fields["target"])]})
 
 
+def _check_one_host(streams: Sequence[Stream]) -> None:
+    """Refuse hosts that differ only in their domains, since names are compared without those."""
+    logs: dict[str, list[Event]] = defaultdict(list)
+    for each in sorted(streams, key=lambda each: each.events[0].time):
+        if "." in each.host and "/" not in each.host:
+            logs[each.host.lower()] += each.events
+    if hosts := _concurrent(logs):
+        raise Failed(f"{listed(hosts)} have the same short name; name each node's log with --record ID=FILE")
+
+
 def _check_one_cluster(node: int, logs: Mapping[str, Sequence[Event]]) -> None:
-    """Refuse two hosts that had one id at the same time. One after the other, they are a renamed or replaced node."""
+    if hosts := _concurrent(logs):
+        raise Failed(f"{listed(hosts)} both have the node id {node}; name the logs of one cluster at a time")
+
+
+def _concurrent(logs: Mapping[str, Sequence[Event]]) -> tuple[str, str] | None:
+    """Return two hosts whose daemons ran at the same time. One after the other, they are a renamed or replaced node."""
     for (one, first), (other, second) in combinations(logs.items(), 2):
         if first[0].time < second[-1].time and second[0].time < first[-1].time:
             pids = [{each.pid for each in events if not each.is_remark} for events in (first, second)]
             if all(pids) and pids[0].isdisjoint(pids[1]):
-                raise Failed(f"{one} and {other} both have the node id {node}; name the logs of one cluster at a time")
+                return one, other
+    return None

@@ -22,6 +22,8 @@ class Stream(NamedTuple):
     events: list[Event]
     has_zone: bool
     has_year: bool
+    host: str = ""
+    """The name as it was logged."""
 
 
 def in_year_of(stream: Stream, references: Sequence[Stream]) -> Stream:

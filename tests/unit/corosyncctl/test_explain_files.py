@@ -289,3 +289,12 @@ def test_other_programs_lines_are_neither_parsed_nor_kept(explain, monkeypatch):
         assert (len(parsed) < 100, tracemalloc.get_traced_memory()[1] < 4 << 20) == (True, True)
     finally:
         tracemalloc.stop()
+
+
+def test_hosts_that_differ_only_in_domain(explain):
+    logs = Journals().split(REST, [3])
+    logs.hosts = {node: f"db.site{node}.example" for node in ALL}
+    assert "--record ID=FILE" in explain(logs.files(), status=1).err
+    Path("empty").mkdir()
+    records = [f"{node}={host}.log" for node, host in logs.hosts.items()]
+    assert explain({}, "empty/", "--record", *records).out.startswith("db.site3.example left")
