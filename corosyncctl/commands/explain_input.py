@@ -44,14 +44,14 @@ def sort_arguments(options: argparse.Namespace) -> None:
 
 
 def _is_path(options: argparse.Namespace) -> bool:
-    """Tell a path from a node. A report has a folder for each node, so a word may name both."""
+    """Tell a path from a node. A word that names both is the node if the other paths include its file or folder."""
     word = options.what
     if word == STANDARD_INPUT or "/" in word or word.endswith((".tar.gz", ".log")):
         return True
     if word in OF_THE_PRESENT or not os.path.exists(word):
         return False
     if options.paths:
-        return not (os.path.isdir(word) and any(Path(word).resolve().is_relative_to(Path(it).resolve()) for it in options.paths))
+        return not any(Path(os.path.realpath(word)).is_relative_to(os.path.realpath(it)) for it in options.paths)
     if options.ssh or options.report or options.record or word.isdecimal():
         return False
     from corosyncd.config import source

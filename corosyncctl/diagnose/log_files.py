@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import combinations
+from pathlib import PurePath
 from typing import Final, NamedTuple
 
 from corosyncctl.diagnose.history.clocks import aligned
@@ -93,10 +94,12 @@ class LogFiles:
         log = reader.read(restored(lines if is_named or not file.content.is_binary else ()), written_at(file.modified))
         if not is_named or log.lines:
             del log.skipped.counts[Reason.OTHER_PROGRAM]
-        if is_named or log.lines or re.search("log|messages|journal", file.name.rpartition("/")[2]):
-            self.problems += [(file.name, note) for note in log.skipped.counted()]
+        path = PurePath(file.name)  # Deep in a report, many files that are not logs mention Corosync.
+        may_be_log = path.parent == PurePath(self._named) or re.search("log|messages|journal", path.name)
+        notes = log.skipped.counted() if is_named or log.lines or may_be_log else []
+        self.problems += [(file.name, note) for note in notes]
         if not log.lines:
-            self.irrelevant += not is_named
+            self.irrelevant += not (is_named or notes or log.skipped.damage)
             return
         self.used.append(Used(file.name, log.hosts, len(log.lines)))
         hosts = [host for host in log.hosts if short(host) != "localhost"]

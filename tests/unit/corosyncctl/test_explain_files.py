@@ -298,3 +298,16 @@ def test_hosts_that_differ_only_in_domain(explain):
     Path("empty").mkdir()
     records = [f"{node}={host}.log" for node, host in logs.hosts.items()]
     assert explain({}, "empty/", "--record", *records).out.startswith("db.site3.example left")
+
+
+@pytest.mark.parametrize("paths", [["."], ["elm", "fir", "oak"]])
+def test_node_that_is_also_a_file(explain, paths):
+    files = {name.removesuffix(".log"): text for name, text in fenced().wait(300).split([1, 3]).files().items()}
+    assert explain(files, "fir", *paths).out.startswith(ANSWER)
+
+
+def test_unreadable_log_in_a_folder_is_named(explain):
+    files = LOGS.files(REST) | {"fir": "".join(LOGS.lines(3, stamp="%d/%m/%Y %H:%M")), "old.gz": gzip.compress(b"text")[:11]}
+    output = explain(files)
+    assert "fir: skipped" in output.err
+    assert "no relevant lines" not in output.out
