@@ -26,13 +26,13 @@ def since(text: str) -> datetime:
     """Parse a time: ``10:00`` (today), ``2026-12-17 10:00``, or an age such as ``30m``, ``2h`` or ``1d``."""
     now = datetime.now().astimezone()
     age = re.fullmatch(r"(\d+)([smhd])", text)
-    if age:
-        return now - timedelta(seconds=int(age[1]) * {"s": 1, "m": 60, "h": 3600, "d": 86400}[age[2]])
     try:
+        if age:
+            return now - timedelta(seconds=int(age[1]) * {"s": 1, "m": 60, "h": 3600, "d": 86400}[age[2]])
         if re.fullmatch(r"\d\d?:\d\d(:\d\d)?", text):
             text = f"{now:%Y-%m-%d} {text.zfill(5) if text.count(':') == 1 else text.zfill(8)}"
         return datetime.fromisoformat(text).astimezone()
-    except ValueError:
+    except (ValueError, OverflowError):
         raise argparse.ArgumentTypeError(f"invalid time {text!r}; expected 10:00, 2026-12-17 10:00, 30m, 2h or 1d") from None
 
 

@@ -27,6 +27,8 @@ from corosyncctl.logs.skipped import Reason
 from corosyncctl.tool import Failed, listed, printable
 
 MAXIMUM_EVENTS: Final = 1_000_000
+_YEARS: Final = range(1900, 3000)
+"""Arithmetic on a time near either end of the calendar would overflow."""
 _ROTATION: Final = re.compile(r"(?:\.\d{1,3}|-\d{8,10}|(?<=fdata-events)-\d\.jsonl)?(?:\.(?:gz|xz|bz2|zst))?$")
 
 
@@ -92,6 +94,9 @@ class LogFiles:
         reader, is_named = Reader(remarks=True, skipped=file.skipped), file.name == self._named
         lines = lines_in(file.content, file.name, file.skipped)
         log = reader.read(restored(lines if is_named or not file.content.is_binary else ()), written_at(file.modified))
+        if absurd := [line for line in log.lines if line.entry.time.year not in _YEARS]:
+            log.skipped.add(Reason.BAD_TIME, absurd[0].number, len(absurd))
+            log = log._replace(lines=[line for line in log.lines if line.entry.time.year in _YEARS])
         if not is_named or log.lines:
             del log.skipped.counts[Reason.OTHER_PROGRAM]
         path = PurePath(file.name)  # Deep in a report, many files that are not logs mention Corosync.

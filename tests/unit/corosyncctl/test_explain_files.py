@@ -311,3 +311,13 @@ def test_unreadable_log_in_a_folder_is_named(explain):
     output = explain(files)
     assert "fir: skipped" in output.err
     assert "no relevant lines" not in output.out
+
+
+@pytest.mark.parametrize("minute", ["0001-01-01T00:00", "9999-12-31T23:59"])
+def test_absurd_year_is_skipped(explain, minute):
+    assert "invalid date" in explain({name: text.replace("2025-06-02T09:00", minute) for name, text in FILES.items()}).err
+
+
+def test_absurd_age_is_a_usage_error(explain):
+    with pytest.raises(SystemExit, match="2"):
+        explain(FILES, ".", "--until", "99999999999d")
