@@ -202,6 +202,8 @@ def label(found: Explanation) -> str:
     if fence := found.fence:
         outcome = "fenced" if fence.done or fence.own else "fencing failed" if fence.failed else "fencing requested"
         words = [outcome] if fence.is_cause or not found.at else [words[0], outcome]
+        if found.cause is Cause.STOPPED and fence.done and fence.done.time < found.time:
+            words.reverse()
     return ", then ".join(words)
 
 

@@ -14,6 +14,7 @@ when the node fell silent. The first of these that applies gives the cause:
 9. silence, if the node left without notice.
 
 Otherwise the cause is unknown. Whatever ended the node's run later is the sequel, and never replaces the cause.
+One exception: a fence that was complete before a node lost contact is the likely reason for that, as in fabric fencing.
 
 The events are defined in ``corosyncd.log.catalog``. See also docs/howto/troubleshooting.md and docs/reference/failover.md.
 """
@@ -406,7 +407,8 @@ def _resets_host(each: Event) -> bool:
 
 def _by_witnesses(incidents: Incidents, separation: _Separation, node: int) -> Explanation:
     """Explain a departure from the other nodes' records alone."""
-    begun, over = separation.since - MARGIN, separation.ring.time + MARGIN
+    is_back = node in members_changed(separation.ring)[0]  # Whatever follows that ring concerns its next departure.
+    begun, over = separation.since - MARGIN, separation.ring.time + MARGIN * (not is_back)
     for name, cause in _WITNESSED.items():
         for other, each in reversed(incidents.named(name, begun, over)):
             if _is_about(each, name, node):

@@ -212,6 +212,13 @@ def test_late_fence_does_not_clear_the_ring(tmp_path):
     assert answer(tmp_path, STORIES["late fence"][0]).count("Next: Follow up the reason for the fence.\n") == 1
 
 
+def test_shutdown_after_a_quick_return_is_not_the_cause(tmp_path):
+    logs = Journals().daemon([1], "A processor failed, forming new configuration.").wait(6).fence()
+    logs.daemon([1], "A new membership (1.20) was formed. Members joined: 3 left: 3").wait(1)
+    logs.daemon([1], "Node 3 was shut down by sysadmin", "CFG").daemon([1], "A new membership (1.24) was formed. Members left: 3")
+    assert told(read(tmp_path, {"oak": logs.lines(1)})) == "fir: fell silent | fir: fenced, then clean stop"
+
+
 def agrees(part, whole):
     """Return whether an explanation claims no more than the one from the whole logs."""
     margin = timedelta(seconds=15)
