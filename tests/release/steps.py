@@ -10,6 +10,7 @@ C_CLIENTS = (*LAB, *COMPILER, "libcpg-dev", "libcmap-dev", "libquorum-dev", "lib
 DEVICE = ("corosync-qdevice", "corosync-qnetd", "libnss3-tools")
 MACHINES = ("mmdebstrap", "systemd-container")
 EMULATOR = ("mmdebstrap", "cpio", "kmod", "python3-pip")
+GUESTS = (*MACHINES, "user-mode-linux", "e2fsprogs", "iproute2")
 CLUSTER_STACK = ("systemd", "pacemaker", "pacemaker-cli-utils", "resource-agents", *DEVICE)
 NOT_IN_DEBIAN = {
     "herd7": "install herdtools7, for example with `opam install herdtools7`",
@@ -83,7 +84,7 @@ STEPS = {
     "pauses": Step(release("test_pauses.py", 2), (*LAB, *COMPILER, *CLUSTER_STACK), (*INSTALLED, "Makefile")),
     "broken-path": Step(release("test_broken_path.py", 3), (*LAB, *COMPILER, *CLUSTER_STACK), (*INSTALLED, "Makefile")),
     "restart": Step(release("test_restart.py", 22), (*LAB, *MACHINES), INSTALLED),
-    "owners": Step(release("test_owners.py", 7), (*MACHINES, "qemu-system-x86", "e2fsprogs"), INSTALLED),
+    "owners": Step(release("test_owners.py", 6), GUESTS, (*INSTALLED, "docs/reference/guarantees.md")),
     "proxmox": Step([*release("test_pvecm.py", 2), *release("test_pmxcfs.py", 2)], (*LAB, *MACHINES, "PVE_CLUSTER"), INSTALLED),
     "extensive": Step(
         [

@@ -1,0 +1,138 @@
+"""A cluster in a rack. Pacemaker runs one service, and on every node DLM, GFS2 and a writer.
+
+All state is in the rack and its folder, so any process can use a cluster that another has started.
+"""
+
+import contextlib
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from corosynclab import LabError, wait_until
+from tests.release.guests import image, rack
+from tests.release.guests.history import History
+from tests.release.guests.layouts import LAYOUTS, QNETD_OPTIONS
+
+WAIT_SECONDS = 400
+COMMAND_SECONDS = 1800
+INSTALL = "/opt/corosyncd/bin/corosyncctl install --yes"
+START = """
+cp -p /lab/{corosync.conf,authkey} /etc/corosync
+install -o hacluster -g haclient -m 600 /lab/cib.xml /var/lib/pacemaker/cib
+systemctl enable --now $units
+sync
+"""
+
+
+class Cluster:
+    def __init__(self, layout, folder):
+        self.layout, self.folder = LAYOUTS[layout], folder
+        self.nodes = self.layout.nodes
+
+    # Hosts
+
+    def rack(self, method, *arguments):
+        return rack.request(self.folder, method, *arguments)
+
+    def boot(self, *hosts):
+        for host in hosts:
+            self.rack("mend", host)
+            self.rack("on", host)
+        self.wait(lambda: all(self.succeeds(host, "true") for host in hosts), "the hosts to boot")
+
+    def succeeds(self, host, script):
+        return self.rack("run", host, script, WAIT_SECONDS)[0] == 0
+
+    def run(self, host, script):
+        """Run a bash script, and return its output. Raises LabError."""
+        status, output = self.rack("run", host, script, WAIT_SECONDS)
+        if status != 0:
+            raise LabError(f"exit status {status} on {host} of\n{script}\n{output}\nThe logs are in {self.folder}.")
+        return output.strip()
+
+    def each(self, script, hosts=None):
+        """Run a script on several hosts at once, by default on the nodes."""
+        with ThreadPoolExecutor() as pool:
+            return list(pool.map(lambda host: self.run(host, script), hosts or self.nodes))
+
+    def enter(self, line, host="node1"):
+        """Run an operator's command, and return its exit status and output. The transcript has them even if the host is reset."""
+        began, transcript = time.time(), self.folder / "transcript"
+        with transcript.open("a", buffering=1) as file:
+            print(f"{began:.2f} {host}# {line}", file=file)
+            start = file.tell()
+            status, _ = self.rack("run", host, f"exec &>>/lab/transcript; {line}", COMMAND_SECONDS)
+            output = transcript.read_bytes()[start:].decode()
+            print(f"[exit status {status} after {time.time() - began:.0f} s]\n", file=file)
+        return status, output
+
+    # Setting up
+
+    def start(self, daemon):
+        image.export_source(self.folder / "src")
+        self.layout.write(self.folder)
+        self.boot(*self.nodes, *["arbiter"] * self.layout.has_device)
+        units = "corosync pacemaker"
+        if self.layout.has_device:
+            units += " corosync-qdevice"
+            self.run("arbiter", f"echo 'COROSYNC_QNETD_OPTIONS=\"{QNETD_OPTIONS}\"' >>/etc/default/corosync-qnetd")
+            self.run("arbiter", "systemctl enable --now corosync-qnetd")
+        if self.layout.sbd:
+            self.enable_sbd(self.layout.sbd.watchdog)
+        if daemon == "corosyncd":
+            self.each(INSTALL)
+        self.run("node1", "mkfs.gfs2 -qOK -p lock_dlm -t cluster:shared -j 3 -J 8 -r 32 /dev/ubdb")
+        self.each(f"units='{units}'{START}")
+        self.wait_serving()
+
+    def enable_sbd(self, watchdog, hosts=None):
+        """Set sbd up for the daemon's next start."""
+        self.each(
+            f"sed -i '/^SBD_WATCHDOG_TIMEOUT=/s/=.*/={watchdog}/' /etc/default/sbd; systemctl enable --no-reload sbd", hosts
+        )
+
+    # Observing
+
+    def history(self, start=0):
+        return History.read(self.folder / "history", start)
+
+    def wait(self, probe, what):
+        return wait_until(probe, what, lambda: f"The logs are in {self.folder}.", WAIT_SECONDS, interval=0.5)
+
+    def wait_serving(self, nodes=None):
+        """Wait until each of the nodes has written again, and return the one that runs the service."""
+        nodes, start = set(nodes or self.nodes), len(self.history())
+
+        def is_serving():
+            if off := [node for node in nodes if not self.rack("is_on", node)]:
+                raise LabError(f"{' and '.join(off)} went off. The logs are in {self.folder}.")
+            return nodes <= set(self.history(start).hosts("writes")) and nodes & self.history().owners("service")[-1]
+
+        (owner,) = self.wait(is_serving, "the service and the writers")
+        return owner
+
+    def set_storage(self, role):
+        """Have Pacemaker start or stop the writers, GFS2 and DLM."""
+        self.run("node1", f"crm_resource -r storage --meta -p target-role -v {role}; crm_resource --wait")
+
+    def check_data(self, node="node1"):
+        history = self.history()
+        assert history.conflicts() == [], self.folder
+        assert history.lost_writes(self.run(node, "cat /mnt/lines")) == [], self.folder
+
+    def check_file_system(self):
+        self.set_storage("Stopped")
+        self.each("! grep gfs2 /proc/mounts")
+        status, output = self.enter("fsck.gfs2 -n /dev/ubdb")
+        assert status == 0, output
+        self.set_storage("Started")
+        self.wait_serving()
+        self.check_data()
+
+
+@contextlib.contextmanager
+def started(layout, folder, daemon="corosyncd"):
+    """Boot a cluster in an empty folder, with the checkout's daemon or Debian's "corosync"."""
+    with rack.running(folder):
+        cluster = Cluster(layout, folder)
+        cluster.start(daemon)
+        yield cluster

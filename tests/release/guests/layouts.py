@@ -1,0 +1,61 @@
+"""The clusters under test, configured as the manual recommends."""
+
+import re
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+from corosynclab.waiting import execute
+from tests.release.cache import CHECKOUT
+from tests.release.guests.rack import HOSTS
+
+DEVICE = """device {
+    model: net
+    votes: 1
+    timeout: 10700
+    net {
+      host: 10.0.0.9
+      algorithm: ffsplit
+      tls: off
+    }
+  }"""
+QNETD_OPTIONS = "-S dpd_interval_coefficient=2.25"
+"""This and the device's timeout are what ``device add`` chooses for the standard timers."""
+LOG_FILE = "to_stderr: no\n  to_logfile: yes\n  logfile: /var/log/corosync/corosync.log"
+POWER_SWITCH = '<primitive id="power" class="stonith" type="fence_lab"/>'
+
+
+class SbdTimeouts(NamedTuple):
+    watchdog: int
+    stonith: int
+
+    @classmethod
+    def documented(cls, row):
+        """Return the values in a row of the manual's table."""
+        page = (CHECKOUT / "docs/reference/guarantees.md").read_text()
+        (values,) = re.findall(rf"^\| {row} \|.* use \*\*(\d+)\*\* \|.* use \*\*(\d+)\*\* \|$", page, re.MULTILINE)
+        return cls(*map(int, values))
+
+
+class Layout(NamedTuple):
+    nodes: tuple[str, ...]
+    has_device: bool
+    sbd: SbdTimeouts | None
+    """None stands for power fencing."""
+
+    def write(self, folder):
+        """Write corosync.conf, authkey and cib.xml."""
+        file, nodes = folder / "corosync.conf", [f"{node}=10.0.0.{HOSTS[node]}" for node in self.nodes]
+        execute(sys.executable, "-m", "corosyncctl", "config", "new", "--output", file, "--key-file", folder / "authkey", *nodes)
+        text = re.sub(r".*keyfile:.*\n", "", file.read_text()).replace("to_stderr: no", LOG_FILE)
+        file.write_text(text.replace("two_node: 1", DEVICE) if self.has_device else text)
+        timeout, device = (self.sbd.stonith, "") if self.sbd else (0, POWER_SWITCH)
+        cib = Path(__file__).with_name("cib.xml").read_text()
+        (folder / "cib.xml").write_text(cib.format(stonith_watchdog_timeout=timeout, fence_device=device))
+
+
+LAYOUTS = {
+    "three-sbd": Layout(("node1", "node2", "node3"), False, SbdTimeouts.documented("`standard`")),
+    "two-sbd": Layout(("node1", "node2"), True, SbdTimeouts.documented("`standard` with a device")),
+    "two-power": Layout(("node1", "node2"), True, None),
+}
