@@ -85,6 +85,8 @@ STEPS = {
     "broken-path": Step(release("test_broken_path.py", 3), (*LAB, *COMPILER, *CLUSTER_STACK), (*INSTALLED, "Makefile")),
     "restart": Step(release("test_restart.py", 22), (*LAB, *MACHINES), INSTALLED),
     "owners": Step(release("test_owners.py", 6), GUESTS, (*INSTALLED, "docs/reference/guarantees.md")),
+    "commands": Step(release("test_commands.py", 8), GUESTS, INSTALLED),
+    "migration": Step(release("test_migration.py", 2), GUESTS, INSTALLED),
     "proxmox": Step([*release("test_pvecm.py", 2), *release("test_pmxcfs.py", 2)], (*LAB, *MACHINES, "PVE_CLUSTER"), INSTALLED),
     "extensive": Step(
         [

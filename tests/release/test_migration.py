@@ -1,0 +1,51 @@
+"""The manual's migration, upgrade and rollback on real kernels: no host is reset, no write is lost, and GFS2 stays consistent."""
+
+import shutil
+
+from corosyncd import VERSION
+from tests.release import packages
+from tests.release.guests.suite import Suite
+
+INSTALL = "/root/dist/corosyncctl restart --all --run 'apt-get install -y /root/dist/*.deb'"
+ROLL_BACK = "/root/dist/corosyncctl restart --all --run 'apt-get install -y -o Dpkg::Options::=--force-confold corosync'"
+
+
+def distribute(cluster, package):
+    """Put a package and the portable corosyncctl into an empty /root/dist on every node."""
+    for file in (package, packages.portable_tool()):
+        shutil.copy(file, cluster.folder)
+    cluster.each(f"rm -rf /root/dist; mkdir /root/dist; cp /lab/{package.name} /lab/corosyncctl /root/dist")
+
+
+def daemons(cluster):
+    """Return the versions of corosyncd that are running, with "" for Corosync."""
+    return set(cluster.each("corosync-cmapctl runtime.daemon.version >/run/version; sed 's/.* = //' /run/version"))
+
+
+class Migration(Suite):
+    daemon = "corosync"
+
+    def test_migration_upgrade_and_rollback(self, cluster, admin):
+        distribute(cluster, packages.earlier_package())
+        admin.does("/root/dist/corosyncctl config check")
+        admin.does(INSTALL)
+        (earlier,) = daemons(cluster)
+        assert earlier not in ("", VERSION)
+
+        distribute(cluster, packages.current_package())
+        admin.does(INSTALL)
+        assert daemons(cluster) == {VERSION}
+
+        shutil.copytree(packages.corosync_archive(), cluster.folder / "debian")
+        cluster.each("apt-get update")
+        admin.does(ROLL_BACK)
+        assert daemons(cluster) == {""}
+        cluster.check_file_system()
+
+
+class TestThreeWithSbd(Migration):
+    layout = "three-sbd"
+
+
+class TestTwoWithPowerFencing(Migration):
+    layout = "two-power"
