@@ -10,7 +10,7 @@ import time
 import zipfile
 import zlib
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, Final, NamedTuple, Self
 
@@ -25,7 +25,11 @@ LARGEST_INPUT: Final = 64 << 30
 """The limit on the bytes of all files together, after decompression."""
 LARGEST_BUFFERED_ZIP: Final = 256 << 20
 """A zip archive has its index at the end, so one in a pipe or in another archive is held in memory."""
-_DAMAGE: Final = (tarfile.TarError, zipfile.BadZipFile, zlib.error, EOFError, RuntimeError, ValueError)
+_DAMAGE: tuple[type[Exception], ...] = (tarfile.TarError, zipfile.BadZipFile, zlib.error, EOFError, RuntimeError, ValueError)
+with suppress(ImportError):  # Python can be built without it.
+    from lzma import LZMAError
+
+    _DAMAGE += (LZMAError,)
 
 
 class TooMuch(Failed):

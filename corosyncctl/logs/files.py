@@ -36,6 +36,7 @@ _UNSUPPORTED: Final = {
     rb"\x04\x22\x4d\x18": "is compressed with lz4; decompress it first: lz4 -d",
     rb"PK\x03\x04": "is a zip archive; extract the log first",
     rb".{257}ustar[\0 ]": "is a tar archive; extract the log first, or use corosyncctl explain",
+    rb"7z\xbc\xaf\x27\x1c|Rar!\x1a\x07": "is a 7z or RAR archive; extract it first",
     rb"LPKSHHRH": "is a binary journal; convert it first: journalctl -o json --file",
 }
 _EXPORTED: Final = frozenset(

@@ -206,19 +206,15 @@ def expel_and_leave(cluster: Lab) -> None:
     assert "○ node3             -  127.0.0.3  down" in text
     assert "\n\nFAIL daemon-killed: node3 left at " in text
     assert ctl(node, "wait --members all --timeout 0") == (1, "corosyncctl: after 0 s node3 is missing\n")
-    assert ctl(node, "leave") == (
-        1,
-        "Refused: without this node 1 vote is left, 2 are needed; the others would stop their services.\n"
-        "Bring node3 back first, or do it anyway with --force.\n",
-    )
-    assert ctl(node, "expel node2") == (
-        1,
-        "Refused: without node2 1 vote is left, 2 are needed; the others would stop their services.\n"
-        "Bring node3 back first, or do it anyway with --force.\n",
-    )
+    refusal = "Refused: without {}, {} would lose quorum: 1 vote present, 2 needed. Bring back node3 first.\n"
+    assert ctl(node, "leave") == (1, refusal.format("node1", "node2"))
+    assert ctl(node, "expel node2") == (1, refusal.format("node2", "node1"))
     assert ctl(node, "quorum --without node3") == (1, "corosyncctl: node3 is not a member; members are node1, node2\n")
     assert ctl(node, "expel node3") == (1, "corosyncctl: node3 is not a member; members are node1, node2\n")
-    assert ctl(cluster[2], "leave --force") == (0, "This node's daemon is shutting down.\n")
+    status, text = ctl(cluster[2], "leave --force")
+    assert status == 0
+    assert "This node's daemon is shutting down.\n" in text
+    assert "Warning: without node2, node1 would lose quorum" in text
     cluster[2].wait_end()
     node.wait_members({1}, quorate=False)
     status, text = ctl(node, "status")

@@ -77,8 +77,8 @@ def tarred(files):
     return buffer.getvalue()
 
 
-def zipped(files):
-    with zipfile.ZipFile(buffer := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as archive:
+def zipped(files, method=zipfile.ZIP_DEFLATED):
+    with zipfile.ZipFile(buffer := io.BytesIO(), "w", method) as archive:
         for name, content in files.items():
             archive.writestr(name, content)
     return buffer.getvalue()
@@ -321,3 +321,14 @@ def test_absurd_year_is_skipped(explain, minute):
 def test_absurd_age_is_a_usage_error(explain):
     with pytest.raises(SystemExit, match="2"):
         explain(FILES, ".", "--until", "99999999999d")
+
+
+@pytest.mark.parametrize("method", [zipfile.ZIP_DEFLATED, zipfile.ZIP_BZIP2, zipfile.ZIP_LZMA])
+def test_damaged_member_of_a_zip_is_named(explain, method):
+    archive = zipped({"old": FILES["oak.log"]}, method)
+    assert "logs.zip/old" in explain(FILES | {"logs.zip": archive[:50] + b"\xff" * 30 + archive[80:]}).err
+
+
+@pytest.mark.parametrize("magic", [b"7z\xbc\xaf\x27\x1c", b"Rar!\x1a\x07"])
+def test_unsupported_archive_in_a_folder_is_named(explain, magic):
+    assert "extract it first" in explain(FILES | {"more": magic + bytes(100)}).err
