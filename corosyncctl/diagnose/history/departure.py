@@ -408,7 +408,12 @@ def _resets_host(each: Event) -> bool:
 def _by_witnesses(incidents: Incidents, separation: _Separation, node: int) -> Explanation:
     """Explain a departure from the other nodes' records alone."""
     is_back = node in members_changed(separation.ring)[0]  # Whatever follows that ring concerns its next departure.
-    begun, over = separation.since - MARGIN, separation.ring.time + MARGIN * (not is_back)
+    over = separation.ring.time + MARGIN * (not is_back)
+    # On a busy host, a daemon takes seconds to obey a request to exit. One from before the previous ring has had its effect.
+    begun = separation.since - MARGIN
+    rings = incidents.named(separation.ring.name, begun - _SOON, separation.ring.time)
+    earlier = [each.time + MARGIN for other, each in rings if other == separation.witness and each is not separation.ring]
+    begun = min(begun, max(earlier, default=begun - _SOON))
     for name, cause in _WITNESSED.items():
         for other, each in reversed(incidents.named(name, begun, over)):
             if _is_about(each, name, node):

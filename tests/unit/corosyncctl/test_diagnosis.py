@@ -18,6 +18,7 @@ from corosyncctl.diagnose.analysis.wording import WORDS
 from corosyncctl.diagnose.checks.catalog import RULES
 from corosyncctl.diagnose.checks.facts import Facts
 from corosyncctl.diagnose.collect import observe
+from corosyncctl.diagnose.history.departure import why_left
 from corosyncctl.diagnose.history.explanation import Cause
 from corosyncctl.diagnose.model.case import Files, Network
 from corosyncctl.diagnose.model.findings import IDS, Severity, exit_status
@@ -387,3 +388,10 @@ def test_a_pair_is_certainly_broken_only_if_its_links_do_not_flap(outages, certa
     lines = [(60 - 10 * each, "link_down", {"node": 1, "link": 0, "reason": ""}) for each in range(outages)]
     observed = case(TWO, records={3: record(*lines)}, views={3: view(members=(3,), up=(2, 3), node=3)}, asked=True)
     assert [(each.id, not each.candidates) for each in diagnose(observed).findings] == [("broken-pair", certain)]
+
+
+@pytest.mark.parametrize(("line", "cause"), [(EXPELLED, Cause.KILLED), (STOP[1][1], Cause.STOPPED)])
+def test_slow_exit_keeps_its_cause_until_the_node_is_back(line, cause):
+    assert why_left({1: record((999, ALL), (96, line), *CRASH[1:])}, 1, 3).cause is cause
+    again = record((999, ALL), (96, line), (96, LEFT), (94, BACK), *CRASH[1:])
+    assert why_left({1: again}, 1, 3).cause is Cause.DAEMON_FAILED
