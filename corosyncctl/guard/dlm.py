@@ -1,7 +1,7 @@
 """The conditions of DLM, from dlm_controld's member.c and the kernel's fs/dlm/lowcomms.c.
 
-A node that leaves with a lockspace is fenced, and dlm_controld does not object to a shutdown. It gives the kernel a node's
-addresses only when that node joins. The kernel connects to the first one with TCP, or to all with SCTP.
+A node whose daemon exits under dlm_controld is fenced, even without a lockspace, yet dlm_controld does not object to a shutdown.
+It gives the kernel a node's addresses only when that node joins. The kernel connects to the first with TCP, or to all with SCTP.
 """
 
 from __future__ import annotations
@@ -33,13 +33,14 @@ def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
 def _check_stop(number: int, node: Node, dlm: Dlm, step: Stop, verdict: Verdict) -> None:
     pacemaker = node.dependents.pacemaker
     if step.how is How.KILL:
-        if dlm.lockspaces:
-            verdict.effects.append(f"If {node.name} uses a DLM lockspace, that will block until {node.name} has been fenced.")
+        verdict.effects.append(f"If {node.name} runs DLM, it will be fenced, and its lockspaces will block until then.")
     elif not (pacemaker and pacemaker.dlm_resources):
         if dlm.lockspaces and not (pacemaker and _unmounts_all(pacemaker, number, dlm, step)):
             verdict.refuse(
                 f"{node.name} uses the DLM lockspace {listed(dlm.lockspaces)}, and would be fenced; unmount or release it first"
             )
+        elif step.how in (How.LEAVE, How.REMOVE):  # The other ways stop its service first.
+            verdict.refuse(f"{node.name} runs dlm_controld, and would be fenced; run systemctl stop dlm there first")
     elif step.maintenance or pacemaker.maintenance:
         verdict.refuse(
             f"DLM is in use on {node.name}, and would not survive the daemon's stop in maintenance mode; do without that mode"

@@ -109,7 +109,7 @@ def test_a_failover_must_end_before_the_proxmox_watchdog_expires(token, reason):
 def test_no_node_stops_under_a_lockspace_or_an_armed_watchdog(how):
     expect(judge(cluster(dlm=GFS2), [Stop([1], how)]), "uses the DLM lockspace shared")
     expect(judge(cluster(proxmox_ha=True), [Stop([1], how)]), "HA watchdog is armed")
-    expect(judge(cluster(dlm=Dlm()), [Stop([1], how)]), "")
+    expect(judge(cluster(dlm=Dlm()), [Stop([1], how)]), "" if how in (How.STOP, How.RESTART) else "systemctl stop dlm")
 
 
 @pytest.mark.parametrize(
