@@ -74,6 +74,8 @@ class Commands(Suite):
         cluster.run("node2", "systemctl start dlm; mount -t gfs2 /dev/ubdb /mnt")
         admin.is_refused("corosyncctl leave", "lockspace shared.* unmount", on="node2")
         cluster.run("node2", "umount /mnt")
+        admin.is_refused("corosyncctl leave", "systemctl stop dlm", on="node2")
+        admin.does("systemctl stop dlm", on="node2")
         admin.does("corosyncctl leave", on="node2")
         admin.does("corosyncctl start node2", serving=cluster.nodes)
 

@@ -13,6 +13,7 @@ class Administrator:
         self.fenced = []
         """The nodes whose fencing was asked for."""
         self._start = len(cluster.history())
+        self._earlier_requests = len(cluster.fence_requests())
 
     def does(self, line, *, on="node1", serving=None):
         """Run a command that must succeed, and return its output. ``serving`` is what it should leave running."""
@@ -43,3 +44,5 @@ class Administrator:
             self.cluster.wait_serving(self.serving)
             self.cluster.check_data(self.serving[0])
         assert self.cluster.history(self._start).hosts("is", "off") == self.fenced, self.cluster.folder
+        # A node whose sbd is stopped survives its fencing, so the power alone does not tell.
+        assert set(self.cluster.fence_requests()[self._earlier_requests :]) == set(self.fenced), self.cluster.folder

@@ -4,6 +4,7 @@ All state is in the rack and its folder, so any process can use a cluster that a
 """
 
 import contextlib
+import re
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -94,6 +95,10 @@ class Cluster:
 
     def history(self, start=0):
         return History.read(self.folder / "history", start)
+
+    def fence_requests(self):
+        """Return the targets of the fencing that Pacemaker or DLM has requested."""
+        return re.findall(r"Requesting peer fencing \(\w+\) targeting (\w+)", (self.folder / "consoles").read_text())
 
     def wait(self, probe, what):
         return wait_until(probe, what, lambda: f"The logs are in {self.folder}.", WAIT_SECONDS, interval=0.5)
