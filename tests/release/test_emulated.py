@@ -6,7 +6,7 @@ import pytest
 
 from corosynclab import wait_until
 from tests.release.emulator import AMD64, ARM64, boot, debian_12_kernel
-from tests.release.guests import TIME_LIMIT, Guest, Switch, build_image
+from tests.release.qemu_guest import TIME_LIMIT, Guest, Switch, build_image
 
 WITH_WATCHDOG = r"""
 python3 -m venv /opt/corosyncd
