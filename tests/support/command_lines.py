@@ -22,6 +22,11 @@ def stop_argparse(parser, *_):
     raise Parsing(parser)
 
 
+def stop_at_subcommands(parser, *arguments, parse=argparse.ArgumentParser.parse_known_args):
+    """Let corosyncctl take out its common options first."""
+    return stop_argparse(parser) if subcommands(parser) else parse(parser, *arguments)
+
+
 def stop_getopt(_arguments, short, long=()):
     raise Parsing((short, long))
 
@@ -29,6 +34,7 @@ def stop_getopt(_arguments, short, long=()):
 def parser_of(target, *words):
     with (
         patch.object(argparse.ArgumentParser, "parse_args", stop_argparse),
+        patch.object(argparse.ArgumentParser, "parse_known_args", stop_at_subcommands),
         patch.object(getopt, "gnu_getopt", stop_getopt),
         patch.object(signal, "signal"),
         patch.object(sys, "argv", ["command", *words]),
