@@ -21,6 +21,9 @@ from corosyncctl.guard.vote_change import TWO_NODE
 from corosyncd.icmap.values import integer_of
 
 FENCE_TIMEOUT: Final = "stonith-watchdog-timeout"
+REQUEST_TIMEOUT: Final = "stonith-timeout"
+"""If a lone survivor's fence request expires before the reset is assumed, it starts again, and never succeeds."""
+DEFAULT_REQUEST_SECONDS: Final = 60
 RECONNECT_SECONDS: Final = 4
 """How long Pacemaker can need to reconnect after an engine failure."""
 REACTION_SECONDS: Final = 5
@@ -70,13 +73,18 @@ def _latest_reset(timers: Timers, watchdog: int) -> float:
     return watchdog + REACTION_SECONDS + 2 * timers.ring_ms / 1000 + FORMING_SECONDS + _device_seconds(timers)
 
 
+def _properties_to(fence: int) -> str:
+    names = f"{REQUEST_TIMEOUT} and {FENCE_TIMEOUT}" if fence > DEFAULT_REQUEST_SECONDS else FENCE_TIMEOUT
+    return f"{names} to {fence}"
+
+
 def _remedy(sbd: Sbd, timers: Timers) -> str:
     watchdog, fence = advised_timeouts(timers, sbd.timeout or 0)
     restart = "restart sbd with corosyncctl restart --all, or stop --all and start --all"
     if sbd.msgwait is not None:
         return f"Create sbd's disks again with a watchdog timeout of {watchdog} s and twice that as msgwait, and {restart}"
     then = f", and {restart}" if sbd.running else ""
-    return f"Set Pacemaker's {FENCE_TIMEOUT} to {fence}, then SBD_WATCHDOG_TIMEOUT to {watchdog} on every node{then}"
+    return f"Set Pacemaker's {_properties_to(fence)}, then SBD_WATCHDOG_TIMEOUT to {watchdog} on every node{then}"
 
 
 def _has_two_node(keys: Keys) -> bool:
@@ -102,7 +110,7 @@ def _check_start(node: Node, sbd: Sbd, verdict: Verdict) -> None:
         offline = "" if node.dependents.pacemaker else "restore SBD_WATCHDOG_TIMEOUT, start the node, and "
         verdict.refuse(
             f"Pacemaker cannot start on {node.name}: {FENCE_TIMEOUT}, {fence} s, is below sbd's watchdog timeout, "
-            f"{sbd.timeout} s. First {offline}raise the property to {advised_timeouts(timers, sbd.timeout)[1]}",
+            f"{sbd.timeout} s. First {offline}raise {_properties_to(advised_timeouts(timers, sbd.timeout)[1])}",
             forceable=True,
         )
 
@@ -160,5 +168,10 @@ def _broken_rules(node: Node, sbd: Sbd, keys: Keys) -> Iterator[str]:
         if fence < latest:
             yield (
                 f"Pacemaker assumes a reset after {fence} s, but a cut-off node can run for {math.ceil(latest)} s. "
-                f"Raise {FENCE_TIMEOUT} to {advised_timeouts(timers, sbd.timeout)[1]}"
+                f"Raise {_properties_to(advised_timeouts(timers, sbd.timeout)[1])}"
+            )
+        elif fence > (request := seconds_of(node.dependents.cluster_property(REQUEST_TIMEOUT) or "") or DEFAULT_REQUEST_SECONDS):
+            yield (
+                f"a fence can time out after {request} s, before Pacemaker assumes the reset, so a lone survivor may never take "
+                f"over. Raise {REQUEST_TIMEOUT} to {fence}"
             )

@@ -65,7 +65,7 @@ def with_bond(monitor):
 
 
 def with_sbd(sbd, keys=None, fence="40"):
-    properties = None if fence is None else {"stonith-watchdog-timeout": fence}
+    properties = None if fence is None else {"stonith-watchdog-timeout": fence, "stonith-timeout": "90"}
     running = {"runtime.config.totem.token": 3650, "runtime.config.totem.consensus": 4380} | (keys or {})
     return replace(SOUND, running={**SOUND.running, **running}, dependents=Dependents(sbd=sbd, stored_properties=properties))
 

@@ -10,7 +10,7 @@ from corosyncctl.cluster.timers import Timers
 from corosyncctl.guard.facts import Dependents, Dlm, Forecast, Node, Pacemaker, PacemakerNode, Role, Sbd
 from corosyncctl.guard.judge import judge
 from corosyncctl.guard.sbd import seconds_of
-from corosyncctl.guard.steps import Expect, How, Reconfigure, Start, Stop
+from corosyncctl.guard.steps import Continue, Expect, How, Reconfigure, Start, Stop
 from tests.unit.corosyncctl.test_rollout import PATH, Cluster
 
 DEVICE = {"quorum.device.model": "net", "quorum.device.votes": 1}
@@ -42,7 +42,7 @@ def expect(verdict, reason):
 @pytest.mark.parametrize(
     ("sbd", "reason"),
     [
-        (Sbd(timeout=15), "stonith-watchdog-timeout to 90, then SBD_WATCHDOG_TIMEOUT to 35"),
+        (Sbd(timeout=15), "stonith-timeout and stonith-watchdog-timeout to 90, then SBD_WATCHDOG_TIMEOUT to 35"),
         (Sbd(timeout=29), "sbd would reset n1"),
         (Sbd(timeout=30), ""),
         (Sbd(running=False, timeout=15), "sbd would not start on n1"),
@@ -186,3 +186,12 @@ def test_a_partial_start_must_not_fence_the_nodes_that_stay_stopped(starting, de
 
 def test_lowering_the_expected_votes_states_its_risk():
     assert "unless you have powered off n2 and n3" in judge(cluster(stopped=[2, 3]), [Expect(1)]).lines()[0]
+
+
+@pytest.mark.parametrize(
+    ("limit", "warns"), [({}, True), ({"stonith-timeout": "90"}, False), ({"fencing-timeout": "2min"}, False)]
+)
+def test_a_fence_must_not_time_out_before_the_watchdog_is_assumed_to_have_fired(limit, warns):
+    pacemaker = replace(ONLINE, properties={"stonith-watchdog-timeout": "90", **limit})
+    lines = judge(cluster(2, keys=DEVICE, sbd=Sbd(timeout=35), pacemaker=pacemaker), [Continue()]).lines()
+    assert any("Raise stonith-timeout to 90" in line for line in lines) == warns
