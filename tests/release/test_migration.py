@@ -19,7 +19,7 @@ def distribute(cluster, package):
 
 def daemons(cluster):
     """Return the versions of corosyncd that are running, with "" for Corosync."""
-    return set(cluster.each("corosync-cmapctl runtime.daemon.version >/run/version; sed 's/.* = //' /run/version"))
+    return set(cluster.each("corosync-cmapctl runtime. >/run/keys; sed -n 's/^runtime.daemon.version .* = //p' /run/keys"))
 
 
 class Migration(Suite):
