@@ -125,7 +125,8 @@ class TestThreeWithSbd(Commands):
         advice = r"stonith-watchdog-timeout to (\d+), then SBD_WATCHDOG_TIMEOUT to (\d+) .* corosyncctl restart --all"
         stonith, watchdog = map(int, admin.is_refused("corosyncctl device add arbiter=10.0.0.9", advice).groups())
         assert (watchdog, stonith) == LAYOUTS["two-sbd"].sbd
-        admin.does(f"crm_attribute --name stonith-watchdog-timeout --update {stonith}")
+        for name in ("stonith-timeout", "stonith-watchdog-timeout"):
+            admin.does(f"crm_attribute --name {name} --update {stonith}")
         cluster.enable_sbd(watchdog)
         admin.is_refused("corosyncctl device add arbiter=10.0.0.9", "corosyncctl restart --all")
         admin.does("corosyncctl restart --all")

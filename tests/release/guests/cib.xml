@@ -3,6 +3,7 @@
     <crm_config>
       <cluster_property_set id="cib-bootstrap-options">
         <nvpair id="watchdog" name="stonith-watchdog-timeout" value="{stonith_watchdog_timeout}"/>
+        <nvpair id="fencing" name="stonith-timeout" value="{stonith_timeout}"/>
         <!-- GFS2 cannot be unmounted without quorum. -->
         <nvpair id="freeze" name="no-quorum-policy" value="freeze"/>
         <!-- The load average of a guest says nothing about its capacity. -->

@@ -22,6 +22,8 @@ DEVICE = """device {
 QNETD_OPTIONS = "-S dpd_interval_coefficient=2.25"
 """This and the device's timeout are what ``device add`` chooses for the standard timers."""
 LOG_FILE = "to_stderr: no\n  to_logfile: yes\n  logfile: /var/log/corosync/corosync.log"
+STONITH_TIMEOUT = 60
+"""Pacemaker's default, in seconds."""
 POWER_SWITCH = '<primitive id="power" class="stonith" type="fence_lab"/>'
 
 
@@ -51,7 +53,8 @@ class Layout(NamedTuple):
         file.write_text(text.replace("two_node: 1", DEVICE) if self.has_device else text)
         timeout, device = (self.sbd.stonith, "") if self.sbd else (0, POWER_SWITCH)
         cib = Path(__file__).with_name("cib.xml").read_text()
-        (folder / "cib.xml").write_text(cib.format(stonith_watchdog_timeout=timeout, fence_device=device))
+        cib = cib.format(stonith_watchdog_timeout=timeout, stonith_timeout=max(timeout, STONITH_TIMEOUT), fence_device=device)
+        (folder / "cib.xml").write_text(cib)
 
 
 LAYOUTS = {
