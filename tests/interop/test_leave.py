@@ -35,6 +35,7 @@ def managed(tmp_path, upstream=()):
     units = {
         "device.service": f"{client}\n",
         "pacemaker.service": f"{client} veto\n",
+        "objector.service": f"{client} veto\n",
         "sbd.service": f"[Unit]\nPartOf=corosync.service\nRefuseManualStop=true\n{IDLE}",
         "wanting.service": f"[Unit]\nWants=corosync.service\n{IDLE}Restart=on-failure\n",
     }
@@ -60,13 +61,15 @@ def test_leave_respects_a_veto_and_then_stays_in_effect(tmp_path):
     with managed(tmp_path) as (cluster, manager):
         start(cluster, manager, "device", "pacemaker")
         assert "when it restarts device.service and pacemaker.service" in cluster.ctl(1, "doctor")[1]
-        before = [manager.show("MainPID", unit) for unit in UNITS]
-        status, output = cluster.ctl(1, "leave")
-        assert (status, "a client on this node objects" in output) == (1, True)
-        assert [manager.show("MainPID", unit) for unit in UNITS] == before
-        assert manager.systemctl("list-jobs", "--no-legend") == ""
+        manager.systemctl("start", "objector")
+        for obstacle, reason in (("pacemaker", "Pacemaker is still running"), ("objector", "a client on this node objects")):
+            before = [manager.show("MainPID", unit) for unit in (*UNITS, "objector")]
+            status, output = cluster.ctl(1, "leave")
+            assert (status, reason in output) == (1, True), output
+            assert [manager.show("MainPID", unit) for unit in (*UNITS, "objector")] == before
+            assert manager.systemctl("list-jobs", "--no-legend") == ""
+            manager.systemctl("stop", obstacle)
 
-        manager.systemctl("stop", "pacemaker")
         manager.systemctl("start", "sbd", "wanting")
         started = manager.show("ExecMainStartTimestampMonotonic")
         # Delay the stop job until the dependent's restart has asked for the daemon, which is the worst order.
