@@ -26,8 +26,10 @@ ALWAYS_PRESENT = re.compile(r"stats\.(srp|pg|net|knet\.(handle|node2)|services\.
 def interfaces(lab):
     yield from (f"setting {path}.{name}" for path, section in schema.SECTIONS.items() for name in section.settings())
     with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
-        print(MINIMAL, file=file, flush=True)
-        values = in_force(load(file.name, hint="1"))
+        print(f"{MINIMAL}system: {{state_dir: '{lab[1].state}'}}", file=file, flush=True)  # The default one needs root.
+        loaded = load(file.name, hint="1")
+    assert loaded.errors == []
+    values = in_force(loaded)
     yield from (f"default {key} {value}" for key, (value, written) in values.items() if written is None and "_dir" not in key)
     yield from (" ".join(("metric", name, *labels)) for name, (_, labels) in METRICS.items())
     yield from (f"route {route.path}" for route in (metrics_route(None), *page_routes(None)))
