@@ -93,6 +93,7 @@ class EngineRound:
         return not waiting and not self._state.has_absent_engine()
 
     def step(self, service: int) -> bool:
+        self._router.flush(self._state.now)
         engine = self._router.services.get(service)
         if engine is None or not engine.synchronised:
             return False
@@ -101,10 +102,10 @@ class EngineRound:
         return True
 
     def activate(self, service: int) -> bool:
+        self._router.flush(self._state.now)
         engine = self._router.services.get(service)
         if engine is None or not engine.synchronised or not engine.running:
             return False
-        self._router.flush(self._state.now)
         engine.send(SyncActivate())
         engine.expect_reply(self._state.now)
         return True
@@ -119,6 +120,7 @@ class EngineRound:
 
         Otherwise one engine could deliver a message from the new ring while another still reports the old membership.
         """
+        self._router.flush(self._state.now)
         self._router.hold()
         self.late.submit(Queue.NORMAL)
         self._state.ring.synchronization_complete()

@@ -129,13 +129,13 @@ class Executive:
             if group is not Group.SYNC:
                 self._deliver_marked(source, group, body, now)
                 continue
-            self.router.flush(now)
             try:
                 self.sync.deliver(source, body)
             except ValueError as error:
                 self.router.dropped["malformed_sync"] += 1
                 self.state.logger.warning("sync_message_malformed", node=source, reason=str(error))
-        self.router.flush(now)
+        if not self.sync.awaits_barriers:  # Otherwise the engines get the members' data in one batch, when the step ends.
+            self.router.flush(now)
         self.flow_control.throttle()
 
     def _deliver_marked(self, source: int, group: Group, body: bytes, now: float) -> None:
@@ -185,6 +185,7 @@ class Executive:
         """Publish the counters if they are due, and check for unresponsive engines."""
         self.state.now = now
         if now >= self._next_counters:
+            self.router.flush(now)  # A member's barrier can wait long for its quorum device.
             self._next_counters = now + published_keys.COUNTER_PERIOD
             if pairs := published_keys.changed_counters(self.engines.values()):
                 self.keys.publish(pairs)

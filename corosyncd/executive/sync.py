@@ -106,6 +106,11 @@ class Sync:
         return self.phase is Phase.BARRIER and self._index + 1 == len(self._services)
 
     @property
+    def awaits_barriers(self) -> bool:
+        """Whether this node has finished its part of a step, so that no local engine can contribute to it any more."""
+        return self.phase is Phase.BARRIER
+
+    @property
     def service(self) -> int | None:
         """The service whose step is in progress on this node, or None."""
         if self.phase in (Phase.STEPPING, Phase.BARRIER) and self._index < len(self._services):
