@@ -1,25 +1,24 @@
 """Runs calls in forked processes that remove their labs when they are interrupted.
 
-Unlike those of a process pool, a worker has its own session, so that it gets its own share of the CPU, and can have workers.
+Each worker has its own session, so that it gets its own share of the CPU, and can have workers.
 """
 
 from __future__ import annotations
 
 import ctypes
-import multiprocessing
 import os
 import signal
 import traceback
 from collections.abc import Callable, Generator, Mapping
-from contextlib import suppress
-from multiprocessing.connection import Connection, wait
-from multiprocessing.process import BaseProcess
+from functools import partial
 from typing import Final, TypeVar
+
+from corosyncd import process_pool
 
 K = TypeVar("K")
 R = TypeVar("R")
 
-FORK: Final = multiprocessing.get_context("fork")
+FORK: Final = process_pool.FORK
 _PR_SET_PDEATHSIG: Final = 1
 
 
@@ -40,41 +39,17 @@ def interrupt_once() -> None:
 
 def in_parallel(calls: Mapping[K, Callable[[], R]], jobs: int, failed: Callable[[str], R]) -> Generator[tuple[K, R]]:
     """Yield each call's key and result as it finishes. A call that raises or dies gives ``failed(reason)``."""
-    waiting = list(calls)
-    running: dict[Connection, tuple[K, BaseProcess]] = {}
+    in_sessions = ((key, partial(_in_session, call, failed)) for key, call in calls.items())
+    return process_pool.as_completed(in_sessions, jobs, lambda _key, reason: failed(reason), daemon=False)
+
+
+def _in_session(call: Callable[[], R], failed: Callable[[str], R]) -> R:
+    interrupt_once()
+    ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)  # Clean up even if the parent is killed.
+    os.setsid()
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})  # The lab's daemons inherit the mask.
     try:
-        while waiting or running:
-            while waiting and len(running) < jobs:
-                receiver, sender = FORK.Pipe(duplex=False)
-                with sender:
-                    process: BaseProcess = FORK.Process(target=_work, args=(sender, calls[waiting[0]], failed))
-                    process.start()
-                    running[receiver] = waiting.pop(0), process
-            for receiver in running.keys() & wait(running):
-                key, process = running[receiver]
-                try:
-                    result = receiver.recv()
-                except EOFError:
-                    process.join()
-                    result = failed(f"its process exited with status {process.exitcode}")
-                process.join()
-                del running[receiver]
-                receiver.close()
-                yield key, result
-    finally:
-        for _, process in running.values():
-            process.terminate()
-        for _, process in running.values():
-            process.join()
-
-
-def _work(sender: Connection, call: Callable[[], R], failed: Callable[[str], R]) -> None:
-    with suppress(KeyboardInterrupt):
-        interrupt_once()
-        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)  # Clean up even if the parent is killed.
-        os.setsid()
-        try:
-            sender.send(call())
-        except Exception as error:
-            traceback.print_exc()
-            sender.send(failed(f"{type(error).__name__}: {error}".splitlines()[0]))
+        return call()
+    except Exception as error:
+        traceback.print_exc()
+        return failed(f"{type(error).__name__}: {error}".splitlines()[0])

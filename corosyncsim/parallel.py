@@ -1,27 +1,19 @@
-"""An ordered parallel map that forks one process per item. With one job, it runs in the calling process.
-
-Unlike with ``concurrent.futures``, a worker's crash fails only its own item, and running workers can be terminated.
-"""
+"""An ordered parallel map that forks one process per item. With one job, it runs in the calling process."""
 
 from __future__ import annotations
 
-import os
-import signal
 import traceback
-from collections.abc import Callable, Generator, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Generator, Iterable
+from contextlib import closing
 from dataclasses import dataclass
-from multiprocessing import get_context
-from multiprocessing.connection import Connection, wait
-from multiprocessing.context import ForkProcess
+from functools import partial
 from time import process_time
 from typing import Generic, TypeVar
 
+from corosyncd.process_pool import as_completed
+
 A = TypeVar("A")
 R = TypeVar("R")
-
-_PROCESSES = get_context("fork")
-"""Forked workers inherit their input, so only results need to be pickled."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,73 +44,16 @@ def _run(work: Callable[[A], R], item: A) -> TaskResult[A, R]:
     return TaskResult(item, result, failure, process_time() - began)
 
 
-@dataclass(slots=True)
-class _Running(Generic[A]):
-    number: int
-    item: A
-    process: ForkProcess
-
-
 def _in_workers(work: Callable[[A], R], items: Iterable[A], jobs: int) -> Generator[TaskResult[A, R], None, None]:
-    waiting = enumerate(items)
-    running: dict[Connection, _Running[A]] = {}
+    def died(numbered: tuple[int, A], reason: str) -> TaskResult[A, R]:
+        return TaskResult(numbered[1], None, reason, 0.0)
+
+    calls = (((number, item), partial(_run, work, item)) for number, item in enumerate(items))
     done: dict[int, TaskResult[A, R]] = {}
     due = 0
-    try:
-        while True:
-            while len(running) < jobs and (following := next(waiting, None)) is not None:
-                connection, process = _start(work, following[1])
-                running[connection] = _Running(*following, process)
-            if not running:
-                return
-            ready = wait(list(running))
-            for connection in [pipe for pipe in running if pipe in ready]:
-                ended = running.pop(connection)
-                done[ended.number] = _collect(connection, ended)
+    with closing(as_completed(calls, jobs, died, daemon=True)) as outcomes:
+        for (number, _), outcome in outcomes:
+            done[number] = outcome
             while due in done:
                 yield done.pop(due)
                 due += 1
-    finally:
-        for connection, left in running.items():
-            left.process.terminate()
-            left.process.join()
-            connection.close()
-
-
-def _start(work: Callable[[A], R], item: A) -> tuple[Connection, ForkProcess]:
-    own, other = _PROCESSES.Pipe(duplex=False)
-    process = _PROCESSES.Process(target=_worker, args=(other, work, item), daemon=True)
-    with _without_interrupts():
-        process.start()
-    other.close()
-    return own, process
-
-
-@contextmanager
-def _without_interrupts() -> Iterator[None]:
-    """Block SIGINT while forking. Ctrl-C signals the whole process group, but only the parent should handle it."""
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
-    try:
-        yield
-    finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, before)
-
-
-def _worker(connection: Connection, work: Callable[[A], R], item: A) -> None:
-    """Run one item in a worker, and send back the outcome. SIGINT stays blocked."""
-    try:
-        connection.send(_run(work, item))
-    except BrokenPipeError:
-        os._exit(1)  # The parent has exited.
-
-
-def _collect(connection: Connection, ended: _Running[A]) -> TaskResult[A, R]:
-    try:
-        done: TaskResult[A, R] = connection.recv()
-    except (EOFError, OSError):
-        done = TaskResult(ended.item, None, "", 0.0)
-    connection.close()
-    ended.process.join()
-    if done.result is None and not done.failure:
-        return TaskResult(ended.item, None, f"its process exited with status {ended.process.exitcode}", 0.0)
-    return done

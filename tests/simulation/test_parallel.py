@@ -33,6 +33,10 @@ def test_a_process_that_dies_takes_no_other_with_it() -> None:
     assert done[1].failure == f"its process exited with status {-signal.SIGKILL}"
 
 
+def test_none_is_a_result() -> None:
+    assert [one.failure for one in parallel_map(lambda _: None, (1, 2), 2)] == ["", ""]
+
+
 def test_whoever_stops_asking_ends_what_is_under_way() -> None:
     reader, writer = os.pipe()
 

@@ -56,10 +56,15 @@ def test_interruption_waits_for_the_cleanup(campaign, tmp_path, monkeypatch):
         finally:
             (folder / "cleaned").touch()
 
-    monkeypatch.setattr("corosynclab.workers.wait", lambda _: signal.default_int_handler(len(os.read(reader, 1)), None))
+    monkeypatch.setattr("corosyncd.process_pool.wait", lambda _: signal.default_int_handler(len(os.read(reader, 1)), None))
     with open(reader), open(writer, "w"):
         assert campaign(a=blocks) == 130
     assert (tmp_path / "a/cleaned").exists()
+
+
+def test_worker_does_not_pass_a_blocked_sigint_to_its_daemons():
+    calls = {"blocked": lambda: signal.SIGINT in signal.pthread_sigmask(signal.SIG_BLOCK, ())}
+    assert dict(in_parallel(calls, 1, str)) == {"blocked": False}
 
 
 def test_worker_cleans_up_after_a_killed_parent(campaign, tmp_path):
