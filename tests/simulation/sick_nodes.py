@@ -36,6 +36,7 @@ AGREEING: Final = 2.0
 """Seconds for which the members of one ring may disagree about a hold."""
 INTERRUPTING: Final = (sickness.outage, sickness.pause, sickness.crash, sickness.reboot)
 DEGRADING: Final = (sickness.blackhole, sickness.outbound_blackhole, sickness.heavy_loss, sickness.deafness)
+LOSING_LEAVES: Final = (sickness.heavy_loss, sickness.deafness, sickness.outage)
 
 
 def clean_restart(cluster: Cluster, node: int, on: bool) -> None:
@@ -147,6 +148,15 @@ class Run:
     def faults_of(self, node: int) -> list[Episode]:
         return [each for each in self.scenario.episodes if each.node == node and each.begins <= self.now]
 
+    def missed_stops(self, member: int, node: int) -> int:
+        """How many clean stops of a held node fell into the packet loss of the member on whose evidence the hold rests."""
+        adopted = self.ring.ring(member)._state.guards.quarantine.records[node].adopted
+        stops = [each.begins for each in self.faults_of(node) if each.fault is clean_restart]
+        return max(
+            sum(each.fault in LOSING_LEAVES and each.begins <= at < each.ends for each in self.faults_of(witness) for at in stops)
+            for witness in (self.scenario.votes if adopted else [member])
+        )
+
     def quorate(self) -> list[int]:
         """The running nodes that are operational in a ring with a majority."""
         rings = {node: self.ring.ring(node) for node in self.running()}
@@ -163,10 +173,11 @@ class Run:
     # The properties. Each returns a description of its current violation, or None.
 
     def only_repeated_harm_is_held(self) -> str | None:
-        """A single interruption, clean restarts and switch reboots cause no hold-down, and by default nothing does."""
+        """One interruption, clean stops that are heard, and switch reboots cause no hold-down, and by default nothing does."""
         for member in self.quorate():
             for node, status in self.holds(member).items():
                 harm = sum(2 if each.fault in DEGRADING else each.fault in INTERRUPTING for each in self.faults_of(node))
+                harm += self.missed_stops(member, node)
                 self.ever_held = True
                 if status.hold > (self.hold_down if harm >= 2 else 0.0):
                     return f"node {member} has {status}"

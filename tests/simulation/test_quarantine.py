@@ -282,6 +282,12 @@ def test_the_rules_hold_in_a_generated_run(seed):
     assert sick_nodes.played(seed).broken == {}
 
 
+def test_two_missed_leaves_cause_a_hold_down_and_break_no_other_rule(monkeypatch):
+    assert sick_nodes.played(284).broken == {}
+    monkeypatch.setattr(sick_nodes, "LOSING_LEAVES", ())
+    assert list(sick_nodes.played(284).broken) == ["only_repeated_harm_is_held"]
+
+
 PROPERTIES = {
     "only_repeated_harm_is_held": (2, _patched(Quarantine, "fault", _holds_at_once)),
     "only_the_timeouts_evict": (2, _patched(Quarantine, "fault", _evicts)),
