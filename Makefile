@@ -24,7 +24,8 @@ SECONDS ?= 1800
 ONLY    ?=
 
 # BUILD=build/compiled selects that build. PYTHONSAFEPATH keeps the working directory from shadowing it.
-PYTEST := $(if $(BUILD),PYTHONSAFEPATH=1 PYTHONPATH=$(abspath $(BUILD)):$(CURDIR) )$(BIN)/python -m pytest$(if $(BUILD), --override-ini pythonpath=)
+BUILD_PYTHON := $(if $(BUILD),PYTHONSAFEPATH=1 PYTHONPATH=$(abspath $(BUILD)):$(CURDIR) )$(BIN)/python
+PYTEST := $(BUILD_PYTHON) -m pytest$(if $(BUILD), --override-ini pythonpath=)
 ON_BUILD := $(if $(BUILD), and not pure)
 
 # Without cached bytecode, every daemon start and every pytest run would recompile all modules.
@@ -159,9 +160,9 @@ reconfigure: $(STAMP)
 bounds: $(STAMP)
 	$(BIN)/python -m tests.reconfigure.bounds
 
-# Fuzz every decoder, with coverage guidance if atheris is installed.
-fuzz: $(STAMP)
-	$(BIN)/python -m tests.fuzz --inputs $(INPUTS) --seed $(or $(SEED),1)
+# Fuzz every decoder, with coverage guidance if atheris is installed. BUILD=build/compiled selects that build, without guidance.
+fuzz: $(STAMP) $(filter $(COMPILED),$(BUILD))
+	$(BUILD_PYTHON) -m tests.fuzz --inputs $(INPUTS) --seed $(or $(SEED),1) $(if $(BUILD),--compiled $(BUILD))
 
 # List the random code changes that no unit test detects, for example with MODULE=corosyncd/totem.
 mutate: $(STAMP)

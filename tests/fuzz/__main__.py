@@ -1,7 +1,7 @@
 """Runs the fuzzers: ``make fuzz INPUTS=10000000``, or ``python -m tests.fuzz --help``.
 
-Inputs come from seeded, reproducible mutation. If atheris is installed, half are coverage-guided instead. Exit status: 0 if every
-claim held, 1 if one was violated, 2 for an invalid command line.
+Inputs come from seeded, reproducible mutation. On the pure build, half are coverage-guided instead if atheris is installed.
+Exit status: 0 if every claim held, 1 if one was violated, 2 for an invalid command line or the wrong build.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import importlib.util
 import re
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -17,6 +18,7 @@ import traceback
 from hashlib import sha256
 from pathlib import Path
 
+from tests.fuzz import build
 from tests.fuzz.run import Broken, run, run_one
 from tests.fuzz.targets import SHARES, TARGETS
 
@@ -28,21 +30,21 @@ LARGEST_GUIDED_SEED = (1 << 31) - 1
 def main() -> int:
     """Fuzz the selected targets, or replay one input."""
     options = _options()
+    print(f"fuzzing {build.DESCRIPTION}", flush=True)
     names = [options.target] if options.target else list(TARGETS)
     if options.replay is not None:
         run_one(TARGETS[options.target](), options.replay.read_bytes())
         print("every claim held")
         return 0
-    guided = not options.unguided and importlib.util.find_spec("atheris") is not None
+    why = _why_unguided(options)
     print(f"seed {options.seed}", flush=True)
-    if not guided:
-        why = "as asked" if options.unguided else "atheris is not installed (pip install '.[fuzz]'; Python 3.11 to 3.13)"
+    if why:
         print(f"no coverage guidance: {why}; all inputs are drawn by mutation", flush=True)
     whole = sum(SHARES[name] for name in names)
     broken = 0
     for name in names:
         inputs = max(1, options.inputs * SHARES[name] // whole)
-        by_guidance = inputs // 2 if guided else 0
+        by_guidance = 0 if why else inputs // 2
         broken += not _mutated(name, inputs - by_guidance, options.seed, options.results)
         if by_guidance:
             broken += not _guided(name, by_guidance, options.seed, options.results)
@@ -57,10 +59,21 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--unguided", action="store_true", help="mutation alone, also where atheris is installed")
     parser.add_argument("--replay", type=Path, metavar="FILE", help="run one kept input of --target again")
     parser.add_argument("--results", type=Path, default=Path("fuzz-results"), help="folder for inputs that break a claim")
+    parser.add_argument("--compiled", type=Path, metavar="BUILD", help="fail unless PYTHONPATH selects this compiled build")
     options = parser.parse_args()
     if options.inputs < 1 or (options.replay is not None and options.target is None):
         parser.error("--inputs must be at least 1, and --replay needs --target")
+    if options.compiled and not (build.COMPILED and options.compiled.resolve() == build.ROOT):
+        parser.error(f"expected a compiled build for this Python in {options.compiled}, but imported {build.DESCRIPTION}")
     return options
+
+
+def _why_unguided(options: argparse.Namespace) -> str:
+    if options.unguided:
+        return "as asked"
+    if build.COMPILED:
+        return "atheris cannot instrument compiled modules"
+    return "" if importlib.util.find_spec("atheris") else "atheris is not installed (pip install '.[fuzz]'; Python 3.11 to 3.13)"
 
 
 def _mutated(name: str, inputs: int, seed: int, results: Path) -> bool:
@@ -71,7 +84,8 @@ def _mutated(name: str, inputs: int, seed: int, results: Path) -> bool:
         results.mkdir(parents=True, exist_ok=True)
         path = results / f"{name.replace(' ', '-')}-{sha256(broken.data).hexdigest()[:16]}"
         path.write_bytes(broken.data)
-        print(f"{name}: {broken}\nrun it again: python -m tests.fuzz --target '{name}' --replay {path}", flush=True)
+        python = f"PYTHONPATH={shlex.quote(str(build.ROOT))}:. python -P" if build.COMPILED else "python"
+        print(f"{name}: {broken}\nrun it again: {python} -m tests.fuzz --target '{name}' --replay {path}", flush=True)
         return False
     dropped = ", ".join(f"{count} {reason}" for reason, count in report.dropped.most_common(REASONS_SHOWN))
     speed = f"{report.inputs} inputs in {report.seconds:.0f} s ({report.inputs / report.seconds:.0f}/s)"

@@ -6,7 +6,7 @@ map, which notifies it.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator
 from typing import Final
 
 from coroipc.errors import InvalidParameter
@@ -14,7 +14,7 @@ from corosyncd.engines.cfg.engine import CfgEngine
 from corosyncd.engines.clients import Clients
 from corosyncd.engines.cmap.engine import CmapEngine
 from corosyncd.engines.cpg.engine import CpgEngine
-from corosyncd.engines.engine import Buffer, Client, Engine, KeyOperation, SharedFile
+from corosyncd.engines.engine import Client, Engine, KeyOperation, SharedFile
 from corosyncd.engines.host import EngineHost
 from corosyncd.engines.mon.engine import MonEngine
 from corosyncd.engines.pload.engine import PloadEngine
@@ -26,7 +26,9 @@ from corosyncd.executive.engine_state import EngineState, Phase
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.values import text, uint32, uint64
 from corosyncd.link import messages
-from corosyncd.link.frames import Frame
+from corosyncd.link.codec import TO_EXECUTIVE
+from corosyncd.link.frame_writer import FrameWriter
+from corosyncd.link.frames import Frame, decode
 from corosyncd.log.event import LogEvent
 from corosyncd.totem.events import RingId
 from tests.support.fake_machine import FakeMachine
@@ -62,7 +64,6 @@ class LoneEngine(Clients):
     """Created for each input. ``failures`` holds the logged tracebacks of handlers that raised."""
 
     def __init__(self, engine: type[Engine]) -> None:
-        self.ring_id = RING
         self.now = 1000.0
         self.responses: list[bytes] = []
         self.events: list[bytes] = []
@@ -73,12 +74,11 @@ class LoneEngine(Clients):
         self.said = 0
         self.file = b""
         """The content of any file that the client shares."""
-        self._sent: list[messages.ToExecutive] = []
-        self._multicasts: list[bytes] = []
+        self._writer = FrameWriter(TO_EXECUTIVE)
         self.record = EngineState(engine.description.name)
         self.keeper = ConfigMapOwner(ConfigMap(), lambda: [self.record], lambda changes: None)
         self.keeper.publish(KEYS.items())
-        self.host = EngineHost(engine, NODE, None, self, self, self._log, FakeMachine())  # type: ignore[arg-type]
+        self.host = EngineHost(engine, NODE, None, self._writer, self, self._log, FakeMachine())
         self.host.at(self.now)
         self.host.hello()
         self.work()
@@ -121,9 +121,10 @@ class LoneEngine(Clients):
     def work(self) -> None:
         """Process the engine's output: reply to its requests and deliver its multicasts back to it."""
         for _ in range(ROUNDS):
-            said, self._sent = self._sent, []
-            multicasts, self._multicasts = self._multicasts, []
-            if not (said or multicasts or self.record.pending_messages):
+            said = list(self._written())
+            self.said += len(said)
+            multicasts = [body for message in said if isinstance(message, messages.Multicast) for body in message.bodies]
+            if not (said or self.record.pending_messages):
                 return
             for message in said:
                 self._answer(message)
@@ -131,6 +132,12 @@ class LoneEngine(Clients):
             self.hear(*(message for _ring_id, message in pending))
             for body in multicasts:
                 self.deliver(NODE, int.from_bytes(body[:2], "little"), body)
+
+    def _written(self) -> Iterator[messages.ToExecutive]:
+        self._writer.seal()
+        while (pieces := self._writer.head()) is not None:
+            self._writer.pop()
+            yield from decode(b"".join(pieces), TO_EXECUTIVE).messages
 
     def _answer(self, message: messages.ToExecutive) -> None:
         record = self.record
@@ -154,19 +161,6 @@ class LoneEngine(Clients):
                 record.send(messages.Reloaded(token, 1))
             case messages.Refused(reason) | messages.Fatal(_, reason):
                 self.refused.append(reason)
-
-    # The host's writer.
-
-    def send(self, message: messages.ToExecutive) -> None:
-        """Queue a message for the executive."""
-        self.said += 1
-        self._sent.append(message)
-
-    def multicast(self, kind: int, pieces: Sequence[Buffer], length: int) -> None:
-        """Queue a ring message."""
-        body = b"".join(pieces)
-        assert len(body) == length, "the length that is said is the length that is sent"
-        self._multicasts.append(body)
 
     # The engine's clients.
 

@@ -8,12 +8,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.fuzz import build
+from tests.fuzz.__main__ import main
+from tests.fuzz.recording import Recording
 from tests.fuzz.run import run, run_one
 from tests.fuzz.target import Finding, Target
 from tests.fuzz.targets import SHARES, TARGETS
 from tests.support.series import examples, series
-
-pytestmark = pytest.mark.pure  # Several targets pickle compiled objects, or pass stand-ins for them.
 
 INPUTS = 50_000
 SEED = 3
@@ -59,6 +60,24 @@ def test_equal_seeds_draw_equal_inputs() -> None:
     run(first, 500, SEED)
     run(second, 500, SEED)
     assert first.inputs == second.inputs
+
+
+def test_a_snapshot_is_independent_of_later_calls_and_of_its_copies() -> None:
+    recording = Recording(bytearray)
+    recording.extend(b"before")
+    restore = recording.snapshot()
+    recording.extend(b"after")
+    restore().clear()
+    assert restore() == b"before"
+
+
+@pytest.mark.parametrize(("compiled", "folder"), [(False, "."), (True, "elsewhere")])
+def test_another_build_than_the_requested_one_is_refused(compiled, folder, monkeypatch, capsys):
+    monkeypatch.setattr(build, "COMPILED", compiled)
+    monkeypatch.setattr("sys.argv", ["fuzz", "--inputs=1", "--target=frames", f"--compiled={build.ROOT / folder}"])
+    with pytest.raises(SystemExit, match="2"):
+        main()
+    assert f"but imported {build.DESCRIPTION}" in capsys.readouterr().err
 
 
 def test_an_input_that_takes_too_long_is_a_finding(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,15 +7,17 @@ frame exceeds the maximum message size.
 from __future__ import annotations
 
 from collections import Counter
-from copy import deepcopy
+from collections.abc import Callable
+from functools import partial
 from random import Random
-from typing import Final
+from typing import Final, cast
 
 from corosyncd.knet.compression import LIMIT, NUMBERS, Compression
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.knet import Knet
 from corosyncd.knet.packets import fragments
 from tests.fuzz.pieces import cut, joined
+from tests.fuzz.recording import Recording
 from tests.fuzz.target import claim
 from tests.support.knet_network import Network, address, crypto, frame
 
@@ -41,9 +43,13 @@ class KnetTarget:
         clear, in_clear = _history(None)
         in_clear += _packed()
         sealed, encrypted = _history(self._key)
-        changing = deepcopy(clear)
-        changing.add_key(self._key)
-        fresh = Knet(clear.config, 0.0)
+
+        def changing() -> Knet:
+            knet = clear()
+            knet.add_key(self._key)
+            return knet
+
+        fresh: Callable[[], Knet] = partial(Knet, clear().config, 0.0)
         self._states = [(clear, None), (sealed, self._key), (changing, self._key), (fresh, None)]
         with_key = [bytes((packet[0] | SEALED,)) + packet[1:] for packet in in_clear]
         self.seeds = [
@@ -57,8 +63,10 @@ class KnetTarget:
         """Feed the packets to a copy of the selected state."""
         if len(data) < 2:
             return
-        snapshot, key = self._states[data[0] % len(self._states)]
-        knet: Knet = deepcopy(snapshot, {id(self._key): self._key})
+        restore, key = self._states[data[0] % len(self._states)]
+        knet = restore()
+        knet.datagrams.clear()
+        knet.notices.clear()
         now = knet.next_timer
         datagrams = [_datagram(piece, key) for piece in cut(data[2:], PACKETS_EACH) if piece]
         if data[1] & BACKWARDS:
@@ -89,9 +97,11 @@ def _datagram(piece: bytes, key: Crypto | None) -> tuple[str, bytes]:
     return address(source % LINKS, source // LINKS % 4), key.seal([packet])[0] if source & SEALED and key else packet
 
 
-def _history(key: Crypto | None) -> tuple[Knet, list[bytes]]:
-    """Return a node whose links are up, and the packets sent to it before and after, each prefixed with its source byte."""
+def _history(key: Crypto | None) -> tuple[Callable[[], Knet], list[bytes]]:
+    """Return a snapshot of a node whose links are up, and the packets sent to it before and after, each with its source byte."""
     network = Network(nodes=3, links=LINKS, keys=dict.fromkeys((1, 2, 3), key))
+    recording = Recording(partial(Knet, network.configs[OWN], network.now, key))
+    network.nodes[OWN] = cast(Knet, recording)
     packets: dict[bytes, None] = {}
 
     def listen(link: int, sender: int, receiver: int, packet: bytes) -> bool:
@@ -101,11 +111,11 @@ def _history(key: Crypto | None) -> tuple[Knet, list[bytes]]:
 
     network.lose = listen
     network.run(2.0)
-    node = deepcopy(network.nodes[OWN], {id(key): key})
+    snapshot = recording.snapshot()
     for sender in (2, 3):
         network.nodes[sender].send([frame(b"short"), frame(Random(sender).randbytes(9000))], OWN, frame(b"token"))
     network.run(0.3)
-    return node, list(packets)
+    return snapshot, list(packets)
 
 
 def _packed() -> list[bytes]:

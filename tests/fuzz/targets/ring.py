@@ -9,14 +9,17 @@ from __future__ import annotations
 import copyreg
 import pickle
 from collections import Counter
+from collections.abc import Callable
+from functools import partial
 from types import MappingProxyType
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from corosyncd.totem import wire
 from corosyncd.totem.events import Deliver, Multicast, Unicast
 from corosyncd.totem.ring import Ring, State
 from corosyncd.totem.statistics import COUNTERS
-from tests.fuzz import corpus
+from tests.fuzz import build, corpus
+from tests.fuzz.recording import Recording
 from tests.fuzz.target import claim
 from tests.support.totem_cluster import Cluster
 from tests.support.totem_frames import decode
@@ -41,7 +44,7 @@ class RingTarget:
         copyreg.pickle(MappingProxyType, _reduce_proxy)
         self.dropped: Counter[str] = Counter()
         states, frames = _history()
-        self._states = [(state, pickle.dumps(ring, 5), now) for state, (ring, now) in sorted(states.items())]
+        self._states = [(state, restore, _size(restore()), now) for state, (restore, now) in sorted(states.items())]
         self.seeds = [
             bytes((number, flags)) + frame
             for number in range(len(self._states))
@@ -52,8 +55,8 @@ class RingTarget:
         """Feed the datagram to a copy of the selected state."""
         if len(data) < 2:
             return
-        state, snapshot, now = self._states[data[0] % len(self._states)]
-        ring: Ring = pickle.loads(snapshot)
+        state, restore, size, now = self._states[data[0] % len(self._states)]
+        ring = restore()
         flags, frame = data[1], data[2:]
         before, counted = dict(ring.statistics.dropped), _counted(ring)
         ring.receive(frame, (len(frame) + 1) // 2 if flags & IN_A_TRAIN else 0, now)
@@ -69,7 +72,7 @@ class RingTarget:
             sent = [sum(pair) for pair in zip(sent, self._spend(ring), strict=True)]
         claim(sent[0] <= FRAMES_OUT and sent[1] <= BYTES_OUT, f"{sent[0]} frames of {sent[1]} bytes were sent in {state.name}")
         if len(frame) > 256 or flags & MORE_TIMERS:
-            grown = len(pickle.dumps(ring, 5)) - len(snapshot)
+            grown = _size(ring) - size
             claim(grown <= KEPT_BYTES, f"the state in {state.name} has grown by {grown} bytes")
         for reason, count in ring.statistics.dropped.items():
             self.dropped[reason.value] += count - before.get(reason, 0)
@@ -91,6 +94,16 @@ class RingTarget:
         return [frames, size]
 
 
+def _snapshot(recording: Recording[Ring]) -> Callable[[], Ring]:
+    """Prefer unpickling where it works, because a replay takes over ten times as long."""
+    replay = recording.snapshot()
+    return replay if build.COMPILED else partial(pickle.loads, pickle.dumps(replay(), 5))
+
+
+def _size(ring: Ring) -> int:
+    return len(pickle.dumps(ring, 5))
+
+
 def _counted(ring: Ring) -> int:
     """Return the sum of the drop and receive counters."""
     statistics = ring.statistics
@@ -106,24 +119,26 @@ def _malformed(frame: bytes) -> bool:
     return False
 
 
-def _history() -> tuple[dict[State, tuple[Ring, float]], list[bytes]]:
+def _history() -> tuple[dict[State, tuple[Callable[[], Ring], float]], list[bytes]]:
     """Fail and restart one of three nodes under load. Return node OWN's snapshot in each state, and sample frames."""
     cluster = Cluster(3)
-    states: dict[State, tuple[Ring, float]] = {}
+    recording = Recording(partial(Ring, OWN, cluster.parameters, 0, cluster.now))
+    cluster[OWN].ring = cast(Ring, recording)
+    states: dict[State, tuple[Callable[[], Ring], float]] = {}
     frames: dict[bytes, None] = {}
 
     def look() -> bool:
         node = cluster[OWN]
         state = node.ring.state
         if state is not State.OPERATIONAL or node.ring.ring_id.sequence > 8:
-            states.setdefault(state, (pickle.loads(pickle.dumps(node.ring, 5)), cluster.now))
+            states.setdefault(state, (_snapshot(recording), cluster.now))
         return False
 
     cluster.form()
     for number in (1, 2, 3):
         cluster[number].send(*(bytes([number]) * (200 * piece) for piece in range(20)))
     cluster.run(0.01)
-    states[State.OPERATIONAL] = pickle.loads(pickle.dumps(cluster[OWN].ring, 5)), cluster.now
+    states[State.OPERATIONAL] = _snapshot(recording), cluster.now
     cluster.passes = lambda sender, receiver, frame: sender != 3
     for number in (1, 2):
         cluster[number].send(*(bytes([number]) * 900 for _ in range(30)))
