@@ -67,7 +67,7 @@ def explain(error: CorosyncError) -> str:
         return str(error)
     instance = os.environ.get("COROSYNC_INSTANCE")
     daemon = f"no daemon for instance {instance}" if instance else "no cluster daemon"
-    return f"{daemon} is responding on this host; start it: systemctl start corosync. corosyncctl explain shows why it exited"
+    return f"{daemon} is responding on this host; corosyncctl explain shows why, and how to start it"
 
 
 if __name__ == "__main__":

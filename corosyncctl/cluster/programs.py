@@ -34,6 +34,14 @@ def has_pacemaker_cluster() -> bool:
     return not os.environ.get("COROSYNC_INSTANCE") and os.path.exists(PACEMAKER_CIB) and "Pacemaker" in relying_on_fencing()
 
 
+def may_have_pacemaker_cluster() -> bool:
+    """Like ``has_pacemaker_cluster``, but assume that the CIB exists if this user may not look for it."""
+    folder = os.path.dirname(PACEMAKER_CIB)
+    if os.path.isdir(folder) and not os.access(folder, os.X_OK):
+        return not os.environ.get("COROSYNC_INSTANCE") and "Pacemaker" in relying_on_fencing()
+    return has_pacemaker_cluster()
+
+
 def output_of(command: Sequence[str], seconds: float = 5.0, *, check: bool = True) -> str | None:
     """Return a command's output; None if it is not installed, times out or, with ``check``, fails."""
     try:

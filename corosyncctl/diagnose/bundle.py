@@ -79,6 +79,7 @@ def collect(config: str) -> dict[str, str]:
         "hung": bool(case.hung),
         "device_connected": case.device_connected,
         "multicast": case.multicast,
+        "services": case.services,
     }
     links = case.vantages[case.here].links if case.snapshot else []
     heard = [(node.id, link.number) for node, link in links if link.handshake == Handshake.UNANSWERED]
@@ -142,6 +143,8 @@ def case_of(files: dict[str, str], events: list[Event] | None = None) -> Case:
         boot=observed["boot"],
         device_connected=observed.get("device_connected"),
         multicast=bool(observed.get("multicast")),
+        # The names end up in a command for root, so only known ones are taken from a bundle.
+        services=tuple(name for name in ("corosync-qdevice", "pacemaker") if name in observed.get("services", ())),
         addresses={int(node): printable(address) for node, address in observed.get("addresses", {}).items()},
     )
 

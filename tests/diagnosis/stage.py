@@ -437,9 +437,11 @@ class Stage:
         match command.split():
             case ["systemctl", "stop", "corosync"]:
                 node.stop()
-            case ["systemctl", "start", "corosync"]:
+            case ["systemctl", "start", "corosync", *others] if others in ([], ["corosync-qdevice"]):
                 if node.process is None:
                     node.start()
+                if others and number not in self._devices:  # One that has exited is restarted anyway.
+                    self._start_device(node)
             case ["systemctl", "start", "corosync-qdevice"]:
                 self._start_device(node)
             case ["corosyncctl", *words]:

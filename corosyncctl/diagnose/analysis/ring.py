@@ -11,9 +11,9 @@ from corosyncctl.cluster.snapshot import VOTING
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.analysis.absence import EXITS, quarantine_history, signs_of_life
 from corosyncctl.diagnose.analysis.vote_advice import DO_NOT, quorum_advice, removal_advice, to_lower_expected_votes
-from corosyncctl.diagnose.analysis.wording import moment
+from corosyncctl.diagnose.analysis.wording import WORDS, moment
 from corosyncctl.diagnose.history.event import Event, members_changed
-from corosyncctl.diagnose.history.explanation import Explanation
+from corosyncctl.diagnose.history.explanation import Cause, Explanation
 from corosyncctl.diagnose.model.case import Case, Daemon, Vantage
 from corosyncctl.diagnose.model.findings import IDS, Finding, Severity
 from corosyncctl.diagnose.model.remedy import Promise, start
@@ -21,6 +21,8 @@ from corosyncctl.tool import counted, listed
 
 REPEATS: Final = 3
 """The number of recent departures of a node, or of rings with unchanged members, that is reported as a finding."""
+_NEED_A_START: Final = {WORDS[cause].id for cause in (*EXITS, Cause.HUNG, Cause.KEY, Cause.NODE_LIST, Cause.SETTINGS)}
+"""The findings whose next step is to start or restart a daemon, even if they cannot give the commands."""
 _WITHHELD: Final = ("it votes for another partition", "it has not decided yet", "this partition is too small for its vote")
 _NO_VOTE: Final = ("corosync-qnetd is down or unreachable", "it votes for another partition", "corosync-qdevice is hung")
 
@@ -40,9 +42,9 @@ def quarantines(seen: Vantage, inner: Sequence[Finding] = ()) -> Iterator[Findin
 
 
 def _removal(seen: Vantage, inner: Sequence[Finding], node: int, troubled: Collection[int]) -> str:
-    """Return the lines on taking a node out, unless that has been done."""
-    done = any(each.id in ("daemon-stopped", "daemon-killed") and node in each.nodes for each in inner)
-    return "" if done else f"\n{removal_advice(seen.view, node, troubled)}"
+    """Return the lines on taking a node out, unless an earlier finding says how to bring its daemon back."""
+    is_out = any(node in each.nodes and (each.remedy or each.id in _NEED_A_START) for each in inner)
+    return "" if is_out else f"\n{removal_advice(seen.view, node, troubled)}"
 
 
 def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:

@@ -308,6 +308,10 @@ def _next_step(case: Case, found: Explanation, nodes: Sequence[int], remedy: Rem
         text = "Correct the configuration, which prevents a start. To list its problems: corosyncctl config check"
     if remedy and "{remedy}" not in text:
         text += "\nThen {remedy}"
+    if remedy and "pacemaker" in case.services and not any(seen.view.quorate for seen in case.vantages.values()):
+        text += (
+            "\nAfter a full stop, start all nodes together instead, or Pacemaker fences the late ones: corosyncctl start --all"
+        )
     commands = remedy.in_words(case.name) if remedy else "make it match the file of the other nodes, and restart the daemon."
     step = _filled(text, case, found, nodes, commands)
     return step[:1].upper() + step[1:]
@@ -321,8 +325,13 @@ def _remedy(case: Case, found: Explanation, nodes: tuple[int, ...]) -> Remedy | 
     if not is_down or any(case.files[node].errors for node in nodes if node in case.files):
         return None
     if found.last.cause is Cause.START_FAILED:
-        return start("corosync", nodes, Promise.RUNNING, "the error has been fixed")
-    return start("corosync", nodes, Promise.RUNNING, "" if case.daemon(found.node) is Daemon.STOPPED else "the daemon is down")
+        return _start(case, nodes, "the error has been fixed")
+    return _start(case, nodes, "" if case.daemon(found.node) is Daemon.STOPPED else "the daemon is down")
+
+
+def _start(case: Case, nodes: tuple[int, ...], condition: str = "") -> Remedy:
+    """Return the remedy of starting nodes. It avoids ``corosyncctl start``, which needs ssh to every node."""
+    return start(" ".join(("corosync", *case.services)), nodes, Promise.RUNNING, condition)
 
 
 def _sync(case: Case, odd: tuple[int, ...]) -> Remedy | None:
@@ -343,7 +352,7 @@ def _sync(case: Case, odd: tuple[int, ...]) -> Remedy | None:
             and lists_them(seen.view)
             and _can_replace(case.files.get(node), [case.files.get(each) for each in odd])
         ):
-            steps = (*stop, Step((node,), command), Step(odd, "systemctl start corosync"))
+            steps = (*stop, Step((node,), command), *_start(case, odd).steps)
             return Remedy(steps, Promise.MEMBER, odd, f"the file of {case.name(node)} is the correct one")
     return None
 

@@ -33,7 +33,16 @@ def of_snapshot(snapshot: Snapshot, events: list[Event]) -> Case:
     """Build the diagnosis input from a snapshot and the node's flight record, without sending any packets."""
     names = {node.id: node.name for node in snapshot.nodes}
     addresses = {node.id: node.links[0].address for node in snapshot.nodes if node.links}
-    return Case(snapshot.node, names, snapshot, {snapshot.node: events} if events else {}, addresses=addresses, probed=False)
+    records = {snapshot.node: events} if events else {}
+    services = _services(device=bool(snapshot.device_host)) if snapshot.missing else ()
+    return Case(snapshot.node, names, snapshot, records, addresses=addresses, probed=False, services=services)
+
+
+def _services(*, device: bool) -> tuple[str, ...]:
+    """Return the services that stop with the daemon, but that its unit does not start."""
+    from corosyncctl.cluster.programs import may_have_pacemaker_cluster
+
+    return ("corosync-qdevice",) * device + ("pacemaker",) * may_have_pacemaker_cluster()
 
 
 def quickly(config: str = "") -> Case:
@@ -139,6 +148,7 @@ def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -
         addresses={node.node_id: next(iter(node.links.values()), "") for node in loaded.nodes},
         files={here: files} if files else {},
         process=_is_locked(pid_file) if loaded.settings else None,
+        services=_services(device=any(key == "quorum.device.net.host" for key, _ in loaded.keys)),
     )
 
 

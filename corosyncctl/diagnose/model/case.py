@@ -131,6 +131,8 @@ class Case:
     """Whether the local corosync-qdevice is connected to its server. It is asked only while the device does not vote."""
     multicast: bool = False
     """Whether the ring is known to use multicast."""
+    services: tuple[str, ...] = ()
+    """The services to start along with a daemon. The other hosts are assumed to have the same ones as this host."""
 
     def node(self, name: str) -> int:
         """Return the node with this name or id. Raises Failed."""

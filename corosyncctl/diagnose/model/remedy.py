@@ -47,6 +47,6 @@ class Remedy(NamedTuple):
 
 
 def start(service: str, nodes: Iterable[int], result: Promise, condition: str = "") -> Remedy:
-    """Return the remedy of starting a service."""
+    """Return the remedy of starting a service, or several that are separated by spaces."""
     nodes = tuple(nodes)
     return Remedy((Step(nodes, f"systemctl start {service}"),), result, nodes, condition)

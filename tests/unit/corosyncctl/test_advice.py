@@ -1,16 +1,22 @@
 """Advice about votes is followed on real vote counts, and every logged warning is accounted for."""
 
+import json
+
 import pytest
 
+from corosyncctl.cluster import programs
 from corosyncctl.cluster.handshakes import with_handshakes
+from corosyncctl.cluster.quarantine import Quarantine
 from corosyncctl.cluster.snapshot import ObservedLink, Votes
 from corosyncctl.diagnose.analysis import logged
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.analysis.vote_advice import quorum_advice
+from corosyncctl.diagnose.bundle import case_of
 from corosyncctl.diagnose.checks.catalog import RULES
+from corosyncctl.diagnose.collect import observe
 from corosyncctl.diagnose.model.case import Files
 from corosyncctl.diagnose.model.findings import IDS
-from tests.unit.corosyncctl.observations import ALL, EXIT, START, case, changed, view
+from tests.unit.corosyncctl.observations import ALL, BACK, EXIT, LEFT, START, UNANNOUNCED, case, changed, record, view
 from tests.unit.log.test_catalog import calls
 
 REMOVE = "corosyncctl device remove --assume-down n2"
@@ -50,12 +56,59 @@ def test_start_is_not_advised_with_an_invalid_file(errors):
     assert (found.remedy is None, "systemctl start" not in found.next_step) == (bool(errors), bool(errors))
 
 
+@pytest.mark.parametrize("device", [None, "arbiter"])
+@pytest.mark.parametrize(
+    ("installed", "cib", "started"),
+    [
+        (True, "present", True),
+        (True, "hidden", True),
+        (True, "absent", False),
+        (False, "present", False),
+        (False, "hidden", False),
+    ],
+)
+def test_start_includes_the_services_that_stop_with_the_daemon(monkeypatch, tmp_path, device, installed, cib, started):
+    monkeypatch.delenv("COROSYNC_INSTANCE", raising=False)
+    monkeypatch.setattr(programs, "relying_on_fencing", lambda: ("Pacemaker",) * installed)
+    monkeypatch.setattr(programs, "PACEMAKER_CIB", str(tmp_path / cib))
+    monkeypatch.setattr(programs.os, "access", lambda path, _mode: (path, cib) != (str(tmp_path), "hidden"))
+    (tmp_path / "present").touch()
+    section = f"device {{\nmodel: net\nnet {{\nhost: {device}\n}}\n}}\n" if device else ""
+    (file := tmp_path / "corosync.conf").write_text(
+        f"totem {{\nversion: 2\ncluster_name: test\n}}\nsystem {{\nstate_dir: {tmp_path}\nrun_dir: {tmp_path}\n}}\n"
+        f"quorum {{\nprovider: corosync_votequorum\n{section}}}\n"
+        "nodelist {\nnode {\nnodeid: 1\nname: localhost\nring0_addr: 127.0.0.1\n}\n}\n"
+    )
+    peer = observe.of_snapshot(view(members=(1, 2), device_host=device), record((99, ALL), (9, LEFT)))
+    command = "systemctl start corosync" + " corosync-qdevice" * bool(device) + " pacemaker" * started
+    for observed in (peer, observe.without_daemon(str(file))):
+        found = diagnose(observed).findings[0]
+        assert [step.command for step in found.remedy.steps] == [command]
+        assert ("corosyncctl start --all" in found.next_step) == (started and observed is not peer)
+
+
+@pytest.mark.parametrize("finding", ["node-unstable", "node-flapping"])
+@pytest.mark.parametrize("state", [{"stopped": [3]}, {"stopped": [3], "files": {3: Files(["typo"])}}, {"hung": {3}}])
+@pytest.mark.parametrize("weights", [(1, 1, 1), (1, 1, 2)])
+def test_a_node_that_needs_a_start_is_neither_to_be_stopped_nor_kept_running(finding, state, weights):
+    watched = Quarantine("watched", "departed", faults=3) if finding == "node-unstable" else None
+    snapshot = changed(view(members=(1, 2), weights=weights), 3, quarantine=watched)
+    lines = [line for age in (90, 60, 30) for line in ((age + 5, BACK), (age, LEFT), (age, UNANNOUNCED))]
+
+    def advises(**known):
+        (step,) = (each.next_step for each in diagnose(case(snapshot, *lines, **known)).findings if each.id == finding)
+        return "systemctl stop" in step or "Keep n3 running" in step
+
+    assert advises()
+    assert not advises(asked=True, **state)
+
+
 @pytest.mark.parametrize(("usual", "offered"), [({"totem.mcastport": "5405"}, True), ({}, False)])
 def test_config_sync_is_offered_only_if_it_would_discard_nothing(usual, offered):
     files = {1: Files(settings=usual), 2: Files(settings=usual), 3: Files(settings={"totem.mcastport": "1"})}
     views = {2: view(members=(1, 2), node=2), 3: view(members=(3,), node=3)}
-    (found,) = diagnose(case(view(members=(1, 2)), views=views, files=files, asked=True)).findings
-    steps = [((3,), "systemctl stop corosync"), ((1,), "corosyncctl config sync"), ((3,), "systemctl start corosync")]
+    (found,) = diagnose(case(view(members=(1, 2)), views=views, files=files, asked=True, services=("pacemaker",))).findings
+    steps = [((3,), "systemctl stop corosync"), ((1,), "corosyncctl config sync"), ((3,), "systemctl start corosync pacemaker")]
     assert (found.id, list(found.remedy.steps if found.remedy else ())) == ("settings-mismatch", steps * offered)
 
 
@@ -98,3 +151,12 @@ def test_handshake_of_corosync_follows_from_its_counters(counts, state):
     ]
     samples = [changed(view(members=(1, 2)), 3, links=(link,)) for link in links]
     assert with_handshakes(samples, 1).nodes[2].links[0].handshake == state
+
+
+@pytest.mark.parametrize(("stored", "others"), [({}, ""), ({"services": ["pacemaker", "; echo"]}, " pacemaker")])
+def test_a_bundle_adds_only_known_services_to_the_command(stored, others):
+    observed = {"node": 1, "names": {1: "n1"}, "snapshot": None, "hung": False, "network": [None, {}, None], "boot": "boot"}
+    (stop,) = record((9, EXIT))
+    files = {"observed.json": json.dumps(observed | stored | {"time": stop.time.isoformat()})}
+    (step,) = diagnose(case_of(files, [stop])).findings[0].remedy.steps
+    assert step.command == f"systemctl start corosync{others}"
