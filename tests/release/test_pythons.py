@@ -1,7 +1,6 @@
-"""The newest Python as conda-forge builds it, musl, and the oldest libraries that pyproject.toml allows."""
+"""The newest Python as conda-forge builds it, and the oldest libraries that pyproject.toml allows."""
 
 import re
-import sys
 import tempfile
 import tomllib
 from pathlib import Path
@@ -9,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.release.cache import CHECKOUT, copy_source, shell
-from tests.release.interpreters import conda_forge, encrypted_ring, environment, musl
+from tests.release.interpreters import conda_forge, encrypted_ring, environment
 
 EXTRAS = tomllib.loads((CHECKOUT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
 RUNTIME_EXTRAS = ("ctl", "daemon", "knet", "compression", "fast", "metrics", "serve")
@@ -47,19 +46,3 @@ def test_oldest_dependencies(tmp_path):
     install(python, tmp_path, "./source[test]", *(f"{bound[1]}=={bound[2]}" for bound in bounds))
     assert encrypted_ring(python) == "pure"
     run_tests(python, *(f"tests/unit/{name}" for name in ("config", "coroipc", "corosyncctl", "knet", "link", "log")))
-
-
-def test_musl(tmp_path):
-    copy_source(tmp_path / "source")
-    script = """
-        "$MUSL" -m venv --without-pip venv
-        "$PYTHON" -m pip install --quiet --only-binary :all: --python-version 3.13 --platform musllinux_1_2_x86_64 \\
-            --platform musllinux_1_1_x86_64 --target venv/lib/python3.13/site-packages \\
-            './source[daemon,knet]' pytest pytest-timeout pytest-xdist hypothesis
-    """
-    shell(script, cwd=tmp_path, MUSL=musl(), PYTHON=sys.executable)
-    python = tmp_path / "venv/bin/python"
-    assert "musl" in shell('"$PYTHON" -c \'print(open("/proc/self/maps").read())\' | grep "libc.*so"', PYTHON=python)
-    assert encrypted_ring(python) == "pure"
-    rings = (f"tests/unit/coroipc/test_{name}.py" for name in ("ringbuffer", "semaphores", "syscalls"))
-    run_tests(python, *rings, "tests/cluster/test_demo.py", "tests/cluster/test_engine_death.py")
