@@ -22,6 +22,7 @@ def main():
     up = commands.add_parser("up", help="boot a cluster in a new folder, and keep it until interrupted")
     up.add_argument("layout", choices=LAYOUTS)
     up.add_argument("--daemon", choices=("corosyncd", "corosync"), default="corosyncd")
+    up.add_argument("--build", type=Path, metavar="FOLDER", help="a build compiled on Debian 12 (default: this checkout, pure)")
     up.add_argument("--minutes", type=minutes, default=120, help="stop after this time (default: 120)")
     run = commands.add_parser("run", help="run a bash script on a host")
     run.add_argument("host", choices=rack.HOSTS)
@@ -36,7 +37,7 @@ def main():
             parser.error(f"{folder} already exists")
         folder.mkdir(parents=True)
         interrupt_once()
-        with contextlib.suppress(KeyboardInterrupt), started(options.layout, folder, options.daemon):
+        with contextlib.suppress(KeyboardInterrupt), started(options.layout, folder, options.daemon, options.build):
             print("The cluster is up.", flush=True)
             time.sleep(60 * options.minutes)
     elif not (folder / "shared").is_file():

@@ -68,8 +68,8 @@ class Cluster:
 
     # Setting up
 
-    def start(self, daemon):
-        image.export_source(self.folder / "src")
+    def start(self, daemon, build=None):
+        image.export_source(self.folder / "src", build)
         self.layout.write(self.folder)
         self.boot(*self.nodes, *["arbiter"] * self.layout.has_device)
         units = "corosync pacemaker"
@@ -135,9 +135,9 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def started(layout, folder, daemon="corosyncd"):
+def started(layout, folder, daemon="corosyncd", build=None):
     """Boot a cluster in an empty folder, with the checkout's daemon or Debian's "corosync"."""
     with rack.running(folder):
         cluster = Cluster(layout, folder)
-        cluster.start(daemon)
+        cluster.start(daemon, build)
         yield cluster

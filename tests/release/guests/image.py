@@ -49,8 +49,11 @@ def disk():
     )
 
 
-def export_source(to):
-    """Replace a directory with the checkout's product, byte-compiled by the guests' Python."""
+def export_source(to, build=None):
+    """Replace a directory with the checkout's product or a compiled build, byte-compiled by the guests' Python."""
     shutil.rmtree(to, ignore_errors=True)
-    copy_source(to, "coroipc", "corosyncctl", "corosyncd", "lib*")
+    if build:
+        shutil.copytree(build, to)
+    else:
+        copy_source(to, "coroipc", "corosyncctl", "corosyncd", "lib*")
     shell(COMPILE, cwd=to, ROOT=root_file_system())
