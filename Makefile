@@ -103,12 +103,12 @@ interop: $(STAMP)  ## test against Corosync (needs root and the packages in .ci/
 
 # The compiled Debian package on booted Debian 12 and 13.
 packages: $(STAMP)
-	$(BIN)/python -m tests.release debian12 debian13
+	$(BIN)/python -m tests.release --again debian12 debian13
 
-release-check: $(STAMP)  ## continue the checks too slow for CI (root; MINUTES=, ONLY=)
-	$(BIN)/python -m tests.release $(if $(MINUTES),--minutes $(MINUTES)) $(ONLY)
+release-check: $(STAMP)  ## run the release gate, or a campaign (root; ONLY=, MINUTES=, AGAIN=1)
+	$(BIN)/python -m tests.release $(if $(MINUTES),--minutes $(MINUTES)) $(if $(AGAIN),--again) $(ONLY)
 
-release-status: $(STAMP)  ## list the release checks that are stale, and why
+release-status: $(STAMP)  ## list the gate's pieces, with their commits and results
 	$(BIN)/python -m tests.release --status $(ONLY)
 
 # Staged incidents, diagnosed by status, explain and doctor. Needs the interop setup and iputils-ping.
@@ -147,9 +147,9 @@ replication: $(STAMP)
 compare: $(STAMP)
 	$(BIN)/python -m tests.compare --scenarios $(or $(SCENARIOS),200) --seed $(or $(SEED),1) --jobs $(or $(JOBS),3)
 
-# The same comparison for every single fault, or those that match ONLY. Also needs the cpu cgroup controller.
+# The same comparison for every single fault, or those that match a pattern in ONLY. Also needs the cpu cgroup controller.
 single-faults: $(COMPILED)
-	$(BIN)/python -m tests.compare --single '$(or $(ONLY),*)' --packages $(COMPILED) --jobs $(or $(JOBS),5) --resume
+	$(BIN)/python -m tests.compare --single $(patsubst %,'%',$(or $(ONLY),*)) --packages $(COMPILED) --jobs $(or $(JOBS),5) --resume
 
 # Compare the effects of random reloads on corosyncd, Corosync and mixed rings. Needs the interop setup.
 reconfigure: $(STAMP)
@@ -182,6 +182,7 @@ bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root,
 	$(BIN)/python -m bench.wakeups --compiled $(COMPILED)
 	$(BIN)/python -m bench.logs
 	$(BIN)/python -m bench.pacemaker.updates --compiled $(COMPILED)
+	$(BIN)/python -m bench.gfs2_locks --compiled $(COMPILED)
 	$(BIN)/python -m bench.pacemaker --compiled $(COMPILED)
 
 # Compare failover times with Corosync.

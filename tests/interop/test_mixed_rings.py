@@ -78,7 +78,7 @@ def check_one_membership(ring: Lab, numbers: Collection[int]) -> None:
 
 @pytest.mark.parametrize("totem", [{}, {"extensions": "no"}], ids=["all", "no extensions"])
 def test_shipped_defaults(totem: dict[str, str], program: Path) -> None:
-    """The default timers and real-time scheduling. The release check runs the other tests with them too."""
+    """The default timers and real-time scheduling. A campaign runs the other tests with them too."""
     with Lab(2, namespaces=True, upstream=(1,), totem=totem) as lab:
         lab.start()
         with lab[2].faults.crash():

@@ -1,7 +1,7 @@
-"""Run the checks that are too slow for CI. Needs root on Debian 12 or 13, PyPI, conda-forge and the git history.
+"""Run the release gate, or the named steps and campaigns. Needs root on a disposable Debian 12, PyPI and the git history.
 
-Results go to tests/release/ledger.jsonl, and a piece runs again only if it has failed or its inputs have changed.
-Exit status: 0 if every selected piece has passed, 1 if one has failed, 2 for a missing requirement, 3 if some are still stale.
+Results go to tests/release/ledger.jsonl. A piece that has passed for this version runs again only with --again.
+Exit status: 0 if every selected piece has passed, 1 if one has failed, 2 for a missing requirement, 3 if some have yet to run.
 Downloads and root file systems are kept in $RELEASE_CACHE (default: /var/cache/corosyncd-release-check).
 """
 
@@ -15,16 +15,14 @@ import subprocess
 import sys
 import time
 from contextlib import suppress
-from itertools import groupby
 
+from corosyncd import VERSION
 from corosynclab.runner import minutes
 from corosynclab.workers import interrupt_once
 from tests.release.cache import CHECKOUT
-from tests.release.inputs import Tree
-from tests.release.ledger import FAILED, FLAKY, PASSED, Ledger
-from tests.release.steps import NOT_IN_DEBIAN, STEPS, VARIABLES, pieces
+from tests.release.ledger import FAILED, Ledger, head
+from tests.release.steps import CAMPAIGNS, GATE, NOT_IN_DEBIAN, VARIABLES, pieces
 
-PIECE_SECONDS = 600
 CLEANUP_SECONDS = 120
 ENVIRONMENT = dict.fromkeys(("PYTEST_ADDOPTS", "MAKEFLAGS", "PYTHONDONTWRITEBYTECODE"), "") | {"COROSYNCD_FORBID_SKIPS": "1"}
 """A result must mean that the whole piece has run, whatever the caller's shell has set."""
@@ -70,72 +68,64 @@ def execute(command, root, seconds):
 
 
 def run(due, ledger, root, seconds):
-    """Run and record the pieces that fit into the time, judging by their last runs."""
+    """Run and record the pieces. Raises TimeoutExpired or KeyboardInterrupt."""
     deadline = time.monotonic() + seconds
     for piece in due:
-        began, last = time.monotonic(), ledger.entries.get(piece.name)
-        if began + (last.seconds if last else 0) >= deadline:
-            print(f"{piece.name} does not fit into the remaining time.")
-            continue
-        before = Tree(root)
-        print(f"\n== {piece.name} ({ledger.state(piece, before)}): {piece.command}", flush=True)
+        began, commit = time.monotonic(), head(root)
+        print(f"\n== {piece.name} ({ledger.result(piece)}): {piece.command}", flush=True)
         passed = execute(piece.command, root, deadline - began)
-        if len({tree.digest(tree.inputs(piece.command, piece.step.reads)) for tree in (before, Tree(root))}) == 1:
-            ledger.record(piece, before, passed, time.monotonic() - began)
-        else:
-            print(f"{piece.name} is not recorded, because its inputs changed while it ran.")
+        if head(root) != commit:
+            commit = commit.rstrip("+") + "+"
+        ledger.record(piece, commit, passed, time.monotonic() - began)
 
 
-def report(selected, ledger, tree):
-    """Print each run of pieces that are in the same state, and return the exit status."""
-    states = {piece.name: ledger.state(piece, tree) for piece in selected}
-    times = {name: ledger.entries[name].seconds for name in states if name in ledger.entries}
+def report(selected, ledger):
+    """Print each piece's result, and return the exit status."""
+    entries = [ledger.find(piece) for piece in selected]
     print()
-    for (_, state), group in groupby(states, lambda name: (name.partition("/")[0], states[name])):
-        first, *rest = group
-        label = first + (f"-{rest[-1].partition('/')[2]}" if rest else "")
-        took = f"{sum(times[name] for name in (first, *rest))} s" if first in times else ""
-        print(f"{label:18}{took:>8}  {state}")
-    if slow := [name for name, seconds in times.items() if seconds > PIECE_SECONDS]:
-        print("Longer than ten minutes; split them unless the cache was empty:", *slow)
-    passed = sum(state in (PASSED, FLAKY) for state in states.values())
-    print(f"{passed} of {len(states)} pieces have passed.")
-    return 1 if FAILED in states.values() else 0 if passed == len(states) else 3
+    for piece, entry in zip(selected, entries, strict=True):
+        ran = f"{entry.commit:9}{entry.seconds:6} s" if entry else ""
+        print(f"{piece.name:18}{ran:17}  {ledger.result(piece)}")
+    passed, seconds = sum(map(ledger.has_passed, selected)), sum(entry.seconds for entry in entries if entry)
+    print(f"{passed} of {len(selected)} pieces have passed for {ledger.version}; the runs took {seconds / 60:.0f} min.")
+    return 1 if FAILED in map(ledger.result, selected) else 0 if passed == len(selected) else 3
 
 
-def main(root=CHECKOUT, steps=STEPS):
+def main(root=CHECKOUT, gate=GATE, campaigns=CAMPAIGNS, version=VERSION):
+    choices = f"the gate's steps are {', '.join(gate)}; the campaigns are {', '.join(campaigns)}"
     parser = argparse.ArgumentParser(prog="python -m tests.release", description=__doc__)
-    parser.add_argument("names", nargs="*", metavar="STEP[/PIECE]", help=f"any of {', '.join(steps)} (default: all)")
-    parser.add_argument("--status", action="store_true", help="only print what has passed, and what is stale and why")
+    parser.add_argument("names", nargs="*", metavar="STEP[/PIECE]", help=f"{choices} (default: the gate)")
+    parser.add_argument("--status", action="store_true", help="only print the results")
     parser.add_argument("--minutes", type=minutes, default=math.inf, help="stop after this time")
-    parser.add_argument("--again", action="store_true", help="also run what has passed, as after an upgrade of Corosync")
+    parser.add_argument("--again", action="store_true", help="also run what has passed, as after a fix that can affect it")
     options = parser.parse_args()
-    named = {name: [each for each in pieces(steps) if f"{each.name}/".startswith(f"{name}/")] for name in options.names or steps}
+    known = pieces(gate | campaigns)
+    named = {name: [each for each in known if f"{each.name}/".startswith(f"{name}/")] for name in options.names or gate}
     if unknown := [name for name in named if not named[name]]:
-        parser.error(f"unknown step {unknown[0]}; the steps are {', '.join(steps)}")
+        parser.error(f"unknown step {unknown[0]}; {choices}")
     selected = {piece.name: piece for found in named.values() for piece in found}.values()
+    ledger = Ledger(root, version)
     try:
-        ledger, tree = Ledger(root / "tests/release/ledger.jsonl"), Tree(root)
-        states = {piece.name: ledger.state(piece, tree) for piece in selected}
-    except (ValueError, SyntaxError) as error:
+        head(root)
+        due = [piece for piece in selected if not ledger.has_passed(piece) or options.again]
+    except ValueError as error:
         parser.exit(2, f"{error}\n")
     except subprocess.CalledProcessError as error:
         parser.exit(2, f"the release check needs a git checkout: {error.stderr}")
     if options.status:
-        return report(selected, ledger, tree)
-    # A failure on unchanged inputs comes last, so that it cannot use up the time of every run.
-    due = [piece for piece in selected if options.again or states[piece.name] not in (PASSED, FLAKY)]
-    due.sort(key=lambda piece: states[piece.name] == FAILED)
+        return report(selected, ledger)
     if advice := missing(due):
         parser.exit(2, "".join(f"{line}\n" for line in advice))
     if options.again:
-        ledger.expire(name for name in states if states[name] in (PASSED, FLAKY))
+        ledger.forget(filter(ledger.has_passed, due))
+    # A failed piece comes last, so that it cannot use up the time of every run.
+    due.sort(key=lambda piece: ledger.result(piece) == FAILED)
     interrupt_once()
     try:
         run(due, ledger, root, 60 * options.minutes)
     except (KeyboardInterrupt, subprocess.TimeoutExpired):
         print("\nStopped. The next run continues with this piece.")
-    return report(selected, ledger, Tree(root))
+    return report(selected, ledger)
 
 
 if __name__ == "__main__":

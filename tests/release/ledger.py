@@ -1,4 +1,4 @@
-"""The record of the release check: the latest result of each piece, with a hash of its inputs."""
+"""The record of the release check: the latest result of each piece for one version, and the commit on which it ran."""
 
 import json
 import subprocess
@@ -6,76 +6,73 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.release.inputs import Tree, git
 from tests.release.steps import Piece
 
-PASSED, FAILED, FLAKY = "passed", "FAILED", "passed, but failed before on the same inputs"
+FILE = "tests/release/ledger.jsonl"
+PASSED, FAILED, FLAKY = "passed", "FAILED", "passed, but failed before on the same commit"
+UNCOMMITTED = "passed with uncommitted changes, which does not count"
 
 
 class Entry(NamedTuple):
     piece: str
+    version: str
+    commit: str
     result: str
     seconds: int
-    commit: str
-    """HEAD at the time, with a plus sign if an input had uncommitted changes."""
-    inputs: str
     command: str
 
 
+def git(root: Path, *arguments: str) -> str:
+    return subprocess.run(["git", *arguments], cwd=root, check=True, capture_output=True, text=True).stdout
+
+
+def head(root: Path) -> str:
+    """Return the current commit, with a plus sign if a tracked file other than the ledger differs from it."""
+    changed = git(root, "status", "--porcelain", "--untracked-files=no", "--", f":!{FILE}")
+    return git(root, "rev-parse", "--short=8", "HEAD").strip() + ("+" if changed else "")
+
+
 class Ledger:
-    def __init__(self, file: Path) -> None:
-        """Raises ValueError if the file is damaged."""
-        self._file = file
-        self.entries: dict[str, Entry] = {}
-        for number, line in enumerate(file.read_text().splitlines() if file.exists() else (), 1):
+    """Reads the file for each question, because another run may be recording other steps. Raises ValueError if it is damaged."""
+
+    def __init__(self, root: Path, version: str) -> None:
+        self._file, self.version = root / FILE, version
+
+    def find(self, piece: Piece) -> Entry | None:
+        entry = self._read().get(piece.name)
+        return entry if entry and entry.command == piece.command else None
+
+    def result(self, piece: Piece) -> str:
+        return entry.result if (entry := self.find(piece)) else "not run"
+
+    def has_passed(self, piece: Piece) -> bool:
+        return self.result(piece) in (PASSED, FLAKY)
+
+    def record(self, piece: Piece, commit: str, passed: bool, seconds: float) -> None:
+        last = self.find(piece)
+        if not passed:
+            result = FAILED
+        elif commit.endswith("+"):
+            result = UNCOMMITTED
+        else:
+            result = FLAKY if last and (last.commit, last.result) == (commit, FAILED) else PASSED
+        entry = Entry(piece.name, self.version, commit, result, round(seconds), piece.command)
+        self._write((self._read() | {piece.name: entry}).values())
+
+    def forget(self, pieces: Iterable[Piece]) -> None:
+        names = {piece.name for piece in pieces}
+        self._write(entry for entry in self._read().values() if entry.piece not in names)
+
+    def _read(self) -> dict[str, Entry]:
+        entries = []
+        for number, line in enumerate(self._file.read_text().splitlines() if self._file.exists() else (), 1):
             try:
-                entry = Entry(**json.loads(line))
+                entries.append(Entry(**json.loads(line)))
             except (ValueError, TypeError):
-                raise ValueError(f"{file}:{number}: not a result; delete this line") from None
-            self.entries[entry.piece] = entry
+                raise ValueError(f"{self._file}:{number}: not a result; delete this line") from None
+        return {entry.piece: entry for entry in entries if entry.version == self.version}
 
-    def why_stale(self, piece: Piece, tree: Tree) -> str | None:
-        """Return why the piece has no result for this tree, or None if it has one."""
-        if (entry := self.entries.get(piece.name)) is None:
-            return "never run"
-        if not entry.inputs:
-            return "--again asked for it"
-        if entry.command != piece.command:
-            return "its command has changed"
-        inputs = tree.inputs(piece.command, piece.step.reads)
-        if entry.inputs == tree.digest(inputs):
-            return None
-        if not (changed := _changed_since(entry.commit.rstrip("+"), tree, inputs)):
-            return f"its inputs have changed since {entry.commit}"
-        return f"{changed[0]}{f' and {len(changed) - 1} more' * (len(changed) > 1)} changed since {entry.commit}"
-
-    def state(self, piece: Piece, tree: Tree) -> str:
-        if (why := self.why_stale(piece, tree)) is None:
-            return self.entries[piece.name].result
-        failed = piece.name in self.entries and self.entries[piece.name].result == FAILED
-        return f"stale: {why}{'; its last run failed' * failed}"
-
-    def record(self, piece: Piece, tree: Tree, passed: bool, seconds: float) -> None:
-        result = FAILED if not passed else FLAKY if self.state(piece, tree) in (FAILED, FLAKY) else PASSED
-        inputs = tree.inputs(piece.command, piece.step.reads)
-        commit = git(tree.root, "rev-parse", "--short=8", "HEAD").strip() + "+" * bool(_changed_since("HEAD", tree, inputs))
-        self._save(Entry(piece.name, result, round(seconds), commit, tree.digest(inputs), piece.command))
-
-    def expire(self, names: Iterable[str]) -> None:
-        """Make the results of these pieces stale."""
-        self._save(*(self.entries[name]._replace(inputs="") for name in names))
-
-    def _save(self, *changed: Entry) -> None:
-        # Read the file again, because another run may have recorded other steps meanwhile.
-        self.entries = Ledger(self._file).entries | {entry.piece: entry for entry in changed}
+    def _write(self, entries: Iterable[Entry]) -> None:
         new = self._file.with_suffix(".new")
-        new.write_text("".join(f"{json.dumps(entry._asdict())}\n" for entry in sorted(self.entries.values())))
+        new.write_text("".join(f"{json.dumps(entry._asdict())}\n" for entry in sorted(entries)))
         new.replace(self._file)
-
-
-def _changed_since(commit: str, tree: Tree, inputs: set[str]) -> list[str]:
-    try:
-        names = git(tree.root, "diff", "--name-only", "-z", "--end-of-options", commit, "--")
-    except subprocess.CalledProcessError:  # This clone lacks the commit.
-        return []
-    return sorted(inputs & tree.untracked.union(names.split("\0")))

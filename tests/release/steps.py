@@ -1,4 +1,7 @@
-"""The steps of ``make release-check``. Every test belongs to one of them or to CI: see tests/unit/project/test_gates.py."""
+"""The release gate and the campaigns. docs/internals/verification.md says why each step is in the gate, or when to run it.
+
+Every test belongs to one of them: see tests/unit/project/test_gates.py.
+"""
 
 from typing import NamedTuple
 
@@ -18,8 +21,6 @@ NOT_IN_DEBIAN = {
 }
 VARIABLES = {"PVE_CLUSTER": "the path of a pve-cluster 9 package (.deb) for Debian 13, with pmxcfs and its unit"}
 """Environment variables that name a file outside the project, and what it must be."""
-INSTALLED = ("corosyncctl/", "corosyncsim/", "README")
-EVERYTHING = ("",)
 SLOW = "-m extensive --numprocesses 3"
 OWN_STEP = (
     *("bench", "cluster_changes", "device_commands", "incidents", "load", "package", "page", "prometheus"),
@@ -28,15 +29,20 @@ OWN_STEP = (
 """The interop files that the step ``interop`` leaves to other steps."""
 SIMULATED = "--level cluster --links 1-2 --encrypted --nodes 2-5 --minutes 0.5"
 """The options of ``corosyncsim campaign``, which also needs enough seeds to reach every mechanism."""
+SAMPLE_FAULTS = (
+    # These have caught faults in corosyncd.
+    *("broken-path.three.2", "broken-path.three.2.fenced", "blackhole-out.three.1", "blackhole-out.three.3", "overload.three.3"),
+    # These cover the ordinary failovers, and the extensions that act on a failure.
+    *("crash.three.2", "one-way.three.2", "list-own-id.three.2", "crash.device.1", "restart.device.2"),
+    *("split.device.2.fenced", "unplug.device.1.fenced", "device-hang.device.1", "votequorum-crash.device.2"),
+)
 
 
 class Step(NamedTuple):
     commands: list[str]
-    """Each is a piece that should fit into ten minutes on two cores. ``python`` stands for the environment's interpreter."""
+    """Each is a piece, whose result is recorded on its own. ``python`` stands for the environment's interpreter."""
     needs: tuple[str, ...] = ()
     """Debian packages, programs of NOT_IN_DEBIAN, and VARIABLES."""
-    reads: tuple[str, ...] = ()
-    """Prefixes of the inputs that the step's code does not name, as when it installs the whole checkout."""
 
 
 class Piece(NamedTuple):
@@ -60,34 +66,46 @@ def seeds(command: str, first: int, last: int, each: int) -> list[str]:
     return [f"python -m {command}".format(first=start, last=end, count=end - start + 1) for start, end in ranges]
 
 
-STEPS = {
-    "barriers": Step(release("test_barriers.py"), ("herd7",)),
-    "upgrade": Step(release("test_upgrade.py", 2), LAB),
-    "package": Step(pytest("tests/interop/test_package.py", 2), (*LAB, *MACHINES), INSTALLED),
-    "debian12": Step(release("test_debian.py -k bookworm", 4), MACHINES, INSTALLED),
-    "debian13": Step(release("test_debian.py -k trixie", 4), MACHINES, INSTALLED),
-    "fresh-host": Step([*release("test_fresh_host.py", 2), *release("test_sudo.py")], (*LAB, *MACHINES), (*INSTALLED, "docs/")),
-    "dist-upgrade": Step(release("test_dist_upgrade.py", 2), MACHINES, (*INSTALLED, "docs/")),
-    "install": Step(release("test_install.py", 5), (*COMPILER, *MACHINES, "python3-venv", "micromamba"), EVERYTHING),
-    "pythons": Step(["make pythons"], COMPILER, EVERYTHING),
-    "python3.14": Step(release("test_pythons.py -k conda", 2), (*COMPILER, "micromamba"), EVERYTHING),
-    "oldest": Step(release("test_pythons.py -k oldest"), (*COMPILER, "micromamba"), EVERYTHING),
-    "musl": Step(
-        release("test_pythons.py -k musl"),
-        (*COMPILER, "mmdebstrap", "musl-tools", "patchelf", "automake", "libtool", "libltdl-dev"),
-        EVERYTHING,
+GATE = {
+    "ci": Step([".ci/run"], COMPILER),
+    "compiled": Step(["make compiled", "make fuzz BUILD=build/compiled INPUTS=100000"], COMPILER),
+    "simulation": Step(["python -m corosyncsim campaign --jobs 2 --seeds 1-150"]),
+    "faults": Step([f"make single-faults JOBS=3 ONLY='{' '.join(SAMPLE_FAULTS)}'"], (*C_CLIENTS, *DEVICE)),
+    "upgrade": Step(release("test_upgrade.py"), LAB),
+    "debian12": Step(release("test_debian.py -k bookworm"), MACHINES),
+    "readme": Step(release("test_install.py -k readme"), MACHINES),
+    "kernels": Step(
+        [
+            *release("test_owners.py::TestThreeWithSbd -k loser"),
+            *release("test_commands.py::TestThreeWithSbd -k 'doctor or leave or restart or maintenance or expel'"),
+            *release("test_migration.py::TestThreeWithSbd"),
+        ],
+        GUESTS,
     ),
-    "aarch64": Step(release("test_emulated.py -k aarch64", 2), (*EMULATOR, "qemu-system-arm"), INSTALLED),
-    "watchdog": Step(release("test_emulated.py -k watchdog", 3), (*EMULATOR, "qemu-system-x86"), INSTALLED),
-    "failover": Step(pytest("-m extensive tests/interop/test_systemd.py"), (*LAB, "systemd"), INSTALLED),
-    "fencing": Step(release("test_fencing.py", 6), (*LAB, *CLUSTER_STACK), INSTALLED),
-    "pauses": Step(release("test_pauses.py", 2), (*LAB, *COMPILER, *CLUSTER_STACK), (*INSTALLED, "Makefile")),
-    "broken-path": Step(release("test_broken_path.py", 3), (*LAB, *COMPILER, *CLUSTER_STACK), (*INSTALLED, "Makefile")),
-    "restart": Step(release("test_restart.py", 22), (*LAB, *MACHINES), INSTALLED),
-    "owners": Step(release("test_owners.py", 6), GUESTS, (*INSTALLED, "docs/reference/guarantees.md")),
-    "commands": Step(release("test_commands.py", 8), GUESTS, INSTALLED),
-    "migration": Step(release("test_migration.py", 2), GUESTS, INSTALLED),
-    "proxmox": Step([*release("test_pvecm.py", 2), *release("test_pmxcfs.py", 2)], (*LAB, *MACHINES, "PVE_CLUSTER"), INSTALLED),
+}
+"""What a release must pass, within two hours on two cores. It may need nothing but packages from Debian and PyPI."""
+
+CAMPAIGNS = {
+    "barriers": Step(release("test_barriers.py"), ("herd7",)),
+    "package": Step(pytest("tests/interop/test_package.py", 2), (*LAB, *MACHINES)),
+    "debian13": Step(release("test_debian.py -k trixie", 4), MACHINES),
+    "fresh-host": Step([*release("test_fresh_host.py", 2), *release("test_sudo.py")], (*LAB, *MACHINES)),
+    "dist-upgrade": Step(release("test_dist_upgrade.py", 2), MACHINES),
+    "install": Step(release("test_install.py", 5), (*COMPILER, *MACHINES, "python3-venv", "micromamba")),
+    "pythons": Step(["make pythons"], COMPILER),
+    "python3.14": Step(release("test_pythons.py -k conda", 2), (*COMPILER, "micromamba")),
+    "oldest": Step(release("test_pythons.py -k oldest"), (*COMPILER, "micromamba")),
+    "aarch64": Step(release("test_emulated.py -k aarch64", 2), (*EMULATOR, "qemu-system-arm")),
+    "watchdog": Step(release("test_emulated.py -k watchdog", 3), (*EMULATOR, "qemu-system-x86")),
+    "failover": Step(pytest("-m extensive tests/interop/test_systemd.py"), (*LAB, "systemd")),
+    "fencing": Step(release("test_fencing.py", 6), (*LAB, *CLUSTER_STACK)),
+    "pauses": Step(release("test_pauses.py", 2), (*LAB, *COMPILER, *CLUSTER_STACK)),
+    "broken-path": Step(release("test_broken_path.py", 3), (*LAB, *COMPILER, *CLUSTER_STACK)),
+    "restart": Step(release("test_restart.py", 22), (*LAB, *MACHINES)),
+    "owners": Step(release("test_owners.py", 6), GUESTS),
+    "commands": Step(release("test_commands.py", 8), GUESTS),
+    "migration": Step(release("test_migration.py", 2), GUESTS),
+    "proxmox": Step([*release("test_pvecm.py", 2), *release("test_pmxcfs.py", 2)], (*LAB, *MACHINES, "PVE_CLUSTER")),
     "extensive": Step(
         [
             *pytest("--numprocesses 3 --dist loadfile tests/unit tests/fuzz"),
@@ -95,9 +113,7 @@ STEPS = {
             *pytest(f"{SLOW} --dist loadfile tests/cluster", 2),
         ],
         ("groff-base",),
-        EVERYTHING,
     ),
-    "compiled": Step(["make compiled"], COMPILER, EVERYTHING),
     "interop": Step(
         pytest(
             f"{SLOW} --dist loadfile tests/interop" + "".join(f" --ignore=tests/interop/test_{name}.py" for name in OWN_STEP), 3
@@ -106,14 +122,9 @@ STEPS = {
     ),
     "load": Step(pytest("tests/interop/test_load.py"), C_CLIENTS),
     "compare": Step(seeds("tests.compare --seed {first} --scenarios {count}", 1, 200, 15), (*C_CLIENTS, *DEVICE)),
-    "single-faults": Step([f"make single-faults ONLY={name}.*" for name in FAULTS], (*C_CLIENTS, *DEVICE), EVERYTHING),
+    "single-faults": Step([f"make single-faults ONLY={name}.*" for name in FAULTS], (*C_CLIENTS, *DEVICE)),
     "sick": Step(seeds("tests.compare --seed {first} --scenarios {count}", 1000, 1019, 7), (*C_CLIENTS, *DEVICE)),
-    "campaign": Step(
-        [
-            "python -m corosyncsim campaign --jobs 2 --seeds 1-150",
-            *seeds(f"corosyncsim run {SIMULATED} --jobs 2 --seeds {{first}}-{{last}}", 151, 1000, 125),
-        ]
-    ),
+    "campaign": Step(seeds(f"corosyncsim run {SIMULATED} --jobs 2 --seeds {{first}}-{{last}}", 151, 1000, 125)),
     "quarantine": Step(seeds("tests.simulation.sick_nodes {first}-{last}", 1, 500, 125)),
     "incidents": Step(pytest("--numprocesses 2 tests/interop/test_incidents.py"), (*LAB, "iputils-ping")),
     "diagnosis": Step(

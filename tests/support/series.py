@@ -1,4 +1,4 @@
-"""Divides a test's cases among ``make test``, CI and the release check."""
+"""Divides a test's cases among ``make test``, CI and the campaigns."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every test runs in CI or in a step of ``make release-check``, according to the commands that they execute."""
+"""Every test runs in CI, the release gate or a campaign, according to the commands that they execute."""
 
 import json
 import os
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.release.steps import STEPS, pieces
+from tests.release.steps import CAMPAIGNS, GATE, NOT_IN_DEBIAN, VARIABLES, pieces
 
 pytestmark = pytest.mark.extensive
 
@@ -62,7 +62,7 @@ def selects(arguments, test, marks):
 
 @pytest.fixture(scope="module")
 def gates():
-    return python_commands("\n".join([(ROOT / ".ci/run").read_text(), *(piece.command for piece in pieces(STEPS))]))
+    return python_commands("\n".join(piece.command for piece in pieces(GATE | CAMPAIGNS)))
 
 
 def test_every_test_is_in_a_gate_and_at_most_once_in_ci(gates, tmp_path):
@@ -79,3 +79,14 @@ def test_every_long_run_is_in_a_gate(gates):
     runs = set(re.findall(r"python -m (tests\.[\w.]+)", (ROOT / "Makefile").read_text()))
     runs |= {f"tests.{path.parent.name}" for path in ROOT.glob("tests/*/__main__.py")}
     assert runs - NOT_TESTS - {module for module, *_ in gates} == set()
+
+
+def test_the_gate_needs_only_packages():
+    assert {need for step in GATE.values() for need in step.needs}.isdisjoint(NOT_IN_DEBIAN | VARIABLES)
+
+
+@pytest.mark.parametrize(("heading", "steps"), [("The gate", GATE), ("Campaigns", CAMPAIGNS)])
+def test_the_manual_describes_each_step_once(heading, steps):
+    section = (ROOT / "docs/internals/verification.md").read_text().split(f"### {heading}\n")[1].split("\n#")[0]
+    first_column = "".join(re.findall(r"^\|[^|]*", section, re.MULTILINE))
+    assert sorted(re.findall("`(.*?)`", first_column)) == sorted(steps)

@@ -8,27 +8,29 @@ from pathlib import Path
 import pytest
 
 from tests.release.__main__ import missing
-from tests.release.inputs import git
+from tests.release.ledger import FILE, git, head
 from tests.release.steps import VARIABLES, Step, pieces
 
 pytestmark = [pytest.mark.extensive, pytest.mark.skipif(not shutil.which("git"), reason="needs git")]
 
 FILES = {
-    ".gitignore": "ran\nbehaviour\n__pycache__",
-    "corosyncd/ring.py": "",
-    "corosyncctl/status.py": "",
-    "docs/index.md": "",
-    "tests/release/__init__.py": "",
-    "tests/one/run.py": "'''See docs/index.md.'''\nopen('ran', 'a').write('1')",
-    "tests/two/run.py": "from tests.support import tool\nopen('ran', 'a').write('2')\nexec(open('behaviour').read())",
-    "tests/support/tool.py": "COMMAND = 'corosyncctl status'",
+    "ring.py": "",
+    FILE: "",
+    "one.py": "open('ran', 'a').write('1')",
+    "two.py": "open('ran', 'a').write('2')\nexec(open('behaviour').read())",
+    "three.py": "open('ran', 'a').write('3')",
 }
 PROGRAM = """
 import pathlib, sys
 from tests.release.__main__ import main
 from tests.release.steps import Step
-sys.exit(main(pathlib.Path(sys.argv.pop(1)), {"a": Step(["python -m tests.one.run", "python -m tests.two.run"])}))
+gate, campaigns = {"a": Step(["python one.py", "python two.py"])}, {"b": Step(["python three.py"])}
+sys.exit(main(pathlib.Path(sys.argv.pop(1)), gate, campaigns, sys.argv.pop(1)))
 """
+
+
+def commit(root):
+    git(root, "-c", "user.name=test", "-c", "user.email=test@example.org", "commit", "--all", "--message=test")
 
 
 @pytest.fixture
@@ -36,14 +38,15 @@ def check(tmp_path):
     for name, text in FILES.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
-    for command in ("init", "add .", "-c user.name=test -c user.email=test@example.org commit -m test"):
-        git(tmp_path, *command.split())
+    git(tmp_path, "init")
+    git(tmp_path, "add", ".")
+    commit(tmp_path)
 
-    def run(*options, second=""):
+    def run(*options, second="", version="1.0"):
         """Return the exit status and the pieces that ran. ``second`` is code for the second piece."""
         (tmp_path / "ran").write_text("")
         (tmp_path / "behaviour").write_text(f"import os, time; {second}")
-        command = [sys.executable, "-c", PROGRAM, tmp_path, *options]
+        command = [sys.executable, "-c", PROGRAM, tmp_path, version, *options]
         status = subprocess.call(command, cwd=Path(__file__).parents[3], env={})
         return status, (tmp_path / "ran").read_text()
 
@@ -57,39 +60,40 @@ def test_interrupted_check_continues(check, signal, status):
     assert [check("--again", second=f"os.kill(os.getppid(), {signal})"), check()] == [(status, "12"), (0, "2")]
 
 
-def test_only_affected_pieces_run_again(check, tmp_path, capfd):
-    check()
-    for name, ran in {
-        "docs/index.md": "",
-        "corosyncctl/status.py": "2",
-        "tests/one/helper.py": "1",
-        "new.py": "12",
-        "nohup.out": "",
-    }.items():
-        (tmp_path / name).write_text("# changed")
-        assert check() == (0, ran)
-    assert "a/2 (stale: corosyncctl/status.py changed since" in capfd.readouterr().out
-    (tmp_path / "corosyncd/ring.py").unlink()
-    assert check() == (0, "12")
+def test_a_campaign_runs_only_by_name(check):
+    assert [check(), check("--status"), check("--status", "b"), check("b")] == [(0, "12"), (0, ""), (3, ""), (0, "3")]
+
+
+def test_results_count_only_for_their_version(check):
+    assert [check(), check("--status", version="1.1"), check(version="1.1")] == [(0, "12"), (3, ""), (0, "12")]
 
 
 def test_failure_runs_again_and_is_remembered(check, capfd):
     assert [check(second="1 / 0"), check("--status"), check()] == [(1, "12"), (1, ""), (0, "2")]
-    assert "failed before on the same inputs" in capfd.readouterr().out
+    assert "failed before on the same commit" in capfd.readouterr().out
 
 
-def test_status_still_shows_a_failure_after_an_edit(check, tmp_path, capfd):
+def test_after_a_fix_only_the_failed_piece_runs_and_each_result_names_its_commit(check, tmp_path, capfd):
     check(second="1 / 0")
-    (tmp_path / "corosyncd/ring.py").write_text("# changed")
-    capfd.readouterr()
-    assert check("--status") == (3, "")
-    assert [line.split()[0] for line in capfd.readouterr().out.splitlines() if "its last run failed" in line] == ["a/2"]
+    broken = head(tmp_path)
+    (tmp_path / "ring.py").write_text("# fixed")
+    commit(tmp_path)
+    assert [check("--status"), check()] == [(1, ""), (0, "2")]
+    rows = [line.split() for line in capfd.readouterr().out.splitlines()[-3:-1]]
+    assert [(*row[:2], row[-1]) for row in rows] == [("a/1", broken, "passed"), ("a/2", head(tmp_path), "passed")]
 
 
-def test_piece_is_not_recorded_after_a_timeout_or_an_edit(check, tmp_path):
+def test_a_piece_does_not_count_after_a_timeout_or_with_uncommitted_changes(check):
     assert check("a/2", "--minutes", "0.01", second="time.sleep(60)")[0] == 3
-    assert check("a/2", second="open('corosyncd/ring.py', 'w').write('#')") == (3, "2")
-    assert not (tmp_path / "tests/release/ledger.jsonl").exists()
+    assert check("a/2", second="open('ring.py', 'w').write('#')") == (3, "2")
+    assert check("a/1") == (3, "1")
+
+
+def test_a_damaged_ledger_is_reported_and_kept(check, tmp_path, capfd):
+    (tmp_path / FILE).write_text("<<<<<<<\n")
+    assert check("--again") == (2, "")
+    assert "ledger.jsonl:1: not a result" in capfd.readouterr().err
+    assert (tmp_path / FILE).read_text() == "<<<<<<<\n"
 
 
 def test_a_variable_that_names_no_file_is_a_missing_requirement(monkeypatch, tmp_path):
