@@ -20,13 +20,13 @@ from tests.support.series import series
 
 SEEDS = {
     "hand messages over before the round is complete": 6,
-    "keep the sync data of an aborted round": 11,
-    "forget a leave": 7,
+    "keep the sync data of an aborted round": 101,
+    "forget a leave": 2,
     "swap two messages of a group": 2,
     "claim quorum always": 1,
     "answer a request twice": 2,
     "never answer": 2,
-    "miss a change of the map": 2,
+    "miss a change of the map": 3,
     "apply half of a reload": 47,
     "form no new ring for a restarted engine": 2,
     "time out engines after its own pause": 1,
