@@ -58,7 +58,17 @@ class _Record:
 class Assembly:
     """Unpacks frames in total order and appends their messages to the effect queue."""
 
-    __slots__ = ("_effects", "_packer", "_records", "_sets", "_statistics", "barrier_seen", "delivers_runs", "in_use")
+    __slots__ = (
+        "_effects",
+        "_packer",
+        "_records",
+        "_sets",
+        "_statistics",
+        "barrier_seen",
+        "delivered",
+        "delivers_runs",
+        "in_use",
+    )
 
     def __init__(self, effects: EffectQueue, statistics: Statistics, packer: Packer | None = None) -> None:
         """Use ``packer``, if given, to look up this node's own large messages instead of reassembling them."""
@@ -66,6 +76,8 @@ class Assembly:
         self._effects = effects
         self._statistics = statistics
         self._sets: tuple[dict[int, _Record], dict[int, _Record]] = ({}, {})
+        self.delivered = 0
+        """The number of messages so far."""
         self.delivers_runs = False
         self.in_use = SYNC_SET
         self._records = self._sets[SYNC_SET]
@@ -156,6 +168,7 @@ class Assembly:
 
     def _deliver(self, originator: int, frame: bytes, lengths: list[int], position: int) -> None:
         """Deliver the whole messages that start at ``position``."""
+        self.delivered += len(lengths)
         index = 0
         while self.delivers_runs and len(lengths) - index >= runs.SHORTEST_RUN:
             stop, end = runs.measure(frame, position, lengths, index)
@@ -254,6 +267,7 @@ class Assembly:
             end = position + lengths[0]
             parts.append(frame[position:end])
             position, first = end, 1
+            self.delivered += 1
             self._deliver_parts(originator, parts, record.size + lengths[0], frame)
             parts.clear()
             record.size = 0

@@ -92,6 +92,11 @@ class Delivery:
         self._drain()
 
     @property
+    def delivered(self) -> int:
+        """The number of messages so far, from all members."""
+        return self._assembly.delivered
+
+    @property
     def installing(self) -> bool:
         """Whether a barrier still delays the new ring's configurations, so that nothing may be sent on it yet."""
         return bool(self._pending)

@@ -92,7 +92,7 @@ def _send_frames(state: RingState, arrived: OrfToken, queue: SortQueue, now: flo
     """Multicast retransmits and new frames within the send budget (steps A to H); return the updated token."""
     ordering, recovery, traffic, successor = state.ordering, state.recovery, state.traffic, state.token.successor
     source: FrameSource = recovery if recovery is not None else NOTHING if state.delivery.installing else state.packer
-    budget = traffic.begin_visit(bool(arrived.rtr or ordering.missing), len(queue.senders), now)
+    budget = traffic.begin_visit(bool(arrived.rtr or ordering.missing), len(queue.senders), state.delivery.delivered, now)
     if state.packer.backlog_bytes():
         state.packer.resize(traffic.frame_size(budget, now))
     frames, leaving = ordering.visit(arrived, queue, source, successor, recovery is None, budget, traffic.copies)

@@ -47,9 +47,9 @@ class Traffic:
         has_room = backlog_bytes < FULL_BATCH and backlog < self._config.window_size
         return self.pacing.until if self._config.token_pacing and has_room and not requested else -inf
 
-    def begin_visit(self, lossy: bool, peers: int, now: float) -> int:
+    def begin_visit(self, lossy: bool, peers: int, delivered: int, now: float) -> int:
         """Measure the rotation that ends now, and return the bytes that this visit may send."""
-        self.pacing.visited(now)
+        self.pacing.visited(delivered, now)
         self.rotation.returned(now, lossy)
         return self._budget.token_returned(self._config, peers, now)
 

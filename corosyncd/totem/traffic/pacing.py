@@ -16,12 +16,12 @@ FULL_BATCH: Final = 128 << 10
 SAMPLE_VISITS: Final = 32
 """Number of unpaced visits over which the baseline message rate is measured.
 
-Traffic counts as a stream if there are more messages than visits within ``SAMPLE_TIME``.
+Traffic counts as a stream if this node submits more messages than it has visits within ``SAMPLE_TIME``.
 """
 SAMPLE_TIME: Final = 0.1
 REVIEW_VISITS: Final = 8
 WORTHWHILE: Final = 16
-"""Minimum average number of messages per paced visit for pacing to continue."""
+"""Minimum average number of messages per paced rotation for pacing to continue."""
 EARLY_RATIO: Final = 0.8
 GAIN: Final = 1.05
 """Multiple of the baseline message rate that pacing must achieve to continue.
@@ -37,48 +37,47 @@ LONGEST_BACKOFF: Final = 10.0
 class Pacing:
     """Decides when to delay the token.
 
-    A node paces only while that raises its message rate, so clients that wait for their deliveries are not slowed down.
+    A node paces only while that raises the message rate, so clients that wait for their deliveries are not slowed down.
+    It measures the whole ring's rate, because its delay affects every sender, and its own share of the traffic fluctuates.
     """
 
-    __slots__ = ("_backoff", "_baseline", "_began", "_messages", "_retry_at", "_reviewed", "_visits", "submitted", "until")
+    __slots__ = ("_backoff", "_baseline", "_began", "_first", "_retry_at", "_reviewed", "_submitted", "_visits", "until")
 
     def __init__(self) -> None:
-        self.submitted = 0
-        """Messages since the last visit."""
         self.until = -inf
         """A token that arrives before this time is held until then."""
         self._baseline = 0.0
         """Messages per second without pacing; 0 while the node does not pace."""
         self._backoff = SHORTEST_BACKOFF
         self._retry_at = self._began = -inf
-        self._visits = self._messages = self._reviewed = 0
+        self._visits = self._submitted = 0
+        self._first = self._reviewed = 0
+        """The ring's message count when the measurement began, and at its last review."""
 
     def count(self, messages: int) -> None:
         """Count submitted messages."""
-        self.submitted += messages
+        self._submitted += messages
 
-    def visited(self, now: float) -> None:
-        """Record a token visit, and decide whether to pace the next one."""
+    def visited(self, delivered: int, now: float) -> None:
+        """Record a token visit, and decide whether to pace the next one. ``delivered`` counts the ring's messages so far."""
         self._visits += 1
-        self._messages += self.submitted
-        self.submitted = 0
         if not self._baseline:
             if self._visits >= SAMPLE_VISITS:
-                self._sample(now)
+                self._sample(delivered, now)
         elif self._visits % REVIEW_VISITS == 0:
-            self._review(now)
+            self._review(delivered, now)
         self.until = now + PERIOD if self._baseline else -inf
 
-    def _sample(self, now: float) -> None:
+    def _sample(self, delivered: int, now: float) -> None:
         elapsed = now - self._began
-        streaming = self._messages > self._visits and 0 < elapsed < SAMPLE_TIME
-        self._begin(self._messages / elapsed if streaming and now >= self._retry_at else 0.0, now)
+        streaming = self._submitted > self._visits and 0 < elapsed < SAMPLE_TIME
+        self._begin((delivered - self._first) / elapsed if streaming and now >= self._retry_at else 0.0, delivered, now)
 
-    def _review(self, now: float) -> None:
+    def _review(self, delivered: int, now: float) -> None:
         elapsed = now - self._began
-        recent, self._reviewed = self._messages - self._reviewed, self._messages
+        recent, self._reviewed = delivered - self._reviewed, delivered
         required = self._baseline * elapsed * (EARLY_RATIO if elapsed < SAMPLE_TIME else GAIN)
-        pays = self._messages >= required
+        pays = delivered - self._first >= required
         if pays and recent >= WORTHWHILE * REVIEW_VISITS and elapsed < TERM:
             return
         if pays and elapsed >= SAMPLE_TIME:
@@ -86,8 +85,9 @@ class Pacing:
         else:
             self._retry_at = now + self._backoff
             self._backoff = min(2 * self._backoff, LONGEST_BACKOFF)
-        self._begin(0.0, now)
+        self._begin(0.0, delivered, now)
 
-    def _begin(self, baseline: float, now: float) -> None:
+    def _begin(self, baseline: float, delivered: int, now: float) -> None:
         self._baseline, self._began = baseline, now
-        self._visits = self._messages = self._reviewed = 0
+        self._first = self._reviewed = delivered
+        self._visits = self._submitted = 0

@@ -20,9 +20,9 @@ def run(messages_in):
         rotation = max(ROTATION, pacing.until - now)
         now += rotation
         paced += rotation * (rotation > ROTATION)
-        pacing.submitted = messages_in(rotation)
-        messages += pacing.submitted
-        pacing.visited(now)
+        pacing.count(batch := messages_in(rotation))
+        messages += batch
+        pacing.visited(messages, now)
     return messages / now, paced / now
 
 
@@ -57,6 +57,17 @@ def test_the_ring_holds_the_token_for_one_period_and_keeps_the_order():
     assert max(rotations) == pytest.approx(PERIOD, abs=0.0002)
     cluster.run(0.01)
     assert cluster[1].messages == [(2, body) for body in bodies]
+
+
+@pytest.mark.parametrize("size", [64, 1000, 100_000])
+def test_every_members_messages_count_once_whatever_their_size(size):
+    cluster = formed(3)
+    delivery = cluster[1].ring._state.delivery
+    before = delivery.delivered
+    for node in (1, 2):
+        cluster[node].send(*[bytes(size)] * 5)
+    cluster.run(0.5)
+    assert delivery.delivered - before == 10
 
 
 @pytest.mark.parametrize(("requests", "held"), [(0, True), (1, False)])

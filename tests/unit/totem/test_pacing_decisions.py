@@ -10,13 +10,14 @@ UNPACED, PACED = 1 / 1024, 1 / 256
 
 class Sender:
     def __init__(self):
-        self.pacing, self.now = Pacing(), 0.0
+        self.pacing, self.now, self.delivered = Pacing(), 0.0, 0
 
-    def visit(self, messages, rotation):
+    def visit(self, messages, rotation, from_others=0):
         """Returns whether the next token would wait."""
         self.now += rotation
-        self.pacing.submitted += messages
-        self.pacing.visited(self.now)
+        self.pacing.count(messages)
+        self.delivered += messages + from_others
+        self.pacing.visited(self.delivered, self.now)
         return self.pacing.until > self.now
 
     def visits_until_paced(self, messages):
@@ -34,7 +35,6 @@ def paced(messages):
 
 def test_pacing_starts_after_first_sample():
     sender = Sender()
-    assert sender.pacing.submitted == 0
     assert sender.pacing.until < 0
     assert sender.visits_until_paced(2) == 64
     assert sender.pacing.until == pytest.approx(sender.now + 0.0025)
@@ -63,6 +63,22 @@ def test_every_eight_paced_visits_must_carry_sixteen_messages_each(earlier_revie
     assert all(sender.visit(100, PACED) for _ in range(8 * earlier_reviews))
     assert all(sender.visit(0, PACED) for _ in range(7))
     assert sender.visit(messages, PACED) is continues
+
+
+def test_pacing_continues_while_the_senders_take_turns():
+    sender = paced(2)
+    assert all(sender.visit(own, PACED, from_others=100 - own) for own in ([0] * 16 + [100] * 8) * 10)
+
+
+def test_pacing_ends_if_other_senders_lose_more_than_this_node_gains():
+    sender = Sender()
+    assert any(sender.visit(2, UNPACED, from_others=64) for _ in range(64))
+    assert [sender.visit(32, PACED, from_others=64) for _ in range(8)] == [True] * 7 + [False]
+
+
+def test_a_node_does_not_pace_for_the_streams_of_others():
+    sender = Sender()
+    assert not any(sender.visit(1, UNPACED, from_others=4) for _ in range(1000))
 
 
 def pause_after(sender, unpaced, batch):
