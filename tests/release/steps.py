@@ -76,7 +76,7 @@ GATE = {
     "readme": Step(release("test_install.py -k readme"), MACHINES),
     "kernels": Step(
         [
-            *release("test_owners.py::TestThreeWithSbd -k loser"),
+            *release("test_owners.py::TestThreeWithSbd -k 'partition or [crash]'"),
             *release("test_commands.py::TestThreeWithSbd -k 'doctor or leave or restart or maintenance or expel'"),
             *release("test_migration.py::TestThreeWithSbd"),
         ],

@@ -79,6 +79,8 @@ class Cluster:
             self.run("arbiter", "systemctl enable --now corosync-qnetd")
         if self.layout.sbd:
             self.enable_sbd(self.layout.sbd.watchdog)
+        if build:  # The editable installation finds only packages, not mypyc's shared library.
+            self.each("cp /src/*.so /opt/corosyncd/lib/python*/site-packages")
         if daemon == "corosyncd":
             self.each(INSTALL)
         self.run("node1", "mkfs.gfs2 -qOK -p lock_dlm -t cluster:shared -j 3 -J 8 -r 32 /dev/ubdb")
