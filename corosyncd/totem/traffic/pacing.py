@@ -20,7 +20,7 @@ Traffic counts as a stream if this node submits more messages than it has visits
 """
 SAMPLE_TIME: Final = 0.1
 REVIEW_VISITS: Final = 8
-WORTHWHILE: Final = 8
+WORTHWHILE: Final = 16
 """Minimum average number of messages per paced rotation for pacing to continue."""
 EARLY_RATIO: Final = 0.8
 GAIN: Final = 1.05

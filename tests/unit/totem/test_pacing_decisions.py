@@ -57,8 +57,8 @@ def test_pacing_needs_80_percent_of_the_rate_at_first_then_105_and_lasts_a_secon
 
 
 @pytest.mark.parametrize("earlier_reviews", [0, 1, 2])
-@pytest.mark.parametrize(("messages", "continues"), [(63, False), (64, True)])
-def test_every_eight_paced_visits_must_carry_eight_messages_each(earlier_reviews, messages, continues):
+@pytest.mark.parametrize(("messages", "continues"), [(127, False), (128, True)])
+def test_every_eight_paced_visits_must_carry_sixteen_messages_each(earlier_reviews, messages, continues):
     sender = paced(2)
     assert all(sender.visit(100, PACED) for _ in range(8 * earlier_reviews))
     assert all(sender.visit(0, PACED) for _ in range(7))
@@ -93,7 +93,7 @@ def test_failed_attempts_back_off_from_a_tenth_of_a_second_to_ten_seconds():
     assert pauses == pytest.approx([0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 10, 10], abs=32 * UNPACED)
 
 
-@pytest.mark.parametrize(("unpaced", "batch"), [(1.5, 7), (25, 100)], ids=["batches too small", "no gain"])
+@pytest.mark.parametrize(("unpaced", "batch"), [(2, 15), (25, 100)], ids=["batches too small", "no gain"])
 def test_an_attempt_fails_unless_it_pays_for_a_tenth_of_a_second(unpaced, batch):
     assert pause_after(paced(unpaced), unpaced, batch) == 128 * UNPACED
 
