@@ -168,16 +168,15 @@ fuzz: $(STAMP) $(filter $(COMPILED),$(BUILD))
 mutate: $(STAMP)
 	$(BIN)/python -m tests.mutation --module '$(MODULE)' --seconds $(SECONDS) --seed $(or $(SEED),1)
 
-bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root, gcc, perf)
-	$(BIN)/python -m bench --compiled $(COMPILED) --rings udpu knet encrypted wide --sched-rr no
-	$(BIN)/python -m bench --compiled $(COMPILED) --rings encrypted --sched-rr auto
+bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root, gcc, perf, UML)
+	$(BIN)/python -m bench --compiled $(COMPILED) --chart build/performance.svg
+	$(BIN)/python -m bench --compiled $(COMPILED) --rings encrypted wide --sched-rr no
 	$(BIN)/python -m bench.startup --compiled $(COMPILED)
-	$(BIN)/python -m bench.message_stages --compiled $(COMPILED) --sched-rr no
+	$(BIN)/python -m bench.message_stages --compiled $(COMPILED)
 	$(BIN)/python -m bench.reload --compiled $(COMPILED)
 	$(BIN)/python -m bench.packet_loss --compiled $(COMPILED)
-	$(BIN)/python -m bench.cluster_size --compiled $(COMPILED) --sched-rr no
-	$(BIN)/python -m bench.cluster_size --compiled $(COMPILED) --sizes 32 --sched-rr auto
-	$(BIN)/python -m bench.membership_phases --compiled $(COMPILED) --sched-rr no
+	$(BIN)/python -m bench.cluster_size --compiled $(COMPILED)
+	$(BIN)/python -m bench.membership_phases --compiled $(COMPILED)
 	$(BIN)/python -m bench.calls --compiled $(COMPILED)
 	$(BIN)/python -m bench.wakeups --compiled $(COMPILED)
 	$(BIN)/python -m bench.logs

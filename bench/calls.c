@@ -57,12 +57,11 @@ static void list(cmap_handle_t handle, const char *prefix)
 	CHECKED(cmap_iter_finalize(handle, iteration));
 }
 
+/* Clearing any statistic discards corosyncd's snapshot, as the time between two scrapes would. */
 static void read_counter(const char *key)
 {
-	cmap_handle_t handle;
-	CHECKED(cmap_initialize_map(&handle, CMAP_MAP_STATS));
-	CHECKED(cmap_get_uint64(handle, key, &counter));
-	cmap_finalize(handle);
+	CHECKED(cmap_set_uint8(statistics, "stats.clear.schedmiss", 1));
+	CHECKED(cmap_get_uint64(statistics, key, &counter));
 }
 
 static void call(const char *name)
@@ -78,12 +77,8 @@ static void call(const char *name)
 		CHECKED(cmap_set_uint32(map, "bench.changing", ++number));
 	} else if (!strcmp(name, "list")) {
 		list(map, "runtime.config.");
-	} else if (!strcmp(name, "ring-counter")) {
+	} else if (!strcmp(name, "counter")) {
 		read_counter("stats.srp.orf_token_rx");
-	} else if (!strcmp(name, "link-counter")) {
-		read_counter("stats.knet.node2.link0.tx_total_packets");
-	} else if (!strcmp(name, "ring-counters")) {
-		list(statistics, "stats.srp.");
 	} else if (!strcmp(name, "quorate")) {
 		CHECKED(quorum_getquorate(quorum, &count));
 	} else if (!strcmp(name, "votes")) {

@@ -1,6 +1,7 @@
 """The daemon's CPU time per client call, and how it grows with the cluster: ``python -m bench.calls``.
 
 One node runs, and the others are only configured. A call's answer has the same size in both clusters, except for cfgtool's.
+The daemon's background work during the calls is included.
 """
 
 from __future__ import annotations
@@ -27,9 +28,7 @@ CALLS: Final = {
     "get": "`cmap_get`",
     "set": "`cmap_set`",
     "list": "list `runtime.config.`",
-    "ring-counter": "connect, and read a counter of the ring",
-    "link-counter": "connect, and read a counter of a link",
-    "ring-counters": "list `stats.srp.`",
+    "counter": "read one statistic, uncached",
     "quorate": "`quorum_getquorate`",
     "votes": "`votequorum_getinfo`",
     "node-status": "`corosync_cfg_node_status_get`",
@@ -82,7 +81,7 @@ def main() -> None:
     """Print two tables."""
     parser = argparse.ArgumentParser(prog="bench.calls", description=(__doc__ or "").splitlines()[0])
     command_line.add_comparison_options(parser)
-    parser.add_argument("--seconds", type=command_line.seconds, default=0.15, help="of each run (0.15)")
+    parser.add_argument("--seconds", type=command_line.seconds, default=0.2, help="of each run (0.2)")
     options = parser.parse_args()
     command_line.require_lab()
     sides = (options.compiled or PACKAGES, None)

@@ -28,12 +28,12 @@ LOCKER: Final = """
 import fcntl, sys, time
 seconds, count = float(sys.argv[1]), 0
 with open("/mnt/bench", "a") as file:
-    began = time.monotonic()
-    while (elapsed := time.monotonic() - began) < seconds:
+    began = time.monotonic() + 1  # A second at each end is not counted, since the hosts do not start together.
+    while (elapsed := time.monotonic() - began) < seconds + 1:
         fcntl.lockf(file, fcntl.LOCK_EX)
         fcntl.lockf(file, fcntl.LOCK_UN)
-        count += 1
-print(count / elapsed)
+        count += 0 <= elapsed < seconds
+print(count / seconds)
 """
 
 
@@ -75,7 +75,7 @@ def main() -> None:
     """Print a table."""
     parser = argparse.ArgumentParser(prog="bench.gfs2_locks", description=(__doc__ or "").splitlines()[0])
     command_line.add_comparison_options(parser)
-    parser.add_argument("--seconds", type=command_line.seconds, default=4.0, help="of each run (4)")
+    parser.add_argument("--seconds", type=command_line.seconds, default=2.0, help="of each run (2)")
     options = parser.parse_args()
     command_line.require_lab()
     with ExitStack() as stack:
