@@ -83,7 +83,7 @@ class Router:
         return {f"stats.services.dropped.{reason}": uint64(count) for reason, count in self.dropped.items()}
 
     def flush(self, now: float) -> None:
-        """Pass the batches to their engines. Call this after each delivery and before sending an engine anything else."""
+        """Pass the batches to their engines. Call this before sending an engine anything else."""
         batches = self._batches
         if not batches:
             return

@@ -37,7 +37,7 @@ LONGEST_BACKOFF: Final = 10.0
 class Pacing:
     """Decides when to delay the token.
 
-    A node paces only while that raises the message rate, so clients that wait for their deliveries are not slowed down.
+    A node paces only while that raises the message rate, which it does not if the senders wait for their deliveries.
     It measures the whole ring's rate, because its delay affects every sender, and its own share of the traffic fluctuates.
     """
 
