@@ -26,9 +26,9 @@ from corosyncd.executive.statistics import Connections, Snapshots, Values
 from corosyncd.executive.supervision import Supervision
 from corosyncd.icmap.changes import KeyChange
 from corosyncd.icmap.config_map import ConfigMap
+from corosyncd.icmap.link_statistics import node_of
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER
 from corosyncd.icmap.runtime_keys import RELEASE_KEY
-from corosyncd.icmap.statistics_parts import is_in_part
 from corosyncd.icmap.values import Value, text, uint32
 from corosyncd.link import messages
 from corosyncd.link.frames import Frame
@@ -78,8 +78,8 @@ class Executive:
         self.flow_control = FlowControl(state, self.router, throttle_delay)
         self.members = published_keys.Members(addresses)
         self._snapshots = Snapshots(state.running, lambda: totem_statistics() | self.router.statistics())
-        self.statistics_part: Callable[[str], Values] = lambda _prefix: totem_statistics()
-        """Returns the counters of the part that contains a prefix; see ``icmap.statistics_parts``."""
+        self.link_statistics: Callable[[int], Values] = lambda _node_id: totem_statistics()
+        """Returns the counters of the links to one node, at a cost that does not grow with the cluster."""
         self._connections = Connections(lambda: self.engines.get("cmap"))
         self._quorum_handshake = QuorumHandshake()
         self._clear: dict[str, Callable[[], None]] = {}
@@ -287,8 +287,8 @@ class Executive:
                 self._snapshots.forget()
                 self._connections.changed(engine, added, values)
             case messages.RequestStatistics(token, prefix):
-                if is_in_part(prefix):
-                    engine.send(messages.Statistics(token, self.statistics_part(prefix)))
+                if (node_id := node_of(prefix)) is not None:
+                    engine.send(messages.Statistics(token, self.link_statistics(node_id)))
                 else:
                     self._snapshots.request(engine, token, state.now)
             case messages.Statistics(token, values):

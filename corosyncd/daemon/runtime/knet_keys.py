@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from corosyncd.icmap.link_statistics import links_to
 from corosyncd.icmap.runtime_keys import HANDSHAKES
-from corosyncd.icmap.statistics_parts import links_to
 from corosyncd.icmap.values import Value, counter32, int32, text, uint8, uint16, uint32, uint64
 from corosyncd.knet.config import KnetConfig, LinkConfig
 from corosyncd.knet.knet import Knet

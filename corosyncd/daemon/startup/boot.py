@@ -49,7 +49,7 @@ from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.executive import Executive
 from corosyncd.executive.node_list_change import NodeListChange
 from corosyncd.executive.supervision import ESSENTIAL_ENGINES
-from corosyncd.icmap import runtime_keys, statistics_parts
+from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, VOTEQUORUM_READ_ONLY_KEYS
 from corosyncd.icmap.values import Value, text, text_of, uint32
@@ -240,7 +240,7 @@ class Boot:
             parameters.token_retransmit / 4,
             parameters.token,
         )
-        executive.statistics_part = lambda prefix: _statistics_part(ring, control, prefix, loop.time())
+        executive.link_statistics = control.link_statistics
         executive.supervision.cpu_time = links.cpu_time
         executive.supervision.links_reliable_until = lambda: control.reliable_until(ring.members)
         executive.on_clear("totem", ring.statistics.clear)
@@ -333,17 +333,10 @@ def _set_up_executive(policies: Policies, confinement: Confinement, logger: Logg
 
 
 def _own_statistics(ring: Ring, control: TransportControl, delays: Delays, now: float) -> dict[str, Value]:
-    links = link_keys(ring.broken_pairs(now)) | quarantine_keys(ring.quarantined(now)) | control.link_statistics()
-    counters = _statistics_part(ring, control, statistics_parts.RING, now)
-    return counters | links | transport_keys(control.transport.counters) | delays.keys()
-
-
-def _statistics_part(ring: Ring, control: TransportControl, prefix: str, now: float) -> dict[str, Value]:
-    if (node_id := statistics_parts.node_of(prefix)) is not None:
-        return control.link_statistics(node_id)
     ring.statistics.refresh(now)
     ring.statistics.continuous_sendmsg_failures = control.transport.counters.multicast_failures
-    return ring_keys(ring.statistics)
+    links = link_keys(ring.broken_pairs(now)) | quarantine_keys(ring.quarantined(now)) | control.link_statistics()
+    return ring_keys(ring.statistics) | links | transport_keys(control.transport.counters) | delays.keys()
 
 
 def _close_loop(loop: asyncio.AbstractEventLoop) -> None:

@@ -17,8 +17,8 @@ from corosyncd.engines.cfg.reload_reports import ReloadReports
 from corosyncd.engines.cfg.shutdown import DEFAULT_TIMEOUT_MS, Vote
 from corosyncd.engines.cfg.wire import SERVICE_ID, CryptoPhase, Function, KillNode, Reload, ReloadReport
 from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange, KeyOperation, Unconfirmed
+from corosyncd.icmap.link_statistics import links_to
 from corosyncd.icmap.runtime_keys import CLUSTER_MANAGER, RELOAD_ERROR, RELOAD_REPORTS, RESOLVED, engine_deaths
-from corosyncd.icmap.statistics_parts import links_to
 from corosyncd.icmap.values import Value, integer_of, uint8
 from libcfg import messages
 from libcfg.messages import NODE_STATUS_VERSION, Interface, Request, Response, ShutdownFlag

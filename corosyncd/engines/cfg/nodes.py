@@ -12,8 +12,8 @@ import re
 from collections.abc import Mapping
 
 from corosyncd.engines.engine import Host
+from corosyncd.icmap.link_statistics import links_to
 from corosyncd.icmap.runtime_keys import RESOLVED
-from corosyncd.icmap.statistics_parts import links_to
 from corosyncd.icmap.values import Value, integer_of, text_of
 from libcfg.messages import LINK_SLOTS, LinkStatus, NodeStatus
 

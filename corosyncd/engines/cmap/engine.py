@@ -26,7 +26,6 @@ from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChang
 from corosyncd.engines.quota import Quota
 from corosyncd.icmap import rules
 from corosyncd.icmap.changes import FLAGS, Track
-from corosyncd.icmap.statistics_parts import is_in_part
 from corosyncd.icmap.values import NO_VALUE, Value, uint64
 from corosyncd.totem.events import RingId
 from libcmap import messages
@@ -102,8 +101,7 @@ class CmapEngine(Engine):
         self._asking: list[tuple[CmapConnection, WithStatistics]] = []
         self._recent: Mapping[str, Value] = {}
         self._recent_until = 0.0
-        # Statistics that were requested in an earlier generation predate a reset or a new ring, and must not be reused.
-        self._generation = self._asked_in = 0
+        self._outdated_since_asked = False
         self._requests: dict[int, tuple[type[Any], Callable[[CmapConnection, Any], bytes | None]]] = {
             Request.SET: (messages.SetRequest, self._set),
             Request.DELETE: (messages.DeleteRequest, self._delete),
@@ -180,26 +178,18 @@ class CmapEngine(Engine):
         response = status_response(response_id, statuses[0])
         self._notifier.afterwards(connection.client.account, lambda: self._answer(connection, response))
 
-    def _ask_statistics(self, connection: CmapConnection, prefix: str, answer: WithStatistics) -> None:
-        """Request a part, or wait for the next snapshot, since one in progress could predate the client's reset of a counter."""
-        if is_in_part(prefix):
-            self.host.request_statistics((connection, answer, self._generation), prefix)
-        else:
-            self._asking.append((connection, answer))
-            self._request_statistics()
+    def _ask_statistics(self, connection: CmapConnection, answer: WithStatistics) -> None:
+        """Queue a request for the next snapshot, since a snapshot in progress could predate the client's reset of a counter."""
+        self._asking.append((connection, answer))
+        self._request_statistics()
 
     def _forget_statistics(self) -> None:
-        self._recent = {}
-        self._generation += 1
-
-    def _remember(self, values: Mapping[str, Value], generation: int) -> None:
-        if generation == self._generation:
-            self._recent, self._recent_until = values, self.host.now() + REUSE_SECONDS_PER_KEY * len(values)
+        self._recent, self._outdated_since_asked = {}, True
 
     def _request_statistics(self) -> None:
         if self._asking and not self._asked:
             self._asked, self._asking = self._asking, []
-            self._asked_in = self._generation
+            self._outdated_since_asked = False
             self.host.request_statistics(_ASK)
 
     # Requests that read and change keys.
@@ -231,9 +221,7 @@ class CmapEngine(Engine):
                 return _get_response(listed[1], request.room)
             if now < self._recent_until and request.key in self._recent:
                 return _get_response(self._recent[request.key], request.room)
-            self._ask_statistics(
-                connection, request.key, lambda snapshot: _get_response(snapshot.values.get(request.key), request.room)
-            )
+            self._ask_statistics(connection, lambda snapshot: _get_response(snapshot.values.get(request.key), request.room))
             return None
         return _get_response(self.host.key(request.key), request.room)
 
@@ -251,7 +239,7 @@ class CmapEngine(Engine):
             return encode(messages.IterationResponse(handle))
 
         if connection.map is Map.STATS:
-            self._ask_statistics(connection, request.prefix, lambda snapshot: opened(snapshot.iterate(request.prefix)))
+            self._ask_statistics(connection, lambda snapshot: opened(snapshot.iterate(request.prefix)))
             return None
         return opened(KeyIteration(self._names, self.host.key, request.prefix))
 
@@ -325,14 +313,8 @@ class CmapEngine(Engine):
             self._compare_statistics(values)
             return
         snapshot = Snapshot(values)
-        if isinstance(token, tuple):
-            connection, answer, generation = token
-            if self.host.now() >= self._recent_until or len(self._recent) <= len(values):  # A whole snapshot is worth more.
-                self._remember(values, generation)
-            if not connection.gone:
-                self._answer(connection, answer(snapshot))
-            return
-        self._remember(values, self._asked_in)
+        if not self._outdated_since_asked:
+            self._recent, self._recent_until = values, self.host.now() + REUSE_SECONDS_PER_KEY * len(values)
         for connection, answer in self._asked:
             if not connection.gone:
                 self._answer(connection, answer(snapshot))

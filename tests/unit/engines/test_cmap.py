@@ -476,11 +476,11 @@ def test_concurrent_statistics_reads_share_a_snapshot(node: Node) -> None:
     observers = [Program(node) for _ in range(4)]
     for observer in observers:
         observer.ask(encode(SetCurrentMapRequest(Map.STATS)))
-        assert node.request(observer.client, encode(GetRequest("stats.ipcs.global.active", 8))) == []
+        assert node.request(observer.client, encode(GetRequest("stats.srp.mcast_tx", 8))) == []
     for value, answered in ((5, observers[:1]), (6, observers[1:])):
         (token,) = node.host.statistics_requests
         node.host.statistics_requests.clear()
-        node.engine.statistics(token, {"stats.ipcs.global.active": uint64(value)})
+        node.engine.statistics(token, {"stats.srp.mcast_tx": uint64(value)})
         answers = {
             decode(GetResponse, answer).value for program in answered for answer in node.host.take_responses(program.client)
         }
@@ -489,18 +489,15 @@ def test_concurrent_statistics_reads_share_a_snapshot(node: Node) -> None:
     assert node.host.statistics_requests == []
 
 
-@pytest.mark.parametrize("reset", [False, True])
-def test_a_part_of_the_statistics_is_reused_unless_it_predates_a_reset(node, reset):
-    reader, other = Program(node), Program(node)
-    get = encode(GetRequest("stats.srp.mcast_tx", 8))
-    for program in (reader, other):
-        program.ask(encode(SetCurrentMapRequest(Map.STATS)))
-    node.request(reader.client, get)
-    if reset:
-        other.ask(encode(SetRequest(key="stats.clear.totem", kind=ValueType.UINT8, value=b"\1")))
-    node.engine.statistics(node.host.statistics_requests.pop(), {"stats.srp.mcast_tx": uint64(5)})
-    assert len(node.host.take_responses(reader.client)) == 1
-    assert bool(node.request(other.client, get)) is not reset
+@pytest.mark.parametrize("key", ["stats.srp.mcast_tx", "stats.knet.node2.link0.tx_total_packets"])
+def test_counters_come_only_from_whole_snapshots(node, key, monkeypatch):
+    """A fresh value beside a cached snapshot would make the counter run backwards."""
+    prefixes = []
+    monkeypatch.setattr(node.host, "request_statistics", lambda token, prefix="": prefixes.append(prefix))
+    reader = Program(node)
+    reader.ask(encode(SetCurrentMapRequest(Map.STATS)))
+    node.request(reader.client, encode(GetRequest(key, 8)))
+    assert prefixes == [""]
 
 
 def test_iterations_over_statistics_of_one_user_are_few(node: Node) -> None:

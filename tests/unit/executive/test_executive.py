@@ -516,9 +516,9 @@ def test_a_new_client_is_not_given_statistics_from_before_its_connection(under_w
 
 
 @pytest.mark.parametrize(
-    ("prefix", "asked"), [("stats.srp.mcast_tx", 0), ("stats.knet.node12.", 0), ("stats.knet.node1", 1), ("", 1)]
+    ("prefix", "asked"), [("stats.srp.mcast_tx", 1), ("stats.knet.node12.", 0), ("stats.knet.node1", 1), ("", 1)]
 )
-def test_a_part_of_the_statistics_needs_no_other_engine(prefix, asked):
+def test_the_statistics_of_one_nodes_links_need_no_other_engine(prefix, asked):
     cluster, node = idle_node()
     node.send(node.engines["cfg"], RequestStatistics(7, prefix))
     cluster.settle()

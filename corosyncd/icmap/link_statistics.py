@@ -1,11 +1,10 @@
-"""The parts of the statistics map that the executive can build by themselves, whatever the numbers of nodes and clients."""
+"""The names of one node's links in the statistics map."""
 
 from __future__ import annotations
 
 import re
 from typing import Final
 
-RING: Final = "stats.srp."
 _NODE: Final = re.compile(r"stats\.knet\.node([0-9]{1,10})\.")
 
 
@@ -18,8 +17,3 @@ def node_of(name: str) -> int | None:
     """Return the node whose links a key or prefix concerns, if it concerns only one."""
     found = _NODE.match(name)
     return int(found[1]) if found else None
-
-
-def is_in_part(name: str) -> bool:
-    """Return whether a key or prefix lies within one part."""
-    return name.startswith(RING) or node_of(name) is not None
