@@ -58,7 +58,12 @@ def replace_file(path: str, data: bytes, mode: int | None = None, *, backup: boo
         os.replace(temporary, target)
     finally:
         Path(temporary).unlink(missing_ok=True)
-    with _directory(str(target.parent)) as directory:
+    sync_directory(target.parent)
+
+
+def sync_directory(path: Path) -> None:
+    """Make the names in a directory survive a power failure."""
+    with _directory(str(path)) as directory:
         os.fsync(directory)
 
 

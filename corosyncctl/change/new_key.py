@@ -4,6 +4,8 @@ import os
 from pathlib import Path
 from typing import Final
 
+from corosyncctl.change.files import sync_directory
+
 KEY_BYTES: Final = 256
 
 
@@ -28,4 +30,5 @@ def write_key(path: Path, *, replace: bool = False) -> bool:
         return False
     finally:
         temporary.unlink(missing_ok=True)
+    sync_directory(path.parent)
     return True

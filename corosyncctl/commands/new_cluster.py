@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from corosyncctl.change.files import replace_file
 from corosyncctl.change.new_key import write_key
 from corosyncctl.cluster import programs
 from corosyncctl.cluster.timers import FAILURE_TIMERS as FAILURE_TIMERS
@@ -90,7 +91,7 @@ def new(options: argparse.Namespace) -> int:
         return 1
     try:
         key_made = write_key(Path(options.key_file))
-        _write(Path(output), text)
+        replace_file(output, text.encode(), backup=False)
         for path in superseded:
             os.replace(path, f"{path}.bak")
     except OSError as error:
@@ -185,11 +186,3 @@ def configuration(
 def _quoted(value: str) -> str:
     """Quote an address or path that has characters with a meaning in YAML."""
     return value if re.fullmatch(r"[\w./-]+", value) else json.dumps(value, ensure_ascii=False)
-
-
-def _write(path: Path, text: str) -> None:
-    """Write a file atomically."""
-    path.parent.mkdir(parents=True, exist_ok=True)
-    temporary = path.with_name(f".{path.name}.new")
-    temporary.write_text(text)
-    temporary.replace(path)
