@@ -11,6 +11,7 @@ from corosyncctl.monitor.metrics import METRICS
 from corosyncctl.monitor.server import metrics_route, page_routes
 from corosyncd.config import schema
 from corosyncd.config.load import load
+from corosyncd.log.catalog import CATALOG
 from corosynclab import Lab
 from libcmap import Cmap, Map, ValueType
 
@@ -21,6 +22,12 @@ quorum: {provider: corosync_votequorum}
 nodelist: {node: [{name: a, nodeid: 1, ring0_addr: 127.0.0.1}]}
 """
 ALWAYS_PRESENT = re.compile(r"stats\.(srp|pg|net|knet\.(handle|node2)|services\.dropped)\.|stats\.(totem|daemon)\.\w+$")
+RUNTIME = re.compile(r"runtime\.(daemon|config\.totem|members\.1|votequorum)\.")
+
+
+def fields(template):
+    """Return the fields that an event's text uses. test_catalog.py checks that every call passes them."""
+    return re.findall(r"\{(\w+)", "".join(part if isinstance(part, str) else part.then + part.otherwise for part in template))
 
 
 def interfaces(lab):
@@ -35,6 +42,10 @@ def interfaces(lab):
     yield from (f"route {route.path}" for route in (metrics_route(None), *page_routes(None)))
     yield from (f"finding {name}" for name in IDS)
     yield from (f"check {name}" for name in RULES)
+    yield from (f"event {name}" for name in CATALOG)
+    yield from (f"event {name} {field}" for name, entry in CATALOG.items() for field in fields(entry.template))
+    with Cmap(instance=lab[1].instance) as keys:
+        yield from (f"{key} {ValueType(value.kind).name}" for key, value in keys.items() if RUNTIME.match(key))
     with Cmap(Map.STATS, instance=lab[1].instance) as statistics:
         yield from (f"{key} {ValueType(value.kind).name}" for key, value in statistics.items() if ALWAYS_PRESENT.match(key))
 
