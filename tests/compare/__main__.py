@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from fnmatch import fnmatchcase
 from functools import cache, partial
@@ -16,10 +17,12 @@ from tests.compare.generator import draw
 from tests.compare.scenario import Scenario
 
 
-def summarise(records: runner.Records) -> None:
+def summarise(records: runner.Records) -> str | None:
     for name, record in records.items():
         for excess in record.get("excused", ()):
             print(f"{name} excused: {excess}")
+    is_inconclusive = os.environ.get("COROSYNCD_FORBID_SKIPS") and any(record["doubtful"] for record in records.values())
+    return "a pass on an overloaded host does not count for a release" if is_inconclusive else None
 
 
 def main() -> int:

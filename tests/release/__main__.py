@@ -24,7 +24,8 @@ from tests.release.ledger import FAILED, Ledger, head
 from tests.release.steps import CAMPAIGNS, GATE, NOT_IN_DEBIAN, VARIABLES, pieces
 
 CLEANUP_SECONDS = 120
-ENVIRONMENT = dict.fromkeys(("PYTEST_ADDOPTS", "MAKEFLAGS", "PYTHONDONTWRITEBYTECODE"), "") | {"COROSYNCD_FORBID_SKIPS": "1"}
+UNSET = ("PYTEST_ADDOPTS", "MAKEFLAGS", "PYTHONDONTWRITEBYTECODE", "BUILD", "MARKERS", "CLUSTER", "HYPOTHESIS", "SEED", "GUESTS")
+ENVIRONMENT = {name: value for name, value in os.environ.items() if name not in UNSET} | {"COROSYNCD_FORBID_SKIPS": "1"}
 """A result must mean that the whole piece has run, whatever the caller's shell has set."""
 
 
@@ -54,9 +55,7 @@ def execute(command, root, seconds):
     """Return whether the command passed. Raises TimeoutExpired or KeyboardInterrupt, once it has removed its labs."""
     program, *arguments = shlex.split(command)
     words = [sys.executable if program == "python" else program, *arguments]
-    with subprocess.Popen(
-        words, cwd=root, env=os.environ | ENVIRONMENT, stdin=subprocess.DEVNULL, start_new_session=True
-    ) as process:
+    with subprocess.Popen(words, cwd=root, env=ENVIRONMENT, stdin=subprocess.DEVNULL, start_new_session=True) as process:
         try:
             return process.wait(seconds) == 0
         finally:

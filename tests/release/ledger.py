@@ -27,8 +27,8 @@ def git(root: Path, *arguments: str) -> str:
 
 
 def head(root: Path) -> str:
-    """Return the current commit, with a plus sign if a tracked file other than the ledger differs from it."""
-    changed = git(root, "status", "--porcelain", "--untracked-files=no", "--", f":!{FILE}")
+    """Return the current commit, with a plus sign if a file other than the ledger differs from it."""
+    changed = git(root, "status", "--porcelain", "--untracked-files=normal", "--", f":!{FILE}*")
     return git(root, "rev-parse", "--short=8", "HEAD").strip() + ("+" if changed else "")
 
 
@@ -73,6 +73,6 @@ class Ledger:
         return {entry.piece: entry for entry in entries if entry.version == self.version}
 
     def _write(self, entries: Iterable[Entry]) -> None:
-        new = self._file.with_suffix(".new")
+        new = self._file.with_suffix(".jsonl.new")
         new.write_text("".join(f"{json.dumps(entry._asdict())}\n" for entry in sorted(entries)))
         new.replace(self._file)

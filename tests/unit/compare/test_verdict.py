@@ -8,6 +8,7 @@ import pytest
 from corosynclab.shaping import Cable
 from tests.campaign.plan import Fault, Kind
 from tests.compare import generator, ordeals
+from tests.compare.__main__ import summarise
 from tests.compare.campaign import Result
 from tests.compare.metrics import Metric
 from tests.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario, Timers
@@ -57,7 +58,7 @@ def test_a_difference_that_does_not_repeat_passes(other):
         assert not findings(runs)
 
 
-def test_the_plain_time_with_two_quorums_fails():
+def test_a_longer_time_with_two_quorums_fails():
     assert findings([run(Metric.TWO_QUORUMS, 12.2)] * 3) == ["two quorums (corosyncd against upstream)"]
 
 
@@ -162,3 +163,9 @@ def test_sick_node_scenarios_cover_every_sickness_and_strike_only_nodes_that_are
 def test_an_impossible_cable_is_refused(wrong):
     with pytest.raises(ValueError, match=r"must|needs"):
         Cable(**wrong)
+
+
+@pytest.mark.parametrize(("strict", "doubtful", "fails"), [("1", True, True), ("1", False, False), ("", True, False)])
+def test_a_doubtful_pass_fails_only_the_release_check(strict, doubtful, fails, monkeypatch):
+    monkeypatch.setenv("COROSYNCD_FORBID_SKIPS", strict)
+    assert bool(summarise({"crash": {"doubtful": doubtful}})) is fails

@@ -194,7 +194,7 @@ def delivered(library: libcpg.Cpg) -> list[bytes]:
     return [event.data for event in library.events(0) if isinstance(event, cpg.Deliver)]
 
 
-def test_fragments_of_several_senders_are_put_together_apart(daemon: Daemon) -> None:
+def test_fragments_of_several_senders_are_reassembled_separately(daemon: Daemon) -> None:
     first, middle, last = cpg.Fragment
     daemon.events += [
         partial(first, b"ab", 6, pid=1),

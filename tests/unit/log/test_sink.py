@@ -133,7 +133,7 @@ def test_a_file_that_cannot_be_opened_is_reported_and_tried_again(setup: Setup) 
     assert body(str(path))[-1] == "kept"
 
 
-def test_a_full_disk_costs_lines_and_is_told(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_lines_lost_to_a_full_disk_are_reported(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     file = LogFile(str(tmp_path / "log"))
     file.write(["one"])
     real_write = os.write

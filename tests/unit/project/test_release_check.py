@@ -14,6 +14,7 @@ from tests.release.steps import VARIABLES, Step, pieces
 pytestmark = [pytest.mark.extensive, pytest.mark.skipif(not shutil.which("git"), reason="needs git")]
 
 FILES = {
+    ".gitignore": "ran\nbehaviour",
     "ring.py": "",
     FILE: "",
     "one.py": "open('ran', 'a').write('1')",
@@ -47,7 +48,7 @@ def check(tmp_path):
         (tmp_path / "ran").write_text("")
         (tmp_path / "behaviour").write_text(f"import os, time; {second}")
         command = [sys.executable, "-c", PROGRAM, tmp_path, version, *options]
-        status = subprocess.call(command, cwd=Path(__file__).parents[3], env={})
+        status = subprocess.call(command, cwd=Path(__file__).parents[3], env={"MARKERS": "few"})
         return status, (tmp_path / "ran").read_text()
 
     return run
@@ -83,9 +84,14 @@ def test_after_a_fix_only_the_failed_piece_runs_and_each_result_names_its_commit
     assert [(*row[:2], row[-1]) for row in rows] == [("a/1", broken, "passed"), ("a/2", head(tmp_path), "passed")]
 
 
-def test_a_piece_does_not_count_after_a_timeout_or_with_uncommitted_changes(check):
+def test_the_callers_variables_cannot_narrow_a_piece(check):
+    assert check(second="assert 'MARKERS' not in os.environ") == (0, "12")
+
+
+@pytest.mark.parametrize("file", ["ring.py", "untracked.py"])
+def test_a_piece_does_not_count_after_a_timeout_or_with_uncommitted_changes(check, file):
     assert check("a/2", "--minutes", "0.01", second="time.sleep(60)")[0] == 3
-    assert check("a/2", second="open('ring.py', 'w').write('#')") == (3, "2")
+    assert check("a/2", second=f"open('{file}', 'w').write('#')") == (3, "2")
     assert check("a/1") == (3, "1")
 
 
