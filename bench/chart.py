@@ -9,8 +9,8 @@ from typing import Final
 
 from bench.figures import Row
 
-WIDTH, LINE, TOP = 900, 24, 56
-LABELS_END, EQUAL_AT = 400, 650
+WIDTH, LINE, TOP = 930, 24, 56
+LABELS_END, EQUAL_AT = 430, 670
 DOUBLING: Final = 65
 """Pixels per factor of two. The scale is logarithmic, so that twice as fast and twice as slow look alike."""
 BETTER, WORSE = "#2166ac", "#b35806"
