@@ -217,7 +217,9 @@ def test_daemon_of_an_earlier_package_survives_the_replacement_of_its_modules(re
         wait_online(node)
         daemon = running(node)
         assert "slower pure Python" not in install(node, *BOTH)
-        assert sorted(path.name for path in node.root.glob("etc/logrotate.d/*corosync*")) == ["00-corosyncd"]
+        rules = {path.name: "corosyncctl" in path.read_text() for path in node.root.glob("etc/logrotate.d/*corosync*")}
+        # Only the single packages took over Debian's rule. Otherwise it stays until its package is purged.
+        assert rules == {"00-corosyncd": True} | ({} if earlier in packages.SINGLE else {"corosync": False})
         node.run("sh", "-ec", "corosyncctl reload; corosyncctl reopen-logs; kill -KILL $(pgrep --full '^corosyncd: .*cmap')")
         wait_until(lambda: "Engine cmap is back" in journal(), "the engine's restart", journal)
         assert running(node) == daemon
