@@ -78,7 +78,7 @@ GATE = {
         [
             *release("test_owners.py::TestThreeWithSbd -k 'partition or [crash]'"),
             *release("test_commands.py::TestThreeWithSbd -k 'doctor or leave or restart or maintenance or expel'"),
-            *release("test_migration.py::TestThreeWithSbd"),
+            *release("test_commands.py::TestThreeWithSbd -k device"),
         ],
         GUESTS,
     ),
