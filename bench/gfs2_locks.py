@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import argparse
 import shlex
-import statistics
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
@@ -20,7 +19,7 @@ from typing import Final
 
 from bench import command_line
 from bench.programs import BenchError
-from bench.report import median_and_range
+from bench.report import ratio_row
 
 GUESTS: Final = (sys.executable, "-m", "tests.release.guests")
 LOADS: Final = {"on one node": ("node2",), "contended by three nodes": ("node1", "node2", "node3")}
@@ -83,9 +82,7 @@ def main() -> None:
         print("| Locks per second | corosyncd | Corosync | Ratio |\n|---|--:|--:|--:|")
         for label, hosts in LOADS.items():
             runs = [[rate(cluster, hosts, options.seconds) for cluster in clusters] for _ in range(options.repeats)]
-            ours, theirs = zip(*runs, strict=True)
-            ratio = statistics.median(ours) / statistics.median(theirs)
-            print(f"| {label} | {median_and_range(ours, 1)} | {median_and_range(theirs, 1)} | {ratio:.2f} |", flush=True)
+            print(ratio_row(label, runs), flush=True)
 
 
 if __name__ == "__main__":

@@ -44,6 +44,13 @@ def _cells(row: Row) -> list[str]:
     return [row.figure.label, *values, "" if row.advantage is None else f"{row.advantage:.2f}"]
 
 
+def ratio_row(label: str, runs: Iterable[Sequence[float]]) -> str:
+    """Format a table row from pairs of samples, corosyncd's first, with the ratio of their medians."""
+    ours, theirs = zip(*runs, strict=True)
+    ratio = statistics.median(ours) / statistics.median(theirs)
+    return f"| {label} | {median_and_range(ours, 1)} | {median_and_range(theirs, 1)} | {ratio:.2f} |"
+
+
 def median_and_range(samples: Sequence[float], digits: int) -> str:
     """Format the median and, if there are several samples, their range."""
     median = f"{statistics.median(samples):,.{digits}f}"

@@ -7,7 +7,6 @@ The time ends when a third node's CIB has the last value. Each daemon has its de
 from __future__ import annotations
 
 import argparse
-import statistics
 import time
 from contextlib import ExitStack
 from pathlib import Path
@@ -16,7 +15,7 @@ from typing import Final
 
 from bench import command_line
 from bench.pacemaker.cluster import CLUSTERS, Cluster, started
-from bench.report import median_and_range
+from bench.report import ratio_row
 from corosynclab.node import PACKAGES
 
 UPDATES: Final = {
@@ -49,9 +48,7 @@ def main() -> None:
         print("| Updates per second | corosyncd | Corosync | Ratio |\n|---|--:|--:|--:|")
         for label, command in UPDATES.items():
             runs = [[rate(cluster, command, options.count) for cluster in clusters] for _ in range(options.repeats)]
-            ours, theirs = zip(*runs, strict=True)
-            ratio = statistics.median(ours) / statistics.median(theirs)
-            print(f"| {label} | {median_and_range(ours, 1)} | {median_and_range(theirs, 1)} | {ratio:.2f} |", flush=True)
+            print(ratio_row(label, runs), flush=True)
 
 
 if __name__ == "__main__":
