@@ -9,6 +9,9 @@ A round at one node::
         step (the engine hands over its data) -> BARRIER from all -> activate
     -> complete
 
+As upstream, a node sends a barrier only after it has activated the previous service. Clients therefore get the services' events
+in the order of the services, although the engines are separate processes.
+
 Sync messages take effect when they are delivered, not when the local engines have caught up. The last barrier therefore switches
 the ring's queues at the same position in the total order on every node.
 """
@@ -35,10 +38,12 @@ class Phase(Enum):
     """Waiting for every member's SERVICE_BUILD."""
     STEPPING = auto()
     """The current service's local engine is sending its data. This node's barrier follows."""
+    STEPPED = auto()
+    """The data has been sent, but the barrier waits for the previous service's local activation."""
     BARRIER = auto()
     """This node has sent its barrier and is waiting for those of the other members."""
     ACTIVATING = auto()
-    """All barriers have been delivered, but local engines have yet to apply their steps."""
+    """All barriers have been delivered, but the last local engine has yet to apply its step."""
     COMPLETE = auto()
     """No round is in progress."""
 
@@ -82,7 +87,7 @@ class Sync:
         self._index = 0
         self._waiting: set[int] = set()
         self._barriers: set[int] = set()
-        self._activating: list[int] = []
+        self._activating: int | None = None
 
     @property
     def in_process(self) -> bool:
@@ -113,7 +118,7 @@ class Sync:
     @property
     def service(self) -> int | None:
         """The service whose step is in progress on this node, or None."""
-        if self.phase in (Phase.STEPPING, Phase.BARRIER) and self._index < len(self._services):
+        if self.phase in (Phase.STEPPING, Phase.STEPPED, Phase.BARRIER) and self._index < len(self._services):
             return self._services[self._index]
         return None
 
@@ -133,7 +138,7 @@ class Sync:
         self._index = 0
         self._waiting = set(members)
         self._barriers = set()
-        self._activating = []
+        self._activating = None
         self.phase = Phase.CLOSING_ADMISSION
         if self._port.close_admission():
             self.admission_closed(ring_id)
@@ -162,19 +167,20 @@ class Sync:
             self._barrier(source)
 
     def step_done(self, service: int, ring_id: RingId) -> None:
-        """Send this node's barrier, now that the local engine has submitted all its data for the step."""
+        """Record that the local engine has submitted all its data for the step."""
         if self.phase is Phase.STEPPING and ring_id == self.ring_id and service == self.service:
-            self._send_barrier()
+            self.phase = Phase.STEPPED
+            self._continue_when_activated()
 
     def activated(self, service: int, ring_id: RingId) -> None:
         """Record that the local engine has applied a step."""
-        if ring_id == self.ring_id and service in self._activating:
-            self._activating.remove(service)
-            self._complete_when_activated()
+        if ring_id == self.ring_id and service == self._activating:
+            self._activating = None
+            self._continue_when_activated()
 
     def waits_for(self, service: int) -> bool:
         """Return whether the round is waiting for the local engine's data or activation."""
-        return (self.phase is Phase.STEPPING and service == self.service) or service in self._activating
+        return (self.phase is Phase.STEPPING and service == self.service) or service == self._activating
 
     def _service_build(self, source: int, services: tuple[int, ...]) -> None:
         if self.phase not in (Phase.CLOSING_ADMISSION, Phase.BUILDING):
@@ -195,32 +201,34 @@ class Sync:
         self._index += 1
         self._barriers = set()
         if self._port.activate(service):
-            self._activating.append(service)
+            self._activating = service
         if self._index == len(self._services):
             self._end_round()
         else:
-            # Do not wait for the activation: other nodes' data for the next step may directly follow this barrier, and the next
+            # The next step cannot wait for the activation: other nodes' data may directly follow this barrier, and the next
             # engine must send its own data before it receives theirs.
             self._enter_step()
 
     def _end_round(self) -> None:
         self.phase = Phase.ACTIVATING
         self._port.round_ended()
-        self._complete_when_activated()
-
-    def _complete_when_activated(self) -> None:
-        if self.phase is Phase.ACTIVATING and not self._activating:
-            self.phase = Phase.COMPLETE
-            self._port.complete()
+        self._continue_when_activated()
 
     def _enter_step(self) -> None:
         self.phase = Phase.STEPPING
         if not self._port.step(self._services[self._index]):
-            self._send_barrier()
+            self.phase = Phase.STEPPED
+            self._continue_when_activated()
 
-    def _send_barrier(self) -> None:
-        self.phase = Phase.BARRIER
-        self._port.send_sync(sync_wire.encode_barrier(self.ring_id))
+    def _continue_when_activated(self) -> None:
+        if self._activating is not None:
+            return
+        if self.phase is Phase.STEPPED:
+            self.phase = Phase.BARRIER
+            self._port.send_sync(sync_wire.encode_barrier(self.ring_id))
+        elif self.phase is Phase.ACTIVATING:
+            self.phase = Phase.COMPLETE
+            self._port.complete()
 
 
 class OverdueRound:

@@ -114,7 +114,7 @@ def test_engine_sends_sync_data_before_receiving_any() -> None:
     ring_id = cluster.configure()
     cluster.settle()
     heard = [type(message) for message in votes.heard if type(message) in (SyncProcess, Deliver, SyncActivate)]
-    assert heard == [SyncProcess, Deliver, SyncActivate]
+    assert heard == [SyncProcess, Deliver]
     assert slow.executive.sync.in_process, "programs wait until every engine has applied its step"
     slow.send(quorum, SyncActivated(), ring_id=ring_id)
     cluster.settle()

@@ -160,3 +160,21 @@ def test_a_pause_of_this_process_does_not_count_as_silence_of_the_members() -> N
     assert logged == []
     overdue.check(61.0)
     assert [event.name for event in logged] == ["sync_overdue"]
+
+
+def test_a_barrier_waits_for_the_activation_of_the_previous_service():
+    for has_next_service in (True, False):
+        port = Port((2, 3), slow=True)
+        port.step = lambda service, has=has_next_service: service == 2 or has
+        sync = Sync(port)
+        begun(NEW, (1, 2), sync, (2, 3), (2, 3))
+        sync.step_done(2, NEW)
+        port.sent.clear()
+        for member in (1, 2, 2):
+            sync.deliver(member, encode_barrier(NEW))
+        sync.step_done(3, NEW)
+        assert (port.sent, sync.waits_for(2), sync.queue_closed) == ([], True, False)
+        sync.activated(2, NEW)
+        assert (port.sent, port.activated) == ([encode_barrier(NEW)], [2])
+        sync.deliver(1, encode_barrier(NEW))
+        assert port.activated == [2, 3]
