@@ -8,6 +8,7 @@ from typing import Final
 from corosyncd.engines.admission import RequestAdmission
 from corosyncd.engines.clients import Clients
 from corosyncd.engines.engine import Buffer, Client, Description, KeyOperation, MulticastClass
+from corosyncd.engines.head_start import POLL_INTERVAL, HeadStart
 from corosyncd.engines.machine import Machine
 from corosyncd.engines.timers import Timers
 from corosyncd.engines.wire import HEADER_SIZE, header
@@ -47,6 +48,8 @@ class Calls:
         self.step_open = False
         """Whether the engine's sync step is in progress, so that it may send sync data."""
         self.activation_open = False
+        self.head_start = HeadStart(clients)
+        """Also the token of the timer on which ``sync_activated`` must be called again."""
         self.rejected_sync_messages = 0
         """Sync multicasts dropped because they came outside the engine's step."""
         self.events = 0
@@ -144,11 +147,23 @@ class Calls:
             self.step_open = False
             self.send(messages.SyncProcessDone())
 
-    def sync_activated(self) -> None:
-        """Report the end of the activation. Ignored if the round has been aborted."""
+    def wait_for_client(self, client: Client) -> None:
         if self.activation_open:
-            self.activation_open = False
+            self.head_start.give(client, self.time)
+
+    def sync_activated(self) -> None:
+        """Report the end of the activation, once the clients' head start is over. Ignored if the round has been aborted."""
+        if not self.head_start.is_over(self.time):
+            self.after(POLL_INTERVAL, self.head_start)
+        elif self.activation_open:
+            self.close_activation()
             self.send(messages.SyncActivated())
+
+    def close_activation(self) -> None:
+        """End the activation, if any, without reporting it."""
+        self.activation_open = False
+        self.head_start.end()
+        self.cancel(self.head_start)
 
     def save_state(self, blob: bytes) -> None:
         self.send(messages.SaveState(blob))

@@ -40,8 +40,15 @@ class Clients:
         """Open the file that a client shares for zero-copy messages."""
         raise NotSupported("a shared file")
 
+    def has_unread_events(self, client: Client) -> bool:
+        """Return whether a connected client has yet to read some of its events."""
+        return False
+
     def set_flow_control(self, client: Client, value: int) -> None:
         """Set the flow-control value that the engine requests for one connection."""
+
+    def buffer_requests(self, client: Client, enabled: bool) -> None:
+        """Set whether a client may write requests while admission is closed. They stay unread until it opens."""
 
     def set_admission(self, flow: int) -> None:
         """Set the flow-control value of all current connections. A value of 0 also retries waiting requests."""

@@ -219,6 +219,9 @@ class Host(Protocol):
     def sync_process_done(self) -> None:
         """Complete a step for which ``sync_process`` returned False, so that the barrier can be sent."""
 
+    def wait_for_client(self, client: Client) -> None:
+        """In ``sync_activate``: delay the next service until the client has read its events, for at most 50 ms."""
+
     def sync_activated(self) -> None:
         """Complete an activation for which ``sync_activate`` returned False."""
 

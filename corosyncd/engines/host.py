@@ -113,7 +113,10 @@ class EngineHost:
         """Confirm pending deliveries and run the engine's expired timers."""
         self._confirm()
         for token in self.calls.timers.expired(self.calls.time):
-            self._engine.timer(token)
+            if token is self.calls.head_start:
+                self.calls.sync_activated()
+            else:
+                self._engine.timer(token)
         self._apply_flow()
 
     # Client connections and requests.
@@ -221,7 +224,8 @@ class EngineHost:
             case messages.ConfigurationChanged(transitional, members):
                 self._confirm()
                 calls.ring_id = self._writer.ring_id = ring_id
-                calls.step_open = calls.activation_open = False
+                calls.step_open = False
+                calls.close_activation()
                 self._admission.close()
                 calls.in_sync = True
                 engine.configuration_changed(transitional, members, ring_id)
@@ -237,7 +241,8 @@ class EngineHost:
                 if _is_done(engine.sync_activate):
                     calls.sync_activated()
             case messages.SyncAbort():
-                calls.step_open = calls.activation_open = False
+                calls.step_open = False
+                calls.close_activation()
                 engine.sync_abort()
             case messages.SyncComplete():
                 self._admission.open()

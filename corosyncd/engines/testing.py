@@ -62,6 +62,7 @@ class FakeHost:
         self.gone: list[Client] = []
         self.events: list[tuple[Client, bytes]] = []
         self.disconnected: list[tuple[Client, str]] = []
+        self.awaited: list[Client] = []
         self.flow_control: dict[int, int] = {}
         self.key_requests: list[tuple[Hashable, list[KeyOperation]]] = []
         self.timers: dict[Hashable, float] = {}
@@ -146,6 +147,9 @@ class FakeHost:
 
     def sync_process_done(self) -> None:
         self.said.append("sync_process_done")
+
+    def wait_for_client(self, client: Client) -> None:
+        self.awaited.append(client)
 
     def sync_activated(self) -> None:
         self.said.append("sync_activated")
