@@ -149,7 +149,7 @@ class Calls:
 
     def wait_for_client(self, client: Client) -> None:
         if self.activation_open:
-            self.head_start.give(client, self.time)
+            self.head_start.give(client)
 
     def sync_activated(self) -> None:
         """Report the end of the activation, once the clients' head start is over. Ignored if the round has been aborted."""

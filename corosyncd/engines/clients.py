@@ -40,9 +40,13 @@ class Clients:
         """Open the file that a client shares for zero-copy messages."""
         raise NotSupported("a shared file")
 
-    def has_unread_events(self, client: Client) -> bool:
-        """Return whether a connected client has yet to read some of its events."""
-        return False
+    def event_count(self, client: Client) -> int:
+        """Return the number of events for the client so far, read or not."""
+        return 0
+
+    def has_read(self, client: Client, count: int) -> bool:
+        """Return whether the client has read its first ``count`` events, or has disconnected."""
+        return True
 
     def set_flow_control(self, client: Client, value: int) -> None:
         """Set the flow-control value that the engine requests for one connection."""

@@ -220,7 +220,7 @@ class Host(Protocol):
         """Complete a step for which ``sync_process`` returned False, so that the barrier can be sent."""
 
     def wait_for_client(self, client: Client) -> None:
-        """In ``sync_activate``: delay the next service until the client has read its events, for at most 50 ms."""
+        """In ``sync_activate``: wait briefly for the client to read its events so far, and let it queue requests meanwhile."""
 
     def sync_activated(self) -> None:
         """Complete an activation for which ``sync_activate`` returned False."""

@@ -236,7 +236,8 @@ class EngineHost:
                 calls.step_open = True
                 if _is_done(engine.sync_process):
                     calls.sync_process_done()
-            case messages.SyncActivate():
+            case messages.SyncActivate(has_majority):
+                calls.head_start.begin(calls.time, has_majority)
                 calls.activation_open = True
                 if _is_done(engine.sync_activate):
                     calls.sync_activated()

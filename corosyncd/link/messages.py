@@ -138,8 +138,10 @@ class SyncProcess(_Bare):
     """Asks the engine to send its sync data. The reply is ``SyncProcessDone``."""
 
 
-class SyncActivate(_Bare):
+class SyncActivate(NamedTuple):
     """Reports that all barriers of this engine's step have been delivered. The reply is ``SyncActivated``."""
+
+    has_majority: bool = False
 
 
 class SyncAbort(_Bare):

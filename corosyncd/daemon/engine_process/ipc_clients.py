@@ -300,9 +300,13 @@ class IpcClients(Clients):
     def take_file(self, client: Client, path: bytes, prefix: str, size: int) -> SharedFile:
         return SharedFile.take(path, prefix, size, client.uid)
 
-    def has_unread_events(self, client: Client) -> bool:
+    def event_count(self, client: Client) -> int:
         session = self._connected.get(client.identifier)
-        return session is not None and (bool(session.events) or session.connection.has_unread_events())
+        return 0 if session is None else session.connection.event_count() + len(session.events)
+
+    def has_read(self, client: Client, count: int) -> bool:
+        session = self._connected.get(client.identifier)
+        return session is None or session.connection.has_consumed(count)
 
     def set_flow_control(self, client: Client, value: int) -> None:
         session = self._connected.get(client.identifier)

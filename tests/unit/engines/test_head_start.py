@@ -3,7 +3,6 @@
 import pytest
 
 from corosyncd.engines.engine import Client
-from corosyncd.engines.head_start import LIMIT
 from corosyncd.link.messages import ConfigurationChanged, SyncAbort, SyncActivate, SyncActivated
 from tests.unit.engines.test_host_core import Bench, ToyEngine
 
@@ -18,13 +17,18 @@ class WaitingEngine(ToyEngine):
 
 
 @pytest.fixture
-def bench():
+def has_majority():
+    return False
+
+
+@pytest.fixture
+def bench(has_majority):
     bench = Bench(WaitingEngine).run()
     bench.unread, bench.buffering = set(CLIENTS), {}
-    bench.programs.has_unread_events = bench.unread.__contains__
+    bench.programs.has_read = lambda client, _count: client not in bench.unread
     bench.programs.buffer_requests = bench.buffering.__setitem__
     bench.send(ConfigurationChanged((1,), (1,)))
-    assert bench.answers(SyncActivate()) == []
+    assert bench.answers(SyncActivate(has_majority)) == []
     assert bench.buffering == dict.fromkeys(CLIENTS, True)
     return bench
 
@@ -48,9 +52,10 @@ def test_it_ends_when_the_last_client_has_read(bench):
     assert_ended(bench)
 
 
-def test_clients_that_never_read_share_one_limit(bench):
-    assert poll(bench, 0.9 * LIMIT) == []
-    assert poll(bench, LIMIT) == [SyncActivated]
+@pytest.mark.parametrize(("has_majority", "limit"), [(True, 0.5), (False, 0.05)])
+def test_clients_that_never_read_share_one_limit(bench, limit):
+    assert poll(bench, 0.9 * limit) == []
+    assert poll(bench, limit) == [SyncActivated]
     assert_ended(bench)
 
 
