@@ -20,8 +20,8 @@ from tests.support.series import series
 
 SEEDS = {
     "hand messages over before the round is complete": 6,
-    "keep the sync data of an aborted round": 101,
-    "forget a leave": 2,
+    "keep the sync data of an aborted round": 23,
+    "forget a leave": 5,
     "swap two messages of a group": 2,
     "claim quorum always": 1,
     "answer a request twice": 2,
