@@ -16,6 +16,7 @@ from coroipc.errors import BadHandle, LibraryError, NotExist, TimedOut, TooBig, 
 from coroipc.messages import request, response, status_of
 from tests.data.coroipc_process import PATIENCE, ServerProcess, running_server
 from tests.data.coroipc_server import COUNT, ECHO, EVENTS, FAIL, FLOW, LATE, SILENCE
+from tests.support.descriptors import baseline_descriptors
 
 
 @pytest.fixture(scope="module")
@@ -123,7 +124,7 @@ def test_a_closed_caller_says_so(server: ServerProcess) -> None:
 
 
 def test_a_connection_takes_one_descriptor(server: ServerProcess) -> None:
-    before = len(os.listdir("/proc/self/fd"))
+    before = len(baseline_descriptors())
     with server.caller():
         assert len(os.listdir("/proc/self/fd")) == before + 1
     assert len(os.listdir("/proc/self/fd")) == before

@@ -14,6 +14,7 @@ import pytest
 from coroipc.errors import AccessDenied, CorosyncError, InvalidParameter, NoResources, NotExist
 from coroipc.server import files, shared_file
 from coroipc.server.shared_file import SIZE_LIMIT, SharedFile
+from tests.support.descriptors import baseline_descriptors
 
 PREFIX = shared_file.ZERO_COPY_PREFIX
 SIZE = 100
@@ -34,7 +35,7 @@ def take(path: Path, size: int = SIZE, uid: int = OWN) -> SharedFile:
 
 @pytest.fixture(autouse=True)
 def no_descriptor_leaks() -> Iterator[None]:
-    before = os.listdir("/proc/self/fd")
+    before = baseline_descriptors()
     yield
     assert len(os.listdir("/proc/self/fd")) == len(before)
 

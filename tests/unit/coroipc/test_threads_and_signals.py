@@ -20,6 +20,7 @@ from coroipc.library import BlockingLibrary
 from coroipc.messages import request, response
 from tests.data.coroipc_process import PATIENCE, ServerProcess, running_server
 from tests.data.coroipc_server import COUNT, ECHO, EVENTS
+from tests.support.descriptors import baseline_descriptors
 
 pytestmark = pytest.mark.extensive
 
@@ -102,7 +103,7 @@ def test_the_rings_stay_until_another_thread_has_left_them(server: ServerProcess
 
 
 def test_close_in_signal_handler_waits_for_read(server: ServerProcess, monkeypatch: pytest.MonkeyPatch) -> None:
-    descriptors = len(os.listdir("/proc/self/fd"))
+    descriptors = len(baseline_descriptors())
     caller = server.caller()
     take_events = Channel.take_events
 

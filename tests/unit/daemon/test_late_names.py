@@ -23,6 +23,7 @@ from corosyncd.executive.node_list_change import NodeListChange
 from corosyncd.log.api import make_logger
 from corosynclab import DEADLINE
 from tests.support.config_files import MINIMAL, QUORUM, FakeResolver, load_text
+from tests.support.descriptors import baseline_descriptors
 
 TWO_LINKS = f"""\
 totem: {{version: 2, crypto_cipher: none}}
@@ -188,7 +189,7 @@ def test_an_interrupted_helper_start_restores_the_signal_mask_and_closes_its_pip
     def interrupted_fork():
         raise SystemExit
 
-    before = set_mask(signal.SIG_BLOCK, ()), os.listdir("/proc/self/fd")
+    before = set_mask(signal.SIG_BLOCK, ()), baseline_descriptors()
     monkeypatch.setattr(signal, "pthread_sigmask", interrupted_mask)
     if step == "fork":
         monkeypatch.setattr(os, "fork", interrupted_fork)
