@@ -275,8 +275,7 @@ class Ring:
         state, self._nodes = self._state, dict(addresses)
         if addresses:
             state.guards.quarantine.restrict(addresses)
-        needs_ring = state.guards.lists.replace_list(state.view(), addresses if state.config.nodelist_check else {}, now)
-        state.membership.remove(state.guards.node_list.lacks(state.membership.proc))
+        needs_ring = state.guards.lists.replace_list(addresses if state.config.nodelist_check else {})
         if needs_ring and state.memb_state is State.OPERATIONAL and not self._silent:
             gather.enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
 

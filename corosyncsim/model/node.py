@@ -77,8 +77,6 @@ class SimulatedNode:
         """The host number, which is also the node's id in the correct node list."""
         self.listing = listing
         """The active node list."""
-        self.reload_report: Callable[[int], str] = lambda _node: "applied"
-        """Returns what a node has reported for the latest reload."""
         self._hosts = dict(listing.hosts)
         """The host of every node id that has been listed."""
         self._node_list: NodeListChange | None = None
@@ -136,9 +134,7 @@ class SimulatedNode:
         self.links = self._make_links(self)
         self.upper = self._make_upper(self, self.core)
         if isinstance(self.core, Ring):
-            self._node_list = NodeListChange(
-                self.core, self.listing.addresses(), self._set_peers, lambda _nodes: True, lambda node: self.reload_report(node)
-            )
+            self._node_list = NodeListChange(self.core, self.listing.addresses(), self._set_peers, lambda _nodes: True)
         self._driver = Driver(self.core, self.upper, self, self.upper.key_change, self._node_list)
         self._driver.tap = self._record
         self.upper.start(self.now())

@@ -52,7 +52,7 @@ from corosyncd.executive.supervision import ESSENTIAL_ENGINES
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, VOTEQUORUM_READ_ONLY_KEYS
-from corosyncd.icmap.values import Value, text, text_of, uint32
+from corosyncd.icmap.values import Value, text, uint32
 from corosyncd.knet.key import erase
 from corosyncd.log.api import Logger
 from corosyncd.log.settings import from_keys
@@ -161,7 +161,7 @@ class Boot:
         self._on_exit(marker.remove_if_clear)
         specs = engine_specs(settings)
         policies = Policies(self._outcome, specs)
-        # Fork before acquiring the key, the loop, sockets or real-time priority, which children must not inherit.
+        # Fork before acquiring the key, the loop or sockets, which children must not inherit.
         private = (lock.fileno(), exit_notice.fileno(), self._key_pipe.reader)
         fork_server = ForkServer.start(exit_notice.send, private, policies.fork_server(), policies.sweeper())
         self._on_exit(fork_server.close)
@@ -250,14 +250,7 @@ class Boot:
         erase(self._outcome.knet_key)
         if change is not None:
             executive.router.watchers["cfg"].append(change.delivered)
-        node_list = NodeListChange(
-            ring,
-            addresses,
-            transport.set_members,
-            control.reaches,
-            lambda node: text_of(config_map.get(f"{runtime_keys.RELOAD_REPORTS}{node}.status")),
-            udpu=settings["transport"] == "udpu",
-        )
+        node_list = NodeListChange(ring, addresses, transport.set_members, control.reaches, udpu=settings["transport"] == "udpu")
         self._announce(addresses, logger)
         rereader = Rereader(loop, self._config_file, self._strict, self._node_id)
         self._on_exit(rereader.close)

@@ -187,8 +187,7 @@ TOTEM: Final[Templates] = {
         "belongs to the cluster, add it to the node list on all nodes, and reload."
     ),
     "peer_node_list_differs": (
-        "Node {node} proposes a ring with {difference}. No ring is formed with node {node} until the node lists match: "
-        "compare them on all nodes, and reload."
+        "Node {node} proposes a ring with {difference}. The node lists differ: compare them on all nodes, and reload."
     ),
     "local_node_list_differs": (
         "Node {node} (this node) has a different node list from most nodes, and stays isolated. ",

@@ -2,8 +2,8 @@
 
 Totem identifies nodes by id alone, and the token can only be sent to ids in the node list. A node with the wrong id or a
 different list would form a ring that cannot carry messages; upstream admits it. Here, a frame that can change the membership
-is dropped unless its sender is listed at the datagram's source address and proposes only listed nodes. Node names and the
-order of entries are irrelevant.
+is dropped unless its sender is listed at the datagram's source address and, if it is not yet a member, proposes only listed
+nodes. Node names and the order of entries are irrelevant.
 
 ``list_mismatch`` acts on the results. See docs/internals/membership.md, "Node lists that differ".
 """
@@ -106,6 +106,10 @@ class NodeList:
         lacking.discard(self._node_id)
         return lacking
 
+    def misplaced(self, nodes: Iterable[int]) -> set[int]:
+        """Return the ``nodes`` whose address the list gives to another node, as opposed to those that it merely omits."""
+        return self.lacks(nodes) & {*self.addresses, *self.misnamed.values()}
+
     def record_compatibility(self, sender: int, lacking: set[int], *, agrees: bool) -> None:
         """Record whether the sender's list is compatible, and the nodes that it proposes but the local list lacks."""
         node = self.source or sender
@@ -119,11 +123,12 @@ class NodeList:
     def outnumbered(self, members: Iterable[int]) -> bool:
         """Return whether this node's list is in the minority.
 
-        One side is the nodes that differ, plus at least one of the unlisted nodes that they propose. The other is this node,
+        One side is the listed nodes that differ, plus one for all unlisted nodes. The other is this node,
         its ring's ``members`` and the other nodes that agree.
         """
         hosts = {name: node for node, name in self.misnamed.items()}
-        others = {hosts.get(node, _UNHEARD) for lacking in self.differing.values() for node in lacking}.union(self.differing)
+        others = {hosts.get(node, _UNHEARD) for lacking in self.differing.values() for node in lacking}
+        others.update(node for node in self.differing if node in self.addresses)
         agreeing = self.agreeing.union(members).intersection(self.addresses) | {self._node_id}
         return len(others) > len(agreeing - others)
 

@@ -50,7 +50,7 @@ def commit_token_operational(state: RingState, frame: bytes, swapped: bool, now:
 def commit_token_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     """Handle the commit token's first rotation: enter COMMIT if it proposes the same ring as this node."""
     token = _commit_token(state, frame, swapped)
-    acceptable = state.guards.node_list.source in (0, token.nodeid) and state.membership.accepts(token, state.ring_id)
+    acceptable = state.guards.lists.check_commit_token(token.nodeid) and state.membership.accepts(token, state.ring_id)
     if acceptable and not state.guards.early_gather.delays_commit(now):
         enter_commit(state, token, now)
     else:

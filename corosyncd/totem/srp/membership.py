@@ -68,12 +68,6 @@ class Membership:
         self.failed.update(dict.fromkeys(fresh))
         return bool(fresh)
 
-    def remove(self, nodes: Iterable[int]) -> None:
-        """Forget nodes that are no longer in the node list."""
-        for node in nodes:
-            del self.proc[node]
-            self.failed.pop(node, None)
-
     def fail_to_receive(self) -> None:
         """Put this node into its own failed set, because it cannot receive frames."""
         self.failed_to_receive = True

@@ -80,7 +80,7 @@ def test_the_ring_learns_of_a_peer_when_its_link_is_up_or_after_a_token_timeout(
     ring.config.token, ring.config.consensus, control.reaches.return_value = 3.0, 3.6, False
     executive.keys.config_map.items.return_value = []
     monkeypatch.setattr(Reload, "apply_settings", Mock())
-    node_list = NodeListChange(ring, outcome.addresses, Mock(), control.reaches, str)
+    node_list = NodeListChange(ring, outcome.addresses, Mock(), control.reaches)
     reload = Reload(outcome, None, node_list, ring, control, executive, None, Mock())
     reload.add_addresses(with_address(outcome, outcome.unresolved[0], "10.0.0.2"), 0.0)
     control.set_links.assert_called_once_with(reload.outcome)

@@ -65,7 +65,7 @@ class Node:
         self.executive.keys.publish(outcome.keys)
         self.change = self.control.key_change(outcome, time.monotonic, self.ring, self.log.logger)
         parts = (self.ring, self.control, self.executive, self.change, self.log)
-        node_list = NodeListChange(self.ring, outcome.addresses, self.control.transport.set_members, self.control.reaches, str)
+        node_list = NodeListChange(self.ring, outcome.addresses, self.control.transport.set_members, self.control.reaches)
         self.reload = module.Reload(outcome, None, node_list, *parts)
         self.step()
 

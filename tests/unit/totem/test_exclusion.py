@@ -157,10 +157,12 @@ def test_an_excluded_node_fails_as_soon_as_it_is_proposed():
     assert list(state.membership.failed) == [3]
 
 
-def test_an_unlisted_node_fails_as_soon_as_it_is_proposed():
+def test_an_unlisted_node_fails_immediately_only_if_it_has_the_address_of_another():
     state = node_in()
     state.guards.node_list.replace(addresses({1: 1, 2: 2}))
     state.membership.add(7)
+    assert not _fail_excluded(state)
+    state.guards.node_list.misnamed[2] = 7
     assert _fail_excluded(state)
     assert list(state.membership.failed) == [7]
 

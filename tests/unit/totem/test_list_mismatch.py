@@ -7,6 +7,7 @@ import pytest
 from corosyncd.log.event import LogEvent
 from corosyncd.totem.config import derive
 from corosyncd.totem.events import Multicast, Unicast
+from corosyncd.totem.guards.quarantine import Majority
 from corosyncd.totem.ring import Ring
 from corosyncd.totem.srp import gather
 from corosyncd.totem.srp.state import RingState, State
@@ -23,7 +24,7 @@ UNLISTED = "node 7, which is not in the local node list"
 
 def node_in(members=(1,), phase=State.OPERATIONAL, nodes=FIVE):
     state = RingState(1, CONFIG, stored_sequence=7)
-    state.guards.lists.replace_list(state.view(), nodes, 0.0)
+    state.guards.lists.replace_list(nodes)
     state.membership.install(members)
     state.memb_state = phase
     return state
@@ -244,30 +245,50 @@ def test_a_frame_of_another_ring_is_dropped_if_its_originator_or_its_source_diff
 
 def test_a_corrected_list_ends_the_isolation_at_once():
     state = isolated()
-    assert state.guards.lists.replace_list(state.view(), FIVE | {7: "10.0.0.7"}, NOW + 1) is True
+    assert state.guards.lists.replace_list(FIVE | {7: "10.0.0.7"}) is True
     assert state.guards.lists.retry_at == STOPPED
     assert not is_silent(state)
     assert accepts(state, 2, (2, 3, 7))
 
 
-@pytest.mark.parametrize(("removed", "new_ring"), [(2, True), (3, False)])
-def test_a_new_list_needs_a_new_ring_only_if_it_removes_a_member(removed, new_ring):
-    nodes = {node: address for node, address in FIVE.items() if node != removed}
-    state = node_in((1, 2))
-    assert state.guards.lists.replace_list(state.view(), nodes, NOW) is new_ring
-
-
-def test_removed_nodes_leave_the_sets_of_a_gather():
+@pytest.mark.parametrize("phase", [State.OPERATIONAL, State.GATHER])
+def test_a_removed_member_is_left_to_the_timeouts_without_a_warning(phase):
     ring = Ring(1, CONFIG, 7, 0.0)
-    state = ring._state = node_in((1, 2, 3, 4), State.GATHER)
-    state.membership.add_failed([2, 4])
+    state = ring._state = node_in((1, 2, 3), phase)
     ring.set_nodes(addresses({1: 1, 2: 2}), NOW)
-    assert (list(state.membership.proc), list(state.membership.failed)) == ([1, 2], [2])
+    assert accepts(state, 2, (1, 2, 3))
+    assert (state.memb_state, list(state.membership.proc)) == (phase, [1, 2, 3])
+    assert state.guards.excluded(state.view(), None) == set()
+    assert logged(state) == []
 
 
-@pytest.mark.parametrize(("members", "delay", "silent"), [((1, 3), 1.49, False), ((1, 3), 1.5, True), ((1,), 0.0, True)])
-def test_a_node_that_removed_a_member_is_not_outnumbered_for_half_a_token_timeout(members, delay, silent):
-    state = node_in(members, State.GATHER)
-    state.guards.lists.replace_list(state.view(), addresses({1: 1, 2: 2}), NOW)
-    accepts(state, 2, (1, 2, 3), now=NOW + delay)
-    assert is_silent(state) is silent
+def test_a_member_stays_when_its_ring_proposes_an_unlisted_node():
+    state = node_in((1, 2, 3), State.GATHER)
+    for sender in (2, 3):
+        assert accepts(state, sender, (1, 2, 3, 7))
+        assert logged(state) == [("peer_node_list_differs", {"node": sender, "difference": UNLISTED})]
+    assert not is_silent(state)
+
+
+@pytest.mark.parametrize("quorate", [True, False])
+def test_only_a_member_without_quorum_yields_to_a_new_id_at_a_listed_address(quorate):
+    state = node_in((1, 2, 3), State.GATHER)
+    state.guards.quarantine.set_majority(Majority(quorate=quorate))
+    assert not accepts(state, 7, (7,), source=4)
+    assert [accepts(state, sender, (1, 2, 3, 7)) for sender in (2, 3)] == [quorate, quorate]
+    assert is_silent(state) is not quorate
+
+
+def test_unlisted_senders_do_not_outnumber_a_member():
+    """They are heard with ``block_unlisted_ips: no``."""
+    state = node_in((1, 2), State.GATHER)
+    for sender in (7, 8, 9):
+        assert not accepts(state, sender, (1, 2, 7, 8, 9), source=0)
+    assert not is_silent(state)
+
+
+@pytest.mark.parametrize(("sender", "source", "passes"), [(2, 2, True), (2, 0, True), (2, 3, False), (7, 0, False)])
+def test_a_commit_token_must_come_from_a_listed_node(sender, source, passes):
+    state = node_in()
+    state.guards.node_list.source = source
+    assert state.guards.lists.check_commit_token(sender) is passes

@@ -106,13 +106,12 @@ def test_odd_nodes_that_agree_with_each_other_leave_the_others_alone(apart: floa
     assert carries(cluster, 1, 2, 3)
 
 
-def test_a_list_that_loses_a_living_node_by_mistake_costs_its_owner_the_ring() -> None:
+def test_a_list_that_loses_a_living_node_by_mistake_leaves_a_working_ring_alone() -> None:
     cluster = cluster_of(4)
     cluster.reload(1, {1: 1, 2: 2, 4: 4})
     cluster.run(SETTLED)
-    assert cluster.formed((2, 3, 4))
-    assert carries(cluster, 2, 3, 4)
-    assert "Node 2 proposes a ring with node 3, which is not in the local node list" in warned(cluster[1])
+    assert cluster.formed((1, 2, 3, 4))
+    assert carries(cluster, 1, 2, 3, 4)
 
 
 def test_a_living_node_that_all_take_out_of_their_lists_is_left_out_by_all() -> None:
@@ -178,7 +177,6 @@ def test_names_from_nowhere_and_false_names_of_members_change_nothing() -> None:
         (0, encode_merge_detect(MergeDetect(0, 77, 0, 77, 77, later))),
         (2, encode_merge_detect(MergeDetect(0, 3, 0, 3, 3, later))),
         (2, encode_memb_join(memb_join(sender=77, ring_seq=later, proc=(1, 2, 3, 77)))),
-        (2, encode_memb_join(memb_join(sender=2, ring_seq=later, proc=(1, 2, 3, 77)))),
         (2, encode(Mcast(ORDINARY, 77, 0, 77, 1, 1, 77, later, 0, 0, b""))),
     ]
     for source, frame in forged:
