@@ -5,6 +5,7 @@ import pwd
 import select
 import signal
 import socket
+import threading
 from unittest.mock import Mock
 
 import pytest
@@ -59,12 +60,11 @@ def node(tmp_path, names):
     node = Node()
     node.write()
     node.running = load(str(node.file), hint="1")
-    handlers = {number: signal.getsignal(number) for number in (signal.SIGALRM, signal.SIGPROF)}
+    handler = signal.getsignal(signal.SIGPROF)
     yield node
     node.reader.close()
-    assert signal.getitimer(signal.ITIMER_REAL) == signal.getitimer(signal.ITIMER_PROF) == (0, 0)
-    for number, handler in handlers.items():
-        signal.signal(number, handler)
+    assert signal.getitimer(signal.ITIMER_PROF) == (0, 0)
+    signal.signal(signal.SIGPROF, handler)
 
 
 def test_the_members_names_need_no_name_server(node, names):
@@ -131,11 +131,17 @@ def test_a_huge_file_is_refused(node, monkeypatch):
     assert "more than 0.01 s of CPU time" in str(node.read().errors[0])
 
 
-def test_a_read_that_blocks_is_abandoned(node, monkeypatch):
-    monkeypatch.setattr("corosyncd.daemon.runtime.rereader.ELAPSED_FRACTION", 0.01 / PATIENT)
+@pytest.mark.extensive
+def test_a_read_that_blocks_for_the_token_timeout_still_loads_the_file(node, monkeypatch):
+    monkeypatch.setattr(rereader, "CPU_FRACTION", PATIENT)
+    token, content = 0.3, node.file.read_text()
     node.file.unlink()
     os.mkfifo(node.file)
-    assert "could not be read within 0.01 s" in str(node.read().errors[0])
+    slow_disk = threading.Timer(token, node.file.write_text, [content])
+    slow_disk.daemon = True
+    slow_disk.start()
+    assert node.reader.read(node.running, (1, 2), token) == node.running
+    slow_disk.join()
 
 
 def test_a_library_that_crashes_only_refuses_the_file(node, monkeypatch):
