@@ -434,11 +434,10 @@ def test_membership_get_of_500_processes_fills_its_384_slots() -> None:
     assert members(cluster[1]) == [(1, pid) for pid in range(384)]
 
 
-def test_a_round_waits_only_for_the_clients_whose_group_has_lost_a_node(three):
-    affected = join(three[1], 10)
-    join(three[1], 11, b"local")
+def test_a_round_waits_for_no_client(three):
+    join(three[1], 10)
     join(three[3], 30)
     three.run()
     three.form([1, 2])
     three.form([1, 2, 3])
-    assert three[1].host.awaited == [affected]
+    assert three[1].host.awaited == []

@@ -1,4 +1,4 @@
-"""An activation that waits for clients to read their events."""
+"""A loadable engine's activation that waits for clients to read their events."""
 
 import pytest
 
@@ -17,18 +17,14 @@ class WaitingEngine(ToyEngine):
 
 
 @pytest.fixture
-def has_majority():
-    return False
-
-
-@pytest.fixture
-def bench(has_majority):
+def bench():
     bench = Bench(WaitingEngine).run()
     bench.unread, bench.buffering = set(CLIENTS), {}
-    bench.programs.has_read = lambda client, _count: client not in bench.unread
-    bench.programs.buffer_requests = bench.buffering.__setitem__
+    bench.host.calls._buffer_requests = bench.buffering.__setitem__
+    bench.host.calls.has_unread = bench.unread.__contains__
     bench.send(ConfigurationChanged((1,), (1,)))
-    assert bench.answers(SyncActivate(has_majority)) == []
+    with pytest.deprecated_call():
+        assert bench.answers(SyncActivate()) == []
     assert bench.buffering == dict.fromkeys(CLIENTS, True)
     return bench
 
@@ -52,10 +48,9 @@ def test_it_ends_when_the_last_client_has_read(bench):
     assert_ended(bench)
 
 
-@pytest.mark.parametrize(("has_majority", "limit"), [(True, 0.5), (False, 0.05)])
-def test_clients_that_never_read_share_one_limit(bench, limit):
-    assert poll(bench, 0.9 * limit) == []
-    assert poll(bench, limit) == [SyncActivated]
+def test_clients_that_never_read_share_one_limit(bench):
+    assert poll(bench, 0.45) == []
+    assert poll(bench, 0.5) == [SyncActivated]
     assert_ended(bench)
 
 
