@@ -11,6 +11,7 @@ import signal
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from operator import methodcaller
 from types import FrameType
 from typing import Final, NoReturn
 
@@ -68,7 +69,7 @@ class CommandShell:
                     self._cut.update(node.number for node in nodes)
                     self._lab.cut(*self._cut)
                 else:
-                    self._each(nodes, {"kill": Node.kill, "stop": Node.stop, "start": Node.start}[verb], runs=verb != "start")
+                    self._each(nodes, methodcaller(verb), runs=verb != "start")
                 self._settle()
             case _:
                 raise WrongCommand(f"unknown command {line.strip()!r}; 'help' lists all")

@@ -35,6 +35,12 @@ COMMAND_POLL_SECONDS: Final = 0.1
 """The interval of ``Node.poll``, each of whose attempts starts a process."""
 
 
+def _choose_ordinary_policy() -> None:
+    """The daemon loads under any policy that its caller has chosen. The flag tells this one from the default."""
+    with contextlib.suppress(OSError):  # musl lacks the call.
+        os.sched_setscheduler(0, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK, os.sched_param(0))
+
+
 class NodeOwner(Protocol):
     """The part of ``Lab`` that a node uses."""
 
@@ -96,8 +102,11 @@ class Node:
         own = {"PYTHONPATH": os.pathsep.join(paths)} | ({"COROSYNC_INSTANCE": self.instance} if self.instance else {})
         return os.environ | own
 
-    def start(self) -> None:
-        """Start the daemon without waiting for it to become ready. Raises LabError if it is already running."""
+    def start(self, *, urgent: bool = False) -> None:
+        """Start the daemon without waiting for it to become ready. Raises LabError if it is already running.
+
+        Only an ``urgent`` daemon loads in real time, as on a host of its own. Several would starve the other nodes and clients.
+        """
         if self.process is not None:
             raise LabError(f"node {self.number} is already running")
         self.forget_readiness()
@@ -105,6 +114,7 @@ class Node:
         # Upstream's daemon gets no NOTIFY_SOCKET, because it blocks if its notifications are not read. STATE_DIRECTORY keeps a
         # start that fails on an unparsable file from being recorded in the host's state directory.
         own = {} if self.upstream else {"NOTIFY_SOCKET": f"@{self._notice_address}", "STATE_DIRECTORY": str(self.state)}
+        policy = None if urgent or self.upstream else _choose_ordinary_policy
         with self.output.open("ab") as output:
             self.process = subprocess.Popen(
                 self.lab.network.enter(self.number, self.command("-f"), self.folder),
@@ -114,6 +124,7 @@ class Node:
                 stdout=output,
                 stderr=output,
                 start_new_session=True,  # Keep the terminal's Ctrl-C from reaching the daemon.
+                preexec_fn=policy,
             )
         self.pids.add(self.process.pid)
         self.lab.network.started(self.number, self.process)

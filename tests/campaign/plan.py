@@ -51,6 +51,7 @@ class Kind(StrEnum):
     FORCE_GATHER = "gather forced"
     ROTATE_KEY = "key rotated"
     WRONG_LIST = "wrong nodelist reloaded"
+    NEWCOMER = "node added without this member's file"
 
 
 @dataclass(frozen=True, slots=True)

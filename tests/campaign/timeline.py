@@ -33,7 +33,7 @@ STARVED_SLICE_SECONDS: Final = 0.03
 DEVICE_PID: Final = "/run/corosync-qdevice/corosync-qdevice.pid"
 DELEGATED: Final = frozenset({
     Kind.KILL_PROGRAM, Kind.PAUSE_PROGRAM, Kind.END_PROGRAM, Kind.STREAM, Kind.CUT_DEVICE, Kind.BLACKHOLE_OUTBOUND,
-    Kind.MUTE_FRAMES, Kind.STORM, Kind.FORCE_GATHER, Kind.ROTATE_KEY, Kind.WRONG_LIST, Kind.OVERLOAD,
+    Kind.MUTE_FRAMES, Kind.STORM, Kind.FORCE_GATHER, Kind.ROTATE_KEY, Kind.WRONG_LIST, Kind.OVERLOAD, Kind.NEWCOMER,
 })  # fmt: skip
 """The faults that the campaign applies itself, as most depend on its clients or its configuration."""
 
@@ -131,7 +131,7 @@ class Timeline:
             self._later(0.05, partial(self._start, number))
         elif node.process is None:
             self._down.discard(number)
-            node.start()
+            node.start(urgent=True)
             self.started[number] = self.now
             self.note(f"node {number} starts (pid {node.process.pid if node.process else 0})")
 

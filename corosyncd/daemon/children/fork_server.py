@@ -1,6 +1,6 @@
 """The process that forks engines and helpers. It preloads all engine modules, so that forks are fast and share memory.
 
-The executive forks it first, before acquiring the key, an event loop, sockets or real-time priority. It then requests processes
+The executive forks it first, before acquiring the key, an event loop, sockets or its final priority. It then requests processes
 over a seqpacket socket, passing their descriptors and policy with each request. When that socket closes, the server kills its
 engines, ends their clients' connections, sends the exit notice, waits for its helpers to finish their pending work, and exits.
 

@@ -32,7 +32,7 @@ class SlowToExit:
         self.process = self._exits_at = None
         return 0
 
-    def start(self):
+    def start(self, *, urgent):
         self.process = self
 
 
