@@ -1,6 +1,6 @@
 """The accepted differences from Corosync. docs/reference/differences.md has the same list, and a test compares the two.
 
-Each accepts only certain metrics, and only in a run that shows its cause. None accepts two quorums or an evicted bystander.
+Each accepts only certain metrics, and only in a run that shows its cause. None accepts an evicted bystander.
 """
 
 from __future__ import annotations
@@ -36,6 +36,15 @@ class Evidence(NamedTuple):
     def excess(self, metric: Metric) -> float:
         return self.ours[metric] - self.theirs[metric]
 
+    def views(self) -> dict[int, list[tuple[int, ...]]]:
+        """Return each node's notifications: whether it has quorum, and then the members."""
+        return {number: [each.values for each in node.quorum if each.at > 0] for number, node in self.record.nodes.items()}
+
+    def dropped(self) -> set[int]:
+        """Return the nodes that were missing from a quorate view."""
+        quorate = [view[1:] for seen in self.views().values() for view in seen if view[:1] == (1,)]
+        return {node for members in quorate for node in self.scenario.cluster.nodes if node not in members}
+
 
 def _fast_failover(run: Evidence) -> set[Metric]:
     """Accept the losses of quorum in which only a daemon that had just crashed left, and took the majority with it."""
@@ -57,10 +66,7 @@ def _fast_failover(run: Evidence) -> set[Metric]:
 
 def _quarantine(run: Evidence) -> set[Metric]:
     """Accept the eviction of one quarantined node at the fault, and its one loss of quorum, where Corosync stalled instead."""
-    cluster = run.scenario.cluster
-    views = {number: [each.values for each in node.quorum if each.at > 0] for number, node in run.record.nodes.items()}
-    quorate = [view[1:] for seen in views.values() for view in seen if view[:1] == (1,)]
-    dropped = {node for members in quorate for node in cluster.nodes if node not in members}
+    cluster, views, dropped = run.scenario.cluster, run.views(), run.dropped()
     struck = {node for fault in run.scenario.faults if fault.kind in BLOCKS_RING for node in fault.nodes}
     if len(dropped) != 1 or not dropped <= struck & run.record.quarantined or run.theirs[Metric.STALL] < cluster.eviction_seconds:
         return set()
@@ -68,13 +74,24 @@ def _quarantine(run: Evidence) -> set[Metric]:
     return {Metric.EVICTIONS} | ({Metric.QUORUM_LOSSES} if losers == dropped and run.ours[Metric.QUORUM_LOSSES] == 1 else set())
 
 
+def _fast_pings(run: Evidence) -> set[Metric]:
+    """Accept that a very lossy node stays for longer, and so stalls the ring and keeps its own quorum for longer."""
+    lossy = [fault for fault in run.scenario.faults if fault.kind is Kind.LOSSY_NODE and float(fault.detail) >= HEAVY_PERMILLE]
+    if not lossy:
+        return set()
+    timeouts, metrics = run.scenario.cluster.eviction_seconds, set()
+    if run.ours[Metric.STALL] <= sum(fault.seconds for fault in lossy) + timeouts:
+        metrics.add(Metric.STALL)
+    if run.dropped() == {fault.nodes[0] for fault in lossy} and run.excess(Metric.TWO_QUORUMS) <= timeouts:
+        metrics.add(Metric.TWO_QUORUMS)
+    return metrics
+
+
 def _old_libknet(run: Evidence) -> set[Metric]:
-    """Accept the outages of a ring that readmits a flapping or very lossy node, which the old library keeps out."""
+    """Accept the outages of a ring that readmits a flapping node, which the old library keeps out."""
     if run.libknet is None or run.libknet >= CURRENT_LIBKNET:
         return set()
     faults = run.scenario.faults
-    if lossy := [fault.seconds for fault in faults if fault.kind is Kind.LOSSY_NODE and float(fault.detail) >= HEAVY_PERMILLE]:
-        return {Metric.STALL} if run.ours[Metric.STALL] <= sum(lossy) + run.scenario.cluster.eviction_seconds else set()
     outages = [fault for fault in faults if fault.kind in INTERRUPTS and run.scenario.keeps_away(fault)]
     brief_returns = sum(
         one.nodes == other.nodes and 0 < other.at - (one.at + one.seconds) <= run.scenario.cluster.token_seconds
@@ -88,6 +105,7 @@ def _old_libknet(run: Evidence) -> set[Metric]:
 ACCEPTED: Final[dict[str, Callable[[Evidence], set[Metric]]]] = {
     "Fast failover when the vote is needed": _fast_failover,
     "The quarantine's one eviction": _quarantine,
+    "Fast pings evict a very lossy node later": _fast_pings,
     "libknet before 1.27": _old_libknet,
 }
 

@@ -11,12 +11,20 @@ from typing import Final
 from corosynclab import Node
 from tests.campaign.timeline import Timeline
 from tests.chaos.transcripts import Transcript
-from tests.compare.metrics import PROBE_SIZE
+from tests.compare.metrics import BURST_SECONDS, PROBE_SIZE
 from tests.compare.record import Event, NodeRecord
 from tests.compare.scenario import Scenario
 
 OWN_SESSION: Final = "setsid"
 """Runs each client in its own session. Linux shares CPU time between sessions, so clients in one session would starve."""
+
+
+def dropped_after(view: Event, dropped: dict[int, float], nodes: Collection[int]) -> dict[int, float]:
+    """Update the nodes that a host will fence. A quorum that it loses in the same instant gives it no time to decide on that."""
+    quorate, *members = view.values
+    if quorate:
+        return dict.fromkeys(set(nodes).difference(members), view.at) | dropped
+    return {node: at for node, at in dropped.items() if view.at - at > BURST_SECONDS}
 
 
 class Host:
@@ -69,8 +77,8 @@ class Host:
                     self._probe_delivered = event.at
                 elif role == "traffic" and event.name in ("group", "lost"):
                     self._group_size = event.values[0] if event.values else 0
-                elif event.name == "view" and event.values[0]:
-                    self.dropped = dict.fromkeys(set(self._cluster.nodes) - set(event.values[1:]), event.at) | self.dropped
+                elif event.name == "view":
+                    self.dropped = dropped_after(event, self.dropped, self._cluster.nodes)
         # Corosync can fail an assertion if the device registers while the ring forms, so the first start waits for that.
         is_due = self._group_size == len(self._cluster.nodes) if self._device is None else self._device.poll() is not None
         if self._cluster.has_device and is_due and self._answer():

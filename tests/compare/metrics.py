@@ -83,7 +83,8 @@ def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
             all(_is_stale(view, faults, now) for view in held) if held else not _overlap(starts, begins, ends)
         )
     nodes = record.nodes.values()
-    evicted = _evictions(scenario, views)
+    losses = {number: _quorum_losses(number, node, scenario) for number, node in record.nodes.items()}
+    evicted = _evictions(scenario, views) | _left_out(record, losses)
     dropped = {node for view in views for node in scenario.cluster.nodes if node not in view.members}
     # A fault of one path separates both of its ends, but justifies the loss of only one.
     struck = sum(1 if fault.kind is Kind.ONE_WAY else len(fault.nodes) for fault in scenario.faults)
@@ -92,7 +93,7 @@ def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
         Metric.UNDUE_OVERLAP: undue,
         Metric.OLD_QUORUM: old,
         Metric.NO_QUORUM: none,
-        Metric.QUORUM_LOSSES: sum(_quorum_losses(number, node, scenario) for number, node in record.nodes.items()),
+        Metric.QUORUM_LOSSES: sum(losses.values()),
         Metric.STALL: max(_longest(record.nodes[number], _stalls(scenario, record, number)) for number in record.nodes),
         Metric.BLOCKED_CALL: max(_longest(node, _calls(node.poll, record.end)) for node in nodes),
         Metric.RECOVERY: max(0.0, record.end - max([scenario.faults_end, *(ends for _begins, ends in starts)])),
@@ -167,6 +168,17 @@ def _evictions(scenario: Scenario, views: Sequence[View]) -> set[int]:
         if node not in view.members
         and not any(fault.at <= view.begins and separates(fault, view.node, node) for fault in reasons)
     }
+
+
+def _left_out(record: Record, losses: Mapping[int, int]) -> set[int]:
+    """The nodes that ended up alone and without quorum for no good reason, while another node kept it throughout.
+
+    The others have dropped such a node too, even if the next merge aborted their round before their clients were notified.
+    """
+    views = {number: [event.values for event in node.quorum if event.at > 0] for number, node in record.nodes.items()}
+    if not any(all(view[:1] == (1,) for view in seen) for seen in views.values()):
+        return set()
+    return {number for number, seen in views.items() if losses[number] and (0, number) in seen}
 
 
 def _quorum_losses(number: int, node: NodeRecord, scenario: Scenario) -> int:

@@ -170,7 +170,7 @@ def run(scenario: Scenario, ring: Ring, build: Build, logs: Path) -> Outcome:
     logs.mkdir(parents=True)
     try:
         with Lab(
-            len(cluster.nodes) + cluster.has_device,
+            len(scenario.hosts) + cluster.has_device,
             namespaces=True,
             links=cluster.links,
             upstream=upstream,

@@ -184,6 +184,12 @@ class Scenario:
     def faults_end(self) -> float:
         return max(fault.at + fault.seconds for fault in self.faults)
 
+    @property
+    def hosts(self) -> range:
+        """The cluster's nodes, and the one that a fault adds."""
+        has_newcomer = any(fault.kind is Kind.NEWCOMER for fault in self.faults)
+        return range(1, self.cluster.nodes.stop + has_newcomer)
+
     def rings(self) -> list[Ring]:
         """The three rings, and the second references that apply."""
         brief = [fault for fault in self.faults if fault.kind in INTERRUPTS and not self.keeps_away(fault)]
@@ -208,7 +214,7 @@ class Scenario:
         return replace(self, faults=tuple(replace(fault, at=fault.at + i * seconds) for i, fault in enumerate(self.faults)))
 
     def upstream_nodes(self, ring: Ring) -> tuple[int, ...]:
-        return {Ring.COROSYNCD: (), Ring.MIXED: self.cluster.upstream}.get(ring, tuple(self.cluster.nodes))
+        return {Ring.COROSYNCD: (), Ring.MIXED: self.cluster.upstream}.get(ring, tuple(self.hosts))
 
     def faults_on(self, ring: Ring) -> list[Fault]:
         """Return the faults for a ring. On an upstream node, an engine crash becomes a crash of the whole daemon."""

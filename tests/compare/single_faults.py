@@ -110,14 +110,16 @@ FAULTS: Final = {
     "reload": Single(Kind.RELOAD, BRIEF),
     "new-key": Single(Kind.ROTATE_KEY, BRIEF),
     "list-own-id": Single(Kind.WRONG_LIST, detail=listing.OWN_ID),
-    "list-other-id": Single(Kind.WRONG_LIST, detail=listing.OTHER_ID),
+    # A node that applies such a list deletes its link to the next node, which breaks the path between them.
+    "list-other-id": Single(Kind.WRONG_LIST, detail=listing.OTHER_ID, aim=Aim.PATH),
     "list-own-swapped": Single(Kind.WRONG_LIST, detail=listing.OWN_SWAPPED),
     "list-others-swapped": Single(Kind.WRONG_LIST, detail=listing.OTHERS_SWAPPED, only="three"),
     "list-address": Single(Kind.WRONG_LIST, detail=listing.ADDRESS),
     # It outlasts the wait for a quorum device, during which either daemon refuses the reload that repairs it.
-    "list-missing": Single(Kind.WRONG_LIST, SYNC_TIMEOUT_SECONDS + 12, listing.MISSING, fenced=True),
+    "list-missing": Single(Kind.WRONG_LIST, SYNC_TIMEOUT_SECONDS + 12, listing.MISSING, aim=Aim.PATH, fenced=True),
     "list-extra": Single(Kind.WRONG_LIST, BRIEF, listing.EXTRA),
     "list-order": Single(Kind.WRONG_LIST, BRIEF, listing.ORDER),
+    "newcomer": Single(Kind.NEWCOMER, PERSISTENT, fenced=True, only="three"),  # ffsplit needs an even number of nodes.
 }
 
 

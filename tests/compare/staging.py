@@ -58,6 +58,8 @@ class Staging:
             case Kind.WRONG_LIST:
                 self._reload(node, wrong_list(lab.nodelist, node.number, str(fault.detail)))
                 return ActiveFault(lambda: self._reload(node, lab.nodelist))
+            case Kind.NEWCOMER:
+                return self._add_node(peers)
             case Kind.CUT_DEVICE:
                 return lab.separate(fault.nodes, [len(lab.nodes)])
             case Kind.BLACKHOLE_OUTBOUND:
@@ -85,6 +87,17 @@ class Staging:
             case Kind.STREAM:
                 print(file=client.stdin, flush=True)
         return ActiveFault()
+
+    def _add_node(self, informed: Sequence[Node]) -> ActiveFault:
+        """Start a node that only some members list. It dies in the end, because a stalled ring delivers no reload."""
+        lab = self._lab
+        newcomer = lab[len(self._members) + 1]
+        entry = {"ring0_addr": newcomer.address, "name": "newcomer", "nodeid": newcomer.number}
+        for node in (*informed, newcomer):
+            lab.configure(node, nodelist={"node": [*lab.nodelist, entry]})
+        informed[0].popen("corosync-cfgtool", "-R")
+        newcomer.start()
+        return ActiveFault(newcomer.kill)
 
     def _reload(self, node: Node, nodelist: list[dict[str, Any]]) -> None:
         self._lab.configure(node, nodelist={"node": nodelist})

@@ -23,7 +23,8 @@ PATH = {
     "quarantined": {1, 2, 3},
 }
 FLAPS = {"scenario": draw(1003), "excess": {Metric.STALL: 9, Metric.NO_QUORUM: 8}}
-LOSS = {"scenario": SINGLE["heavy-loss.three.1"], "excess": {Metric.STALL: 20}}
+LOSS = {"scenario": SINGLE["heavy-loss.three.1"], "excess": {Metric.STALL: 20}, "libknet": (1, 31)}
+OVERLAP = LOSS | {"excess": {Metric.TWO_QUORUMS: 5}, "views": {2: "9 view 1 2 3", 1: "14 view 0 1"}}
 
 
 def judge(folder, case):
@@ -40,14 +41,17 @@ def judge(folder, case):
     return decide(case["scenario"], rings, folder, libknet=case.get("libknet", (1, 25)))
 
 
-def test_the_manual_lists_the_same_three_differences():
+def test_the_manual_lists_the_same_four_differences():
     page = (Path(__file__).parents[3] / "docs/reference/differences.md").read_text()
     section = page.split("## Accepted differences\n")[1].split("\n## ")[0]
     assert re.findall(r"^- \*\*(.+?)\.\*\*", section, re.MULTILINE) == list(ACCEPTED)
-    assert section.count("\n- ") == len(ACCEPTED) == 3
+    assert section.count("\n- ") == len(ACCEPTED) == 4
 
 
-@pytest.mark.parametrize(("case", "name"), [(CRASH, "Fast"), (PATH, "The quarantine"), (FLAPS, "libknet"), (LOSS, "libknet")])
+@pytest.mark.parametrize(
+    ("case", "name"),
+    [(CRASH, "Fast failover"), (PATH, "The quarantine"), (FLAPS, "libknet"), (LOSS, "Fast pings"), (OVERLAP, "Fast pings")],
+)
 def test_an_accepted_difference_passes_and_is_named(tmp_path, case, name):
     result = judge(tmp_path, case)
     assert not result.findings
@@ -74,9 +78,11 @@ UNACCEPTED = {
     "Corosync keeps delivering": PATH | {"their stall": 1},
     "no path is broken": PATH | {"scenario": SINGLE["overload.three.2"]},
     "libknet is current": FLAPS | {"libknet": (1, 27)},
-    "libknet is unknown": LOSS | {"libknet": None},
+    "libknet is unknown": FLAPS | {"libknet": None},
     "the returns do not explain the stall": FLAPS | {"excess": {Metric.STALL: 30}},
     "there is one outage": FLAPS | {"scenario": SINGLE["unplug.three.1"]},
+    "a healthy node is the second quorum": OVERLAP | {"views": {2: "9 view 1 1 2", 3: "14 view 0 3"}},
+    "two quorums outlast the timeouts": OVERLAP | {"excess": {Metric.TWO_QUORUMS: 9}},
     "the loss is light": LOSS | {"scenario": SINGLE["loss.three.1"]},
 }
 

@@ -4,6 +4,7 @@ import pytest
 
 from tests.campaign.plan import Fault, Kind
 from tests.compare.deliveries import violations
+from tests.compare.host import dropped_after
 from tests.compare.metrics import Metric, measure
 from tests.compare.record import Event, NodeRecord, Record
 from tests.compare.scenario import Cluster, Load, Network, Ring, Scenario
@@ -183,7 +184,7 @@ def test_a_sick_node_may_be_evicted_only_if_corosync_evicts_it(faults):
     assert worse_evictions(faults, ours=[2], theirs=[3])
 
 
-@pytest.mark.parametrize("loss", ["view 0 1", "lost"])
+@pytest.mark.parametrize("loss", ["view 0 1 2", "lost"])
 def test_a_short_loss_of_quorum_on_a_healthy_node_fails(loss):
     scenario = Scenario(1, Cluster((1, 1, 1), (1,)), Network(), Load(), (CUT,))
     first, second = majority(9)
@@ -266,3 +267,17 @@ def test_a_corosyncd_node_must_agree_with_every_node_on_the_order():
 @pytest.mark.parametrize(("views", "evictions"), [("9 view 1 1 2", 0), ("9 view 1 1 2; 14 view 1 1 3", 1)])
 def test_a_one_way_cut_justifies_the_eviction_of_only_one_end(views, evictions):
     assert figure(Metric.EVICTIONS, Fault(1, Kind.ONE_WAY, (2, 3), 15), node(views)) == evictions
+
+
+@pytest.mark.parametrize(("others", "evictions"), [("", 1), ("9 view 1 1 2", 1), ("9 view 0 1 2", 0)])
+def test_a_node_that_is_left_alone_counts_as_evicted_even_if_the_others_were_not_notified(others, evictions):
+    path = Fault(1, Kind.NOT_TRANSITIVE, (2, 3), 15)
+    assert figure(Metric.EVICTIONS, path, node(others), node(others), node("9 view 0 3")) == evictions
+
+
+@pytest.mark.parametrize(("lost_at", "fenced"), [(9.001, {}), (10, {2: 9})])
+def test_a_momentary_quorum_fences_nobody(lost_at, fenced):
+    dropped = {}
+    for view in events(f"9 view 1 1; {lost_at} view 0 1"):
+        dropped = dropped_after(view, dropped, (1, 2))
+    assert dropped == fenced

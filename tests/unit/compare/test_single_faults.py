@@ -110,7 +110,7 @@ def test_every_fault_strikes_every_node_of_both_clusters():
         assert each.rings() == [Ring.UPSTREAM, Ring.COROSYNCD, Ring.MIXED]
         struck[each.name.partition(".")[0]].add((each.cluster.has_device, each.faults[0].nodes[0]))
     three, device = {(False, 1), (False, 2), (False, 3)}, {(True, 1), (True, 2)}
-    exceptions = dict.fromkeys(("broken-path", "list-others-swapped"), three)
+    exceptions = dict.fromkeys(("broken-path", "list-others-swapped", "newcomer"), three)
     exceptions |= dict.fromkeys(("split", "device-cut", "device-hang"), device)
     assert struck == dict.fromkeys(FAULTS, three | device) | exceptions
 
