@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from tests.release.guests import dlm
 from tests.release.guests.suite import Suite
 
 
@@ -11,8 +12,8 @@ def kill_engine(name):
     return f"kill -KILL $(pgrep --full '^corosyncd: {name}( |$)')"
 
 
-FAULTS = {
-    "partition": None,
+SWITCHES = {"partition": "cut", "power-cut": "off"}
+SCRIPTS = {
     "crash": "systemctl kill --kill-whom=main --signal=KILL corosync",
     "hang": "systemctl kill --kill-whom=main --signal=STOP corosync",
     "cpg-crash": kill_engine("cpg"),
@@ -31,12 +32,13 @@ def victim(cluster):
 
 def fail_over(cluster, victim, fault):
     survivors = [node for node in cluster.nodes if node != victim]
-    start, began = len(cluster.history()), time.time()
-    if script := FAULTS[fault]:
-        cluster.run(victim, script)
-    else:
-        cluster.rack("cut", victim)
-    cluster.wait_serving(survivors)
+    with dlm.second_file_system(cluster, survivors[0]), dlm.checked_order(cluster, survivors):
+        start, began = len(cluster.history()), time.time()
+        if fault in SCRIPTS:
+            cluster.run(victim, SCRIPTS[fault])
+        else:
+            cluster.rack(SWITCHES[fault], victim)
+        cluster.wait_serving(survivors)
     cluster.check_data(survivors[0])
     history = cluster.history(start)
     assert history.hosts("is", "off") == [victim]
@@ -46,7 +48,7 @@ def fail_over(cluster, victim, fault):
 
 
 class Failures(Suite):
-    @pytest.mark.parametrize("fault", FAULTS)
+    @pytest.mark.parametrize("fault", [*SWITCHES, *SCRIPTS])
     def test_the_loser_is_off_before_the_others_take_over(self, cluster, victim, fault):
         fail_over(cluster, victim, fault)
 
@@ -67,6 +69,14 @@ class TestThreeWithSbd(Failures):
 
 class TestTwoWithSbd(Failures):
     layout = "two-sbd"
+
+
+class TestTwoNode(Suite):
+    layout = "two-node"
+
+    @pytest.mark.parametrize("fault", ["power-cut", *SCRIPTS])  # After a partition, either node can win the race to fence.
+    def test_the_loser_is_off_before_the_other_takes_over(self, cluster, victim, fault):
+        fail_over(cluster, victim, fault)
 
 
 class TestDisarmedWatchdog(Suite):

@@ -84,6 +84,7 @@ class Cluster:
         if daemon == "corosyncd":
             self.each(INSTALL)
         self.run("node1", "mkfs.gfs2 -qOK -p lock_dlm -t cluster:shared -j 3 -J 8 -r 32 /dev/ubdb")
+        self.run("node1", "mkfs.gfs2 -qOK -p lock_dlm -t cluster:second -j 2 -J 8 -r 32 /dev/ubdc")
         self.each(f"units='{units}'{START}")
         self.wait_serving()
 

@@ -62,4 +62,5 @@ LAYOUTS = {
     "two-sbd": Layout(("node1", "node2"), True, SbdTimeouts.documented("`standard` with a device")),
     "three-power": Layout(("node1", "node2", "node3"), False, None),
     "two-power": Layout(("node1", "node2"), True, None),
+    "two-node": Layout(("node1", "node2"), False, None),
 }

@@ -1,7 +1,7 @@
 """The guests' power and cables: a process in its own network and PID namespaces, so that nothing outlives it.
 
-Host N has the addresses 10.0.0.N and 10.0.1.N for the cluster, and 10.0.2.N for requests to and from the rack. /dev/ubdb is a
-shared disk, and /lab is the rack's folder. A host that resets stays off, and keeps its disk.
+Host N has the addresses 10.0.0.N and 10.0.1.N for the cluster, and 10.0.2.N for requests to and from the rack. /dev/ubdb and
+/dev/ubdc are shared disks, and /lab is the rack's folder. A host that resets stays off, and keeps its disk.
 
 A request is a line with a JSON array: a method of Rack, and its arguments.
 """
@@ -28,6 +28,7 @@ CLUSTER_NETWORKS, NETWORKS = (0, 1), (0, 1, 2)
 PORT = 700
 CONNECT_SECONDS = 30
 NICE = -12
+SHARED_DISKS = ("shared", "second")
 SHARED_BYTES = 256 << 20
 KERNEL_OPTIONS = (
     *("mem=1G", "root=/dev/ubda", "rw", "quiet", "con=null", "ssl=null", "con0=null,fd:1", "cryptomgr.notests"),
@@ -45,8 +46,9 @@ class Rack:
         self._disk = f"/proc/{os.getpid()}/fd/{os.open(disk, os.O_RDONLY)}"  # Another run may replace the cached file.
         self._powered = {}
         """The kernel of each host that is on, and the thread that waits for its exit."""
-        with (folder / "shared").open("wb") as shared:
-            shared.truncate(SHARED_BYTES)
+        for name in SHARED_DISKS:
+            with (folder / name).open("wb") as shared:
+                shared.truncate(SHARED_BYTES)
         commands = []
         for network in NETWORKS:
             commands.append(f"link add switch{network} address 02:00:00:00:0{network}:fe up type bridge")
@@ -68,7 +70,8 @@ class Rack:
         if self.is_on(host):
             return
         folder, number = self._folder, HOSTS[host]
-        options = [f"ubd0={folder}/{host}.disk,{self._disk}", f"ubd1cd={folder}/shared", f"hostfs={folder}", f"uml_dir={folder}"]
+        options = [f"ubd0={folder}/{host}.disk,{self._disk}", f"hostfs={folder}", f"uml_dir={folder}"]
+        options += [f"ubd{n}cd={folder}/{name}" for n, name in enumerate(SHARED_DISKS, 1)]
         options += [f"vec{n}:transport=tap,gro=1,ifname={host}-{n},mac=02:00:00:00:0{n}:0{number}" for n in NETWORKS]
         self.record(host, "is", "on")
         # The kernel reboots by executing its argv[0]. Since that does not exist, a reset turns the host off.
@@ -186,7 +189,7 @@ def running(folder):
                 raise LabError("the rack did not start")
             yield
     finally:
-        for path in (*folder.glob("*.disk"), folder / "shared"):
+        for path in (*folder.glob("*.disk"), *(folder / name for name in SHARED_DISKS)):
             path.unlink(missing_ok=True)
 
 
