@@ -67,6 +67,28 @@ def test_other_clients_and_joins_do_not_wait(name, members):
     assert not tracker.host.timers
 
 
+def test_a_loss_of_quorum_is_released_before_a_merge_reaches_cpg():
+    dlm = Tracker()
+    dlm.form(1, 2)
+    dlm.form(1)
+    dlm.engine.configuration_changed((1,), (1, 2, 3), RING)
+    assert dlm.received() == [LIST, DECISION] * 2
+
+
+def test_a_merge_that_loses_quorum_is_reported_immediately():
+    dlm = Tracker()
+    round_of(dlm.engine, (1, 4), (1,))
+    dlm.engine.quorum_changed(False, (1, 4), RING)
+    assert dlm.received() == [LIST, DECISION]
+
+
+def test_a_merge_does_not_end_the_wait_of_a_quorate_node():
+    dlm = Tracker()
+    dlm.form(1, 2)
+    dlm.form(1, 2, 3, transitional=(1, 2))
+    assert dlm.received() == [LIST]
+
+
 def test_events_beyond_the_limit_are_sent_and_none_is_lost():
     dlm = Tracker()
     dlm.form(1, 2)
