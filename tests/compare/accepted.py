@@ -12,13 +12,10 @@ from typing import Final, NamedTuple
 from tests.campaign.plan import Kind
 from tests.compare.metrics import Figures, Metric
 from tests.compare.record import Record
-from tests.compare.scenario import CRASHES, INTERRUPTS, Ring, Scenario
+from tests.compare.scenario import BLOCKS_RING, CRASHES, INTERRUPTS, Ring, Scenario
 
 NOTICE_SECONDS: Final = 2.0
 """From a planned crash until its exit notice has taken effect, on a busy host."""
-BLOCKS_RING: Final = frozenset({
-    Kind.NOT_TRANSITIVE, Kind.ONE_WAY, Kind.REJECT, Kind.BLACKHOLE, Kind.BLACKHOLE_OUTBOUND, Kind.MUTE_FRAMES,
-})  # fmt: skip
 CURRENT_LIBKNET: Final = (1, 27)
 HEAVY_PERMILLE: Final = 300
 
@@ -77,7 +74,7 @@ def _quarantine(run: Evidence) -> set[Metric]:
 def _fast_pings(run: Evidence) -> set[Metric]:
     """Accept that a very lossy node stays for longer, and so stalls the ring and keeps its own quorum for longer."""
     lossy = [fault for fault in run.scenario.faults if fault.kind is Kind.LOSSY_NODE and float(fault.detail) >= HEAVY_PERMILLE]
-    if not lossy:
+    if len(lossy) < len(run.scenario.faults):
         return set()
     timeouts, metrics = run.scenario.cluster.eviction_seconds, set()
     if run.ours[Metric.STALL] <= sum(fault.seconds for fault in lossy) + timeouts:

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from tests.campaign.plan import Fault, Kind
 from tests.compare.record import Event, NodeRecord, Record
-from tests.compare.scenario import CRASHES, ENDS_DAEMON, INTERRUPTS, Ring, Scenario, separates
+from tests.compare.scenario import BLOCKS_RING, CRASHES, ENDS_DAEMON, INTERRUPTS, Ring, Scenario, separates
 
 PROBE_SIZE: Final = 16
 """As in observer.c."""
@@ -84,7 +84,9 @@ def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
         )
     nodes = record.nodes.values()
     losses = {number: _quorum_losses(number, node, scenario) for number, node in record.nodes.items()}
-    evicted = _evictions(scenario, views) | _left_out(record, losses)
+    evicted = _evictions(scenario, views)
+    if any(fault.kind in BLOCKS_RING | {Kind.WRONG_LIST} for fault in faults):  # These cause merges that fail.
+        evicted |= _left_out(record, losses)
     dropped = {node for view in views for node in scenario.cluster.nodes if node not in view.members}
     # A fault of one path separates both of its ends, but justifies the loss of only one.
     struck = sum(1 if fault.kind is Kind.ONE_WAY else len(fault.nodes) for fault in scenario.faults)

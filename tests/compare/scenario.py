@@ -23,6 +23,9 @@ INTERRUPTS: Final = frozenset({
     Kind.PAUSE_NODE, Kind.FREEZE_NODE, Kind.UNPLUG, Kind.PARTITION, Kind.SPLIT, Kind.ONE_WAY, Kind.CUT_INBOUND,
     Kind.CUT_OUTBOUND, Kind.REJECT_ALL,
 })  # fmt: skip
+BLOCKS_RING: Final = frozenset({
+    Kind.NOT_TRANSITIVE, Kind.ONE_WAY, Kind.REJECT, Kind.BLACKHOLE, Kind.BLACKHOLE_OUTBOUND, Kind.MUTE_FRAMES,
+})  # fmt: skip
 ON_UPSTREAM: Final = {Kind.KILL_ENGINE: Kind.KILL_NODE, Kind.KILL_FORK_SERVER: Kind.KILL_NODE, Kind.PAUSE_ENGINE: Kind.PAUSE_NODE}
 """Corosync is one process, so the fault of a part strikes the whole daemon."""
 DEGRADES: Final = frozenset({Kind.BLACKHOLE, Kind.LOSSY_NODE})

@@ -184,7 +184,7 @@ def test_a_sick_node_may_be_evicted_only_if_corosync_evicts_it(faults):
     assert worse_evictions(faults, ours=[2], theirs=[3])
 
 
-@pytest.mark.parametrize("loss", ["view 0 1 2", "lost"])
+@pytest.mark.parametrize("loss", ["view 0 1", "lost"])
 def test_a_short_loss_of_quorum_on_a_healthy_node_fails(loss):
     scenario = Scenario(1, Cluster((1, 1, 1), (1,)), Network(), Load(), (CUT,))
     first, second = majority(9)
