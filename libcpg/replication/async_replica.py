@@ -64,6 +64,7 @@ class AsyncReplica(Generic[M]):
         failure_timeout: float = FAILURE_TIMEOUT,
         on_change: Callable[[Status], object] | None = None,
         state_directory: str | os.PathLike[str] | None = None,
+        strict_results: bool = False,
         instance: str | None = None,
         socket_directory: str | None = None,
         server_user: int | str | None = None,
@@ -74,7 +75,9 @@ class AsyncReplica(Generic[M]):
             raise InvalidParameter("state_directory: expected a path or None, got an empty string")
         self._group = group_name(group)
         self._machine = machine
-        self._make_core = partial(Core, machine, replicas=replicas, create=create, failure_timeout=failure_timeout)
+        self._make_core = partial(
+            Core, machine, replicas=replicas, create=create, failure_timeout=failure_timeout, strict_results=strict_results
+        )
         self._replicas, self._failure_timeout = replicas, failure_timeout
         self._directory = None if state_directory is None else os.path.abspath(state_directory)
         self._warned = False

@@ -19,11 +19,11 @@ from libcpg.replication.echo import Echo
 from libcpg.replication.election import Ballot, Nomination, Quorums, Reports
 from libcpg.replication.journal import DiskJournal, Journal, Writer
 from libcpg.replication.list_change import ListChange
-from libcpg.replication.log import COVER_ENTRIES, Log, StateMachine, logger
+from libcpg.replication.log import CHAIN_ENTRIES, COVER_ENTRIES, Log, StateMachine, logger
 from libcpg.replication.peers import Peers, SendMany
 from libcpg.replication.storage import StateDirectory
 from libcpg.replication.transfer import Backlog, Sizes, SnapshotSource, Transfer
-from libcpg.replication.wire import ENTRY, HEADER, NUMBER, Kind, Report
+from libcpg.replication.wire import ENTRY, HEADER, NUMBER, Kind, Published, Report
 
 _TICKS_PER_TIMEOUT: Final = 6
 """The number of heartbeats and retransmissions per failure timeout."""
@@ -42,6 +42,7 @@ class Consensus:
         failure_timeout: float,
         random_bytes: Callable[[int], bytes],
         sizes: Sizes,
+        strict_results: bool,
     ) -> None:
         self._node = address[0]
         self._random_bytes = random_bytes
@@ -52,7 +53,7 @@ class Consensus:
         self._peers = Peers(address, replicas, failure_timeout)
         self._log = Log(machine)
         self._journal = Journal(self._log)
-        self._divergence = Divergence(self._log, self._peers, self._quorums.majority)
+        self._divergence = Divergence(self._node, self._log, self._peers, self._quorums.majority, strict=strict_results)
         self._snapshots = SnapshotSource(self._log, sizes, failure_timeout)
         self._history = self._promised = self._leader = self._log_epoch = 0  # See wire.Report for these fields.
         self._flags = wire.CREATE if create else 0
@@ -96,7 +97,7 @@ class Consensus:
         log = self._log
         promise = self._incarnation, self._history, self._promised, self._leader
         flags = self._flags | self._traits | (self._list_change.flags if self._list_change else 0)
-        return Report(*promise, self._log_epoch, self._journal.acknowledged, log.commit, log.digest, flags)
+        return Report(*promise, self._log_epoch, self._journal.acknowledged, log.commit, log.full_digests.latest, flags)
 
     def _post(self, kind: Kind, *body: bytes | memoryview) -> None:
         self._announced = self._report()
@@ -114,7 +115,7 @@ class Consensus:
         has_news = before is None or before[:6] != report[:6] or before.flags != report.flags or body != self._announced_body
         if has_news and not self._peers.outbox:
             self._announced_body = body
-            self._post(Kind.REPORT, body)
+            self._post(Kind.REPORT, body, self._divergence.report_trailer())
             self._peers.flush(send)
 
     def _retransmit(self) -> None:
@@ -141,7 +142,10 @@ class Consensus:
         self._snapshots.note_progress(message.nodeid, sender)
         try:
             if kind == Kind.REPORT:
-                self._divergence.received(message.nodeid, sender, message.data[HEADER.size :])
+                self._peers.published[message.nodeid] = Published.decode(sender, message.data[HEADER.size :])
+            elif self._divergence.needs_report(message.nodeid, self._history):
+                self._peers.forget(message.nodeid)  # As if the message had been lost.
+                return
             self._divergence.compare(message.nodeid, self._history, self._log_epoch)
             if kind != Kind.REPORT and message.nodeid not in self._peers.differing and not self._journal.failed:
                 self._receive(message, kind, sender, now)
@@ -260,9 +264,13 @@ class Consensus:
             self._post(Kind.APPEND, NUMBER.pack(self._log.last), wire.pack_list([entry]))
 
     def _cover_entries(self) -> None:
-        """Extend the digest to the entries, once all replicas can."""
-        if not self._log.covers_entries and self._leads() and self._divergence.count_capable() + 1 == self._quorums.replicas:
+        """Extend the digests to every entry, once all replicas can."""
+        if self._log.chains_entries or not self._leads():
+            return
+        if not self._log.covers_entries and self._divergence.count_covering() == self._quorums.replicas:
             self._append(COVER_ENTRIES)
+        if self._divergence.count_lenient() == self._quorums.replicas:
+            self._append(CHAIN_ENTRIES)
 
     def _serve(self, node: int, last: int, identifier: int, offset: int, *, now: float) -> None:
         if last >= self._log.base:
@@ -280,9 +288,9 @@ class Consensus:
                 return node
         return self._node if self._leads() else None
 
-    def _matches(self, leader: Report) -> bool:
+    def _matches(self, leader: int) -> bool:
         """Return whether the leader's digest vouches for everything that this replica brought into the epoch."""
-        return leader.commit >= self._entered_at and self._log.digest_at(leader.commit) == leader.digest
+        return self._divergence.vouches_for(leader, self._entered_at)
 
     def _accept(self, first: int, entries: list[bytes]) -> None:
         if entries:

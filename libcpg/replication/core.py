@@ -65,6 +65,7 @@ class Core(Consensus):
         storage: StateDirectory | None = None,
         writer: Writer | None = None,
         clock: Callable[[], float] = time.time,
+        strict_results: bool = False,
     ) -> None:
         """Create at most one per node and group. See :class:`Replica` for other parameters. Raises InvalidParameter, OSError.
 
@@ -79,7 +80,14 @@ class Core(Consensus):
         if address[0] not in replicas:
             raise InvalidParameter(f"this is node {address[0]}, which is not one of the replicas {sorted(replicas)}")
         super().__init__(
-            machine, address, replicas, create=create, failure_timeout=failure_timeout, random_bytes=random_bytes, sizes=sizes
+            machine,
+            address,
+            replicas,
+            create=create,
+            failure_timeout=failure_timeout,
+            random_bytes=random_bytes,
+            sizes=sizes,
+            strict_results=strict_results,
         )
         self.status = Status(State.DISCONNECTED)
         """The current Status, as of the last ``advance``."""
@@ -318,18 +326,23 @@ class Core(Consensus):
 
     def _update_status(self, peers: Reports) -> None:
         leader, epoch = self._find_leader(peers), self._promised
+        differing_results = tuple(sorted(self._peers.differing_results))
         following = len(self._in_this_epoch(peers))
         # A ready replica stays ready while it fills a brief gap in its log, but a replica that was absent must catch up first.
         current = self._log_epoch == epoch and (self._transfer is None or self.status.state is State.READY)
         if leader is not None and leader != self._node and not self._flags & wire.READY:
-            current = current and self._matches(peers[leader])
+            current = current and self._matches(leader)
         current = current and not self._journal.failed and not self._journal.held
         if self._peers.joined and leader is not None and current and following + 1 >= self._quorums.majority:
-            self.status = Status(State.READY, leader, leader == self._node, epoch, self._history)
+            self.status = Status(State.READY, leader, leader == self._node, epoch, self._history, differing_results)
+            if differing_results and not self._flags & wire.READY:
+                self._announced_body = b""  # Followers need the entry digest to become ready, and only a REPORT has it.
             self._flags = wire.READY
             return
         self._flags &= ~wire.READY
-        self.status = self.status._replace(state=self._obstacle(peers), leader=None, is_leader=False)
+        self.status = self.status._replace(
+            state=self._obstacle(peers), leader=None, is_leader=False, differing_results=differing_results
+        )
 
     def _obstacle(self, peers: Reports) -> State:
         present = {**peers, self._node: self._report()}

@@ -68,7 +68,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         socket_directory: str | None = None,
         server_user: int | str | None = None,
     ) -> None:
-        """The parameters are those of :class:`Replica`, without ``machine``."""
+        """The parameters are those of :class:`Replica`, without ``machine``. ``strict_results`` is always on."""
         state = ManagedState()
         super().__init__(
             group,
@@ -78,6 +78,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
             failure_timeout=failure_timeout,
             on_change=partial(_changed, state, on_change),
             state_directory=state_directory,
+            strict_results=True,
             instance=instance,
             socket_directory=socket_directory,
             server_user=server_user,
@@ -178,6 +179,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
             failure_timeout=failure_timeout,
             on_change=partial(_changed, state, on_change),
             state_directory=state_directory,
+            strict_results=True,
             instance=instance,
             socket_directory=socket_directory,
             server_user=server_user,

@@ -1,10 +1,14 @@
-"""Finds the replicas whose applied log differs from this replica's, in its entries or in their results.
+"""Finds the replicas whose applied log differs from this replica's, and those whose results do.
 
-There is one rule, whatever the cause: replicas that differ regard each other as absent, so only a majority that agrees can serve.
-A replica that differs from such a majority stops.
+Replicas whose logs differ regard each other as absent, so only a majority that agrees can serve. A replica that differs from such
+a majority stops. Different results are only reported, since equal values can have different encodings.
 
-Every report has the digest at its sender's commit index, which only a replica that has got as far can check. If that replica
-finds a difference, it publishes its own digest for that index, so that the other finds it too.
+Every message has the *full digest*, of entries and results, at its sender's commit index. A REPORT also has the *entry digest*,
+unless its sender is *strict*: it counts the results as part of the log, as versions 1.0.0rc7 to rc9 always do. A pair of replicas
+uses the full digest if either is strict, so that both reach the same verdict.
+
+Only a replica that has got as far can check a digest. If it finds a difference, it publishes its own digest for that index, so
+that the other finds it too.
 """
 
 from __future__ import annotations
@@ -12,16 +16,15 @@ from __future__ import annotations
 from libcpg.replication.errors import Diverged
 from libcpg.replication.log import Log, logger
 from libcpg.replication.peers import Peers
-from libcpg.replication.wire import CHECKPOINT, CHECKS_ENTRIES, READY, Report
+from libcpg.replication.wire import CHECKS_ENTRIES, READY, Published, Report, pack_checkpoints, pack_entry_checkpoints
 
 
 class Divergence:
-    """Maintains ``Peers.differing``."""
+    """Maintains ``Peers.differing`` and ``Peers.differing_results``."""
 
-    def __init__(self, log: Log, peers: Peers, majority: int) -> None:
-        self._log, self._peers, self._majority = log, peers, majority
-        self._published: dict[int, tuple[Report, list[tuple[int, int]]]] = {}
-        """Each node's latest REPORT that had a body, with its checkpoints."""
+    def __init__(self, node: int, log: Log, peers: Peers, majority: int, *, strict: bool) -> None:
+        self._node, self._log, self._peers, self._majority = node, log, peers, majority
+        self._strict = strict
         self._restored = 0, 0, 0
 
     def restored(self, history: int, log_epoch: int) -> None:
@@ -29,38 +32,69 @@ class Divergence:
         self._restored = history, log_epoch, self._log.commit
 
     def report_body(self) -> bytes:
-        """Return the body of this replica's REPORT."""
-        body = CHECKS_ENTRIES
-        for report in self._peers.differing.values():
-            if (digest := self._log.digest_at(report.commit)) is not None:
-                body += CHECKPOINT.pack(report.commit, digest)
+        """Return the body of this replica's REPORT, up to the ``report_trailer``."""
+        if not self._peers.differing:
+            return CHECKS_ENTRIES
+        indexes = [report.commit for report in self._peers.differing.values()]
+        body = CHECKS_ENTRIES + pack_checkpoints(self._log.full_digests.checkpoints(indexes))
+        if not self._strict:
+            body += pack_entry_checkpoints(self._log.entry_digests.checkpoints(indexes))
         return body
 
-    def received(self, node: int, sender: Report, body: bytes) -> None:
-        """Note the body of a REPORT. Raises MALFORMED."""
-        if body.startswith(CHECKS_ENTRIES):
-            self._published[node] = sender, list(CHECKPOINT.iter_unpack(body[len(CHECKS_ENTRIES) :]))
+    def report_trailer(self) -> bytes:
+        """Return the end of a REPORT. It changes with the commit index, which is no reason to send one."""
+        if self._strict:
+            return b""
+        return pack_entry_checkpoints([(self._log.commit, self._log.entry_digests.latest)])
 
-    def count_capable(self) -> int:
-        """Count the other replicas present that can include entries in their digests."""
-        reports = self._peers.reports
-        return sum(
-            node in reports and reports[node].incarnation == each.incarnation for node, (each, _) in self._published.items()
-        )
+    def count_covering(self) -> int:
+        """Count the replicas, including this one, that can apply COVER_ENTRIES."""
+        return 1 + sum(each.compares for each in self._peers.published.values())
+
+    def count_lenient(self) -> int:
+        """Count the replicas that compare entry digests with this one, and itself. They can apply CHAIN_ENTRIES."""
+        if self._strict:
+            return 0
+        return 1 + sum(bool(each.entries) for each in self._peers.published.values())
+
+    def needs_report(self, node: int, history: int) -> bool:
+        """Return whether a node's full digest differs, and only its first REPORT can tell whether its entries do."""
+        if self._strict or node in self._peers.published:
+            return False
+        peer = self._peers.reports[node]
+        return peer.history == history and self._log.full_digests.contradict([(peer.commit, peer.digest)])
+
+    def vouches_for(self, node: int, index: int) -> bool:
+        """Return whether a node's log is known to match this one, at least up to ``index``."""
+        peer = self._peers.reports[node]
+        if peer.commit < index:
+            return False
+        if self._log.full_digests.at(peer.commit) == peer.digest:
+            return True
+        published = self._published(node)
+        if published is None or self._is_strict_with(node):
+            return False
+        if not published.compares:  # Its digest has only the results, so there is nothing to match.
+            return peer.commit <= self._log.commit
+        commit, digest = published.entries[-1]
+        return commit >= index and self._log.entry_digests.at(commit) == digest
 
     def compare(self, node: int, history: int, log_epoch: int) -> None:
         """Compare a node's latest report with the log, which has this history and epoch."""
-        peer, differing = self._peers.reports[node], self._peers.differing
-        if history and history == peer.history and log_epoch and peer.log_epoch and self._differs(node, peer, log_epoch):
-            if node not in differing:
-                logger.error(
-                    "ignoring the replica on node %d, whose commands or results differ from this replica's: "
-                    "a state directory was rolled back, or apply() has changed or is not deterministic",
-                    node,
-                )
-            differing[node] = peer
-        elif differing:
-            differing.pop(node, None)
+        peers = self._peers
+        peer = peers.reports[node]
+        if not (history and history == peer.history and log_epoch and peer.log_epoch):
+            peers.differing.pop(node, None)
+            peers.differing_results.discard(node)
+        elif self._differs(node, peer, log_epoch):
+            if node not in peers.differing:
+                self._log_difference(node)
+            peers.differing[node] = peer
+            peers.differing_results.discard(node)
+        else:
+            peers.differing.pop(node, None)
+            if not self._strict:
+                self._compare_results(node, peer)
 
     def check_majority(self) -> None:
         """Raise Diverged if a majority agrees on another log, or serves although it has lost a part of this one."""
@@ -72,22 +106,99 @@ class Divergence:
         ]
         if len(behind) >= self._majority:  # This needs no digests, which a replica lacks from before a fetched snapshot.
             raise Diverged(f"the state directories of nodes {sorted(behind)} were rolled back behind this replica's")
-        for other in self._peers.differing.values():
-            position = other.history, other.commit, other.digest
-            # If this log has passed through that position, the replicas that merely lag report it too.
-            is_shared = self._log.digest_at(other.commit) == other.digest
-            reports = self._peers.differing if is_shared else self._peers.reports
-            nodes = [node for node, each in reports.items() if (each.history, each.commit, each.digest) == position]
+        for node in self._peers.differing:
+            nodes = self._side_of(node)
             if len(nodes) >= self._majority:
-                raise Diverged(f"this replica's commands or results differ from those of nodes {sorted(nodes)}")
+                subject = "commands or results" if self._strict else "applied commands"
+                raise Diverged(f"this replica's {subject} differ from those of nodes {sorted(nodes)}")
+
+    def _side_of(self, node: int) -> list[int]:
+        """Return the nodes that have the same log as one that differs."""
+        position = self._position(node)
+        if position is None:
+            return []
+        _, commit, digest = position
+        if self._strict and self._log.full_digests.at(commit) != digest:
+            candidates = self._peers.reports
+        else:  # This log may have passed through that position, and then the replicas that merely lag report it too.
+            candidates = self._peers.differing
+        return [each for each in candidates if self._position(each) == position]
+
+    def _position(self, node: int) -> tuple[int, int, int] | None:
+        """Return a node's history, commit index and digest, if it has sent the kind of digest that can stop this replica."""
+        peer = self._peers.reports[node]
+        if self._strict:
+            return peer.history, peer.commit, peer.digest
+        published = self._published(node)
+        if published is None or not published.entries:
+            return None
+        return peer.history, *published.entries[-1]
+
+    def _published(self, node: int) -> Published | None:
+        """Return a node's latest REPORT, unless that describes another history than its present one."""
+        published = self._peers.published.get(node)
+        if published is None or published.history != self._peers.reports[node].history:
+            return None
+        return published
+
+    def _is_strict_with(self, node: int) -> bool:
+        if self._strict:
+            return True
+        published = self._peers.published.get(node)
+        return published is not None and published.compares and not published.entries
 
     def _differs(self, node: int, peer: Report, log_epoch: int) -> bool:
         log = self._log
         # The log of an epoch holds everything that was confirmed in earlier epochs.
         if (peer.log_epoch > log_epoch and peer.last < log.commit) or (peer.log_epoch < log_epoch and log.last < peer.commit):
             return True
-        if (digest := log.digest_at(peer.commit)) is not None:
+        is_strict = self._is_strict_with(node)
+        if is_strict and (digest := log.full_digests.at(peer.commit)) is not None:
             return digest != peer.digest
-        sender, checkpoints = self._published.get(node, (peer, []))
-        is_current = (sender.incarnation, sender.history) == (peer.incarnation, peer.history)
-        return is_current and any(log.digest_at(index) not in (None, digest) for index, digest in checkpoints)
+        published = self._published(node)
+        if published is None:
+            return False
+        if is_strict:
+            return log.full_digests.contradict(published.full)
+        return log.entry_digests.contradict(published.entries) or self._may_have_forked(peer, log_epoch)
+
+    def _may_have_forked(self, peer: Report, log_epoch: int) -> bool:
+        """Return whether a shorter log differs where this one, stored by a strict replica, has only full digests.
+
+        Only the results may differ, but if this log is a stray one, it must not replace the other. So it first has to enter an
+        epoch with the replicas that confirmed it.
+        """
+        log = self._log
+        _, stored_epoch, _ = self._restored
+        if log_epoch != stored_epoch or peer.last >= log.commit:
+            return False
+        if not log.covers_entries or log.entry_digests.at(peer.commit) is not None:
+            return False
+        return log.full_digests.contradict([(peer.commit, peer.digest)])
+
+    def _compare_results(self, node: int, peer: Report) -> None:
+        digest, known = self._log.full_digests.at(peer.commit), self._peers.differing_results
+        if digest == peer.digest:
+            known.discard(node)
+        elif digest is not None and node not in known:
+            known.add(node)
+            logger.error(
+                "the replicas on nodes %d and %d have returned different results, and both keep serving. Unless only the "
+                "encoding differs, as with pickle, apply() has changed or is not deterministic: correct it, and restart the "
+                "replica that is wrong without its files",
+                *sorted((self._node, node)),
+            )
+
+    def _log_difference(self, node: int) -> None:
+        if self._is_strict_with(node) or not self._log.chains_entries:
+            logger.error(
+                "ignoring the replica on node %d, whose commands or results differ from this replica's: "
+                "a state directory was rolled back, or apply() has changed or is not deterministic",
+                node,
+            )
+        else:
+            logger.error(
+                "ignoring the replica on node %d, which has applied other commands than this replica: "
+                "a state directory was rolled back, or apply() ran out of memory or another resource",
+                node,
+            )

@@ -34,6 +34,9 @@ class LockLost(FailedOperation):
 
 
 class Diverged(FailedOperation):
-    """The replica has stopped, because its commands or their results differ from the group's. Its directory is kept."""
+    """The replica has stopped, because its commands, or with ``strict_results`` its results, differ from the group's.
+
+    Its directory is kept.
+    """
 
     advice = "if the other replicas are right, move this replica's files out of its state directory, and restart it"

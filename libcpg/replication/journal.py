@@ -40,7 +40,7 @@ class Record(NamedTuple):
     snapshot: bytes | None = None
     """The state as of ``commit``. It makes all earlier records unnecessary."""
     digests: Sequence[int] = ()
-    """The log's digests at the last indexes up to ``commit``, as far as they are known."""
+    """The log's full digests at the last indexes up to ``commit``, as far as they are known."""
     part: Part | None = None
     needs_sync: bool = True
     """False if the record only adds the digest of entries that are on disk already."""
@@ -48,7 +48,7 @@ class Record(NamedTuple):
     @classmethod
     def of_state(cls, vote: Vote, log: Log) -> Record:
         """Return a record with a snapshot."""
-        return cls(vote, log.commit, log.commit + 1, log.pending, log.snapshot(), log.digests)
+        return cls(vote, log.commit, log.commit + 1, log.pending, log.snapshot(with_window=True), log.full_digests.window())
 
     @property
     def size(self) -> int:
@@ -179,7 +179,7 @@ class DiskJournal(Journal):
         entries = log.after(self._written, sys.maxsize if self.held else _RECORD_LIMIT)
         last = self._written + len(entries)
         commit = min(log.commit, last)
-        digests = () if (digest := log.digest_at(commit)) is None else (digest,)
+        digests = () if (digest := log.full_digests.at(commit)) is None else (digest,)
         record = Record(vote, commit, self._written + 1, entries, digests=digests, needs_sync=self._needs_sync)
         step = self._sizes.part + 2 * record.size  # The compaction must outpace the log.
         if self._part is not None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import struct
-from array import array
 from collections import deque
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -12,21 +11,25 @@ from itertools import islice
 from typing import Final, NamedTuple, Protocol
 from zlib import crc32
 
+from libcpg.replication.digests import Digests
 from libcpg.replication.wire import ENTRY, pack_list, unpack_list
 
 logger: Final = logging.getLogger("libcpg.replication")
 
 ENTRY_OVERHEAD: Final = 48
 """The memory overhead of a log entry in bytes."""
-DIGEST_WINDOW: Final = 65536
-"""For how many of the last entries the digest is kept, at least."""
 _NO_NODE: Final = 0
 COVER_ENTRIES: Final = ENTRY.pack(_NO_NODE, 0, 0) + pack_list([])
-"""From this entry on, the digest covers the entries as well as their results. Versions up to 1.0.0rc6 cover only the results."""
+"""From this entry on, the full digest covers entries as well as results. Versions up to 1.0.0rc6 cover only the results."""
 _COVERED: Final = ENTRY.pack(_NO_NODE, 0, 0) + pack_list([b""])
 """Marks a later snapshot, in its list of sessions. Those versions fail to decode it, rather than continue with another digest."""
+CHAIN_ENTRIES: Final = ENTRY.pack(_NO_NODE, 0, 1) + pack_list([])
+"""From this entry on, the entry digest is a running checksum. It follows COVER_ENTRIES.
+
+A later snapshot has it in its list of sessions, followed by entry digests. Versions up to 1.0.0rc9 fail to decode that.
+"""
 _SNAPSHOT: Final = struct.Struct("<IQ")
-"""A snapshot's header: the digest and the size of the session list. That list and the state machine's data follow."""
+"""A snapshot's header: the full digest and the size of the session list. That list and the state machine's data follow."""
 
 
 class StateMachine(Protocol):
@@ -36,8 +39,8 @@ class StateMachine(Protocol):
         """Execute a confirmed command and return its result.
 
         Both effect and result must depend only on the state and the command: no clocks, random numbers, I/O or set order. An
-        exception becomes the submitter's CommandFailed and undoes nothing, so validate first. A replica whose results differ from
-        a majority's stops, such as one that alone raises MemoryError.
+        exception becomes the submitter's CommandFailed and undoes nothing, so validate first. Results are compared byte for byte,
+        so equal results should have equal encodings, which pickle does not ensure.
         """
 
     def snapshot(self) -> bytes:
@@ -49,6 +52,13 @@ class StateMachine(Protocol):
 
 class Failure(bytes):
     """The text of an exception, in place of a result."""
+
+
+def _is_host_fault(error: Exception) -> bool:
+    """Return whether an exception of ``apply`` may be due to this host, rather than to the command."""
+    if isinstance(error, OSError):
+        return error.errno is not None  # Without one, the application has raised it.
+    return isinstance(error, (MemoryError, RecursionError))
 
 
 class Session(NamedTuple):
@@ -70,9 +80,14 @@ class Log:
 
     def __init__(self, machine: StateMachine) -> None:
         self.base = self.commit = self.last = 0
-        self.digest = 0
-        self._digests = array("I", [0])
-        """The digests at the last indexes up to ``commit``."""
+        self.full_digests = Digests()
+        """The checksums of the entries and their results, up to ``commit``."""
+        self.entry_digests = Digests()
+        """The checksums of the entries alone."""
+        self.chains_entries = False
+        """Whether CHAIN_ENTRIES has been applied."""
+        self._host_faults = 0
+        """The number of commands in the current entry that this host could not execute."""
         self.sessions: dict[int, Session] = {}
         self._machine = machine
         self._applied: deque[bytes] = deque()
@@ -115,16 +130,6 @@ class Log:
         """Whether COVER_ENTRIES has been applied."""
         return _NO_NODE in self.sessions
 
-    @property
-    def digests(self) -> Sequence[int]:
-        """A copy of the digests at the last indexes up to ``commit``."""
-        return self._digests[-DIGEST_WINDOW:]
-
-    def digest_at(self, index: int) -> int | None:
-        """Return the digest as of an index; None if that is not applied yet, or too old."""
-        age = self.commit - index
-        return self._digests[-1 - age] if 0 <= age < len(self._digests) else None
-
     def discard_uncommitted(self) -> None:
         self._pending.clear()
         self.last = self.commit
@@ -133,15 +138,14 @@ class Log:
         while self.commit < index:
             entry = self._pending.popleft()
             node, incarnation, number = ENTRY.unpack_from(entry)
+            self._host_faults = 0
             # An empty command is a read barrier, or has been withdrawn.
             results = [self._apply(command) if command else b"" for command in unpack_list(entry, ENTRY.size)]
             self.sessions[node] = Session(incarnation, number, results)
-            self.digest = crc32(b"\0".join([b"!" if type(result) is Failure else result for result in results]), self.digest)
-            if self.covers_entries:
-                self.digest = crc32(entry, self.digest)
-            self._digests.append(self.digest)
-            if len(self._digests) > 2 * DIGEST_WINDOW:
-                del self._digests[:DIGEST_WINDOW]
+            if entry == CHAIN_ENTRIES:
+                self.chains_entries = True
+            self.full_digests.append(self._next_full_digest(entry, results))
+            self.entry_digests.append(self._next_entry_digest(entry))
             self.commit += 1
             self._applied.append(entry)
             self.applied_bytes += len(entry) + ENTRY_OVERHEAD
@@ -153,35 +157,69 @@ class Log:
             self.applied_bytes -= len(self._applied.popleft()) + ENTRY_OVERHEAD
             self.base += 1
 
-    def snapshot(self) -> bytes:
-        """Return the state as of ``commit``."""
+    def snapshot(self, *, with_window: bool = False) -> bytes:
+        """Return the state as of ``commit``, and ``with_window`` also the earlier entry digests."""
         sessions = pack_list(
             [
                 ENTRY.pack(node, incarnation, number) + pack_list([bytes([type(each) is Failure]) + each for each in results])
                 for node, (incarnation, number, results) in self.sessions.items()
                 if node != _NO_NODE
             ]
-            + [_COVERED] * self.covers_entries
+            + self._snapshot_marks(with_window)
         )
-        return b"".join([_SNAPSHOT.pack(self.digest, len(sessions)), sessions, self._machine.snapshot()])
+        return b"".join([_SNAPSHOT.pack(self.full_digests.latest, len(sessions)), sessions, self._machine.snapshot()])
 
     def restore(self, index: int, snapshot: bytearray, digests: Sequence[int] = ()) -> None:
         """Replace everything with a snapshot taken at ``index``. Empties ``snapshot``, to halve the peak memory."""
-        self.digest, size = _SNAPSHOT.unpack_from(snapshot)
-        self._digests = array("I", digests or [self.digest])
+        digest, size = _SNAPSHOT.unpack_from(snapshot)
+        self.full_digests = Digests(index, digests or [digest])
         with memoryview(snapshot)[_SNAPSHOT.size :] as view:
             sessions, state = bytes(view[:size]), bytes(view[size:])
         snapshot.clear()
-        self.sessions = {}
-        for session in unpack_list(sessions):
-            node, incarnation, number = ENTRY.unpack_from(session)
-            results = [Failure(each[1:]) if each[0] else each[1:] for each in unpack_list(session, ENTRY.size) if each]
-            self.sessions[node] = Session(incarnation, number, results)
+        self._restore_sessions(index, sessions)
         self._applied.clear()
         self._pending.clear()
         self.applied_bytes = 0
         self.base = self.commit = self.last = index
         self._machine.restore(state)
+
+    def _snapshot_marks(self, with_window: bool) -> list[bytes]:
+        if self.chains_entries:
+            digests = self.entry_digests.window() if with_window else [self.entry_digests.latest]
+            return [CHAIN_ENTRIES + struct.pack(f"<{len(digests)}I", *digests)]
+        return [_COVERED] if self.covers_entries else []
+
+    def _restore_sessions(self, index: int, sessions: bytes) -> None:
+        self.sessions = {}
+        digests: list[int] = []
+        for session in unpack_list(sessions):
+            node, incarnation, number = ENTRY.unpack_from(session)
+            if session.startswith(CHAIN_ENTRIES):
+                digests = [digest for (digest,) in struct.iter_unpack("<I", session[len(CHAIN_ENTRIES) :])]
+                results = []
+            else:
+                results = [Failure(each[1:]) if each[0] else each[1:] for each in unpack_list(session, ENTRY.size) if each]
+            self.sessions[node] = Session(incarnation, number, results)
+        self.chains_entries = bool(digests)
+        self.entry_digests = Digests(index, digests or [self._digest_of_sessions()])
+
+    def _next_full_digest(self, entry: bytes, results: list[bytes]) -> int:
+        outcomes = b"\0".join([b"!" if type(result) is Failure else result for result in results])
+        digest = crc32(outcomes, self.full_digests.latest)
+        return crc32(entry, digest) if self.covers_entries else digest
+
+    def _next_entry_digest(self, entry: bytes) -> int:
+        if not self.chains_entries:
+            return self._digest_of_sessions()
+        # A replica that alone could not execute a command has not applied the same entry as the others.
+        return crc32(entry, self.entry_digests.latest ^ self._host_faults)
+
+    def _digest_of_sessions(self) -> int:
+        """Identify the log by each replica's last batch, which is all that snapshots up to 1.0.0rc9 tell of their entries."""
+        digest = 0
+        for node, (incarnation, number, _) in sorted(self.sessions.items()):
+            digest = crc32(ENTRY.pack(node, incarnation, number), digest)
+        return digest
 
     def _apply(self, command: bytes) -> bytes:
         try:
@@ -191,6 +229,8 @@ class Log:
         except Exception as error:
             # Report a failure rather than stopping: otherwise one bad command would stop every replica and lose the state.
             logger.debug("apply() raised an exception", exc_info=True)
+            if _is_host_fault(error):
+                self._host_faults += 1
             text = type(error).__name__
             with suppress(Exception):
                 text += f": {error}"

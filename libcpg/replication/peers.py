@@ -12,7 +12,7 @@ from zlib import crc32
 from coroipc.errors import InvalidParameter, TryAgain
 from libcpg.messages import ConfigurationChange, Deliver
 from libcpg.replication.log import logger
-from libcpg.replication.wire import HEADER, MAGIC, Report
+from libcpg.replication.wire import HEADER, MAGIC, Published, Report
 
 REPLICA_LIMIT: Final = 32
 OUTBOX_LIMIT: Final = 16 << 20
@@ -48,6 +48,10 @@ class Peers:
         self.reports: dict[int, Report] = {}
         self.differing: dict[int, Report] = {}
         """The reports of the replicas that count as absent, because their logs differ from this replica's."""
+        self.differing_results: set[int] = set()
+        """The replicas that take part, although their results differ from this replica's."""
+        self.published: dict[int, Published] = {}
+        """The body of each replica's latest REPORT since it joined the group."""
         self.outbox: deque[bytes] = deque()
         self._node, self._pid = address
         self._replicas = frozenset(replicas)
@@ -110,8 +114,14 @@ class Peers:
         self._warned &= members
         for node, (pid, _) in list(self._heard.items()):
             if (node, pid) not in members:
-                del self._heard[node], self.reports[node]
-                self.differing.pop(node, None)
+                self.forget(node)
+
+    def forget(self, node: int) -> None:
+        """Discard what a replica has reported."""
+        del self._heard[node], self.reports[node]
+        self.published.pop(node, None)
+        self.differing.pop(node, None)
+        self.differing_results.discard(node)
 
     def excuse_silence(self, now: float) -> None:
         """Extend the failure timers, since no replica could send while the ring was stalled or re-forming."""
@@ -121,9 +131,8 @@ class Peers:
 
     def disconnect(self) -> None:
         self._members = set()
-        self._heard.clear()
-        self.reports.clear()
-        self.differing.clear()
+        for node in list(self.reports):
+            self.forget(node)
         self.clear_outbox()
 
     def alive(self, now: float) -> dict[int, Report]:

@@ -55,6 +55,7 @@ class Replica(Generic[M]):
         failure_timeout: float = FAILURE_TIMEOUT,
         on_change: Callable[[Status], object] | None = None,
         state_directory: str | os.PathLike[str] | None = None,
+        strict_results: bool = False,
         instance: str | None = None,
         socket_directory: str | None = None,
         server_user: int | str | None = None,
@@ -71,6 +72,8 @@ class Replica(Generic[M]):
         :param failure_timeout: Seconds of silence after which the other replicas consider a replica failed.
         :param on_change: Called with each new Status.
         :param state_directory: Directory for the replica's log. With it, a command is confirmed only once it is on disk.
+        :param strict_results: Whether to stop with Diverged if the bytes of the results differ from a majority's. By default,
+            that is only logged, and shown in ``Status.differing_results``. Use the same value on all replicas.
         :param instance: Name of the daemon instance. Default: ``COROSYNC_INSTANCE``, or the unnamed instance.
         :param socket_directory: Directory of the daemon's sockets, if they are in the file system. Default:
             ``COROSYNC_SOCKET_DIRECTORY``.
@@ -84,6 +87,7 @@ class Replica(Generic[M]):
             failure_timeout=failure_timeout,
             on_change=on_change,
             state_directory=state_directory,
+            strict_results=strict_results,
             instance=instance,
             socket_directory=socket_directory,
             server_user=server_user,

@@ -29,3 +29,5 @@ class Status(NamedTuple):
     """The latest epoch in which this replica was ready. Each epoch has one leader, so it can serve as a fencing token."""
     history: int = 0
     """Identifies the lineage of the state. It changes when the state is created, and on a forced recovery."""
+    differing_results: tuple[int, ...] = ()
+    """The nodes whose replicas take part, but have returned other results than this one for the same commands."""

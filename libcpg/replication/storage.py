@@ -21,7 +21,8 @@ from libcpg.replication.storage_v1 import EarlierFiles, sync_directory
 from libcpg.replication.wire import pack_list, unpack_list
 from libcpg.session import Group, group_name
 
-VERSION: Final = 3
+VERSION: Final = 4
+"""Differs from version 3 only in that the log and the snapshot may have ``log.CHAIN_ENTRIES``."""
 _ROW: Final = struct.Struct("<5Q?")
 """The first item of a row: the Vote, the commit index, the index of the first entry, and ``used``.
 
@@ -29,8 +30,9 @@ The record's digests fill the rest of that item; a row of version 2 has none, an
 ``_Row`` are the next items, and the entries follow.
 """
 _REPLAY_DIFFERS: Final = (
-    "replaying the log has not given the recorded results, so apply() has changed or is not deterministic. The log is kept until "
-    "other replicas supply the state. If they cannot, start the previous version of the application, and close it cleanly"
+    "replaying the log has not given the recorded results. The log is kept until other replicas supply the state. If they cannot "
+    "and apply() is unchanged, call force_recovery() on one replica while all are running: that keeps every confirmed command. "
+    "If apply() has changed, start the previous version of the application instead, and close it cleanly"
 )
 
 
@@ -163,7 +165,7 @@ class StateDirectory:
                 log.append(entry)
             log.apply_up_to(rows[-1].record.commit)
             recorded = self._stored.digests
-            self.replay_differs = bool(recorded) and recorded[-1] != log.digest
+            self.replay_differs = bool(recorded) and recorded[-1] != log.full_digests.latest
         if not self.replay_differs:
             return self._vote
         if self.former_replicas:

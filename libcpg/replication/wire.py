@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from itertools import accumulate, pairwise
 from typing import Final, NamedTuple
@@ -43,6 +43,8 @@ CHECKS_ENTRIES: Final = b"\1"
 """Starts the body of a REPORT whose sender can apply ``log.COVER_ENTRIES``. The header has no flag left for that."""
 CHECKPOINT: Final = struct.Struct("<QI")
 """A log index, and the sender's digest at that index."""
+_ENTRY_DIGEST: Final = 1 << 63
+"""Added to the index of a CHECKPOINT with an entry digest. Versions 1.0.0rc7 to rc9 ignore it, as an index not yet reached."""
 _COUNT: Final = struct.Struct("<I")
 
 MALFORMED: Final = (ValueError, struct.error)
@@ -53,7 +55,7 @@ class Kind(IntEnum):
     """The message type, which determines the body."""
 
     REPORT = 0
-    """CHECKS_ENTRIES, then a CHECKPOINT for each replica that differs. Versions up to 1.0.0rc6 omit and ignore the body."""
+    """CHECKS_ENTRIES, then each CHECKPOINT of ``Published``. Versions up to 1.0.0rc6 omit and ignore the body."""
     ELECT = 1
     """The id of the history to create, or 0, then a VOTER for each participant."""
     REQUEST = 2
@@ -85,8 +87,45 @@ class Report(NamedTuple):
     """The last index that the replica acknowledges. With a state directory, that is the last one on disk."""
     commit: int
     digest: int
-    """Checksum of all entries and results up to ``commit``."""
+    """The full digest: a checksum of all entries and results up to ``commit``."""
     flags: int
+
+
+Checkpoint = tuple[int, int]
+"""A decoded CHECKPOINT."""
+
+
+class Published(NamedTuple):
+    """The digests in the body of a REPORT."""
+
+    history: int
+    compares: bool
+    """Whether the sender compares logs at all. Versions up to 1.0.0rc6 do not."""
+    full: list[Checkpoint]
+    """The full digests at the commit indexes of the replicas that differ."""
+    entries: list[Checkpoint]
+    """The entry digests at those indexes, and lastly at the sender's own. A strict replica sends none."""
+
+    @classmethod
+    def decode(cls, sender: Report, body: bytes) -> Published:
+        """Raises MALFORMED."""
+        if not body.startswith(CHECKS_ENTRIES):
+            return cls(sender.history, False, [], [])
+        full, entries = [], []
+        for index, digest in CHECKPOINT.iter_unpack(body[len(CHECKS_ENTRIES) :]):
+            if index >= _ENTRY_DIGEST:
+                entries.append((index - _ENTRY_DIGEST, digest))
+            else:
+                full.append((index, digest))
+        return cls(sender.history, True, full, entries)
+
+
+def pack_checkpoints(checkpoints: Iterable[Checkpoint]) -> bytes:
+    return b"".join([CHECKPOINT.pack(index, digest) for index, digest in checkpoints])
+
+
+def pack_entry_checkpoints(checkpoints: Iterable[Checkpoint]) -> bytes:
+    return b"".join([CHECKPOINT.pack(index + _ENTRY_DIGEST, digest) for index, digest in checkpoints])
 
 
 def pack_list(items: Sequence[bytes]) -> bytes:

@@ -226,6 +226,17 @@ def test_confirmed_writes_outlast_a_fork_and_a_kill(node, tmp_path):
         assert data.items(timeout=DEADLINE) == {"first": b"", "second": b""}
 
 
+def test_only_dictionaries_are_strict_by_default(node):
+    for kind, arguments, options, expected in [
+        (Replica, (Journal(),), {}, False),
+        (Replica, (Journal(),), {"strict_results": True}, True),
+        (ReplicatedDictionary, (), {}, True),
+    ]:
+        with node.connect(kind, "strict", *arguments, [1], **options) as replica:
+            assert replica._replica._core._divergence._strict is expected
+    assert AsyncReplicatedDictionary("strict", [1])._make_core((1, 1))._divergence._strict
+
+
 def test_empty_state_directory_is_refused(node):
     with pytest.raises(InvalidParameter, match="state_directory"):
         node.connect(ReplicatedDictionary, "empty", [1], state_directory="")

@@ -10,10 +10,17 @@ from libcpg.replication import Core
 from tests.replication.budgets import Budgets
 from tests.replication.defects import DEFECTS
 from tests.replication.deployments import Deployments
+from tests.replication.healthy import Healthy
 from tests.replication.simulation import DurableSimulation, Simulation
 
-SCENARIOS = {"faults": Simulation, "durable": DurableSimulation, "budgets": Budgets, "deployments": Deployments}
-EXPECTED_ERRORS = re.compile("stops voting|has changed or is not deterministic")
+SCENARIOS = {
+    "faults": Simulation,
+    "durable": DurableSimulation,
+    "budgets": Budgets,
+    "deployments": Deployments,
+    "healthy": Healthy,
+}
+EXPECTED_ERRORS = re.compile("stops voting|is not deterministic|applied other commands|recorded results")
 
 
 def main():

@@ -20,6 +20,11 @@ class EntriesAreNotCompared(Core):
         pass
 
 
+class ResultsAlwaysCount(Core):
+    def __init__(self, *arguments, **options):
+        super().__init__(*arguments, **options | {"strict_results": True})
+
+
 class ReplayIsTrusted(Core):
     def __init__(self, *arguments, storage=None, **options):
         if storage:

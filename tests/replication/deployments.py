@@ -4,7 +4,9 @@ Confirmed commands may be lost, so there is no linearizable history to check. In
 their results, which is compared without the library's digests:
 
 - Replicas that serve under one leader never have different commands.
-- Three heartbeats after the network has healed, no two replicas that serve have different commands or results.
+- Three heartbeats after the network has healed, no two replicas that serve have different commands. If their results differ,
+  both report it; strict replicas do not serve then.
+- No healthy replica stops.
 - A replica that restarts with state has the results that it had before, and after a clean close it replays nothing.
 - The remedies in the manual bring back every replica.
 """
@@ -66,6 +68,7 @@ class Deployments:
         """Run the simulation and return its violations."""
         with TemporaryDirectory(dir=MEMORY, prefix="replication-") as directory:
             options = {"core_class": self.core_class, "directory": directory, "machine": lambda: Machine(self._version)}
+            options["strict"] = self.seed % 3 == 0
             sizes = self.random.choice((TINY._replace(chunk=200, window=600), Sizes()))
             self.world = world = World((3, 3, 5, 3, 2, 4, 3, 1)[self.seed % 8], self.seed, sizes=sizes, **options)
             world.observe, world.on_failure = self._observe, self._stopped
@@ -203,13 +206,35 @@ class Deployments:
     def _compare_all(self):
         for first, second in combinations(self._serving(), 2):
             self.counts["pairs compared"] += 1
-            for name in ("commands", "results"):
-                if differ(getattr(first.state, name), getattr(second.state, name)):
-                    self._problems.append(f"nodes {first.node} and {second.node} serve different {name}")
+            if differ(first.state.commands, second.state.commands):
+                self._problems.append(f"nodes {first.node} and {second.node} serve different commands")
+            if differ(first.state.results, second.state.results) and not self._both_report(first, second):
+                self._problems.append(f"nodes {first.node} and {second.node} serve different results")
+
+    def _both_report(self, first, second):
+        if self.world.strict:
+            return False
+        return first.node in second.core.status.differing_results and second.node in first.core.status.differing_results
+
+    def _is_healthy(self, process):
+        """Return whether a replica has no cause to stop."""
+        world = self.world
+        if world.strict and self.counts["deployments"]:
+            names = ("commands", "results")
+        elif self.counts["rollbacks"]:
+            names = ("commands",)
+        else:
+            return True
+        alike = [each for each in self._serving() if each.core._leader == process.core._leader]
+        for name in names:
+            alike = [each for each in alike if getattr(each.state, name) == getattr(process.state, name)]
+        return len(alike) > len(world.nodes) // 2
 
     def _stopped(self, process, error):
         if not isinstance(error, Diverged):
             raise error
+        if self._is_healthy(process):
+            self._problems.append(f"the healthy replica on node {process.node} has stopped")
         self.counts["replicas stopped"] += 1
         self._results[process.node] = self._stored_results(process.node)
         self.world.kill(process.node)

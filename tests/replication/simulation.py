@@ -11,7 +11,7 @@ from libcpg.replication.dictionary_state import SUCCEEDED, swap_command, write_c
 from libcpg.replication.managed_state import ManagedState
 from tests.replication.linearizability import Operation, token_violations, violations
 from tests.replication.owners import Owners
-from tests.replication.previous import FIRST, RC1, RC6
+from tests.replication.previous import FIRST, RC1, RC6, RC9
 from tests.replication.world import FAILURE_TIMEOUT, World
 
 FAULTY_SECONDS = 6.0
@@ -49,6 +49,13 @@ class Simulation:
     def _has_directory(self, old):
         return not old and self.seed % 2 == 0
 
+    def _earlier_release(self, directory):
+        if self.seed % 4 == 0:
+            return RC6
+        if self.seed % 4 == 3:
+            return RC9
+        return RC1 if directory or self.seed % 15 == 0 else FIRST
+
     def _build(self, directory):
         seed = self.seed
         replicas = (3, 5, 3, 4, 3, 5, 2)[seed % 7]
@@ -57,7 +64,8 @@ class Simulation:
         self.owners = owners = Owners(self.counts)
         options = {"core_class": self.core_class, "machine": ManagedState, "directory": directory, "old": old}
         options["observed"] = owners.observed
-        options["release"] = RC6 if seed % 4 == 0 else RC1 if directory or seed % 15 == 0 else FIRST
+        options["release"] = self._earlier_release(directory)
+        options["strict"] = seed % 3 != 2
         self.world = owners.world = world = World(replicas, seed, **options)
         self.random = random = world.random
         self._faults = [*random.sample(FAULTS, random.randint(2, len(FAULTS))), "partition", "heal"]

@@ -18,7 +18,7 @@ from libcpg.replication import Core, State, StateDirectory
 from libcpg.replication.dictionary_state import DictionaryState
 from libcpg.replication.journal import write_now
 from libcpg.replication.transfer import Sizes
-from tests.replication.previous import FIRST, RC6, previous
+from tests.replication.previous import FIRST, RC6, RC9, previous
 
 FAILURE_TIMEOUT = 0.6
 TINY = Sizes(batch=64, chunk=48, catch_up=192, window=144, log=400, log_during_transfer=4000, part=16)
@@ -35,10 +35,12 @@ class Process:
     def __init__(self, world, node, create):
         self.world, self.node, self.pid = world, node, next(world.pids)
         self.old = node in world.old
-        self.logs_to_disk = not self.old or world.release == RC6
+        self.logs_to_disk = not self.old or world.release in (RC6, RC9)
         core_class, machine, directory = (
             previous(world.release) if self.old else (world.core_class, world.machine, StateDirectory)
         )
+        if not world.is_dictionary:
+            machine = world.machine
         self.state = world.observed(machine)()
         options = {"failure_timeout": world.failure_timeout, "random_bytes": world.random.randbytes, "sizes": world.sizes}
         self.storage = self._unsynced = None
@@ -46,6 +48,8 @@ class Process:
             self.storage = options["storage"] = directory(world.directory, "group", node, world.nodes)
         if self.logs_to_disk and core_class is not previous()[0]:
             options |= {"writer": self._write, "clock": lambda: BEGINNING + world.now}
+        if issubclass(core_class, Core):
+            options["strict_results"] = world.strict
         self.core = core_class(self.state, (node, self.pid), world.nodes, create=create, **options)
         self.queued = 0
         self.inbox = deque()
@@ -61,7 +65,7 @@ class Process:
     def _write(self, record, done):
         self._unsynced = record
         world = self.world
-        seconds = world.sync_seconds(self.node) if self.old or record.needs_sync else 0.0
+        seconds = world.sync_seconds(self.node) if getattr(record, "needs_sync", True) else 0.0
         world.at(world.now + seconds, self._sync, record, done)
 
     def _sync(self, record, done):
@@ -136,6 +140,7 @@ class World:
         failure_timeout=FAILURE_TIMEOUT,
         old=(),
         release=FIRST,
+        strict=None,
     ):
         self.directory, self.failure_timeout = directory, failure_timeout
         self.old, self.release = set(old), release
@@ -143,6 +148,9 @@ class World:
         self.random = Random(seed)
         self.nodes = tuple(range(1, replicas + 1))
         self.core_class, self.machine, self.sizes = core_class, machine, sizes
+        self.is_dictionary = isinstance(machine, type) and issubclass(machine, DictionaryState)
+        self.strict = self.is_dictionary if strict is None else strict
+        """The ``strict_results`` of the replicas that start from now on."""
         self.observed = observed
         """Wraps the state machine's class, of any release."""
         self.now = 0.0

@@ -12,6 +12,7 @@ from libcpg.replication.dictionary_state import write_command
 from tests.replication.budgets import Budgets
 from tests.replication.defects import DEFECTS
 from tests.replication.deployments import Deployments
+from tests.replication.healthy import Healthy
 from tests.replication.linearizability import Grant, Operation, is_linearizable, step, token_violations
 from tests.replication.previous import previous
 from tests.replication.simulation import DurableSimulation, Simulation
@@ -111,6 +112,19 @@ def test_serving_replicas_agree_through_rollbacks_and_changed_code(seed):
     simulation = Deployments(seed)
     assert simulation.run() == []
     assert simulation.counts["confirmed"] >= 5
+
+
+@pytest.mark.parametrize("seed", series(range(1, 41), 0, in_ci=8))
+def test_healthy_replicas_keep_serving(seed):
+    simulation = Healthy(seed)
+    assert simulation.run() == []
+    assert simulation.counts["confirmed"] >= 5
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize("scenario", [Healthy, Deployments])
+def test_simulation_fails_if_a_healthy_replica_stops(scenario):
+    assert any("has stopped" in str(scenario(seed, DEFECTS["ResultsAlwaysCount"]).run()) for seed in range(1, 100))
 
 
 @pytest.mark.extensive

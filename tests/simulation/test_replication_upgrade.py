@@ -7,7 +7,7 @@ from libcpg.replication import CommandFailed, Entry, State
 from libcpg.replication.dictionary_state import Operation, extended_command, write_command
 from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.transfer import Sizes
-from tests.replication.previous import RC1, RC6
+from tests.replication.previous import RC1, RC6, RC9
 from tests.replication.world import FAILURE_TIMEOUT, World
 from tests.unit.libraries.test_replication_core import begin, read, states, submit
 from tests.unit.libraries.test_replication_locks import ask, write
@@ -64,7 +64,7 @@ def test_old_replica_that_returns_during_the_upgrade_gets_no_answers(caplog):
 
 
 @pytest.mark.parametrize("order", [(1, 2, 3), (3, 2, 1)], ids=["leader first", "leader last"])
-@pytest.mark.parametrize("release", [RC1, RC6])
+@pytest.mark.parametrize("release", [RC1, RC6, RC9])
 def test_rolling_upgrade_of_state_directories_keeps_keys_and_tokens(release, order, tmp_path, caplog):
     world, tokens = World(3, machine=ManagedState, old=order, release=release, directory=tmp_path), []
     for node in order:
@@ -75,8 +75,8 @@ def test_rolling_upgrade_of_state_directories_keeps_keys_and_tokens(release, ord
         assert world[node].core.has_state
         assert read(world, node) == b""
         tokens.append(ask(world, node, str(node), waits=False).token)
-        assert world[node].state.has_guards == (release == RC6 or not world.old)
-        assert world[node].core._log.covers_entries == (not world.old)
+        assert world[node].state.has_guards == (release != RC1 or not world.old)
+        assert world[node].core._log.covers_entries == (release == RC9 or not world.old)
     for node in order:
         world.start(node)
     assert ask(world, 1).token > tokens[2] > tokens[1] > tokens[0] > 0
@@ -84,9 +84,17 @@ def test_rolling_upgrade_of_state_directories_keeps_keys_and_tokens(release, ord
     assert "not deterministic" not in caplog.text
 
 
-@pytest.mark.parametrize("release", [RC1, RC6])
-def test_replica_with_an_earlier_digest_stops_if_it_returns_after_the_upgrade(release):
-    world, stopped = World(3, machine=ManagedState, release=release), []
+def test_dictionary_of_rc9_can_rejoin_after_the_upgrade():
+    world = World(3, machine=ManagedState, release=RC9)
+    token = ask(world, 1).token
+    world.old.add(3)
+    world.start(3)
+    assert ask(world, 3, "another").token == token + 1
+
+
+@pytest.mark.parametrize(("release", "strict"), [(RC1, True), (RC6, True), (RC6, False), (RC9, False)])
+def test_replica_with_an_earlier_digest_stops_if_it_returns_after_the_upgrade(release, strict):
+    world, stopped = World(3, machine=ManagedState, release=release, strict=strict), []
     world.on_failure = lambda process, error: (stopped.append(process.node), world.kill(process.node))
     assert ask(world, 1).token
     world.old.add(3)

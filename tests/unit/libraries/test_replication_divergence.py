@@ -1,11 +1,14 @@
-"""A replica whose commands or results differ, from its own record or from the group's, does not serve."""
+"""A replica does not serve if its commands differ from the group's, or its replay from its record. Strict ones compare results."""
+
+import errno
 
 import pytest
 
 from libcpg import BadOperation
-from libcpg.replication import Diverged, NotApplied, State, log
+from libcpg.replication import Diverged, NotApplied, State, digests
 from libcpg.replication.dictionary_state import write_command
 from libcpg.replication.transfer import Sizes
+from tests.replication.previous import RC9
 from tests.replication.world import World
 from tests.unit.libraries.test_replication_core import Journal, begin, formed, raising, read, states, submit
 from tests.unit.libraries.test_replication_storage import data, restart
@@ -27,6 +30,11 @@ def watch_stops(world):
 
     world.on_failure = on_failure
     return stopped
+
+
+@pytest.fixture(params=[False, True], ids=["default", "strict"])
+def strict(request):
+    return request.param
 
 
 @pytest.fixture
@@ -102,7 +110,9 @@ def test_unfinished_list_change_does_not_adopt_a_differing_replay(tmp_path):
     assert states(world)[0] is State.DIVERGED
 
 
-def test_replica_that_catches_up_through_new_code_is_never_ready(world):
+def test_strict_replica_that_catches_up_through_new_code_is_never_ready(tmp_path):
+    world = formed(directory=tmp_path, sizes=Sizes(), strict=True)
+    world.machine = Fixed
     stopped = watch_stops(world)
     world.stop(3)
     submit(world, 1, b"bad")
@@ -113,9 +123,18 @@ def test_replica_that_catches_up_through_new_code_is_never_ready(world):
 
 
 @pytest.mark.parametrize("node", [1, 3], ids=["leader", "follower"])
-@pytest.mark.parametrize("apply", [raising(MemoryError()), lambda command: b"other"], ids=["out of memory", "other result"])
-def test_replica_with_other_results_than_the_majority_stops(node, apply):
-    world = formed()
+@pytest.mark.parametrize(
+    ("apply", "strict"),
+    [
+        pytest.param(raising(MemoryError()), False, id="out of memory"),
+        pytest.param(raising(RecursionError()), False, id="out of stack"),
+        pytest.param(raising(OSError(errno.EMFILE, "Too many open files")), False, id="out of descriptors"),
+        pytest.param(raising(MemoryError()), True, id="strict, out of memory"),
+        pytest.param(lambda command: b"other", True, id="strict, other result"),
+    ],
+)
+def test_replica_that_alone_fails_to_apply_a_command_stops(node, apply, strict):
+    world = formed(strict=strict)
     stopped = watch_stops(world)
     world[node].state.apply = apply
     begin(world, 2, b"x")
@@ -125,7 +144,7 @@ def test_replica_with_other_results_than_the_majority_stops(node, apply):
 
 @pytest.mark.parametrize("replicas", [2, 3])
 def test_without_a_majority_that_agrees_none_serves_and_none_stops(replicas, caplog):
-    world = formed(replicas)
+    world = formed(replicas, strict=True)
     for node in world.nodes[1:]:
         world[node].state.apply = lambda command, node=node: b"from %d" % node
     begin(world, 1, b"x")
@@ -136,9 +155,9 @@ def test_without_a_majority_that_agrees_none_serves_and_none_stops(replicas, cap
         world[1].core.force_recovery()
 
 
-def fork(directory, writes, end, restarts):
+def fork(directory, writes, end, restarts, **options):
     """Only node 1, which is down, has three confirmed keys. The others have gone on without them. All results are equal."""
-    world = World(3, directory=directory, sizes=Sizes())
+    world = World(3, directory=directory, sizes=Sizes(), **options)
     submit(world, 1, write_command("common", b""))
     world.run(0.1)
     world.kill(3)
@@ -162,8 +181,8 @@ def fork(directory, writes, end, restarts):
 @pytest.mark.parametrize(
     ("end", "restarts"), [(World.kill, 0), (World.stop, 1), (World.stop, 3)], ids=["older epoch", "same epoch", "newer epoch"]
 )
-def test_stray_log_is_never_ready_and_is_kept(tmp_path, writes, end, restarts):
-    world = fork(tmp_path, writes, end, restarts)
+def test_stray_log_is_never_ready_and_is_kept(tmp_path, writes, end, restarts, strict):
+    world = fork(tmp_path, writes, end, restarts, strict=strict)
     stopped = watch_stops(world)
     for node in (2, 3) if end is World.stop else ():  # Then no replica has a log to compare, only a snapshot.
         world.stop(node)
@@ -176,19 +195,30 @@ def test_stray_log_is_never_ready_and_is_kept(tmp_path, writes, end, restarts):
     assert (read(world, 3), len(world[3].state.data)) == (b"", 1 + writes)
 
 
-def test_stray_log_that_is_too_old_to_compare_is_never_ready(tmp_path, monkeypatch):
-    monkeypatch.setattr(log, "DIGEST_WINDOW", 2)
-    world = fork(tmp_path, 12, World.kill, 0)
+@pytest.mark.parametrize("writes", [1, 3, 5], ids=["longer", "as long", "shorter"])
+def test_stray_log_of_format_3_is_never_ready(tmp_path, writes):
+    world = fork(tmp_path, writes, World.stop, 1, strict=False, old=(1, 2, 3), release=RC9)
+    stopped = watch_stops(world)
+    world.old.clear()
+    restart(world)
+    core = world[1].core
+    assert not world.run(0.5, lambda: core.status.state is State.READY)
+    assert (stopped, world.ready(2, 3)) == ({1: Diverged}, True)
+
+
+def test_stray_log_that_is_too_old_to_compare_is_never_ready(tmp_path, monkeypatch, strict):
+    monkeypatch.setattr(digests, "DIGEST_WINDOW", 2)
+    world = fork(tmp_path, 12, World.kill, 0, strict=strict)
     stopped = watch_stops(world)
     world.start(1)
     core = world[1].core
-    assert world[2].core._log.digest_at(core._log.commit) is None
+    assert world[2].core._log.entry_digests.at(core._log.commit) is None
     assert not world.run(1, lambda: core.status.state is State.READY)
     assert stopped == {1: Diverged}
 
 
-def test_replica_that_lags_does_not_count_towards_a_stray_majority(tmp_path):
-    world = formed(directory=tmp_path, sizes=Sizes())
+def test_replica_that_lags_does_not_count_towards_a_stray_majority(tmp_path, strict):
+    world = formed(strict=strict, directory=tmp_path, sizes=Sizes())
     submit(world, 1, b"common")
     world.run(0.1)
     world.kill(3)
@@ -211,8 +241,8 @@ def test_replica_that_lags_does_not_count_towards_a_stray_majority(tmp_path):
 
 
 @pytest.mark.parametrize("restarts", [1, 2, 3])
-def test_stray_replica_without_older_digests_stops_before_it_can_be_elected(tmp_path, restarts):
-    world = formed(directory=tmp_path)
+def test_stray_replica_without_older_digests_stops_before_it_can_be_elected(tmp_path, restarts, strict):
+    world = formed(strict=strict, directory=tmp_path)
     submit(world, 1, b"common")
     world.run(0.1)
     backups = {node: world.back_up(node) for node in (2, 3)}

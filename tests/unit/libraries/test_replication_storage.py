@@ -16,7 +16,7 @@ from libcpg.replication.log import Log
 from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.transfer import Sizes
 from libcpg.replication.wire import ENTRY, pack_list
-from tests.replication.previous import RC1, RC6, previous
+from tests.replication.previous import RC1, RC6, RC9, previous
 from tests.replication.world import World
 from tests.unit.libraries.test_replication_core import Journal, begin, formed, read, states, submit
 from tests.unit.libraries.test_replication_locks import ask
@@ -334,10 +334,12 @@ def test_change_survives_a_power_failure_at_any_moment(lagging, seconds):
 # Earlier formats
 
 
-def test_directories_of_version_2_resume_whole(tmp_path):
-    """The files are from da2a78a2. Node 1 was closed, and the others were killed. Each has a snapshot and later entries."""
-    shutil.unpack_archive(DATA / "replication-directories-1.0.0rc6.tar.gz", tmp_path)
-    world, token = World(3, seed=2, machine=ManagedState, directory=tmp_path), 1 << 40
+@pytest.mark.parametrize(("release", "token"), [(RC6, 1 << 40), (RC9, 1_843_200_000_017_814_529)], ids=["version 2", "version 3"])
+def test_directories_of_earlier_releases_resume_whole(tmp_path, release, token):
+    """Node 1 was closed, and the others were killed. Those have a snapshot and later entries."""
+    shutil.unpack_archive(DATA / f"replication-directories-{release}.tar.gz", tmp_path)
+    world = World(3, seed=2, machine=ManagedState, directory=tmp_path)
+    assert all(world[node].core.has_state for node in world.nodes)
     expected = {f"key {number}": Entry(bytes([number]) * 50, number + 1, None) for number in range(20)}
     for _ in range(2):
         for node in world.nodes:
@@ -346,8 +348,8 @@ def test_directories_of_version_2_resume_whole(tmp_path):
         assert world[1].state.locks.token == token
         assert token < (token := ask(world, 1, str(token)).token)
         restart(world)
-    with pytest.raises(NotSupported, match="format version 3"):
-        previous(RC6)[2](tmp_path, "group", 1, world.nodes)
+    with pytest.raises(NotSupported, match="format version 4"):
+        previous(release)[2](tmp_path, "group", 1, world.nodes)
 
 
 def test_cleanly_closed_directories_of_version_1_resume(tmp_path):
@@ -363,7 +365,7 @@ def test_cleanly_closed_directories_of_version_1_resume(tmp_path):
         restart(world, replicas=(1, 2, 3))
         assert (read(world, 2), world[2].state.entry("key")) == (b"", Entry(b"value", 1, None))
         assert (world[2].core.status.history, world[2].core.status.epoch > before.epoch) == (before.history, True)
-    with pytest.raises(NotSupported, match="format version 3"):
+    with pytest.raises(NotSupported, match="format version 4"):
         previous(RC1)[2](tmp_path, "group", 1, world.nodes)
 
 
@@ -384,8 +386,8 @@ def test_copied_directories_of_version_1_are_imported_whole(tmp_path):
 def test_later_format_is_refused(world):
     world.kill(1)
     with closing(sqlite3.connect(world.directory / "group.1.db")) as database:
-        database.execute("PRAGMA user_version = 4")
-    with pytest.raises(NotSupported, match="format version 4"):
+        database.execute("PRAGMA user_version = 5")
+    with pytest.raises(NotSupported, match="format version 5"):
         world.start(1)
 
 
