@@ -243,10 +243,11 @@ class Core(Consensus):
             return
         # This needs no command, because every other replica starts the history from a snapshot of this one.
         microseconds, flags = int(self._clock() * 1e6), [report.flags for report in supporters.values()]
-        if reduce(or_, flags) & (wire.FORCE | wire.CHANGE):
-            self._managed.skip_ahead(microseconds)
-        else:
+        any_flags = reduce(or_, flags)
+        if not self._log_epoch and not any_flags & wire.RESTARTED:  # A forced recovery can be a first start too.
             self._managed.create(microseconds, reduce(and_, flags))
+        if any_flags & (wire.FORCE | wire.CHANGE):
+            self._managed.skip_ahead(microseconds)
 
     # Commands and reads
 

@@ -35,6 +35,7 @@ _EXTENDED: Final = struct.Struct("<BIQQQ")
 A lock's name or a plain command follows.
 """
 _TOKENS_PER_MICROSECOND: Final = 1024
+"""The scale of the tokens of a service that was created by a version up to 1.0.0rc9."""
 _LOCKS: Final = ("locks", "guarding locks")
 NOT_UPGRADED: Final = (
     "locks, guarded writes, revisions and ephemeral keys need all replicas to have run this version at the same time"
@@ -124,6 +125,11 @@ class DictionaryState:
         """Whether extended commands are enabled. Until then, commands and snapshots use the format of version 0.6."""
         self.has_guards = False
         """Whether TRY and GUARDED are enabled."""
+        self.exact_tokens = False
+        """Whether the tokens have only ever skipped ahead to the clock's microseconds, which are exact as doubles.
+
+        ``apply`` must not depend on it, since versions up to 1.0.0rc9 drop it from their snapshots.
+        """
         self.locks = LockTable()
         self.ephemeral: dict[Owner, set[str]] = {}
         self._owners: dict[str, Owner] = {}
@@ -168,7 +174,7 @@ class DictionaryState:
         return b""
 
     def _raise_tokens(self, microseconds: int) -> None:
-        """Make the tokens skip ahead to a time of day. After a forced recovery, the revision is one."""
+        """Make the tokens skip ahead to a scaled time of day. After a forced recovery, the revision is such a time."""
         self.locks.token = max(self.locks.token, microseconds * _TOKENS_PER_MICROSECOND)
 
     def _write(self, command: bytes, owner: Owner | None, revision: int | None = None) -> bytes:
@@ -222,7 +228,8 @@ class DictionaryState:
         if self.upgraded:
             owners = [[place, *self._owners[key]] for place, key in enumerate(self.data) if key in self._owners]
             head += struct.pack(f"<{len(self.data)}Q", *map(self._revisions.__getitem__, self.data))
-            head += json.dumps({"owners": owners, _LOCKS[self.has_guards]: self.locks.as_json()}).encode()
+            rest = {"owners": owners, _LOCKS[self.has_guards]: self.locks.as_json(), "exact": self.exact_tokens}
+            head += json.dumps(rest).encode()
         return pack_list([head, *map(str.encode, self.data), *self.data.values()])
 
     def restore(self, snapshot: bytes) -> None:
@@ -240,11 +247,13 @@ class DictionaryState:
     def _restore_extensions(self, data: bytes) -> None:
         self.upgraded, self.has_guards, self.locks = bool(data), False, LockTable()
         self.ephemeral, self._owners, self._revisions = {}, {}, {}
+        self.exact_tokens = False
         if data:
             keys = list(self.data)
             self._revisions = dict(zip(keys, struct.unpack_from(f"<{len(keys)}Q", data), strict=True))
             rest = json.loads(data[NUMBER.size * len(keys) :])
             self.has_guards = _LOCKS[True] in rest
+            self.exact_tokens = rest.get("exact", False)
             self.locks = LockTable.from_json(rest[_LOCKS[self.has_guards]])
             for place, node, incarnation in rest["owners"]:
                 self._assign(keys[place], (node, incarnation))

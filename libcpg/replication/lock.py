@@ -131,7 +131,7 @@ class Lock(_Lock):
 
     It is not a lease: a paused holder may act before it learns of the loss. Send the token with every request to the protected
     resource, which must reject tokens lower than the highest it has seen. Tokens only increase, but **without a state_directory
-    on every replica they are reset when the service loses its state**.
+    on every replica they rely on the clock when the service loses its state**.
     """
 
     def __init__(

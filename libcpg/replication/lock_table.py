@@ -10,6 +10,8 @@ Owner = tuple[int, int]
 
 TOKEN_BITS: Final = 40
 """A token is at least ``epoch << TOKEN_BITS``, so tokens keep increasing if the state is lost but the epoch survives."""
+EXACT_LIMIT: Final = 1 << 53
+"""Tokens up to this are exact as doubles."""
 
 
 class LockTable:

@@ -18,7 +18,7 @@ from coroipc.errors import BadHandle, CorosyncError, NotSupported, QueueFull
 from libcpg.replication.core import Core, Managed
 from libcpg.replication.dictionary_state import NOT_UPGRADED, DictionaryState, Operation, extended_command
 from libcpg.replication.errors import StateLost
-from libcpg.replication.lock_table import Owner
+from libcpg.replication.lock_table import EXACT_LIMIT, Owner
 from libcpg.replication.log import logger
 from libcpg.replication.status import State
 from libcpg.replication.submissions import Internal, Outcome
@@ -83,6 +83,7 @@ class ManagedState(DictionaryState, Managed):
         """When this replica was last ready and in touch with a majority."""
         self._shortest_grace = math.inf
         """A lower bound for the locks that are held."""
+        self._warned_of_tokens = False
 
     def request(self, name: str, grace: float, notify: Callable[[Request], object], *, waits: bool = True) -> Request:
         """Request a lock. Any thread may call this; the replica acts on the request when it next runs. Raises QueueFull."""
@@ -96,12 +97,19 @@ class ManagedState(DictionaryState, Managed):
     def create(self, microseconds: int, flags: int) -> None:
         if flags & EXTENDED:  # Only an upgraded snapshot has a token.
             DictionaryState.apply(self, extended_command(Operation.UPGRADE, (0, 0), bool(flags & GUARDS), 0, b""))
-            self._raise_tokens(microseconds)
+            self.exact_tokens = bool(flags & GUARDS)  # Otherwise a later UPGRADE may scale them.
+            self._skip_tokens(microseconds)
 
     def skip_ahead(self, microseconds: int) -> None:
         self.revision = max(self.revision, microseconds)
         if self.upgraded:  # Otherwise the snapshot has no locks, and the upgrade does this.
-            self._raise_tokens(self.revision)
+            self._skip_tokens(self.revision)
+
+    def _skip_tokens(self, microseconds: int) -> None:
+        if self.exact_tokens:
+            self.locks.token = max(self.locks.token, microseconds)
+        else:  # Even if this state's tokens are small, an earlier version may have issued scaled ones since it was backed up.
+            self._raise_tokens(microseconds)
 
     def manage(self, core: Core, now: float) -> None:
         status = core.status
@@ -184,7 +192,16 @@ class ManagedState(DictionaryState, Managed):
             request.queued = True
         elif self.locks.is_first(request.name, core._owner, request.number) and now < valid_until:
             request.history, request.granted_until, request.token = history, valid_until, token
+            self._warn_if_inexact(token)
         _notify(request)
+
+    def _warn_if_inexact(self, token: int) -> None:
+        if token > EXACT_LIMIT and not self._warned_of_tokens:
+            self._warned_of_tokens = True
+            logger.warning(
+                "this service's fencing tokens exceed 2**53, so JavaScript, Lua and jq cannot order them as numbers: "
+                "compare them as 64-bit integers, or as strings padded to 20 digits"
+            )
 
     def _end(self, request: Request, error: CorosyncError | None) -> None:
         request.error, request.lost, request.ended = error, bool(request.token), True
@@ -211,7 +228,9 @@ class ManagedState(DictionaryState, Managed):
 
         if key not in self._in_flight:
             self._in_flight.add(key)
-            command = extended_command(operation, owner, number, core.status.epoch, name.encode())
+            # A high epoch would raise the tokens above the clock, so that they fell after a restore, and then above EXACT_LIMIT.
+            epoch = 0 if self.exact_tokens else core.status.epoch
+            command = extended_command(operation, owner, number, epoch, name.encode())
             # The deadline keeps a former leader from expiring an owner long after that owner has returned.
             core._submissions.add_internal(Internal(command, done, now + core._peers.failure_timeout))
 

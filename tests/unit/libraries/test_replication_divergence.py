@@ -1,4 +1,4 @@
-"""A replica does not serve if its commands differ from the group's, or its replay from its record. Strict ones compare results."""
+"""A replica does not serve if its commands differ from the group's, or its replay from its record."""
 
 import errno
 

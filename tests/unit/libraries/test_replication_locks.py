@@ -49,11 +49,16 @@ def test_waiters_are_served_in_order_with_increasing_tokens():
     assert tokens == sorted(set(tokens))
 
 
+def cut_off(world, node):
+    world.blocked = lambda sender, receiver, data: node in (sender, receiver)  # An undetected partition lets some messages pass.
+    world.partition({node}, detection=2 * FAILURE_TIMEOUT)
+
+
 ENDINGS = {
     "exit": lambda world, node: world.kill(node),
     "restart": lambda world, node: world.start(node),
     "hang": lambda world, node: world.pause(node, 4),
-    "partition": lambda world, node: world.partition({node}, detection=2 * FAILURE_TIMEOUT),
+    "partition": cut_off,
     "daemon restart": lambda world, node: world.disconnect(node, 1),
 }
 

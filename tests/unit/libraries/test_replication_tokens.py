@@ -1,0 +1,83 @@
+"""A new service's fencing tokens are exact as doubles, and those of an existing one never fall."""
+
+import sqlite3
+from contextlib import closing
+
+import pytest
+
+from libcpg.replication import State
+from libcpg.replication.managed_state import ManagedState
+from tests.replication.previous import RC6, RC9
+from tests.replication.world import World
+from tests.unit.libraries.test_replication_locks import ask, release
+from tests.unit.libraries.test_replication_storage import restart
+
+
+def token(world):
+    request = ask(world, 1)
+    assert world.run(5, lambda: request.token)
+    release(world, 1, request)
+    world.run(0.1)
+    return request.token
+
+
+def back_up(world):
+    file, copy = world.directory / "group.1.db", world.directory / "backup"
+    with closing(sqlite3.connect(file)) as database:
+        database.execute("VACUUM INTO ?", [str(copy)])
+    return {file: copy.read_bytes()}
+
+
+def force(world):
+    assert world.run(1, lambda: world[1].core.status.state is State.LOST)
+    world[1].core.force_recovery()
+    assert world.run(1, world.ready)
+
+
+def restore(world, backup):
+    world.roll_back(1, backup)
+    world.start(1)
+    force(world)
+
+
+@pytest.mark.parametrize("create", [True, False], ids=["created", "forced"])
+def test_new_tokens_are_exact_through_many_epochs_a_restore_and_a_change_of_the_list(tmp_path, create, caplog):
+    world = World(1, machine=ManagedState, directory=tmp_path, create=create)
+    if not create:
+        force(world)
+    tokens, backup = [token(world), token(world)], back_up(world)
+    world[1].storage.promise(10_000)
+    world.start(1)
+    tokens += [token(world), token(world)]
+    restore(world, backup)
+    tokens += [token(world), token(world)]
+    restart(world, (1, 2), replicas=(1, 2))
+    tokens += [token(world), token(world)]
+    assert sorted(set(map(float, tokens))) == tokens
+    assert "exceed 2**53" not in caplog.text
+
+
+@pytest.mark.parametrize("version", [RC6, RC9])
+def test_existing_tokens_do_not_fall_when_an_old_backup_is_restored(tmp_path, version, caplog):
+    world = World(1, machine=ManagedState, directory=tmp_path, old=[1], release=version)
+    tokens, backup = [token(world)], back_up(world)
+    world.old.add(2)
+    restart(world, (1, 2), replicas=(1, 2))  # This makes the tokens large in both versions.
+    tokens.append(token(world))
+    world.old.clear()
+    restart(world, (1, 2))
+    tokens += [token(world), token(world)]
+    assert caplog.text.count("exceed 2**53") == 1
+    restart(world, (), replicas=(1,))
+    restore(world, backup)
+    tokens.append(token(world))
+    assert sorted(set(tokens)) == tokens
+
+
+def test_existing_tokens_do_not_fall_when_the_database_is_lost(tmp_path):
+    world = World(1, machine=ManagedState, directory=tmp_path, old=[1], release=RC9)
+    before = token(world)
+    world.old.clear()
+    ledger = tmp_path / "group.1.epoch"
+    restore(world, {ledger: ledger.read_bytes()})
+    assert token(world) > before
