@@ -261,16 +261,21 @@ def test_close_leaves_nothing_to_replay_or_logs_an_error(node, request, tmp_path
 
 
 @pytest.mark.extensive
-def test_backup_command_of_the_manual_works_during_writes(node, tmp_path):
+def test_backup_command_of_the_manual_works_repeatedly_and_during_writes(node, tmp_path):
     guide = (Path(__file__).parents[2] / "docs/howto/replication.md").read_text()
     script, folder = re.search(r"python3 -c '(.*?)'", guide, re.DOTALL)[1], tmp_path / "state"
+    command = [sys.executable, "-c", script, folder / "backup.1.db", tmp_path / "copy"]
     with node.connect(ReplicatedDictionary, "backup", [1], create=True, state_directory=folder) as data:
-        data.set("before", b"kept", DEADLINE)
-        with subprocess.Popen([sys.executable, "-c", script, folder / "backup.1.db", tmp_path / "copy"]) as backup:
-            wait_until(lambda: data.set("during", b"", DEADLINE) or backup.poll() is not None, "the backup")
+        for value in (b"first night", b"kept"):
+            data.set("before", value, DEADLINE)
+            with subprocess.Popen(command) as backup:
+                wait_until(lambda: data.set("during", b"", DEADLINE) or backup.poll() is not None, "the backup")
+            assert backup.returncode == 0
         data.set("before", b"changed", DEADLINE)
         token = Lock(data, "job").acquire(DEADLINE)
     shutil.rmtree(folder)
+    assert subprocess.run(command, capture_output=True, check=False).returncode == 1
+    assert list(tmp_path.iterdir()) == [tmp_path / "copy"]
     folder.mkdir()
     shutil.copy(tmp_path / "copy", folder / "backup.1.db")
     with node.connect(ReplicatedDictionary, "backup", [1], create=True, state_directory=folder) as data:
