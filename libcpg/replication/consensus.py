@@ -4,6 +4,25 @@ A leader numbers the entries, and an entry is confirmed once a majority reports 
 guarantees: messages may be lost, since logs have gaps after a transitional configuration and Corosync drops multicasts under
 overload. The group provides multicast and fast failure detection. ``election`` has the rules for changing the leader,
 ``journal`` those for the disk, and ``divergence`` the one for replicas whose logs differ nevertheless.
+
+A replica's role follows from ``_leader``, ``_ballot``, and whether it has entered the epoch (``_log_epoch == _promised``):
+
+==========  ===========  ===========  =======  ============================================================================
+Role        ``_leader``  ``_ballot``  Entered  Invariant
+==========  ===========  ===========  =======  ============================================================================
+starting    0            None         either   It appends and commits nothing until an election names its incarnation.
+candidate   itself       set          no       Its log is unchanged. It wins only if those who have promised nominate it.
+leader      itself       set          yes      Its log has every confirmed entry, and only grows. It alone numbers entries.
+voter       another      None         no       Its log is unchanged until a complete ``Transfer`` replaces its end, or all.
+follower    another      None         yes      Its log is a prefix of the leader's, with all that the epoch began with.
+==========  ===========  ===========  =======  ============================================================================
+
+``_promise`` turns any role into a candidate or a voter; a leader stands again to admit a replica. ``_enter_epoch`` turns a
+candidate into the leader, and a voter into a follower. In every role:
+
+- ``_log_epoch <= _promised``, and neither decreases.
+- Entries are accepted only from the promised leader and epoch, and only replicas that have entered it count towards a commit.
+- With a state directory, no message reports a vote or acknowledges an entry before that is on disk.
 """
 
 from __future__ import annotations
