@@ -284,7 +284,7 @@ class Consensus:
 
     def _cover_entries(self) -> None:
         """Extend the digests to every entry, once all replicas can."""
-        if self._log.chains_entries or not self._leads():
+        if self._log.chains_entries:
             return
         if not self._log.covers_entries and self._divergence.count_covering() == self._quorums.replicas:
             self._append(COVER_ENTRIES)

@@ -206,8 +206,9 @@ class Core(Consensus):
             self._flush(send)  # Acknowledge before applying, which can take a while.
             self._commit()
             self._elect(self._peers.alive(now), now)  # Applying may have shown that some differ.
-            self._cover_entries()
-            self._commit()
+            if self._leads():
+                self._cover_entries()
+                self._commit()  # It may just have won, or be its own majority.
         self._update_status(self._peers.alive(now))
         if self._reads and self.status.state is State.READY:
             self._confirm_reads(self._reads)
