@@ -114,10 +114,12 @@ class Database:
     def check_files(self) -> None:
         """Raise OSError if a file has lost its name. SQLite would keep writing to it, and the next start would not find that."""
         for name, inode in self._inodes.items():
-            with suppress(FileNotFoundError):
-                if os.stat(name).st_ino == inode:
-                    continue
-            raise OSError(errno.ESTALE, "the file was deleted or replaced while in use; restart this replica", name)
+            try:
+                found = os.stat(name).st_ino
+            except FileNotFoundError:
+                found = None
+            if found != inode:
+                raise OSError(errno.ESTALE, "the file was deleted or replaced while in use; restart this replica", name)
 
     @contextmanager
     def _transaction(self) -> Iterator[None]:
