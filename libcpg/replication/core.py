@@ -196,8 +196,8 @@ class Core(Consensus):
             self._tick_at = now + self._interval
             self._announced_body = b""
             self._snapshots.expire(now)
-        self._divergence.check_majority()
-        present = self._peers.alive(now)
+        self._divergence.check_majority(self._log_epoch)
+        present: Reports = self._peers.alive(now)
         if self._list_change is not None:
             self._list_change.update({**present, self._node: self._report()})
         if self._peers.joined and not self._journal.failed:
@@ -205,11 +205,13 @@ class Core(Consensus):
             self._write(now)
             self._flush(send)  # Acknowledge before applying, which can take a while.
             self._commit()
-            self._elect(self._peers.alive(now), now)  # Applying may have shown that some differ.
+            present = self._present(now)  # Applying may have shown that some differ.
+            self._elect(present, now)
             if self._leads():
                 self._cover_entries()
                 self._commit()  # It may just have won, or be its own majority.
-        self._update_status(self._peers.alive(now))
+                present = self._present(now)
+        self._update_status(present)
         if self._reads and self.status.state is State.READY:
             self._confirm_reads(self._reads)
         if self._managed is not None:
@@ -229,6 +231,15 @@ class Core(Consensus):
         if self._managed is not None and had_results and self.status.state is State.READY:
             self._managed.manage(self, now)
             self._lingering |= self._submissions.has_queue and not self._submissions.batch
+
+    def _present(self, now: float) -> Reports:
+        """Return the reports of the other replicas that count towards a majority."""
+        present = self._peers.alive(now)
+        if len(present) + 1 == self._quorums.replicas:  # Then check_majority has settled any doubt.
+            return present
+        for node in self._divergence.doubtful(self._log_epoch):
+            present.pop(node, None)
+        return present
 
     def _write(self, now: float) -> None:
         if self._storage is not None:

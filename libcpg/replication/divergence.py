@@ -96,7 +96,26 @@ class Divergence:
             if not self._strict:
                 self._compare_results(node, peer)
 
-    def check_majority(self) -> None:
+    def doubtful(self, log_epoch: int) -> list[int]:
+        """Return the nodes whose shorter logs differ where this one, stored by a strict replica, has only full digests.
+
+        Perhaps only the results differ. But if this log is a stray one, it must not replace theirs, so they do not count until it
+        has entered an epoch with the replicas that confirmed it, or all replicas are present.
+        """
+        history, stored_epoch, commit = self._restored
+        log = self._log
+        if log_epoch != stored_epoch or not history or self._strict or not log.covers_entries:
+            return []
+        return [
+            node
+            for node, peer in self._peers.reports.items()
+            if peer.history == history
+            and peer.last < commit
+            and log.entry_digests.at(peer.commit) is None
+            and log.full_digests.contradict([(peer.commit, peer.digest)])
+        ]
+
+    def check_majority(self, log_epoch: int) -> None:
         """Raise Diverged if a majority agrees on another log, or serves although it has lost a part of this one."""
         history, epoch, commit = self._restored
         behind = [
@@ -104,8 +123,10 @@ class Divergence:
             for node, each in self._peers.reports.items()
             if (each.promised, each.last) < (epoch, commit) and each.history == history and each.flags & READY
         ]
-        if len(behind) >= self._majority:  # This needs no digests, which a replica lacks from before a fetched snapshot.
-            raise Diverged(f"the state directories of nodes {sorted(behind)} were rolled back behind this replica's")
+        # This needs no entry digests, which a replica lacks from before a fetched snapshot.
+        for nodes in (behind, self.doubtful(log_epoch)):
+            if len(nodes) >= self._majority:
+                raise Diverged(f"the state directories of nodes {sorted(nodes)} were rolled back behind this replica's")
         for node in self._peers.differing:
             nodes = self._side_of(node)
             if len(nodes) >= self._majority:
@@ -118,10 +139,9 @@ class Divergence:
         if position is None:
             return []
         _, commit, digest = position
-        if self._strict and self._log.full_digests.at(commit) != digest:
-            candidates = self._peers.reports
-        else:  # This log may have passed through that position, and then the replicas that merely lag report it too.
-            candidates = self._peers.differing
+        own = self._log.full_digests if self._strict else self._log.entry_digests
+        # If this log has passed through that position, the replicas that merely lag report it too.
+        candidates = self._peers.differing if own.at(commit) == digest else self._peers.reports
         return [each for each in candidates if self._position(each) == position]
 
     def _position(self, node: int) -> tuple[int, int, int] | None:
@@ -160,21 +180,7 @@ class Divergence:
             return False
         if is_strict:
             return log.full_digests.contradict(published.full)
-        return log.entry_digests.contradict(published.entries) or self._may_have_forked(peer, log_epoch)
-
-    def _may_have_forked(self, peer: Report, log_epoch: int) -> bool:
-        """Return whether a shorter log differs where this one, stored by a strict replica, has only full digests.
-
-        Only the results may differ, but if this log is a stray one, it must not replace the other. So it first has to enter an
-        epoch with the replicas that confirmed it.
-        """
-        log = self._log
-        _, stored_epoch, _ = self._restored
-        if log_epoch != stored_epoch or peer.last >= log.commit:
-            return False
-        if not log.covers_entries or log.entry_digests.at(peer.commit) is not None:
-            return False
-        return log.full_digests.contradict([(peer.commit, peer.digest)])
+        return log.entry_digests.contradict(published.entries)
 
     def _compare_results(self, node: int, peer: Report) -> None:
         digest, known = self._log.full_digests.at(peer.commit), self._peers.differing_results
@@ -190,7 +196,7 @@ class Divergence:
             )
 
     def _log_difference(self, node: int) -> None:
-        if self._is_strict_with(node) or not self._log.chains_entries:
+        if self._is_strict_with(node):
             logger.error(
                 "ignoring the replica on node %d, whose commands or results differ from this replica's: "
                 "a state directory was rolled back, or apply() has changed or is not deterministic",

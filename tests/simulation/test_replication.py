@@ -114,7 +114,7 @@ def test_serving_replicas_agree_through_rollbacks_and_changed_code(seed):
     assert simulation.counts["confirmed"] >= 5
 
 
-@pytest.mark.parametrize("seed", series(range(1, 41), 0, in_ci=8))
+@pytest.mark.parametrize("seed", series([572, *range(8, 48)], 0, in_ci=9))
 def test_healthy_replicas_keep_serving(seed):
     simulation = Healthy(seed)
     assert simulation.run() == []
