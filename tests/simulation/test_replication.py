@@ -25,7 +25,7 @@ SEEDS_OF_DEFECTS = {
     "HalfIsAMajority": 3,
     "LeaderConfirmsAlone": 1,
     "RetriesAreApplied": 6,
-    "GapsAreIgnored": 1,
+    "GapsAreIgnored": 49,
     "ReadsAreLocal": 1,
 }
 """Where each search starts. These only save time; `python -m tests.replication --defect NAME` finds current ones."""
@@ -122,9 +122,9 @@ def test_healthy_replicas_keep_serving(seed):
 
 
 @pytest.mark.extensive
-@pytest.mark.parametrize("scenario", [Healthy, Deployments])
-def test_simulation_fails_if_a_healthy_replica_stops(scenario):
-    assert any("has stopped" in str(scenario(seed, DEFECTS["ResultsAlwaysCount"]).run()) for seed in range(1, 100))
+@pytest.mark.parametrize(("scenario", "first"), [(Healthy, 2), (Deployments, 59)])
+def test_simulation_fails_if_a_healthy_replica_stops(scenario, first):
+    assert any("has stopped" in str(scenario(seed, DEFECTS["ResultsAlwaysCount"]).run()) for seed in range(first, 500))
 
 
 @pytest.mark.extensive

@@ -119,6 +119,7 @@ def test_strictness_can_be_changed_in_a_rolling_restart(tmp_path):
         for node in service.nodes:
             service.redeploy(node)
             service.check_all_serve()
+        assert all(service[node].core._log.chains_entries for node in service.nodes)
 
 
 @pytest.mark.extensive
