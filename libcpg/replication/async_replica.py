@@ -300,7 +300,7 @@ class AsyncReplica(Generic[M]):
             self._task = self._loop.create_task(self._reconnect(connection))
 
     def _publish(self, status: Status) -> None:
-        if status == self._status:
+        if status == self._status and status.differing_results == self._status.differing_results:
             return
         starting, self._status = self._status.epoch == 0 and status.state not in (State.LOST, State.DIVERGED), status
         level = logging.INFO if starting else _LEVELS.get(status.state, logging.INFO)

@@ -347,15 +347,15 @@ class Core(Consensus):
             current = current and self._matches(leader)
         current = current and not self._journal.failed and not self._journal.held
         if self._peers.joined and leader is not None and current and following + 1 >= self._quorums.majority:
-            self.status = Status(State.READY, leader, leader == self._node, epoch, self._history, differing_results)
+            self.status = Status(State.READY, leader, leader == self._node, epoch, self._history)
             if differing_results and not self._flags & wire.READY:
                 self._announced_body = b""  # Followers need the entry digest to become ready, and only a REPORT has it.
             self._flags = wire.READY
-            return
-        self._flags &= ~wire.READY
-        self.status = self.status._replace(
-            state=self._obstacle(peers), leader=None, is_leader=False, differing_results=differing_results
-        )
+        else:
+            self._flags &= ~wire.READY
+            self.status = self.status._replace(state=self._obstacle(peers), leader=None, is_leader=False)
+        if differing_results:
+            self.status.differing_results = differing_results
 
     def _obstacle(self, peers: Reports) -> State:
         present = {**peers, self._node: self._report()}

@@ -18,16 +18,28 @@ class State(Enum):
     DIVERGED = "the commands or results differ from those recorded here or on another replica"
 
 
-class Status(NamedTuple):
-    """A replica's view of its group, which can be out of date."""
-
+class _StatusItems(NamedTuple):
     state: State
     leader: int | None = None
-    """The leader's node id; None unless the state is READY."""
     is_leader: bool = False
     epoch: int = 0
-    """The latest epoch in which this replica was ready. Each epoch has one leader, so it can serve as a fencing token."""
     history: int = 0
-    """Identifies the lineage of the state. It changes when the state is created, and on a forced recovery."""
+
+
+class Status(_StatusItems):
+    """A replica's view of its group, which can be out of date.
+
+    It unpacks and compares as a named tuple of five items. As in ``os.stat_result``, later fields are only attributes.
+
+    :ivar state: The :class:`State`.
+    :ivar leader: The leader's node id; None unless the state is READY.
+    :ivar is_leader: Whether this replica is the leader.
+    :ivar epoch: The latest epoch in which this replica was ready. Each epoch has one leader, so it can serve as a fencing token.
+    :ivar history: Identifies the lineage of the state. It changes when the state is created, and on a forced recovery.
+    """
+
     differing_results: tuple[int, ...] = ()
     """The nodes whose replicas take part, but have returned other results than this one for the same commands."""
+
+    def __repr__(self) -> str:
+        return f"{super().__repr__()[:-1]}, differing_results={self.differing_results})"

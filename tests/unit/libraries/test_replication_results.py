@@ -4,7 +4,7 @@ from itertools import count
 
 import pytest
 
-from libcpg.replication import CommandFailed, State
+from libcpg.replication import CommandFailed, State, Status
 from libcpg.replication.transfer import Sizes
 from libcpg.replication.wire import Kind
 from tests.replication.previous import RC6, RC9
@@ -163,3 +163,10 @@ def test_upgrade_resumes_a_service_that_its_results_had_stopped(tmp_path):
     for node in service.nodes:
         service.redeploy(node)
     service.check_all_serve()
+
+
+def test_the_status_still_unpacks_into_five_items():
+    status = Status(State.READY, 1, True, 2, 3)
+    status.differing_results = (2,)
+    assert tuple(status) == (State.READY, 1, True, 2, 3)
+    assert repr(status).endswith("history=3, differing_results=(2,))")
