@@ -70,7 +70,7 @@ class Consensus:
         self._interval = failure_timeout / _TICKS_PER_TIMEOUT
         self._quorums = Quorums(len(replicas))
         self._peers = Peers(address, replicas, failure_timeout)
-        self._log = Log(machine)
+        self._log = Log(machine, strict=strict_results)
         self._journal = Journal(self._log)
         self._divergence = Divergence(self._node, self._log, self._peers, self._quorums.majority, strict=strict_results)
         self._snapshots = SnapshotSource(self._log, sizes, failure_timeout)

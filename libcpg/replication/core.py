@@ -239,6 +239,7 @@ class Core(Consensus):
             return present
         for node in self._divergence.doubtful(self._log_epoch):
             present.pop(node, None)
+            self._divergence.log_doubt(node)
         return present
 
     def _write(self, now: float) -> None:

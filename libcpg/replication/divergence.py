@@ -26,6 +26,7 @@ class Divergence:
         self._node, self._log, self._peers, self._majority = node, log, peers, majority
         self._strict = strict
         self._restored = 0, 0, 0
+        self._doubted: set[int] = set()
 
     def restored(self, history: int, log_epoch: int) -> None:
         """Note where the log stood on disk. A majority had got at least as far before this process received any report."""
@@ -114,6 +115,12 @@ class Divergence:
             and log.entry_digests.at(peer.commit) is None
             and log.full_digests.contradict([(peer.commit, peer.digest)])
         ]
+
+    def log_doubt(self, node: int) -> None:
+        """Explain, once, why a ``doubtful`` node does not count."""
+        if node not in self._doubted:
+            self._doubted.add(node)
+            logger.warning("the log of node %d cannot be matched with one stored with strict results; start all replicas", node)
 
     def check_majority(self, log_epoch: int) -> None:
         """Raise Diverged if a majority agrees on another log, or serves although it has lost a part of this one."""

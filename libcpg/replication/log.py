@@ -58,7 +58,7 @@ def _is_host_fault(error: Exception) -> bool:
     """Return whether an exception of ``apply`` may be due to this host, rather than to the command."""
     if isinstance(error, OSError):
         return error.errno is not None  # Without one, the application has raised it.
-    return isinstance(error, (MemoryError, RecursionError))
+    return isinstance(error, MemoryError)  # Not RecursionError, for which another Python version may raise something else.
 
 
 class Session(NamedTuple):
@@ -78,7 +78,8 @@ def _from(entries: deque[bytes], start: int) -> Iterable[bytes]:
 class Log:
     """The entries after index ``base``, up to ``last``. Those up to ``commit`` have been applied."""
 
-    def __init__(self, machine: StateMachine) -> None:
+    def __init__(self, machine: StateMachine, *, strict: bool = False) -> None:
+        self._strict = strict
         self.base = self.commit = self.last = 0
         self.full_digests = Digests()
         """The checksums of the entries and their results, up to ``commit``."""
@@ -184,23 +185,26 @@ class Log:
         self._machine.restore(state)
 
     def _snapshot_marks(self, with_window: bool) -> list[bytes]:
-        if self.chains_entries:
+        # Only this replica reads a snapshot with a window, and it has no use for entry digests while it is strict.
+        needs_window = with_window and self.covers_entries and not self._strict
+        if self.chains_entries or needs_window:
+            mark = CHAIN_ENTRIES if self.chains_entries else COVER_ENTRIES
             digests = self.entry_digests.window() if with_window else [self.entry_digests.latest]
-            return [CHAIN_ENTRIES + struct.pack(f"<{len(digests)}I", *digests)]
+            return [mark + struct.pack(f"<{len(digests)}I", *digests)]
         return [_COVERED] if self.covers_entries else []
 
     def _restore_sessions(self, index: int, sessions: bytes) -> None:
-        self.sessions = {}
+        self.sessions, self.chains_entries = {}, False
         digests: list[int] = []
         for session in unpack_list(sessions):
             node, incarnation, number = ENTRY.unpack_from(session)
-            if session.startswith(CHAIN_ENTRIES):
+            if session.startswith((COVER_ENTRIES, CHAIN_ENTRIES)):
+                self.chains_entries = session.startswith(CHAIN_ENTRIES)
                 digests = [digest for (digest,) in struct.iter_unpack("<I", session[len(CHAIN_ENTRIES) :])]
                 results = []
             else:
                 results = [Failure(each[1:]) if each[0] else each[1:] for each in unpack_list(session, ENTRY.size) if each]
             self.sessions[node] = Session(incarnation, number, results)
-        self.chains_entries = bool(digests)
         self.entry_digests = Digests(index, digests or [self._digest_of_sessions()])
 
     def _next_full_digest(self, entry: bytes, results: list[bytes]) -> int:

@@ -200,7 +200,8 @@ class ManagedState(DictionaryState, Managed):
             self._warned_of_tokens = True
             logger.warning(
                 "this service's fencing tokens exceed 2**53, so JavaScript, Lua and jq cannot order them as numbers: "
-                "compare them as 64-bit integers, or as strings padded to 20 digits"
+                "compare them as 64-bit integers, or as strings padded to 20 digits. "
+                "If all replicas lose their state and their files, the tokens start again below 2**53"
             )
 
     def _end(self, request: Request, error: CorosyncError | None) -> None:

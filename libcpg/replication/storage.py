@@ -22,7 +22,7 @@ from libcpg.replication.wire import pack_list, unpack_list
 from libcpg.session import Group, group_name
 
 VERSION: Final = 4
-"""Differs from version 3 only in that the log and the snapshot may have ``log.CHAIN_ENTRIES``."""
+"""Differs from version 3 only in that the log and the snapshot may have ``log.CHAIN_ENTRIES`` and entry digests."""
 _ROW: Final = struct.Struct("<5Q?")
 """The first item of a row: the Vote, the commit index, the index of the first entry, and ``used``.
 

@@ -127,7 +127,7 @@ def test_strict_replica_that_catches_up_through_new_code_is_never_ready(tmp_path
     ("apply", "strict"),
     [
         pytest.param(raising(MemoryError()), False, id="out of memory"),
-        pytest.param(raising(RecursionError()), False, id="out of stack"),
+        pytest.param(raising(RecursionError()), True, id="strict, out of stack"),
         pytest.param(raising(OSError(errno.EMFILE, "Too many open files")), False, id="out of descriptors"),
         pytest.param(raising(MemoryError()), True, id="strict, out of memory"),
         pytest.param(lambda command: b"other", True, id="strict, other result"),

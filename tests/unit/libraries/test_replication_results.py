@@ -170,3 +170,50 @@ def test_the_status_still_unpacks_into_five_items():
     status.differing_results = (2,)
     assert tuple(status) == (State.READY, 1, True, 2, 3)
     assert repr(status).endswith("history=3, differing_results=(2,))")
+
+
+def test_a_command_that_fails_differently_on_another_python_stops_nobody():
+    service = Service(PlainJson)
+    for node, error in zip(service.nodes, (ValueError(), ValueError(), RecursionError()), strict=True):
+        service[node].state.apply = raising(error)
+    service.add_job(1)
+    service.run(FAILURE_TIMEOUT)
+    assert states(service) == [State.READY] * 3
+
+
+@pytest.mark.extensive
+def test_an_upgraded_majority_resumes_while_an_old_replica_is_still_down(tmp_path):
+    service = Service(PickledRecords, tmp_path, 5, old=range(1, 6), release=RC9)
+    service.stop(5)
+    for node in (1, 2, 3, 4):
+        service.redeploy(node)
+        service.run(1.5)
+    service.add_job(1)
+    service.redeploy(4)
+    service.run(1.5)
+    for stopped in ((), (4,), (), (1, 2, 3)):
+        service.add_job(1)
+        for node in stopped:
+            service.stop(node)
+    for node in (1, 2, 4):
+        service.start(node)
+    service.run(1.5)
+    assert {each.core.status.state for each in service.processes.values()} == {State.READY}
+
+
+@pytest.mark.extensive
+def test_a_replica_that_waits_for_all_others_says_so(tmp_path, caplog):
+    service = Service(PickledRecords, tmp_path, old=(1, 2, 3), release=RC9)
+    watch_stops(service)
+    service.stop(3)
+    service.start(3)
+    for _ in range(4):
+        service.run(1.5)
+        service.add_job(1)
+    service.stop(2)
+    for node in (1, 3):
+        service.redeploy(node)
+    service.run(1.5)
+    assert caplog.text.count("start all replicas") == 1
+    service.redeploy(2)
+    service.check_all_serve()
