@@ -7,7 +7,8 @@ from typing import Final, NamedTuple
 
 from corosyncctl.diagnose.analysis.absence import with_details
 from corosyncctl.diagnose.history.explanation import Evidence
-from corosyncctl.diagnose.history.outages import LEAD_UP, Outage, latest_lines, outages, timeline
+from corosyncctl.diagnose.history.outages import LEAD_UP, Outage, outages
+from corosyncctl.diagnose.history.timeline import latest_lines, timeline
 from corosyncctl.diagnose.model.case import Case
 
 _RELATED: Final = 3
