@@ -10,6 +10,8 @@ from typing import Final, NamedTuple
 
 from corosyncctl.diagnose.history.event import Event, members_changed, members_listed
 
+Logs = Mapping[str, Sequence[Event]]
+"""The events of each host."""
 _REACTION: Final = {"lost": timedelta(seconds=2), "unknown": timedelta(seconds=20)}
 """How soon after a ring Pacemaker and Proxmox HA report these states of the node that left."""
 _NAMED: Final = re.compile(r"\bnode (\d{1,10}) \(([A-Za-z][\w.-]*)[),]")
@@ -21,6 +23,14 @@ class Identities(NamedTuple):
     ids: dict[str, int]
     assumed: list[str]
     """The hosts that were given one of several ids which fit equally, and which lead to the same answers."""
+
+
+class _Constraints(NamedTuple):
+    """What a host's own log shows about its id."""
+
+    within: set[int]
+    """The ids among which it must be; empty if the log lists none."""
+    peers: set[int]
 
 
 def short(name: str) -> str:
@@ -40,38 +50,82 @@ def mentioned(logs: Iterable[Sequence[Event]]) -> set[int]:
     return found
 
 
-def identify(logs: Mapping[str, Sequence[Event]], configured: Mapping[str, int]) -> Identities:
+def identify(logs: Logs, configured: Mapping[str, int]) -> Identities:
     """Match hosts and ids. All names must be ``short``."""
     own = {host: _constraints(events) for host, events in logs.items()}
-    listing = (host for host in logs if len(own[host][0]) == 1 and any(map(members_listed, logs[host])))
-    certain = {host: min(own[host][0]) for host in listing}
-    ids = _unanimous(pair for events in logs.values() for pair in _stated(events)) | dict(configured) | certain
+    ids = _unanimous(pair for events in logs.values() for pair in _stated(events))
+    ids.update(configured)
+    ids.update(_by_member_lists(logs, own))
+    assumed = _assign_by_elimination(logs, own, ids)
+    targets = _fence_targets(logs)
+    ids = _with_targets(logs, targets, ids)
+    return Identities(ids | _placeholders((*logs, *targets), ids), assumed)
+
+
+def _by_member_lists(logs: Logs, own: Mapping[str, _Constraints]) -> Iterator[tuple[str, int]]:
+    """The only id in all of a host's member lists is its own, even if a configuration file says otherwise."""
+    for host, events in logs.items():
+        if len(own[host].within) == 1 and any(map(members_listed, events)):
+            yield host, min(own[host].within)
+
+
+def _choices(logs: Logs, own: Mapping[str, _Constraints], ids: Mapping[str, int]) -> dict[str, set[int]]:
+    """Return the possible ids of each unidentified host that was in a ring."""
     everyone = mentioned(logs.values())
-    choices = {
-        host: (within or everyone) - peers
-        for host, (within, peers) in own.items()
-        if host not in ids and (within or any(each.ring for each in logs[host]))
-    }
+    choices = {}
+    for host, (within, peers) in own.items():
+        was_member = within or any(each.ring for each in logs[host])
+        if was_member and host not in ids:
+            choices[host] = (within or everyone) - peers
+    return choices
+
+
+def _assign_by_elimination(logs: Logs, own: Mapping[str, _Constraints], ids: dict[str, int]) -> list[str]:
+    """Add hosts to ``ids``, those with the fewest choices first. Return the hosts whose ids rest on an assumption."""
+    choices = _choices(logs, own, ids)
     assumed: list[str] = []
     while choices:
-        taken = {ids[host] for host in logs if host in ids and "/" not in host}
+        taken = _taken(logs, ids)
         host = min(choices, key=lambda host: (len(choices[host] - taken), host))
-        free = choices.pop(host) - taken
-        if len(free) == 1 and own[host][0]:
-            assumed += [host] * any(ids[other] in own[host][0] - own[host][1] for other in assumed)
+        possible = choices.pop(host)
+        free = possible - taken
+        if len(free) == 1 and own[host].within:
             ids[host] = min(free)
+            if any(ids[other] in possible for other in assumed):
+                assumed.append(host)
         elif free and _interchangeable(free, logs.values()):
-            ids[host] = min((node in ids.values(), not host.endswith(str(node)), node) for node in free)[2]
+            ids[host] = _most_natural(host, free, ids)
             assumed.append(host)
-    targets = [short(each.fields["target"]) for events in logs.values() for each in events if each.is_about_fencing_of_peer]
-    ids |= {name: int(name) for name in targets if name.isdecimal()}  # DLM asks by node id.
-    ids = _unanimous(pair for events in logs.values() for pair in _fenced(events, ids)) | ids
-    unknown = [name for name in dict.fromkeys((*logs, *targets)) if name not in ids]
-    return Identities(ids | {name: -place for place, name in enumerate(unknown, 1)}, assumed)
+    return assumed
 
 
-def _constraints(events: Sequence[Event]) -> tuple[set[int], set[int]]:
-    """Return the ids among which a host's own must be, if the log lists any, and the ids of its peers."""
+def _taken(logs: Logs, ids: Mapping[str, int]) -> set[int]:
+    """Return the ids of the named hosts. A file without host names may be a second log of any node."""
+    return {ids[host] for host in logs if host in ids and "/" not in host}
+
+
+def _most_natural(host: str, free: set[int], ids: Mapping[str, int]) -> int:
+    """Prefer an id that no other name has, and then the one with which the host's name ends."""
+    return min(free, key=lambda node: (node in ids.values(), not host.endswith(str(node)), node))
+
+
+def _fence_targets(logs: Logs) -> list[str]:
+    return [short(each.fields["target"]) for events in logs.values() for each in events if each.is_about_fencing_of_peer]
+
+
+def _with_targets(logs: Logs, targets: Iterable[str], ids: dict[str, int]) -> dict[str, int]:
+    """Add the targets of fencing, whose own logs may be missing."""
+    ids = ids | {name: int(name) for name in targets if name.isdecimal()}  # DLM asks by node id.
+    return _unanimous(pair for events in logs.values() for pair in _fenced(events, ids)) | ids
+
+
+def _placeholders(names: Iterable[str], ids: Mapping[str, int]) -> dict[str, int]:
+    unknown = [name for name in dict.fromkeys(names) if name not in ids]
+    return {name: -place for place, name in enumerate(unknown, 1)}
+
+
+def _constraints(events: Sequence[Event]) -> _Constraints:
+    """A node is in every membership that it lists, and never reports its own departure or a link to itself."""
     lists, firsts, peers = [], [], set[int]()
     previous: Event | None = None
     for each in events:
@@ -87,7 +141,7 @@ def _constraints(events: Sequence[Event]) -> tuple[set[int], set[int]]:
             peers.add(each.fields["node"])
         previous = each if each.kind in ("start", "ring") else previous
     lists = lists or firsts  # A daemon joins its own first ring, but an excerpt may omit that one.
-    return set.intersection(*lists) if lists else set(), peers
+    return _Constraints(set.intersection(*lists) if lists else set(), peers)
 
 
 def _stated(events: Sequence[Event]) -> Iterator[tuple[str, int]]:
