@@ -130,7 +130,7 @@ def as_json(case: Case, found: Iterable[Explanation]) -> dict[str, Any]:
 
 
 def _explanation(case: Case, each: Explanation) -> dict[str, Any]:
-    fenced = each.fence and (each.fence.done or each.fence.own)
+    fenced = each.fence and each.fence.result
     return {
         "node": each.node,
         "name": case.name(each.node),

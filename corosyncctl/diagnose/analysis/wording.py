@@ -200,7 +200,7 @@ def label(found: Explanation) -> str:
     """Describe a departure in a few words."""
     words = [_LABELS.get(each.cause, each.cause.value) for each in (found, found.then) if each]
     if fence := found.fence:
-        outcome = "fenced" if fence.done or fence.own else "fencing failed" if fence.failed else "fencing requested"
+        outcome = "fenced" if fence.result else "fencing failed" if fence.failed else "fencing requested"
         words = [outcome] if fence.is_cause or not found.at else [words[0], outcome]
         if found.cause is Cause.STOPPED and fence.done and fence.done.time < found.time:
             words.reverse()
@@ -248,29 +248,45 @@ def _lost_all_others(case: Case, found: Explanation, nodes: Sequence[int]) -> bo
 
 
 def _summary(case: Case, group: Sequence[Explanation]) -> str:
-    found, nodes = group[0], [each.node for each in group]
-    names, several = listed(map(case.name, nodes)), len(group) > 1
-    at = f" at {moment(found.at)}" if found.at else ""
-    back = max(filter(None, (each.back for each in group)), default=None) if all(each.back for each in group) else None
+    found, name = group[0], case.name(group[0].node)
     if found.fence and not found.at:
-        return f"{names} {fence_wording.fenced(found.fence)}. These files show no departure at that time."
+        return f"{name} {fence_wording.fenced(found.fence)}. These files show no departure at that time."
     if found.fence and found.fence.is_cause:
-        return f"{_subject(case, found, names, several)}: it {fence_wording.fenced(found.fence, found.at)}."
+        return f"{_subject(case, found, name, False)}: it {fence_wording.fenced(found.fence, found.at)}."
+    return " ".join(filter(None, (_departure(case, group), _quorum_loss(case, group), *_sequels(case, group))))
+
+
+def _departure(case: Case, group: Sequence[Explanation]) -> str:
+    """Return the sentence on who left, when and why."""
+    nodes = [each.node for each in group]
+    returns = [each.back for each in group if each.back]
+    found = replace(group[0], back=max(returns) if len(returns) == len(group) else None)
+    names, several = listed(map(case.name, nodes)), len(group) > 1
+    if sentence := _separation(case, found, nodes):
+        return sentence
+    because = _filled(_words(case, found).because, case, found, nodes)
+    if several and re.search(r"\bits?\b", because):
+        because = f"in each case, {because}"
+    return f"{_subject(case, found, names, several)}: {because}."
+
+
+def _separation(case: Case, found: Explanation, nodes: Sequence[int]) -> str:
+    """Describe a loss of contact in which no side can be said to have left. Return "" for any other departure."""
+    names = listed(map(case.name, nodes))
     if found.lost and found.cause is Cause.NETWORK:
-        healed = f", and {'were' if several else 'was'} back at {moment(back)}" if back else ""
-        summary = f"{names} lost contact with {listed(map(case.name, found.lost))}{at}{healed}."
-    elif found.partitions and found.cause is Cause.NETWORK:
+        healed = "were back" if len(nodes) > 1 else "was back"
+        return f"{names} lost contact with {listed(map(case.name, found.lost))}{_duration(found, healed)}."
+    if found.partitions and found.cause is Cause.NETWORK:
         parts = listed((f"[{', '.join(map(case.name, sorted(each)))}]" for each in found.partitions), 8)
-        healed = f", and was whole again at {moment(back)}" if back else ""
-        summary = f"The cluster split into {parts}{at}{healed}: the network between them failed."
-    elif _lost_all_others(case, found, nodes) and found.cause in (Cause.SILENCE, Cause.NETWORK) and at:
-        healed = f", and was back at {moment(back)}" if back else ""
-        summary = f"{case.name(case.here)} lost contact with all other nodes ({names}){at}{healed}."
-    else:
-        because = _filled(_words(case, found).because, case, found, nodes)
-        because = f"in each case, {because}" if several and re.search(r"\bits?\b", because) else because
-        summary = f"{_subject(case, replace(found, back=back), names, several)}: {because}."
-    return " ".join(filter(None, (summary, _quorum_loss(case, group), *_sequels(case, group))))
+        return f"The cluster split into {parts}{_duration(found, 'was whole again')}: the network between them failed."
+    if _lost_all_others(case, found, nodes) and found.cause in (Cause.SILENCE, Cause.NETWORK) and found.at:
+        return f"{case.name(case.here)} lost contact with all other nodes ({names}){_duration(found, 'was back')}."
+    return ""
+
+
+def _duration(found: Explanation, healed: str) -> str:
+    at = f" at {moment(found.at)}" if found.at else ""
+    return f"{at}, and {healed} at {moment(found.back)}" if found.back else at
 
 
 def _quorum_loss(case: Case, group: Sequence[Explanation]) -> str:
@@ -285,7 +301,7 @@ def _quorum_loss(case: Case, group: Sequence[Explanation]) -> str:
 
 def _sequels(case: Case, group: Sequence[Explanation]) -> Iterator[str]:
     yield from (f"{case.name(each.node)} {fence_wording.fenced(each.fence, each.at)}." for each in group if each.fence)
-    group = [each for each in group if not (each.fence and (each.fence.done or each.fence.own)) or each.last.cause in _ORDERLY]
+    group = [each for each in group if not (each.fence and each.fence.result) or each.last.cause in _ORDERLY]
     for cause in dict.fromkeys(each.then.cause for each in group if each.then):
         names = listed(case.name(each.node) for each in group if each.then and each.then.cause is cause)
         yield _SEQUELS.get(cause, _OTHER_SEQUEL).format(names)

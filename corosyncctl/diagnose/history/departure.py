@@ -124,31 +124,54 @@ def _from(events: Sequence[Event], place: int) -> Iterator[Event]:
 def in_incident(incidents: Incidents, incident: Incident, node: int, missed_by: int | None = None) -> Explanation:
     """Return the first cause of a node's departure, and what followed until it was back."""
     records, own = incidents.records, incident.breaks.get(node)
-    witness = _lost_by(incident, node, missed_by) or next((each for each in incident.witnesses if node in each.lost), None)
-    if witness is None:
-        if own is None:  # It was in the same minority as the only witnesses.
-            return Explanation(node)
+    witness = _witness(incident, node, missed_by)
+    if witness:
+        found, own = _witnessed(incidents, incident, witness, node)
+    elif own:
         back = _rejoin(records[node], own.place, (own.lost or own.members) - {node})
-        found = _unwitnessed(records, incident, own)
-    else:
-        back = _rejoin(records[witness.node], witness.place, {node})
-        separation = _separation(incidents, witness, node)
-        found = (None if back else _by_key(incidents, separation.since, node)) or _of(incidents, incident, separation, node)
-        if back and any(each.kind == "start" and each.time > back.time + _SOON for _, each in found.evidence):
-            # The node was back before that start, so its record has a gap: a reset destroys what is not yet on the disk.
-            found, own = _by_witnesses(incidents, separation, node), None
-        silent = separation.since if separation.since < separation.ring.time else None
-        at = min(each.time for each in (*incident.witnesses, witness))
-        found = replace(found, at=at, since=None, silent=silent).citing((witness.node, separation.ring))
-    found = replace(found, back=back.time if back else None)
+        found = replace(_unwitnessed(records, incident, own), back=back.time if back else None)
+    else:  # It was in the same minority as the only witnesses.
+        return Explanation(node)
     if found.cause is Cause.NETWORK and len(incident.partitions) > 1:
         found = between(found, incident.partitions, witness.node if witness else node)
-        if all(each.is_guess for each in incident.witnesses):
-            found = replace(found, confidence=Confidence.LIKELY)
-    # A missing record might show two nodes that cannot reach each other.
-    if found.confidence is Confidence.CERTAIN and (len(records) == 1 or (found.cause is Cause.NETWORK and incidents.lacking)):
+    if found.confidence is Confidence.CERTAIN and _lacks_confirmation(incidents, incident, found):
         found = replace(found, confidence=Confidence.LIKELY)
     return _with_sequel(records, own, found) if own else _with_boot(incidents, found)
+
+
+def _witness(incident: Incident, node: int, preferred: int | None) -> Break | None:
+    return _lost_by(incident, node, preferred) or next((each for each in incident.witnesses if node in each.lost), None)
+
+
+def _witnessed(incidents: Incidents, incident: Incident, witness: Break, node: int) -> tuple[Explanation, Break | None]:
+    """Explain a departure that another node has recorded. Also return the node's own break, if that is usable."""
+    own = incident.breaks.get(node)
+    back = _rejoin(incidents.records[witness.node], witness.place, {node})
+    separation = _separation(incidents, witness, node)
+    found = None if back else _by_key(incidents, separation.since, node)
+    found = found or _of(incidents, incident, separation, node)
+    if back and _has_gap(found, back):
+        found, own = _by_witnesses(incidents, separation, node), None
+    silent = separation.since if separation.since < separation.ring.time else None
+    at = min(each.time for each in (*incident.witnesses, witness))
+    found = replace(found, at=at, since=None, silent=silent, back=back.time if back else None)
+    return found.citing((witness.node, separation.ring)), own
+
+
+def _has_gap(found: Explanation, back: Event) -> bool:
+    """A node that was back before its next recorded start has lost lines: a reset destroys what is not yet on the disk."""
+    return any(each.kind == "start" and each.time > back.time + _SOON for _, each in found.evidence)
+
+
+def _lacks_confirmation(incidents: Incidents, incident: Incident, found: Explanation) -> bool:
+    """Return whether the records are too few for certainty."""
+    if len(incidents.records) == 1:
+        return True
+    if found.cause is not Cause.NETWORK:
+        return False
+    if incidents.lacking:  # A missing record might show two nodes that cannot reach each other.
+        return True
+    return len(incident.partitions) > 1 and all(each.is_guess for each in incident.witnesses)
 
 
 def _with_boot(incidents: Incidents, found: Explanation) -> Explanation:

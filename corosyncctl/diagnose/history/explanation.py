@@ -91,6 +91,11 @@ class Fence:
         return self.first("self_fence")
 
     @property
+    def result(self) -> Event | None:
+        """The line that shows that the fence has struck."""
+        return self.done or self.own
+
+    @property
     def motive(self) -> Event | None:
         """The line with the scheduler's reason, or else with the client that asked."""
         return self.first("fence_scheduled", "reason") or self.first("fence_requested", "client")

@@ -34,25 +34,38 @@ def with_remarks(departures: Sequence[Explanation], remarks: Records, recorded: 
 
     Only the ``recorded`` nodes have lines of the daemon, by which their clocks could be checked.
     """
-    by_node: dict[int, list[Explanation]] = defaultdict(list)
-    deaths = {node: [each for each in events if each.name == "daemon_died"] for node, events in remarks.items()}
-    for each in sorted(departures, key=lambda each: each.time):
-        last = by_node[each.node][-1:]
-        found = _with_death(each, [it for it in deaths.get(each.node, []) if not last or it.time > last[0].time + JITTER])
-        by_node[each.node].append(_unless_alive(found, remarks.get(each.node, [])))
+    by_node = _with_own_remarks(departures, remarks)
     unmatched = []
     for node, fence in _fences(remarks):
         own, requester = by_node[node], by_node[fence.lines[0][0]]
-        if (place := _place(own, fence)) is None:
-            if fence.done or fence.own or (place := _absence(requester, fence, fence.begun)) is None:
-                unmatched.append(_alone(node, fence))
-            else:  # A node that is cut off condemns the others, in vain.
-                requester[place] = requester[place].citing(*fence.key_lines)
-        elif (earlier := own[place].fence) and earlier.done:
-            own[place] = own[place].citing(*fence.key_lines)
+        if (place := _place(own, fence)) is not None:
+            own[place] = _with_attempt(own[place], fence, recorded)
+        elif not fence.result and (place := _absence(requester, fence, fence.begun)) is not None:
+            # A node that is cut off condemns the others, in vain.
+            requester[place] = requester[place].citing(*fence.key_lines)
         else:
-            own[place] = _with_fence(own[place], Fence(earlier.lines + fence.lines) if earlier else fence, recorded)
+            unmatched.append(_alone(node, fence))
     return [each for own in by_node.values() for each in own] + unmatched
+
+
+def _with_own_remarks(departures: Sequence[Explanation], remarks: Records) -> dict[int, list[Explanation]]:
+    """Return each node's departures in order, corrected by what other programs logged on its host."""
+    by_node: dict[int, list[Explanation]] = defaultdict(list)
+    deaths = {node: [each for each in events if each.name == "daemon_died"] for node, events in remarks.items()}
+    for each in sorted(departures, key=lambda each: each.time):
+        own = deaths.get(each.node, [])
+        by_node[each.node].append(_unless_alive(_with_death(each, own), remarks.get(each.node, [])))
+        deaths[each.node] = [death for death in own if death.time > by_node[each.node][-1].time + JITTER]
+    return by_node
+
+
+def _with_attempt(found: Explanation, fence: Fence, recorded: Container[int]) -> Explanation:
+    """Treat the attempts up to the first success as one fence, and only quote any later one."""
+    if found.fence is None:
+        return _with_fence(found, fence, recorded)
+    if found.fence.done:
+        return found.citing(*fence.key_lines)
+    return _with_fence(found, Fence(found.fence.lines + fence.lines), recorded)
 
 
 def _with_death(found: Explanation, deaths: Sequence[Event]) -> Explanation:
@@ -122,25 +135,53 @@ def _absence(departures: Sequence[Explanation], fence: Fence, time: datetime) ->
 def _with_fence(found: Explanation, fence: Fence, recorded: Container[int]) -> Explanation:
     """Take a fence for the cause only if it began while the node was still responding, and is known to have struck."""
     found = replace(found, fence=fence).citing(*fence.key_lines)
-    if found.since:  # Without a witness, only the node's own lines show that it was still running.
-        came_first = any(node == found.node and each.time < found.time for node, each in fence.lines)
-    else:
-        came_first = fence.begun + JITTER < found.time and fence.begun <= (found.silent or found.time) + JITTER
-    result = fence.own or fence.done
-    if not came_first and result and found.cause is Cause.HOST_FAILED and not (found.since or found.detail):
-        # The fence accounts for the boot, and has destroyed any lines that were not yet on the disk.
-        is_after = all(each.time > fence.begun for _, each in found.evidence if each.kind == "start")
-        return replace(found, cause=Cause.SILENCE, then=found) if is_after else found
-    is_fabric = found.cause is Cause.NETWORK and fence.done and fence.done.time + JITTER < found.time
-    if not (came_first and result and (found.cause in _OPEN or is_fabric)):
+    if not fence.result:
         return found
-    if not found.since:  # The scheduler also condemns a node that has vanished, but that is not why it did.
-        fence = Fence(tuple(it for it in fence.lines if it[1].name not in _DECISIONS or it[1].time + JITTER < found.time))
-    if is_fabric:
-        return replace(found, confidence=Confidence.LIKELY, fence=replace(fence, is_cause=True))
-    is_prompt = fence.done and found.silent and found.silent <= fence.done.time + _ECHO  # A node survives storage fencing.
-    confidence = Confidence.CERTAIN if is_prompt and not fence.failed and fence.lines[0][0] in recorded else Confidence.LIKELY
-    return replace(found, cause=Cause.HOST_FAILED, confidence=confidence, then=None, fence=replace(fence, is_cause=True))
+    if not _came_first(found, fence):
+        return replace(found, cause=Cause.SILENCE, then=found) if _accounts_for_boot(found, fence) else found
+    if _is_fabric_fence(found, fence):
+        return replace(found, confidence=Confidence.LIKELY, fence=_as_cause(found, fence))
+    if found.cause not in _OPEN:
+        return found
+    fence = _as_cause(found, fence)
+    return replace(found, cause=Cause.HOST_FAILED, confidence=_confidence(found, fence, recorded), then=None, fence=fence)
+
+
+def _came_first(found: Explanation, fence: Fence) -> bool:
+    """Return whether the node was still responding when the fence began."""
+    if found.since:  # Without a witness, only the node's own lines show that it was still running.
+        return any(node == found.node and each.time < found.time for node, each in fence.lines)
+    return fence.begun + JITTER < found.time and fence.begun <= (found.silent or found.time) + JITTER
+
+
+def _accounts_for_boot(found: Explanation, fence: Fence) -> bool:
+    """A boot after a fence does not show that the host had failed: the fence destroys the lines that are not yet on the disk."""
+    if found.cause is not Cause.HOST_FAILED or found.since or found.detail:
+        return False
+    return all(each.time > fence.begun for _, each in found.evidence if each.kind == "start")
+
+
+def _is_fabric_fence(found: Explanation, fence: Fence) -> bool:
+    """A node that keeps running, and loses contact after a complete fence, was probably cut off by it."""
+    return found.cause is Cause.NETWORK and fence.done is not None and fence.done.time + JITTER < found.time
+
+
+def _as_cause(found: Explanation, fence: Fence) -> Fence:
+    """Drop decisions after the departure. The scheduler also condemns a node that has vanished, but that is not why it did."""
+    lines = fence.lines
+    if not found.since:
+        lines = tuple((node, each) for node, each in lines if each.name not in _DECISIONS or each.time + JITTER < found.time)
+    return Fence(lines, is_cause=True)
+
+
+def _confidence(found: Explanation, fence: Fence, recorded: Container[int]) -> Confidence:
+    """Return how reliable it is that the fence removed the node."""
+    if fence.failed or not fence.done or not found.silent:
+        return Confidence.LIKELY
+    if found.silent > fence.done.time + _ECHO:  # A node survives storage fencing.
+        return Confidence.LIKELY
+    is_clock_checked = fence.lines[0][0] in recorded
+    return Confidence.CERTAIN if is_clock_checked else Confidence.LIKELY
 
 
 def _alone(node: int, fence: Fence) -> Explanation:

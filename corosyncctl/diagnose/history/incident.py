@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import cached_property
 from itertools import takewhile
@@ -239,45 +239,76 @@ def _first_members(node: int, events: Sequence[Event], everyone: Partition) -> t
     return everyone - joined_first | {node}, not joined_first.issuperset({node})
 
 
+@dataclass
+class _Run:
+    """The state of one run of a daemon, as its record is replayed."""
+
+    node: int
+    members: Partition
+    is_guess: bool = False
+    was_serving: bool = False
+    """Whether the record begins in the middle of this run."""
+    has_met: bool = False
+    """Whether the run has shared a ring with another node."""
+    rings: set[str] = field(default_factory=set)
+    previous: Break | None = None
+
+    def install(self, events: Sequence[Event], place: int, ring: str) -> Iterator[Break]:
+        """Apply the ring at ``place``, and yield a break if it lacks former members."""
+        joined, left = members_changed(events[place])
+        if lost := frozenset(left - {self.node}):
+            self.previous = Break(
+                self.node,
+                place,
+                events[place].time,
+                frozenset(self.rings),
+                self.members | lost,
+                lost,
+                announced=not unannounced(events, place),
+                pause=_pause_before(events, place),
+                previous=self.previous,
+                ring=ring,
+                is_guess=self.is_guess,
+            )
+            yield self.previous
+            self.rings = set()
+        if joined - {self.node}:
+            self.previous = None
+        self.members = self.members - lost | joined
+        self.has_met |= len(self.members | lost) > 1
+        self.rings.add(ring)
+
+    def end(self, events: Sequence[Event], place: int, *, has_peers: bool) -> Iterator[Break]:
+        """Yield the break for an end before ``place``. A run that never met the node's peers has left nothing."""
+        if (self.rings or self.was_serving) and (self.has_met or not has_peers):
+            yield Break(self.node, place, events[place - 1].time, frozenset(self.rings), self.members, previous=self.previous)
+
+
 def _breaks(node: int, events: Sequence[Event], everyone: Partition) -> Iterator[Break]:
-    """Yield the breaks of a record. In a cluster of several nodes, a run that never met another one ends without a break."""
+    """Yield the breaks of a record."""
     members, is_guess = _first_members(node, events, everyone)
-    rings, previous = set[str](), None
-    is_serving = has_met = ever_met = bool(events) and events[0].kind != "start" and _begins_in_service(events)
-    exited = any(each.kind in ("stop", "killed") for each in events[-3:]) and events[-1].kind not in ("start", "ring")
-    last_lines = takewhile(lambda each: each.kind not in ("start", "ring"), reversed(events))
-    exited |= any(each.name == "shutdown_signal" and each.file for each in last_lines)  # syslog may stop before the daemon.
-    for place, each in enumerate([*events, *[None] * exited]):
-        if each is None or each.kind == "start":
-            if (rings or is_serving) and (has_met or not ever_met):
-                yield Break(node, place, events[place - 1].time, frozenset(rings), members, previous=previous)
-            members, rings, previous, has_met = frozenset({node}), set(), None, False
-            is_serving = is_guess = False
+    has_peers = _begins_in_service(events)
+    run = _Run(node, members, is_guess, was_serving=has_peers, has_met=has_peers)
+    for place, each in enumerate(events):
+        if each.kind == "start":
+            yield from run.end(events, place, has_peers=has_peers)
+            run = _Run(node, frozenset({node}))
         elif each.ring:
-            joined, left = members_changed(each)
-            if lost := frozenset(left - {node}):
-                silent = unannounced(events, place)
-                pause = _pause_before(events, place)
-                previous = Break(
-                    node,
-                    place,
-                    each.time,
-                    frozenset(rings),
-                    members | lost,
-                    lost,
-                    not silent,
-                    pause,
-                    previous,
-                    each.ring,
-                    is_guess,
-                )
-                yield previous
-                rings = set()
-            previous = None if joined - {node} else previous
-            members = members - lost | joined
-            has_met |= len(members | lost) > 1
-            ever_met |= has_met
-            rings.add(each.ring)
+            yield from run.install(events, place, each.ring)
+            has_peers |= run.has_met
+    if _ends_with_exit(events) or _ends_with_shutdown(events):
+        yield from run.end(events, len(events), has_peers=has_peers)
+
+
+def _ends_with_exit(events: Sequence[Event]) -> bool:
+    """The daemon's other processes may log a line or two after its exit."""
+    return any(each.kind in ("stop", "killed") for each in events[-3:]) and events[-1].kind not in ("start", "ring")
+
+
+def _ends_with_shutdown(events: Sequence[Event]) -> bool:
+    """A file may lack the exit, since syslog can stop before the daemon."""
+    last_lines = takewhile(lambda each: each.kind not in ("start", "ring"), reversed(events))
+    return any(each.name == "shutdown_signal" and each.file for each in last_lines)
 
 
 def since_last_ring(events: Sequence[Event], place: int) -> Iterator[Event]:
