@@ -24,6 +24,7 @@ from corosyncctl.diagnose.collect.events import events_in, parse, report_skipped
 from corosyncctl.diagnose.collect.observe import thoroughly
 from corosyncctl.diagnose.history.event import Event
 from corosyncctl.diagnose.model.case import Case, Network, Peer
+from corosyncctl.logs.archives import BoundedHeader
 from corosyncctl.logs.files import lines_of
 from corosyncctl.logs.reader import Reader
 from corosyncctl.tool import Failed, printable
@@ -171,7 +172,7 @@ def read_bundle(path: str) -> Case:
     folders: dict[str, dict[str, str]] = {}
     records: dict[str, list[Event]] = {}
     try:
-        with tarfile.open(path, "r|*") as archive:
+        with tarfile.open(path, "r|*", tarinfo=BoundedHeader) as archive:
             for entry in archive:
                 folder, _, name = entry.name.removeprefix("corosync-report/").rpartition("/")
                 wanted = entry.isfile() and name in ("manifest.json", "observed.json")

@@ -12,7 +12,7 @@ import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import IO, Final, NamedTuple, Self
+from typing import IO, Final, NamedTuple
 
 from corosyncctl.logs.files import LONGEST_LINE, Source, decompressed
 from corosyncctl.logs.skipped import Skipped
@@ -45,13 +45,14 @@ class File(NamedTuple):
     skipped: Skipped
 
 
-class _Header(tarfile.TarInfo):
-    @classmethod
-    def frombuf(cls, buf: bytes | bytearray, encoding: str, errors: str) -> Self:
-        header = super().frombuf(buf, encoding, errors)
-        if not header.isreg() and header.size > LONGEST_LINE:  # tarfile would read it into memory.
+class BoundedHeader(tarfile.TarInfo):
+    """Refuses a large extended header, which tarfile would read into memory."""
+
+    def _proc_member(self, archive: tarfile.TarFile) -> tarfile.TarInfo:
+        # tarfile names this as the hook for subclasses. Recent releases no longer call the public frombuf.
+        if not self.isreg() and self.size > LONGEST_LINE:
             raise tarfile.ReadError("an extended header is too large")
-        return header
+        return super()._proc_member(archive)  # type: ignore[misc, no-any-return]
 
 
 class Walk:
@@ -124,7 +125,7 @@ class Walk:
 
     def _tar(self, name: str, content: Source, depth: int) -> None:
         content.limit, content.on_read = LARGEST_INPUT, None
-        with tarfile.open(fileobj=io.BufferedReader(content), mode="r|", tarinfo=_Header, bufsize=1 << 16) as archive:
+        with tarfile.open(fileobj=io.BufferedReader(content), mode="r|", tarinfo=BoundedHeader, bufsize=1 << 16) as archive:
             while entry := archive.next():
                 archive.members.clear()  # type: ignore[attr-defined]  # tarfile would keep every header.
                 if entry.isfile() and (file := archive.extractfile(entry)):

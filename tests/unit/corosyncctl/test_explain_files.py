@@ -332,3 +332,13 @@ def test_damaged_member_of_a_zip_is_named(explain, method):
 @pytest.mark.parametrize("magic", [b"7z\xbc\xaf\x27\x1c", b"Rar!\x1a\x07"])
 def test_unsupported_archive_in_a_folder_is_named(explain, magic):
     assert "extract it first" in explain(FILES | {"more": magic + bytes(100)}).err
+
+
+@pytest.mark.parametrize("kind", [tarfile.GNUTYPE_LONGNAME, tarfile.XHDTYPE])
+@pytest.mark.parametrize("words", [["big.tar"], ["--report", "big.tar"]])
+def test_large_tar_header_is_not_read(explain, monkeypatch, kind, words):
+    for reader in ("_proc_gnulong", "_proc_pax"):
+        monkeypatch.setattr(tarfile.TarInfo, reader, lambda *_: pytest.fail("the header was read"))
+    header = tarfile.TarInfo("name")
+    header.type, header.size = kind, 200 << 20
+    assert "damaged" in explain({"big.tar": header.tobuf(tarfile.GNU_FORMAT)}, *words, status=1).err
