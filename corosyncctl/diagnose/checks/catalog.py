@@ -20,6 +20,7 @@ from corosyncctl.diagnose.checks.result import Result as Result
 from corosyncctl.diagnose.checks.scheduling import locking, pauses, priority
 from corosyncctl.diagnose.checks.stack import sbd, unfinished
 from corosyncctl.diagnose.checks.timers import FENCING_SECONDS, TOKEN_AND_CONSENSUS, consensus, timeouts, token
+from corosyncctl.diagnose.collect.retransmits import LOST_SHARE, WATCH_SECONDS, are_many
 from corosyncctl.diagnose.model.findings import IDS, Severity
 from corosyncctl.tool import listed, printable
 from corosyncd.icmap.runtime_keys import RELOAD_REPORTS
@@ -29,9 +30,6 @@ SMALL_CLUSTER: Final = 3
 DOUBTFUL_BONDS: Final = ("round-robin", "xor", "transmit load balancing", "adaptive load balancing")
 LITTLE_MEMORY, TOO_LITTLE_MEMORY = 64 << 20, 32 << 20
 LITTLE_DISK, TOO_LITTLE_DISK = 16 << 20, 1 << 20
-LOST_SHARE: Final = 0.01
-FEW_RETRANSMITS: Final = 10
-"""The number of retransmits that can occur even on a healthy network, for example while nodes join."""
 
 
 class Rule(NamedTuple):
@@ -271,17 +269,25 @@ def log(facts: Facts) -> Result:
 
 
 def losses(facts: Facts) -> Result:
-    """Lost frames are retransmitted. Frequent retransmits slow down the cluster, and can break the ring."""
+    """Lost frames are retransmitted. Frequent retransmits slow down the cluster, and can break the ring.
+
+    The totals include faults that ended long ago, so this warns only if they are still rising.
+    """
     snapshot = facts.snapshot
     if snapshot is None or snapshot.frames_sent is None or snapshot.frames_resent is None:
         return Result(Severity.SKIP, "no daemon is responding" if snapshot is None else "the daemon does not count them")
     text = f"{snapshot.frames_resent:,} of {snapshot.frames_sent:,} frames were retransmitted"
-    if snapshot.frames_resent <= max(FEW_RETRANSMITS, LOST_SHARE * snapshot.frames_sent):
-        if snapshot.stalled or any(each.id == "ring-unstable" for each in facts.findings):
-            return Result(Severity.SKIP, "the retransmit count is unreliable while the ring is stalled or unstable")
-        return Result(Severity.PASS, text)
-    advice = "Look for errors and drops on the interfaces (ip -s link) and in full receive buffers (nstat UdpRcvbufErrors)."
-    return Result(Severity.WARN, text, advice)
+    if are_many(snapshot):
+        resent, sent = facts.new_frames
+        text += f" since the daemon started, and {resent:,} of {sent:,} in the last {WATCH_SECONDS:.0f} s"
+        if resent > LOST_SHARE * max(sent, 0):
+            advice = (
+                "Look for errors and drops on the interfaces (ip -s link) and in full receive buffers (nstat UdpRcvbufErrors)."
+            )
+            return Result(Severity.WARN, text, advice)
+    if snapshot.stalled or any(each.id == "ring-unstable" for each in facts.findings):
+        return Result(Severity.SKIP, "the retransmit count is unreliable while the ring is stalled or unstable")
+    return Result(Severity.PASS, text)
 
 
 def encryption(facts: Facts) -> Result:
@@ -379,7 +385,9 @@ RULES: Final = {
     "priority": Rule(priority, "real-time priority is available if configured", "https://github.com/corosync/corosync/pull/648"),
     "locking": Rule(locking, "the daemon's memory is locked", "mlockall(2)"),
     "pauses": Rule(pauses, "none in 24 h", "cmap_keys(8), stats.schedmiss"),
-    "losses": Rule(losses, f"warning above {LOST_SHARE:.0%} of the frames", "cmap_keys(8), stats.srp.mcast_retx"),
+    "losses": Rule(
+        losses, f"warning above {LOST_SHARE:.0%} of the frames, both in total and now", "cmap_keys(8), stats.srp.mcast_retx"
+    ),
     "log": Rule(log, "no recent warning that no other check covers", "corosyncctl events"),
     "encryption": Rule(encryption, "every packet is encrypted", "corosync.conf(5), crypto_cipher"),
     "fips": Rule(fips, "the crypto library follows the host's FIPS mode", "fips_module(7ssl)"),

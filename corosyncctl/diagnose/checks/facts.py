@@ -21,7 +21,7 @@ from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.units import Dependent, restarting_dependents
 from corosyncctl.diagnose.analysis import logged
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
-from corosyncctl.diagnose.collect import daemon_process, hardening, restart_policy
+from corosyncctl.diagnose.collect import daemon_process, hardening, restart_policy, retransmits
 from corosyncctl.diagnose.collect.daemon_process import DaemonProcess
 from corosyncctl.diagnose.collect.network import ping_all
 from corosyncctl.diagnose.collect.observe import thoroughly
@@ -116,6 +116,8 @@ class Facts:
     now: float = 0.0
     """Seconds since the epoch."""
     findings: tuple[Finding, ...] = ()
+    new_frames: tuple[int, int] = (0, 0)
+    """The frames retransmitted and sent while ``doctor`` watched. It does so only if the totals are high."""
     has_record: bool = True
     """Whether the daemon's flight record or log was read."""
     network: Network = Network(duplicates={})  # noqa: RUF009  # It is immutable.
@@ -161,6 +163,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         selinux_enforces=hardening.selinux_enforces(),
         now=time.time(),
         findings=(*found, *logged.warnings(case, found)),
+        new_frames=retransmits.watch(snapshot) if snapshot and retransmits.are_many(snapshot) else (0, 0),
         has_record=case.here in case.records,
         network=case.network,
         **known,

@@ -138,7 +138,12 @@ SICK = [
         Severity.SKIP,
         "the configuration has errors",
     ),
-    ("losses", replace(SOUND, snapshot=SNAPSHOT._replace(frames_sent=81, frames_resent=24)), Severity.WARN, "24 of 81"),
+    (
+        "losses",
+        replace(SOUND, snapshot=SNAPSHOT._replace(frames_sent=81, frames_resent=24), new_frames=(2, 9)),
+        Severity.WARN,
+        "24 of 81",
+    ),
     ("disk", replace(SOUND, log_disk=(0, "/var/log")), Severity.FAIL, "for the log in /var/log"),
     ("disk", replace(SOUND, disk=None), Severity.SKIP, "not known"),
     ("clock", replace(SOUND, clock_kept=False), Severity.WARN, "the clock is not synchronised"),
@@ -160,7 +165,12 @@ SICK = [
     ("quarantine", COROSYNC, Severity.SKIP, "Corosync does not know"),
     ("encryption", replace(SOUND, written={"totem.crypto_hash": "sha256"}), Severity.WARN, "the running ring has none"),
     ("pauses", replace(SOUND, now=NOW - 1.5 * DAY), Severity.WARN, "not scheduled 1 time in 24 h, for 4.0 s at most"),
-    ("losses", replace(SOUND, snapshot=SNAPSHOT._replace(frames_resent=1001)), Severity.WARN, "1,001 of 100,000 frames"),
+    (
+        "losses",
+        replace(SOUND, snapshot=SNAPSHOT._replace(frames_resent=1001), new_frames=(2, 99)),
+        Severity.WARN,
+        "1,001 of 100,000 frames",
+    ),
     ("encryption", UDPU, Severity.WARN, "the ring's packets are not encrypted (udpu)"),
 ]
 BOND = """\
@@ -355,3 +365,9 @@ def test_ping_gives_the_shortest_round_trip_and_whether_long_datagrams_pass(
 )
 def test_a_check_passes_only_what_it_has_read(rule, facts, severity):
     assert RULES[rule].check(facts).severity is severity
+
+
+@pytest.mark.parametrize("new_frames", [(0, 0), (0, 25), (1, 5000)])
+def test_loss_that_has_ended_is_no_warning(new_frames):
+    facts = replace(SOUND, snapshot=SNAPSHOT._replace(frames_sent=81, frames_resent=24), new_frames=new_frames)
+    assert RULES["losses"].check(facts).severity is Severity.PASS
