@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import shlex
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from typing import Final
 
+from corosyncctl.diagnose.history.departure import ending
+from corosyncctl.diagnose.history.event import Event
+from corosyncctl.diagnose.history.explanation import Cause
 from corosyncctl.diagnose.model.case import RECENT, Case, Files, Vantage
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.tool import listed
@@ -16,20 +20,23 @@ CRASHES: Final = 2
 
 
 def crash_loops(case: Case) -> Iterator[Finding]:
-    """Report daemons that have repeatedly formed a ring, exited uncleanly and been restarted."""
+    """Report daemons that have repeatedly formed a ring, crashed and been restarted. A reset of the host is no crash."""
     for node, events in case.history.items():
-        restarts, serving = [], False
-        for place, each in enumerate(events):
-            restarts += [place] * (serving and each.kind == "start")
-            clean = each.kind == "killed" or (each.kind == "stop" and not each.fields.get("status"))
-            serving = each.kind == "ring" or (serving and each.kind != "start" and not clean)
         oldest = len(events) - len(case.within(events, RECENT))
-        if len(starts := [events[place] for place in restarts if place >= oldest]) >= CRASHES:
+        restarts = (place for place in _restarts(events) if place >= oldest)
+        starts = [events[place] for place in restarts if ending(events, place, node).cause is Cause.DAEMON_FAILED]
+        if len(starts) >= CRASHES:
             name = case.name(node)
             summary = f"The daemon of {name} has crashed and restarted {len(starts)} times since {starts[0].time:%H:%M:%S}."
             step = f"See the log on {name} for the reason, also for the OOM killer: journalctl -u corosync"
             evidence = tuple((node, each) for each in starts[-3:])
             yield Finding("crash-loop", Severity.FAIL, summary, step, (node,), evidence=evidence, observer=node)
+
+
+def _restarts(events: Sequence[Event]) -> Iterator[int]:
+    """Yield the place of each start that follows a run with a ring."""
+    milestones = ((place, each.kind) for place, each in enumerate(events) if each.kind in ("start", "ring"))
+    return (place for (_, before), (place, kind) in pairwise(milestones) if (before, kind) == ("ring", "start"))
 
 
 def engines(seen: Vantage) -> Iterator[Finding]:
