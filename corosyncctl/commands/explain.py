@@ -5,16 +5,16 @@ from __future__ import annotations
 import argparse
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from corosyncctl.cluster.snapshot import SCHEMA
 from corosyncctl.commands import events
-from corosyncctl.commands.explain_input import OF_THE_PRESENT, account, sort_arguments, with_files
+from corosyncctl.commands.explain_input import OF_THE_PRESENT, account, sort_arguments, with_files, with_system_logs
 from corosyncctl.diagnose.analysis import narrative
 from corosyncctl.diagnose.analysis.answer import answer, links_down
-from corosyncctl.diagnose.analysis.past import Past, past
+from corosyncctl.diagnose.analysis.past import NO_PAST, Past, last_quorum_loss, past
 from corosyncctl.diagnose.history.explanation import Cause, Explanation
 from corosyncctl.diagnose.log_files import LogFiles
 from corosyncctl.diagnose.model import findings
@@ -26,6 +26,13 @@ _NO_CLUSTER: Final = (
     "this host has no running daemon, no record of one and no usable configuration (corosyncctl config check). "
     "To explain log files, run: corosyncctl explain [NODE] PATH..., where - is standard input"
 )
+
+
+class _Reply(NamedTuple):
+    text: str
+    findings: Sequence[Finding]
+    explanations: Sequence[Explanation]
+    past: Past
 
 
 def add_explain(parser: argparse.ArgumentParser) -> None:
@@ -55,7 +62,7 @@ def add_explain(parser: argparse.ArgumentParser) -> None:
         metavar="NODE=FILE",
         help="another node's log, flight record or corosyncctl events --json output; may be repeated",
     )
-    parser.add_argument("--ssh", action="store_true", help="fetch the records and views of all other nodes over ssh")
+    parser.add_argument("--ssh", action="store_true", help="fetch the records, system logs and views of all other nodes over ssh")
     parser.add_argument("--report", metavar="FILE", help="explain a support bundle from corosyncctl report, instead of this host")
     parser.add_argument(
         "-c",
@@ -98,24 +105,48 @@ def explain(options: argparse.Namespace) -> int:
     if has_nothing and not (case.here or options.json or options.config):
         raise Failed(f"{what and f'there is no file {what}, and '}{_NO_CLUSTER}")
     node = case.node(what) if what and what not in OF_THE_PRESENT else None
-    earlier = None if what in OF_THE_PRESENT else past(case, node, options.until and _limit(case, options.until))
-    found: list[Finding] = []
-    if earlier and (options.until or not case.is_live):
-        # With --record alone, the JSON field keeps its meaning: why the node last left.
-        outage = earlier.chosen if options.paths or options.until else next(reversed(earlier.outages), None)
-        explanations = list(outage.departures) if outage else [] if node is None else [Explanation(node)]
-        text = narrative.of_past(case, what, earlier)
-    else:
-        found, explanations = answer(case, what)
-        text = narrative.of_present(case, what, found, explanations, earlier)
+    until = _limit(case, options.until) if options.until else None
+    if case.is_live and case.here and not options.report and what != "links":
+        case = with_system_logs(case, node, until)
+    reply = _about_quorum(case, until) if what == "quorum" else _about_departures(case, options, node, until)
     if options.json:
-        fields = as_json(case, explanations) | findings.as_json(each for each in found if each.severity)
-        print(json.dumps(fields | _past_as_json(case, earlier or Past([], None, [], ()), files)))
+        fields = as_json(case, reply.explanations) | findings.as_json(each for each in reply.findings if each.severity)
+        print(json.dumps(fields | _past_as_json(case, reply.past, files)))
     else:
-        print(printable_lines(f"{text}\n\n{account(files)}" if files and files.used else text))
+        print(printable_lines("\n\n".join(_paragraphs(case, reply, files))))
     if has_nothing:
         raise Failed("there is no flight record; to explain log files, run: corosyncctl explain PATH...")
-    return int(not options.json and any(each.cause is Cause.UNKNOWN for each in explanations))
+    return int(not options.json and any(each.cause is Cause.UNKNOWN for each in reply.explanations))
+
+
+def _about_departures(case: Case, options: argparse.Namespace, node: int | None, until: datetime | None) -> _Reply:
+    earlier = NO_PAST if options.what == "links" else past(case, node, until)
+    if case.is_live and not until:
+        found, explanations = answer(case, options.what)
+        return _Reply(narrative.of_present(case, options.what, found, explanations, earlier), found, explanations, earlier)
+    # With --record alone, the JSON field keeps its meaning: why the node last left.
+    outage = earlier.chosen if options.paths or until else next(reversed(earlier.outages), None)
+    unexplained = [] if node is None else [Explanation(node)]
+    return _Reply(narrative.of_past(case, options.what, earlier), [], outage.departures if outage else unexplained, earlier)
+
+
+def _about_quorum(case: Case, until: datetime | None) -> _Reply:
+    """Describe the present quorum and, unless it is lost now, the last loss."""
+    loss, earlier = last_quorum_loss(case, until)
+    history = narrative.of_quorum_loss(case, loss, earlier)
+    if until or case.snapshot is None:
+        return _Reply(history, [], [], earlier)
+    found, explanations = answer(case, "quorum")
+    text = narrative.of_present(case, "quorum", found, explanations, None)
+    return _Reply(f"{text}\n\n{history}" if loss and case.snapshot.quorate else text, found, explanations, earlier)
+
+
+def _paragraphs(case: Case, reply: _Reply, files: LogFiles | None) -> Iterator[str]:
+    yield reply.text
+    if case.notes and (reply.explanations or reply.past.outages):
+        yield "\n".join([*case.notes, "A fence, or its reason, may therefore be missing here."])
+    if files and files.used:
+        yield account(files)
 
 
 def as_json(case: Case, found: Iterable[Explanation]) -> dict[str, Any]:
@@ -164,4 +195,4 @@ def _past_as_json(case: Case, earlier: Past, files: LogFiles | None) -> dict[str
     ]
     notes = [*narrative.clock_notes(case, earlier.timeline), *files.notes, *map(": ".join, files.problems)] if files else []
     used = [each.name for each in files.used] if files else []
-    return {"incidents": incidents, "timeline": timeline, "files": used, "notes": notes}
+    return {"incidents": incidents, "timeline": timeline, "files": used, "notes": [*notes, *case.notes]}

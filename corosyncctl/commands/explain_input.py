@@ -11,11 +11,12 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime
 from pathlib import Path
 from typing import Final
 
 from coroipc.errors import AccessDenied, SecurityError
+from corosyncctl.diagnose.history.records import moved_along
 from corosyncctl.diagnose.log_files import LogFiles
 from corosyncctl.diagnose.model.case import Case
 from corosyncctl.logs.archives import STANDARD_INPUT
@@ -36,8 +37,8 @@ def sort_arguments(options: argparse.Namespace) -> None:
         options.report = options.paths.pop()
     if options.paths and (options.ssh or options.report):
         raise Failed("log files are explained on their own; to add one to --ssh or --report, use --record NODE=FILE")
-    if options.what in OF_THE_PRESENT and (options.paths or options.until):
-        raise Failed(f"explain {options.what} describes the present; for past incidents, name a node or nothing")
+    if options.what == "links" and (options.paths or options.until):
+        raise Failed("explain links describes the present; for past incidents, name a node or nothing")
     for word in options.record:
         if not all(word.partition("=")):
             raise Failed(f"--record needs NODE=FILE, not {word}")
@@ -85,9 +86,11 @@ def with_files(options: argparse.Namespace) -> tuple[Case, LogFiles | None]:
     if live and not options.record:
         return live, None
     if live:
-        nodes: NodeNames = {node: [name, *filter(None, [live.addresses.get(node)])] for node, name in live.names.items()}
+        nodes = _names_of(live)
+    elif options.config:
+        nodes = _configured(options.config)
     else:
-        nodes = _configured(options.config) if options.config else {}
+        nodes = {}
     with _progress() as show:
         files = LogFiles(nodes, show)
         for path in dict.fromkeys(paths):
@@ -130,15 +133,33 @@ def _observed(options: argparse.Namespace) -> Case | None:
     return case
 
 
+def _names_of(live: Case) -> NodeNames:
+    return {node: [name, *filter(None, [live.addresses.get(node)])] for node, name in live.names.items()}
+
+
+def with_system_logs(live: Case, node: int | None, until: datetime | None) -> Case:
+    """Add what the hosts' system logs show, which are read like files. Raises Failed."""
+    from corosyncctl.diagnose.collect.system_logs import system_logs
+
+    files, problems = LogFiles(_names_of(live)), defaultdict(list)
+    for host, log in sorted(system_logs(live, node, until).items()):
+        for part in log.parts:
+            files.add_fetched(host, part)
+        if log.problem:
+            problems[f"{'was read only in part' if log.parts else 'was not read'}: {log.problem}"].append(live.name(host))
+    notes = [f"The system log of {listed(names)} {problem}." for problem, names in problems.items()]
+    return replace(_with_remarks(live, files.case()), notes=notes)
+
+
 def _combined(live: Case, read: Case) -> Case:
-    """Add the files to the observations. The remarks follow their node's record to the local clock."""
-    case = replace(live, records=live.records | read.records)
-    remarks = {}
-    for node, events in read.remarks.items():
-        moved = case.history.get(node, []) if node in read.records else []
-        shift = moved[-1].shift - read.records[node][-1].shift if moved else timedelta()
-        remarks[node] = [replace(each, time=each.time + shift, shift=each.shift + shift) for each in events]
-    return replace(case, remarks=remarks)
+    """Add the files to the observations."""
+    return _with_remarks(replace(live, records=live.records | read.records), read)
+
+
+def _with_remarks(live: Case, read: Case) -> Case:
+    """Add the remarks of the nodes that have none yet. They follow their node's record to the local clock."""
+    remarks = {node: moved_along(events, live.history.get(node, [])) for node, events in read.remarks.items()}
+    return replace(live, remarks={**remarks, **live.remarks}, system_logs={*live.system_logs, *read.system_logs})
 
 
 @contextmanager

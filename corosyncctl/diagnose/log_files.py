@@ -7,22 +7,23 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import combinations
+from itertools import combinations, groupby
 from pathlib import PurePath
 from typing import Final, NamedTuple
 
 from corosyncctl.diagnose.history.clocks import aligned
 from corosyncctl.diagnose.history.event import Event, event
-from corosyncctl.diagnose.history.identity import identify, mentioned, short
-from corosyncctl.diagnose.history.merging import Stream, in_year_of, merged, separated
+from corosyncctl.diagnose.history.host_log import separated, with_resets
+from corosyncctl.diagnose.history.identity import Logs, identify, mentioned, short
+from corosyncctl.diagnose.history.merging import Stream, in_year_of, merged
 from corosyncctl.diagnose.model.case import Case
 from corosyncctl.logs.archives import STANDARD_INPUT, File, TooMuch, Walk
 from corosyncctl.logs.files import LONGEST_LINE, lines_in
 from corosyncctl.logs.formats import Line
 from corosyncctl.logs.node_names import NodeNames, names_in
-from corosyncctl.logs.order import in_written_order
+from corosyncctl.logs.order import in_written_order, side_by_side
 from corosyncctl.logs.pastes import restored
-from corosyncctl.logs.reader import Reader, written_at
+from corosyncctl.logs.reader import Log, Reader, written_at
 from corosyncctl.logs.skipped import Reason
 from corosyncctl.tool import Failed, listed, printable
 
@@ -58,6 +59,8 @@ class LogFiles:
         self._streams: list[tuple[str, Stream]] = []
         """Each stream with its host. The file's path, which has a slash, stands in for a missing host name."""
         self._spelling: dict[str, str] = {}
+        self.system_logs: set[str] = set()
+        """The hosts whose whole system log is among the files."""
         self._named = ""
         self._events = 0
 
@@ -93,10 +96,10 @@ class LogFiles:
             return
         reader, is_named = Reader(remarks=True, skipped=file.skipped), file.name == self._named
         lines = lines_in(file.content, file.name, file.skipped)
-        log = reader.read(restored(lines if is_named or not file.content.is_binary else ()), written_at(file.modified))
-        if absurd := [line for line in log.lines if line.entry.time.year not in _YEARS]:
-            log.skipped.add(Reason.BAD_TIME, absurd[0].number, len(absurd))
-            log = log._replace(lines=[line for line in log.lines if line.entry.time.year in _YEARS])
+        if file.content.is_binary and not is_named:
+            lines = iter(())
+        log = _without_absurd_years(reader.read(restored(lines, file.skipped), written_at(file.modified)))
+        self.system_logs.update(short(host) for host in log.unfiltered if host)
         if not is_named or log.lines:
             del log.skipped.counts[Reason.OTHER_PROGRAM]
         path = PurePath(file.name)  # Deep in a report, many files that are not logs mention Corosync.
@@ -107,15 +110,24 @@ class LogFiles:
             self.irrelevant += not (is_named or notes or log.skipped.damage)
             return
         self.used.append(Used(file.name, log.hosts, len(log.lines)))
-        hosts = [host for host in log.hosts if short(host) != "localhost"]
-        for part in in_written_order(log.lines):
-            host = part[0].host
-            if not host or short(host) == "localhost":
-                host = hosts[0] if len(hosts) == 1 else f"/{_ROTATION.sub('', file.name, 1)}"
+        for host, part in _by_writer(file.name, log):
             self._spelling.setdefault(short(host), host.removeprefix("/"))
             events = [event(*line.entry, file=file.name, number=line.number) for line in _thinned(part)]
-            self._streams.append((short(host), Stream(events, log.has_zone, log.has_year, host)))
-            self._events += len(events)
+            self._add_stream(short(host), Stream(events, log.has_zone, log.has_year, host))
+
+    def add_fetched(self, node: int, log: Log) -> None:
+        """Add a part of a live node's system log, which has no file or line numbers to show. Raises Failed."""
+        self._spelling[str(node)] = self._nodes[node][0]
+        if len(log.hosts) == 1:  # Pacemaker may know the node by its host name.
+            self._nodes[node] = [*self._nodes[node], *log.hosts]
+        self.system_logs.add(str(node))
+        for part in in_written_order(_without_absurd_years(log).lines):
+            events = [event(*line.entry) for line in _thinned(part)]
+            self._add_stream(str(node), Stream(events, log.has_zone, log.has_year))
+
+    def _add_stream(self, host: str, stream: Stream) -> None:
+        self._streams.append((host, stream))
+        self._events += len(stream.events)
         if self._events > MAXIMUM_EVENTS:
             raise TooMuch(f"the logs have more than {MAXIMUM_EVENTS} relevant lines; name fewer files")
 
@@ -130,29 +142,28 @@ class LogFiles:
         streams = self._by_host()
         for alike in streams.values():
             _check_one_host(alike)
-        logs = {host: merged(own) for host, own in streams.items()}
+        logs = {host: with_resets(merged(own)) for host, own in streams.items()}
         ids, assumed = identify(logs, self._configured() | {host: int(host) for host in logs if host.isdecimal()})
-        hosts: dict[int, list[str]] = defaultdict(list)
-        for host in logs:
-            hosts[ids[host]].append(host)
-        whole = {}
-        for node, own in hosts.items():
-            _check_one_cluster(node, {host: logs[host] for host in own if "/" not in host})
-            events = logs[own[0]] if len(own) == 1 else merged(stream for host in own for stream in streams[host])
-            whole[node] = [_with_target(each, ids) for each in events]
-        parts = {node: separated(events) for node, events in aligned(whole).items()}
+        self._note_unsure(logs, ids, assumed)
+        parts = {node: separated(events) for node, events in aligned(_by_node(streams, logs, ids)).items()}
+        records = {node: record for node, (record, _) in parts.items() if record}
+        remarks = {node: own for node, (_, own) in parts.items() if own}
+        names = self._names(logs, ids)
+        return Case(0, names, None, records, boot="", remarks=remarks, aliases=ids, is_live=False, system_logs=self.system_logs)
+
+    def _names(self, logs: Logs, ids: Mapping[str, int]) -> dict[int, str]:
+        """Name each node by the configuration, or else by its own log, by another's, or by its file."""
         names = {node: f"node {node}" for node in mentioned(logs.values())}
         for name in sorted(ids, key=lambda name: ("/" not in name, not name.isdecimal(), name in logs)):
             if "/" not in name or ids[name] < 0:
                 names[ids[name]] = printable(self._spelling.get(name, f"node {name}" if name.isdecimal() else name))
         names |= {node: own[0] for node, own in self._nodes.items()}
-        unsure = [*assumed, *(host for host in logs if ids[host] < 0 and not all(each.is_remark for each in logs[host]))]
-        if unsure:
-            who = listed(self._spelling[host] for host in unsure)
+        return dict(sorted(names.items()))
+
+    def _note_unsure(self, logs: Logs, ids: Mapping[str, int], assumed: Sequence[str]) -> None:
+        unknown = [host for host in logs if ids[host] < 0 and not all(each.is_remark for each in logs[host])]
+        if who := listed(self._spelling[host] for host in (*assumed, *unknown)):
             self.notes.append(f"The logs do not show the node id of {who}; -c corosync.conf or --record ID=FILE supplies it.")
-        records = {node: record for node, (record, _) in parts.items() if record}
-        remarks = {node: own for node, (_, own) in parts.items() if own}
-        return Case(0, dict(sorted(names.items())), None, records, boot="", remarks=remarks, aliases=ids, is_live=False)
 
     def _adopt_configuration(self) -> None:
         found = {name: nodes for name, nodes in self._configurations.items() if nodes}
@@ -179,12 +190,49 @@ class LogFiles:
         return dict(sorted(found.items()))
 
 
+def _by_node(streams: Mapping[str, list[Stream]], logs: Logs, ids: Mapping[str, int]) -> dict[int, list[Event]]:
+    """Join the logs of the hosts that are one node. Raises Failed."""
+    hosts: dict[int, list[str]] = defaultdict(list)
+    for host in logs:
+        hosts[ids[host]].append(host)
+    whole = {}
+    for node, own in hosts.items():
+        _check_one_cluster(node, {host: logs[host] for host in own if "/" not in host})
+        events = logs[own[0]] if len(own) == 1 else with_resets(merged(stream for host in own for stream in streams[host]))
+        whole[node] = [_with_target(each, ids) for each in events]
+    return whole
+
+
+def _without_absurd_years(log: Log) -> Log:
+    if absurd := [line for line in log.lines if line.entry.time.year not in _YEARS]:
+        log.skipped.add(Reason.BAD_TIME, absurd[0].number, len(absurd))
+        return log._replace(lines=[line for line in log.lines if line.entry.time.year in _YEARS])
+    return log
+
+
+def _by_writer(file: str, log: Log) -> Iterator[tuple[str, list[Line]]]:
+    """Yield the parts of a log with their hosts. The file's path stands in for a missing name."""
+    named = [host for host in log.hosts if short(host) != "localhost"]
+    fallback = named[0] if len(named) == 1 else f"/{_ROTATION.sub('', file, 1)}"
+    excerpts = [log.lines] if named else side_by_side(log.lines)
+    for excerpt in excerpts:
+        if len(excerpts) > 1:
+            fallback = f"/{file}:{excerpt[0].number}"
+        for part in in_written_order(excerpt):
+            yield fallback if short(part[0].host) in ("", "localhost") else part[0].host, part
+
+
 def _thinned(lines: Sequence[Line]) -> Iterator[Line]:
-    """Keep only the ends of each run of routine messages, such as a flood of retransmit lists."""
-    for place, line in enumerate(lines):
-        is_inside = 0 < place < len(lines) - 1 and line.is_routine and lines[place - 1].is_routine and lines[place + 1].is_routine
-        if not is_inside or "embers[" in line.entry.text:
-            yield line
+    """Keep only the ends of each run of routine messages. Retransmit lists form a new run every minute, which dates them."""
+    for kind, alike in groupby(lines, _routine_kind):
+        run = list(alike)
+        yield from (run[0], run[-1]) if kind and len(run) > 2 else run
+
+
+def _routine_kind(line: Line) -> object:
+    if not line.is_routine or "embers[" in line.entry.text:
+        return None
+    return line.entry.time.timestamp() // 60 if line.entry.text.startswith("Retransmit List") else "routine"
 
 
 def _with_target(each: Event, ids: Mapping[str, int]) -> Event:

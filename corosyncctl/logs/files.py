@@ -7,12 +7,11 @@ import io
 import json
 import re
 import sys
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Iterator
 from importlib import import_module
 from typing import IO, Any, Final
 
-from corosyncctl.logs.lazy_pattern import LazyPattern
-from corosyncctl.logs.remarks import TAGGED
+from corosyncctl.logs.sieve import Sieve
 from corosyncctl.logs.skipped import Reason, Skipped
 from corosyncctl.tool import Failed
 
@@ -43,11 +42,6 @@ _EXPORTED: Final = frozenset(
     {b"__REALTIME_TIMESTAMP", b"_SOURCE_REALTIME_TIMESTAMP"}
     | {b"_BOOT_ID", b"_HOSTNAME", b"_COMM", b"_PID", b"SYSLOG_IDENTIFIER", b"PRIORITY", b"MESSAGE"}
 )
-_CANDIDATE: Final = LazyPattern(
-    r"(?a)\n(?![A-Z2]..[ 0-9]........[:0-9][:0-9].[^ ]*+ [^ ]++ (?<!: )"  # A timestamp of either kind, and a host.
-    rf"(?!{TAGGED})[a-zA-Z(][^ ]*+ (?<=: ))(-- .*\n)?(.*)"
-)
-"""Any line but an irrelevant one in syslog's usual layouts. A boot marker takes the next line along, for its host and time."""
 
 Lines = Iterator[tuple[int, str]]
 
@@ -133,11 +127,15 @@ def decompressed(file: IO[bytes], name: str, skipped: Skipped) -> Source:
 def _split(text: IO[str], skipped: Skipped) -> Lines:
     """Split into lines, treating NULs as a line break. A crash or ``copytruncate`` can leave a run of them in a file."""
     number, pending, too_long = 1, "", False
+    sieve = Sieve(skipped)
     while chunk := text.read(_CHUNK):
         block, newline, pending = (pending + chunk).rpartition("\n")
         if newline and not too_long and len(block) <= LONGEST_LINE and "\0" not in block:
-            number = yield from _sifted(block, number, skipped)
+            yield from sieve.sifted(block, number)
+            number += block.count("\n") + 1
             continue
+        if newline:
+            yield from sieve.last_dropped()  # NULs are the mark of a reset, so a boot may follow.
         for line in block.split("\n") if newline else ():
             if too_long or len(line) > LONGEST_LINE:
                 skipped.add(Reason.TOO_LONG, number)
@@ -154,23 +152,6 @@ def _split(text: IO[str], skipped: Skipped) -> Lines:
         skipped.add(Reason.TOO_LONG, number)
     else:
         yield from ((number, part) for part in pending.split("\0"))
-
-
-def _sifted(block: str, number: int, skipped: Skipped) -> Generator[tuple[int, str], None, int]:
-    """Yield the lines that may be relevant, and return the next line number. Python code never sees the other lines."""
-    block, end, passed, first = f"\n{block}\n", 0, 0, 0
-    for match in list(_CANDIDATE.finditer(block)):  # The last match is the empty line that was just added.
-        if count := block.count("\n", end, match.start()):
-            first, passed, number = first or number, passed + count, number + count
-        if match[1]:
-            yield number, match[1][:-1]
-            number += 1
-        if (end := match.end()) < len(block):
-            yield number, match[2]
-            number += 1
-    if passed:
-        skipped.add(Reason.OTHER_PROGRAM, first, passed)
-    return number
 
 
 def _joined(lines: Lines, skipped: Skipped) -> Lines:

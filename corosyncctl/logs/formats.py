@@ -173,7 +173,7 @@ def _relayed(message: str, moment: datetime | Reason, host: str, level: str, boo
 def _json(text: str) -> Line | Reason:
     if '"__REALTIME_TIMESTAMP"' not in text or ('"time"' in text and read_entry(text)):
         return _own_json(text)
-    return Reason.OTHER_PROGRAM if _OTHER_IN_JSON.search(text) else _journal(text)
+    return Reason.OTHER_PROGRAM if _OTHER_IN_JSON.search(text) else journal_entry(text)
 
 
 def _own_json(text: str) -> Line | Reason:
@@ -183,7 +183,8 @@ def _own_json(text: str) -> Line | Reason:
     return Line(entry, str(json.loads(text).get("host") or "")[:255] if '"host"' in text else "")
 
 
-def _journal(text: str) -> Line | Reason:
+def journal_entry(text: str) -> Line | Reason:
+    """Parse an entry of ``journalctl -o json``."""
     try:
         fields = json.loads(text)
         program = _field(fields, "SYSLOG_IDENTIFIER") or _field(fields, "_COMM") or "corosync"

@@ -5,9 +5,11 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from typing import Final
 
 from corosyncctl.logs.formats import Line
+from corosyncctl.logs.remarks import BOOTED
 from corosyncctl.logs.times import JITTER, ring_sequence
 
 _RING: Final = re.compile(r"A new membership \(([^)]+)\)")
@@ -30,6 +32,26 @@ def in_written_order(lines: Sequence[Line]) -> Iterator[list[Line]]:
             stream += chunk
             previous = chunk
         yield stream
+
+
+def side_by_side(lines: Sequence[Line]) -> list[list[Line]]:
+    """Split a paste without host names where another daemon's account of the same minutes begins."""
+    steps = [place for place in range(1, len(lines)) if lines[place - 1].entry.time - lines[place].entry.time > JITTER]
+    chunks = [lines[begin:end] for begin, end in pairwise((0, *steps, len(lines)))]
+    excerpts = [list(chunks[0])]
+    for earlier, later in pairwise(chunks):
+        if _is_another_host(earlier, later):
+            excerpts.append([])
+        excerpts[-1] += later
+    return excerpts
+
+
+def _is_another_host(earlier: Sequence[Line], later: Sequence[Line]) -> bool:
+    """A step of the clock keeps the daemon's pid or follows a boot, and an older file ends before the newer one begins."""
+    before, after = ({line.entry.pid for line in lines} - {0} for lines in (earlier, later))
+    if not before or not after or before & after or BOOTED in (earlier[-1].entry.event, later[0].entry.event):
+        return False
+    return later[-1].entry.time >= earlier[0].entry.time
 
 
 def _continues(earlier: Sequence[Line], later: Sequence[Line]) -> bool:

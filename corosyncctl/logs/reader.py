@@ -9,16 +9,16 @@ from __future__ import annotations
 import os
 import re
 from collections import deque
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from datetime import datetime, timedelta, tzinfo
-from heapq import merge
-from itertools import pairwise
+from itertools import chain, pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from corosyncctl.cluster.flight_record import Entry
 from corosyncctl.logs.files import lines_of
 from corosyncctl.logs.formats import OTHER, Line, Parser
+from corosyncctl.logs.last_lines import LastLines
 from corosyncctl.logs.levels import ROUTINE, UNKNOWN, level_of
 from corosyncctl.logs.remarks import BOOTED
 from corosyncctl.logs.skipped import Reason, Skipped
@@ -48,6 +48,8 @@ class Log(NamedTuple):
     skipped: Skipped
     has_zone: bool = True
     has_year: bool = True
+    unfiltered: Collection[str] = ()
+    """The hosts whose whole system log this seems to be, even if no line is relevant."""
 
 
 class _Kept(NamedTuple):
@@ -108,6 +110,7 @@ class Reader:
         self._named: dict[str, bool] = {}
         self._first_named: dict[str, bool] = {}
         self._years = Years()
+        self._last = LastLines(MAXIMUM_HOSTS)
         self._kept: tuple[deque[_Kept], ...] = (deque(), deque(), deque(), deque())
         self._sizes = [0, 0, 0, 0]
 
@@ -116,28 +119,41 @@ class Reader:
         for number, text, line in self._parsed(lines):
             if line.channel == OTHER and not (self._remarks and line.entry.event):
                 self.skipped.add(Reason.OTHER_PROGRAM, number)
+                self._last.add(number, line)
             elif self._admits(line.host):
+                if line.entry.event == BOOTED:
+                    self._keep_last_lines(line)
                 self._keep(number, _cost(text), line)
             else:
                 self.skipped.add(Reason.OTHER_HOST, number)
+        self._last.parse_deferred()
         hosts = distinct(self._hosts)
         found = list(self._settled(self._years.first(written or datetime.now()), zone, len(hosts) > 1))
         steps = sum((one < two) - (one > two) for one, two in pairwise(line.entry.time.timestamp() for line in found))
         if steps < 0 and all(line.channel for line in found):  # The log is in reverse order, as from journalctl --reverse.
             found.reverse()
-        return Log(_without_echoes(found), hosts, self.skipped, self._has_zone, self._has_year)
+        return Log(_without_echoes(found), hosts, self.skipped, self._has_zone, self._has_year, self._last.unfiltered)
+
+    def _keep_last_lines(self, boot: Line) -> None:
+        for number, line in self._last.before(boot, is_intact=not self.skipped.counts[Reason.DAMAGED]):
+            self._keep(number, _cost(line.entry.text), line)
 
     def _parsed(self, lines: Iterable[tuple[int, str]]) -> Iterator[tuple[int, str, Line]]:
         """Parse the lines. A boot marker gets the host and the time of the next line, or else of the previous one."""
         parser, marker, previous = Parser(), None, None
+        latest = 0
         for number, text in lines:
             line = parser.parse(text)
             if isinstance(line, Reason):
                 self.skipped.add(line, number)
+                if line is Reason.OTHER_PROGRAM:
+                    self._last.defer(number, text)
             elif line:
                 if marker and (previous is None or same_host(previous.host, line.host)):  # Between hosts, it could be either's.
                     yield _boot(*marker, line)
-                marker, previous = None, line
+                marker = None
+                if number >= latest:  # The sieve passes on a host's last lines late.
+                    previous, latest = line, number
                 yield number, text, line
             elif parser.marker and self._remarks:
                 marker = number, parser.marker
@@ -185,7 +201,7 @@ class Reader:
 
     def _settled(self, first_year: int, zone: tzinfo | None, several_hosts: bool) -> Iterator[Line]:
         previous: datetime | None = None
-        for number, _, year, named, line, is_routine in merge(*map(_drained, self._kept), key=lambda kept: kept.number):
+        for number, _, year, named, line, is_routine in _drained(self._kept):
             if several_hosts and not self._hosts[line.host]:
                 self.skipped.add(Reason.OTHER_HOST, number)
                 continue
@@ -214,9 +230,13 @@ def _cost(text: str) -> int:
     return 500 + 2 * len(text) + 80 * (text.count("{") + text.count("["))
 
 
-def _drained(kept: deque[_Kept]) -> Iterator[_Kept]:
-    while kept:
-        yield kept.popleft()
+def _drained(classes: Sequence[deque[_Kept]]) -> Iterator[_Kept]:
+    """Yield the lines in the order of the file, releasing each."""
+    ordered = deque(sorted(chain(*classes), key=lambda kept: kept.number))
+    for kept in classes:
+        kept.clear()
+    while ordered:
+        yield ordered.popleft()
 
 
 def _local(moment: datetime, zone: tzinfo | None, previous: datetime | None) -> datetime:

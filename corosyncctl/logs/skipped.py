@@ -16,6 +16,7 @@ class Reason(Enum):
     BAD_TIME = "with an invalid date or an unknown month name"
     UNKNOWN_ZONE = "with an ambiguous time zone, which journalctl -o short-iso-precise avoids"
     MONOTONIC = "with only the time since boot, which journalctl -o short-iso-precise avoids"
+    DAMAGED = "cut short or broken by a terminal or a pager, which saving the log to a file avoids"
     TOO_LONG = "over the length limit"
     OVER_LIMIT = "over the memory limit, which splitting the log avoids"
     OTHER_HOST = "of other hosts"

@@ -15,7 +15,9 @@ from corosyncctl.diagnose.analysis import local
 from corosyncctl.diagnose.history.departure import MARGIN, between, departure, ending
 from corosyncctl.diagnose.history.event import KINDS, Event, members_changed
 from corosyncctl.diagnose.history.explanation import Cause, Confidence, Evidence, Explanation
-from corosyncctl.diagnose.history.outages import outages
+from corosyncctl.diagnose.history.outages import completed
+from corosyncctl.diagnose.history.quorum_losses import loss_before_reset
+from corosyncctl.diagnose.history.signs import with_first_sign
 from corosyncctl.diagnose.model.case import REPEATED, Daemon, Files, since_start
 from corosyncctl.diagnose.model.case import Case as Case
 from corosyncctl.tool import listed
@@ -43,17 +45,27 @@ def why(case: Case, node: int) -> Explanation:
     past = _recorded(case, node)
     missing = next((each for each in case.snapshot.missing if each.id == node), None) if case.snapshot else None
     if missing is None and case.snapshot is not None:
-        return _once_quarantined(case, past)
+        return _once_quarantined(case, _with_remarks(case, past))
     # The node rejoined after the recorded departure, so that departure does not explain its current absence.
     if past.back is not None and node in case.absent:
         past = Explanation(node)
+    if found := _process(case, node):
+        return found
+    if found := _ended(case, node, past):
+        return _with_remarks(case, replace(found, at=found.at or past.at, back=None))
+    past = _with_remarks(case, past)
     if past.then and case.daemon(node) is not Daemon.STOPPED:  # The node has restarted since, so the first cause may be gone.
         past = replace(past, confidence=Confidence.LIKELY)
-    found = _process(case, node) or _ended(case, node, past)
-    if found is None and missing:
-        rules = (_stranger, _cut_off, _settings, _key, _node_list, _pair, _links_up, _running, _outdated, _silent)
-        found = _quarantined(case, next(filter(None, (rule(case, missing, past) for rule in rules)), past))
-    return replace(found, at=found.at or past.at, back=None) if found else past
+    return _observed(case, missing, past) if missing else past
+
+
+def _observed(case: Case, node: ObservedNode, past: Explanation) -> Explanation:
+    """Return what keeps a node out now. A fence is still reported, although it is then no longer the cause."""
+    rules = (_stranger, _cut_off, _settings, _key, _node_list, _pair, _links_up, _running, _outdated, _silent)
+    found = _quarantined(case, next(filter(None, (rule(case, node, past) for rule in rules)), past))
+    if past.fence and not found.fence:
+        found = replace(found, fence=replace(past.fence, is_cause=False))
+    return replace(found, at=found.at or past.at, back=None)
 
 
 def signs_of_life(case: Case, node: ObservedNode) -> bool:
@@ -262,6 +274,8 @@ def _running(case: Case, node: ObservedNode, past: Explanation) -> Explanation |
         return _found(node, Cause.JOINING, False, detail="its daemon is running, and the links have had no time to come up")
     if case.network.answers(*node.links):
         found = _found(node, Cause.FIREWALL, False, detail="it answers ping, but the ring's UDP packets do not get through")
+    elif past.links:  # The links have contradicted the rings, so the present partitions do not place the fault.
+        return past
     else:
         found = _found(node, Cause.NETWORK, True, evidence=() if past.cause in EXITS else past.evidence)
     partitions = [frozenset(each.id for each in seen.view.nodes if each.member) for seen in case.vantages.values()]
@@ -315,11 +329,18 @@ def _blame_quarantine(case: Case, found: Explanation, node: int, cause: str, pee
 
 def _recorded(case: Case, node: int) -> Explanation:
     """Return how the node last left, citing its daemon's last error if it exited."""
-    found = departure(case.incidents, node, case.here if node in case.absent else None)
-    if case.remarks:
-        known = (each for outage in outages(case.incidents, case.remarks, node) for each in outage.departures)
-        found = next((each for each in known if each.at and each.at == found.at), found)
-    return _with_exit(case, found)
+    return _with_exit(case, departure(case.incidents, node, case.here if node in case.absent else None))
+
+
+def _with_remarks(case: Case, found: Explanation) -> Explanation:
+    return with_lead_up(case, completed(found, case.incidents, case.remarks))
+
+
+def with_lead_up(case: Case, found: Explanation) -> Explanation:
+    """Add to a departure the first sign of trouble, and cite any loss of quorum before a reset."""
+    if found.at and (loss := loss_before_reset(found, case.history.get(found.node, []))):
+        found = found.citing(*((found.node, each) for each in (loss.ring, loss.line) if each))
+    return with_first_sign(found, case.name(found.node), case.history, case.remarks)
 
 
 def with_details(case: Case, found: Explanation) -> Explanation:

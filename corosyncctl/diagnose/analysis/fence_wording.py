@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from datetime import datetime
 
+from corosyncctl.diagnose.analysis.missing_logs import request, without_log
 from corosyncctl.diagnose.history.explanation import Fence
+from corosyncctl.diagnose.model.case import Case
 
 _SCHEDULERS = ("pacemaker-controld", "crmd")
-_POISON_PILL = "Received command"
 
 
 def fenced(fence: Fence, left: datetime | None = None) -> str:
@@ -16,22 +17,18 @@ def fenced(fence: Fence, left: datetime | None = None) -> str:
     def when(time: datetime) -> str:
         return f"{time:%H:%M:%S}" if left and left.date() == time.date() else f"{time:%Y-%m-%d %H:%M:%S}"
 
-    if (done := fence.done) and not (fence.is_cause and _is_own_decision(fence)):
+    if (done := fence.done) and not (fence.is_cause and fence.is_own_decision):
         if done.subsystem.startswith("pve-ha"):
-            return f"was declared fenced by Proxmox HA at {when(done.time)}{', after its watchdog expired' * bool(fence.own)}"
+            watchdog = ", after its watchdog expired" if fence.own else ""
+            return f"was declared fenced by Proxmox HA at {when(done.time)}{watchdog}"
         if " by a human " in done.text:
             return f"was declared fenced by hand at {when(done.time)}{_motive(fence)}"
         return f"was fenced by Pacemaker at {when(done.time)}{_motive(fence)}"
     if own := fence.own:
-        means = "a message on its sbd device" if _POISON_PILL in own.text else f"its own {own.subsystem}"
+        means = "a message on its sbd device" if fence.is_by_message else f"its own {own.subsystem}"
         return f"was fenced by {means} at {when(own.time)}{_motive(fence)}"
     outcome = "an attempt failed, and the logs show no success" if fence.failed else "the logs do not show the final result"
     return f"was to be fenced at {when(fence.begun)}{_motive(fence)}; {outcome}"
-
-
-def _is_own_decision(fence: Fence) -> bool:
-    first = fence.lines[0][1]
-    return first is fence.own and _POISON_PILL not in first.text
 
 
 def _motive(fence: Fence) -> str:
@@ -41,12 +38,17 @@ def _motive(fence: Fence) -> str:
     return f" at the request of {fields['client']}" if fields and fields["client"] not in _SCHEDULERS else ""
 
 
-def next_step(fence: Fence, name: str) -> str:
+def next_step(case: Case, node: int, fence: Fence) -> str:
     """Return the advice for a fence that no departure accounts for."""
-    if not fence.is_cause:
-        return f"Add the system logs of {name} and of another node, from some minutes before that time."
-    if fence.own and _is_own_decision(fence):
+    name = case.name(node)
+    if fence.own and fence.is_own_decision:
         return f"See what {fence.own.subsystem} logged on {name} before that."
-    if not _motive(fence):
-        return "The reason is in the log of Pacemaker's designated controller (DC); add the logs of all nodes."
-    return "Follow up the reason for the fence."
+    if not fence.is_cause and not case.has_system_log(node):
+        return f"For what led to it, {request(case, [node])}, from some minutes before that time."
+    if fence.motive and "client" in fence.motive.fields and _motive(fence):
+        return f"Find out who or what ran {fence.motive.fields['client']}; Pacemaker's scheduler did not ask for this fence."
+    if _motive(fence):
+        return "Follow up the reason for the fence."
+    if lacking := without_log(case):
+        return f"The reason is in the log of Pacemaker's designated controller (DC); {request(case, lacking)}."
+    return "These logs do not give the reason. See who asked for the fence: stonith_admin --history '*' --verbose"

@@ -9,13 +9,15 @@ from datetime import timedelta
 from typing import Final
 
 from corosyncctl.cluster.verdict import verdict
-from corosyncctl.diagnose.analysis import logged
-from corosyncctl.diagnose.analysis.past import Past
+from corosyncctl.diagnose.analysis import chain, logged
+from corosyncctl.diagnose.analysis.past import NO_PAST, Past
 from corosyncctl.diagnose.analysis.wording import findings_of, label, moment
 from corosyncctl.diagnose.history.clocks import zone_difference
 from corosyncctl.diagnose.history.event import Event
 from corosyncctl.diagnose.history.explanation import Evidence, Explanation
 from corosyncctl.diagnose.history.outages import Outage
+from corosyncctl.diagnose.history.quorum_losses import QuorumLoss
+from corosyncctl.diagnose.history.timeline import without_copies
 from corosyncctl.diagnose.model.case import Case
 from corosyncctl.diagnose.model.findings import IDS, Finding, Severity
 from corosyncctl.logs.times import JITTER
@@ -28,22 +30,42 @@ _QUOTED: Final = 240
 
 def of_present(case: Case, what: str, found: list[Finding], told: list[Explanation], past: Past | None) -> str:
     """Describe a live cluster: its findings, then any unplanned incident that they leave out."""
-    parts = [in_words(case, each) for each in found if each.id != logged.ID]
+    past = past or NO_PAST
+    is_told = past.chosen is not None and any(_covers(one, each) for one in told for each in past.chosen.departures)
+    shown = _with_timeline(found, past) if is_told and case.remarks else found
+    parts = [in_words(case, each) for each in shown if each.id != logged.ID]
     if what == "quorum" and case.snapshot and case.snapshot.quorate:
         parts.insert(0, f"{case.snapshot.cluster} is {verdict(case.snapshot)}.")
-    if past and past.chosen:
-        is_told = any(_covers(one, each) for one in told for each in past.chosen.departures)
-        if not is_told and not past.chosen.is_planned and not any(map(_is_pressing, found)):
-            parts.append(f"The latest unplanned incident:\n{_incident(case, past)}")
-        elif is_told and case.remarks:
-            parts.append(_timeline(case, past.timeline))
-        if len(past.outages) > 1 or not is_told:
-            parts.append(_listing(case, past))
+    if past.chosen and not is_told and _deserves_telling(past.chosen, found):
+        parts.append(f"{_title(past)}:\n{_incident(case, past)}")
+    if past.chosen and (len(past.outages) > 1 or not is_told):
+        parts.append(_listing(case, past))
     nothing = {"": "No node is missing, and none has left", "links": "All members reach each other"}
     parts = parts or [f"{nothing.get(what, f'{what}: no departure is recorded')}{since(case)}."]
     if others := [line for each in found if each.id == logged.ID for line in each.evidence]:
         parts.append("\n".join([f"Other warnings in the log [{logged.ID}]:", *_quoted(case, tuple(others))]))
     return "\n\n".join(parts)
+
+
+def _with_timeline(found: list[Finding], past: Past) -> list[Finding]:
+    """Give the whole timeline to the first finding that cites a part of it."""
+    for place, each in enumerate(found):
+        if not set(each.evidence).isdisjoint(past.timeline):
+            lines = sorted(without_copies((*past.timeline, *each.evidence)), key=lambda line: line[1].time)
+            return [*found[:place], each._replace(evidence=tuple(lines)), *found[place + 1 :]]
+    return found
+
+
+def _deserves_telling(outage: Outage, found: list[Finding]) -> bool:
+    """A fence is described even beside a present fault, which may be its result."""
+    if any(each.fence for each in outage.departures):
+        return True
+    return not outage.is_planned and not any(map(_is_pressing, found))
+
+
+def _title(past: Past) -> str:
+    latest = next(each for each in reversed(past.outages) if not each.is_planned)
+    return "The latest unplanned incident" if latest is past.chosen else "An earlier incident"
 
 
 def _is_pressing(finding: Finding) -> bool:
@@ -52,6 +74,8 @@ def _is_pressing(finding: Finding) -> bool:
 
 
 def _covers(told: Explanation, departure: Explanation) -> bool:
+    if departure.fence and not told.fence:
+        return False
     is_same = told.at is None or told.at - departure.time <= JITTER or departure.back is None
     return is_same and (departure.node in (told.node, *told.culprits) or told.node in departure.lost)
 
@@ -68,14 +92,29 @@ def of_past(case: Case, what: str, past: Past) -> str:
     return f"{headline}\n\n{_timeline(case, past.timeline)}" if past.timeline else headline
 
 
+def of_quorum_loss(case: Case, loss: QuorumLoss | None, past: Past) -> str:
+    """Describe a past loss of quorum, and the departures that caused it."""
+    if loss is None:
+        return "No loss of quorum is recorded."
+    text = chain.lost_quorum(case, loss)
+    if loss.regained:
+        text += f" It had quorum again at {moment(loss.regained)}{', after a restart' if loss.restart else ''}."
+    return f"{text}\n{_incident(case, past)}" if past.chosen else f"{text}\n\n{_timeline(case, past.timeline)}"
+
+
 def _findings(case: Case, outage: Outage) -> list[Finding]:
-    return findings_of(replace(case, is_live=False, snapshot=None, here=0), outage.departures)
+    return findings_of(replace(case, in_retrospect=True), outage.departures)
 
 
 def _incident(case: Case, past: Past) -> str:
     assert past.chosen
     found = _findings(case, past.chosen)
-    lines = [line for each in found for line in (printable(each.summary), _certainty(case, each))]
+    departed = {each.node for each in past.chosen.departures if each.at}
+    lines = []
+    for each in found:
+        lines.append(printable(each.summary))
+        if departed.intersection(each.nodes):  # A fence without a departure is only reported, and has no cause to rate.
+            lines.append(_certainty(case, each))
     lines += [printable(f"Before that: {each.summary}") for outage in past.related for each in _findings(case, outage)]
     steps = [f"Next: {step}" for step in dict.fromkeys(each.next_step for each in found) if step]
     return "\n\n".join(filter(None, ("\n".join(lines), _timeline(case, past.timeline), "\n".join(steps))))
@@ -159,7 +198,12 @@ def in_words(case: Case, finding: Finding) -> str:
 
 def _quoted(case: Case, evidence: Evidence) -> list[str]:
     width = max((len(case.name(node)) for node, _ in evidence), default=0)
-    return [_shortened(f"{case.name(node):{width}}  {event.line()}", WIDTH) for node, event in evidence]
+    return [_shortened(f"{case.name(node):{width}}  {event.line()}", _width(event)) for node, event in evidence]
+
+
+def _width(event: Event) -> int:
+    """Pacemaker puts a reason or a result at the end of a long line."""
+    return _QUOTED if event.is_remark and event.kind != "start" else WIDTH
 
 
 def _shortened(text: str, width: int) -> str:

@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 from datetime import datetime, timedelta
+from itertools import takewhile
 from typing import Final, NamedTuple
 
-from corosyncctl.diagnose.analysis.absence import with_details
-from corosyncctl.diagnose.history.explanation import Evidence
+from corosyncctl.diagnose.analysis.absence import EXITS, with_details, with_lead_up
+from corosyncctl.diagnose.history.explanation import Evidence, Explanation
 from corosyncctl.diagnose.history.outages import LEAD_UP, Outage, outages
+from corosyncctl.diagnose.history.quorum_losses import QuorumLoss, quorum_losses
 from corosyncctl.diagnose.history.timeline import latest_lines, timeline
 from corosyncctl.diagnose.model.case import Case
+from corosyncctl.logs.times import JITTER
 
 _RELATED: Final = 3
+_MEMORABLE: Final = timedelta(days=7)
+"""How long a fence takes precedence over later drop-outs."""
 
 
 class Past(NamedTuple):
@@ -20,30 +25,105 @@ class Past(NamedTuple):
     outages: list[Outage]
     chosen: Outage | None
     related: list[Outage]
-    """The unplanned incidents shortly before the chosen one."""
+    """The incidents that led up to the chosen one."""
     timeline: Evidence
 
 
+NO_PAST: Final = Past([], None, [], ())
+
+
 def past(case: Case, node: int | None = None, until: datetime | None = None) -> Past:
-    """Choose the latest unplanned incident, or else the latest. A planned one is chosen if ``until`` names its very second."""
-    found = [
+    """Return the incidents of one node or of all, with the one to describe."""
+    found = _outages(case, node, until)
+    if not found:
+        return Past([], None, [], latest_lines(case.history, case.remarks, until))
+    chosen = _choose(case, found, until)
+    return _described(case, found, chosen, _related(found, chosen))
+
+
+def last_quorum_loss(case: Case, until: datetime | None) -> tuple[QuorumLoss | None, Past]:
+    """Return the last loss of quorum, preferably this node's, with the incidents that caused it."""
+    losses = [each for node, events in case.history.items() for each in quorum_losses(node, events)]
+    losses = [each for each in losses if until is None or each.line.time <= until]
+    if not losses:
+        return None, NO_PAST
+    loss = max(losses, key=lambda each: (each.node == case.here, each.line.time))
+    found = _outages(case, None, until and until + JITTER)
+    causes = [each for each in found if any(_contributed(departure, loss) for departure in each.departures)]
+    if not causes:
+        return loss, Past(found, None, [], ((loss.node, loss.line),))
+    return loss, _described(case, found, causes[-1], causes[-1 - _RELATED : -1])
+
+
+def _contributed(found: Explanation, loss: QuorumLoss) -> bool:
+    """Return whether a departure lasted at a loss of quorum. The node that lost it may be the one that was cut off."""
+    time = loss.ring.time if loss.ring else loss.line.time
+    if found.at is None or found.at > time + JITTER or (found.back and found.back < time):
+        return False
+    return found.node in loss.absent | loss.left or (found.node == loss.node and time - found.at <= LEAD_UP)
+
+
+def _outages(case: Case, node: int | None, until: datetime | None) -> list[Outage]:
+    return [
         Outage(tuple(with_details(case, each) for each in outage.departures))
         for outage in outages(case.incidents, case.remarks, node)
         if (until is None or outage.time <= until) and any(each.node in case.names for each in outage.departures)
     ]
-    if not found:
-        return Past([], None, [], latest_lines(case.history, case.remarks, until))
-    unplanned = [each for each in found if not each.is_planned or (until and until - each.time < timedelta(seconds=1))]
-    if not until and len(unplanned) > 1 and _is_aftermath(unplanned[-1], unplanned[-2]):
+
+
+def _described(case: Case, found: list[Outage], chosen: Outage, related: list[Outage]) -> Past:
+    """Look for the first signs, which would take too long for every incident, and add the timeline."""
+    told = [Outage(tuple(with_lead_up(case, each) for each in outage.departures)) for outage in (*related, chosen)]
+    lines = timeline([each for outage in told for each in outage.departures], case.history, case.remarks)
+    return Past([told[-1] if each is chosen else each for each in found], told[-1], told[:-1], lines)
+
+
+def _choose(case: Case, found: list[Outage], until: datetime | None) -> Outage:
+    """Choose the latest unplanned incident, or else the latest. Any is chosen if ``until`` names its very second."""
+    if until and until - found[-1].time < timedelta(seconds=1):
+        return found[-1]
+    unplanned = [each for each in found if not each.is_planned]
+    unplanned = [each for each in unplanned if not _is_of_stranger(case, each)] or unplanned
+    if until or not unplanned:
+        return (unplanned or found)[-1]
+    if len(unplanned) > 1 and _is_aftermath(unplanned[-1], unplanned[-2]):
         unplanned.pop()
-    chosen = (unplanned or found)[-1]
+    return _fence_before_drop_outs(unplanned) or unplanned[-1]
+
+
+def _is_of_stranger(case: Case, outage: Outage) -> bool:
+    """A central syslog also has the resets of hosts that are not nodes."""
+    return all(
+        each.node < 0 and not each.fence and all(line.is_remark for line in case.history.get(each.node, ()))
+        for each in outage.departures
+    )
+
+
+def _fence_before_drop_outs(unplanned: list[Outage]) -> Outage | None:
+    """Return a recent fence or reset that only drop-outs have followed. It is what the reader has come for."""
+    for outage in reversed(unplanned):
+        if unplanned[-1].time - outage.time > _MEMORABLE:
+            break
+        if any(each.was_reset for each in outage.departures):
+            return outage
+        if not all(each.back and each.cause not in EXITS and not each.fence for each in outage.departures):
+            break
+    return None
+
+
+def _related(found: list[Outage], chosen: Outage) -> list[Outage]:
+    """Return the incidents shortly before one. A planned stop matters if it left nobody to witness a reset."""
     since = min(each.since or each.time for each in chosen.departures)
-    related = [each for each in unplanned[-1 - _RELATED : -1] if since - each.time <= LEAD_UP]
-    departures = [each for outage in (*related, chosen) for each in outage.departures]
-    return Past(found, chosen, related, timeline(departures, case.history, case.remarks))
+    was_alone = any(each.since and each.was_reset for each in chosen.departures)
+    recent = [each for each in takewhile(lambda each: each is not chosen, found) if since - each.time <= LEAD_UP]
+    return [each for each in recent if not each.is_planned or (was_alone and _lasted(each, since))][-_RELATED:]
+
+
+def _lasted(outage: Outage, until: datetime) -> bool:
+    return any(each.back is None or each.back > until for each in outage.departures)
 
 
 def _is_aftermath(last: Outage, previous: Outage) -> bool:
     """Return whether an incident is only a request to fence, without a result, soon after another one."""
-    is_request = all(each.fence and not (each.at or each.fence.done or each.fence.own) for each in last.departures)
+    is_request = all(each.fence and not (each.at or each.fence.result) for each in last.departures)
     return is_request and last.time - previous.time <= LEAD_UP

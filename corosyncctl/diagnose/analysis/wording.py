@@ -6,13 +6,13 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from datetime import datetime
 from shlex import quote
 from typing import Final, NamedTuple
 
 from corosyncctl.cluster.snapshot import Snapshot
-from corosyncctl.diagnose.analysis import fence_wording
+from corosyncctl.diagnose.analysis import chain, fence_wording, missing_logs
 from corosyncctl.diagnose.analysis.absence import EXITS
+from corosyncctl.diagnose.analysis.chain import moment as moment
 from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanation
 from corosyncctl.diagnose.model.case import Case, Daemon, Files
 from corosyncctl.diagnose.model.findings import Finding, Severity
@@ -180,6 +180,7 @@ _SEQUELS: Final = {
     Cause.KILLED: "The daemon of {} was then killed by another node.",
 }
 _OTHER_SEQUEL: Final = "The daemon of {} then failed, or its host was reset."
+_AFTER_STOP: Final = "Unless the reset was intended, check for an armed watchdog: stop sbd or Proxmox HA along with the daemon."
 _SHARED: Final = "Check first what all nodes share: the switch, the VLAN, or a firewall rule that every host has received."
 _NO_FAILURES: Final = (Cause.STOPPED, Cause.ENDED, Cause.UNKNOWN, Cause.UNRESPONSIVE, Cause.JOINING)
 _ORDERLY: Final = (Cause.STOPPED, Cause.KILLED)
@@ -188,12 +189,6 @@ _DEPARTURES: Final = (*EXITS, Cause.HOST_FAILED, Cause.NOT_SCHEDULED, Cause.NETW
 """The causes that are events, as opposed to lasting states."""
 _OWN_SIDE: Final = (Cause.SILENCE, Cause.NETWORK, Cause.FIREWALL, Cause.UNRESPONSIVE, Cause.UNKNOWN)
 """The causes that point to a fault of the local node if they apply to all other nodes at the same time."""
-
-
-def moment(time: datetime) -> str:
-    """Format a time, with its date if that is not today."""
-    time = time.astimezone()
-    return f"{time:%H:%M:%S}" if time.date() == datetime.now().astimezone().date() else f"{time:%Y-%m-%d %H:%M:%S}"
 
 
 def label(found: Explanation) -> str:
@@ -229,7 +224,7 @@ def _finding(case: Case, group: Sequence[Explanation]) -> Finding:
     remedy = _remedy(case, found, nodes) if severity > Severity.PASS else None
     step = _next_step(case, found, nodes, remedy)
     if severity is Severity.PASS and "{remedy}" in _words(case, found).next:
-        step = ""  # The daemon has already been restarted.
+        step = _AFTER_STOP if found.log_ends and not found.fence else ""  # The daemon has already been restarted.
     elif candidates == _RESTARTED and found.cause not in _NEED_SYNC:
         step = f"If the daemon is still down, {step[0].lower()}{step[1:]}"
     evidence = tuple(sorted(dict.fromkeys(line for each in group for line in each.evidence), key=lambda line: line[1].time))
@@ -244,16 +239,26 @@ def _filled(text: str, case: Case, found: Explanation, nodes: Sequence[int], rem
 
 
 def _lost_all_others(case: Case, found: Explanation, nodes: Sequence[int]) -> bool:
-    return case.is_live and 1 < len(nodes) == len(case.names) - 1 and case.here not in nodes and found.cause in _OWN_SIDE
+    if not case.is_live or case.in_retrospect:
+        return False
+    return 1 < len(nodes) == len(case.names) - 1 and case.here not in nodes and found.cause in _OWN_SIDE
 
 
 def _summary(case: Case, group: Sequence[Explanation]) -> str:
+    """Return the chain of events, from the first sign of trouble to the fence."""
     found, name = group[0], case.name(group[0].node)
+    sentences = [*chain.first_sign(case, group), *chain.quorum_lost_before(case, group)]
     if found.fence and not found.at:
-        return f"{name} {fence_wording.fenced(found.fence)}. These files show no departure at that time."
-    if found.fence and found.fence.is_cause:
-        return f"{_subject(case, found, name, False)}: it {fence_wording.fenced(found.fence, found.at)}."
-    return " ".join(filter(None, (_departure(case, group), _quorum_loss(case, group), *_sequels(case, group))))
+        sentences.append(f"{name} {fence_wording.fenced(found.fence)}.")
+    elif found.fence and found.fence.is_cause:
+        sentences.append(f"{_subject(case, found, name, False)}: it {fence_wording.fenced(found.fence, found.at)}.")
+    else:
+        sentences.append(_departure(case, group))
+        sentences += chain.failed_links(case, found)
+        sentences += chain.quorum_lost_after(case, group)
+        sentences += _sequels(case, group)
+        sentences += chain.broken_logs(case, group)
+    return " ".join(sentences)
 
 
 def _departure(case: Case, group: Sequence[Explanation]) -> str:
@@ -278,7 +283,10 @@ def _separation(case: Case, found: Explanation, nodes: Sequence[int]) -> str:
         return f"{names} lost contact with {listed(map(case.name, found.lost))}{_duration(found, healed)}."
     if found.partitions and found.cause is Cause.NETWORK:
         parts = listed((f"[{', '.join(map(case.name, sorted(each)))}]" for each in found.partitions), 8)
-        return f"The cluster split into {parts}{_duration(found, 'was whole again')}: the network between them failed."
+        because = "the network between them failed"
+        if found.culprits:
+            because = f"every link that failed has {case.name(found.culprits[0])} at one end"
+        return f"The cluster split into {parts}{_duration(found, 'was whole again')}: {because}."
     if _lost_all_others(case, found, nodes) and found.cause in (Cause.SILENCE, Cause.NETWORK) and found.at:
         return f"{case.name(case.here)} lost contact with all other nodes ({names}){_duration(found, 'was back')}."
     return ""
@@ -289,16 +297,6 @@ def _duration(found: Explanation, healed: str) -> str:
     return f"{at}, and {healed} at {moment(found.back)}" if found.back else at
 
 
-def _quorum_loss(case: Case, group: Sequence[Explanation]) -> str:
-    """Return a sentence on the loss of quorum before a reset, since watchdogs and fencing react to it."""
-    reset = [each for each in group if each.last.cause is Cause.HOST_FAILED]
-    losses = {node: event for each in reset for node, event in each.evidence if node == each.node and event.kind == "no quorum"}
-    if not losses:
-        return ""
-    at = moment(min(event.time for event in losses.values()))
-    return f"{listed(map(case.name, losses))} lost quorum at {at}{'' if reset[0].then else ', which can trigger a reset'}."
-
-
 def _sequels(case: Case, group: Sequence[Explanation]) -> Iterator[str]:
     yield from (f"{case.name(each.node)} {fence_wording.fenced(each.fence, each.at)}." for each in group if each.fence)
     group = [each for each in group if not (each.fence and each.fence.result) or each.last.cause in _ORDERLY]
@@ -307,19 +305,40 @@ def _sequels(case: Case, group: Sequence[Explanation]) -> Iterator[str]:
         yield _SEQUELS.get(cause, _OTHER_SEQUEL).format(names)
 
 
-def _next_step(case: Case, found: Explanation, nodes: Sequence[int], remedy: Remedy | None) -> str:
+def _advice(case: Case, found: Explanation, nodes: Sequence[int]) -> str:
+    """Return the advice that the circumstances suggest, or "" to use that of the cause."""
+    if step := chain.next_step(case, found):
+        return step
     if found.fence and (found.fence.is_cause or not found.at):
-        return fence_wording.next_step(found.fence, case.name(found.node))
+        return fence_wording.next_step(case, found.node, found.fence)
+    if found.links and found.culprits:
+        return ""
+    if len(found.partitions) > 2:
+        return _SHARED
+    if found.partitions and found.cause is Cause.NETWORK:
+        return "Check the cables, switches and firewalls between the two sides."
+    if _lost_all_others(case, found, nodes):
+        return f"Check the network and firewall of {case.name(case.here)} itself first, then what all nodes share."
+    return _beyond_the_log(case, found, listed(map(case.name, nodes)))
+
+
+def _beyond_the_log(case: Case, found: Explanation, names: str) -> str:
+    """Replace the advice to read a log that has been read."""
+    if not case.has_system_log(found.node):
+        return ""
+    if found.cause is Cause.DAEMON_FAILED and found.sign:
+        return f"Look for a core dump on {names} (coredumpctl list corosync), or for what sent the signal."
+    if found.cause is Cause.SILENCE and found.log_ends and found.log_ends > found.time:
+        return f"The host of {names} was still logging after it had left. Check its network, and whether its daemon hung."
+    if found.cause in (Cause.SILENCE, Cause.HOST_FAILED):
+        return f"Check the power and network of {names}, and the event log of its management controller or hypervisor."
+    return ""
+
+
+def _next_step(case: Case, found: Explanation, nodes: Sequence[int], remedy: Remedy | None) -> str:
     if found.node in case.strangers and found.cause is Cause.SETTINGS:
         return "Check that ssh reached the right host, and that it has this cluster's file, then restart its daemon."
-    text = _words(case, found).next
-    if len(found.partitions) > 2:
-        text = _SHARED
-    elif found.partitions and found.cause is Cause.NETWORK:
-        text = "Check the cables, switches and firewalls between the two sides."
-    elif _lost_all_others(case, found, nodes):
-        text = f"Check the network and firewall of {case.name(case.here)} itself first, then what all nodes share."
-        text = text.replace("{", "{{").replace("}", "}}")
+    text = _advice(case, found, nodes).replace("{", "{{").replace("}", "}}") or _words(case, found).next
     if remedy is None and "{remedy}" in text and found.cause not in _NEED_SYNC:
         text = "Correct the configuration, which prevents a start. To list its problems: corosyncctl config check"
     if remedy and "{remedy}" not in text:
@@ -404,12 +423,12 @@ def _candidates(case: Case, found: Explanation, *, absent: bool) -> str:
     """Return the remaining candidate causes. A record shows how a daemon exited, but not that it is still down."""
     if absent and found.cause in EXITS and case.daemon(found.node) is Daemon.UNKNOWN:
         return _RESTARTED
-    if found.confidence is Confidence.CERTAIN:
+    if found.confidence is Confidence.CERTAIN or (found.fence and not found.at):
         return ""
     if found.fence and found.fence.is_cause:
         return "the fence; another failure just before it struck"
-    if found.fence and not found.at:
-        return "it failed or was cut off first; it was fenced while it was a member; it had never joined"
+    if found.links and found.culprits:
+        return "packet loss or overload at that node; a wider fault of the network, which the rings suggest"
     if found.cause is Cause.ENDED and absent and found.since:
         return _IN_THE_PAST[found.cause].candidates
     if found.cause is Cause.SILENCE and found.may_have_exited and absent:
@@ -419,11 +438,10 @@ def _candidates(case: Case, found: Explanation, *, absent: bool) -> str:
 
 def _command(case: Case, found: Explanation) -> str:
     name = case.name(found.node)
-    if not case.is_live:
-        lacking = [node for node in case.names if node not in case.records]
-        if lacking:
-            return f"add the system log of {name if found.node in lacking else listed(map(case.name, lacking))}"
-        return f"the fencing history, and the whole system log of {name}"
+    if found.links and found.culprits:
+        return f"the errors and drops of the interfaces (ip -s link) and the load, on {case.name(found.culprits[0])}"
+    if not case.is_live or (case.asked and found.was_reset and case.has_system_log(found.node)):
+        return missing_logs.to_settle(case, found.node)
     if found.last.cause is Cause.HOST_FAILED and (case.asked or found.node == case.here) and not found.then:
         return f"the fencing history (stonith_admin --history '*'), and on {name}: journalctl -b -1 -e"
     if found.node == case.here and case.snapshot is None and found.cause in (*EXITS, Cause.HUNG, Cause.REFUSING):

@@ -9,7 +9,7 @@ when the node fell silent. The first of these that applies gives the cause:
 4. a report that two nodes cannot reach each other (``_by_pair``);
 5. an exit, or the loss of the other nodes, in the node's own record (``_by_own_record``);
 6. a kill, a shutdown or an exit that the witnesses were told of (``_by_witnesses``);
-7. the daemon's death, or else the fencing of a member, as other programs logged it (``fencing``);
+7. the daemon's death, or else the fencing of a member, as other programs logged it (``failures``, ``fencing``);
 8. a start without an exit: a reset after a sign of a boot, a crash within one boot, and otherwise an end without a record;
 9. silence, if the node left without notice.
 
@@ -39,6 +39,7 @@ from corosyncctl.diagnose.history.incident import (
     since_last_ring,
     unannounced,
 )
+from corosyncctl.diagnose.history.placement import by_links
 from corosyncctl.diagnose.history.records import Records, prepared
 from corosyncctl.logs.remarks import BOOTED
 
@@ -134,6 +135,7 @@ def in_incident(incidents: Incidents, incident: Incident, node: int, missed_by: 
         return Explanation(node)
     if found.cause is Cause.NETWORK and len(incident.partitions) > 1:
         found = between(found, incident.partitions, witness.node if witness else node)
+    found = by_links(found, incidents, incident)
     if found.confidence is Confidence.CERTAIN and _lacks_confirmation(incidents, incident, found):
         found = replace(found, confidence=Confidence.LIKELY)
     return _with_sequel(records, own, found) if own else _with_boot(incidents, found)
@@ -237,8 +239,10 @@ def _unwitnessed(records: Records, incident: Incident, own: Break) -> Explanatio
     if found.since is None:
         return found
     # Nodes that went down together did so after the last event of any of them, and before the first restart.
-    restarts = [records[each.node][each.place].time for each in incident.breaks.values() if each.place < len(records[each.node])]
-    since, at = max(each.time for each in incident.breaks.values()), min(restarts)
+    ends = (each for each in incident.breaks.values() if not each.lost)
+    together = [each for each in ends if ending(records[each.node], each.place, each.node).since]
+    restarts = [records[each.node][each.place].time for each in together]
+    since, at = max(each.time for each in together), min(restarts)
     return replace(found, since=since, at=at) if since <= at else found
 
 

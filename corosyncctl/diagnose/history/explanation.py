@@ -101,6 +101,16 @@ class Fence:
         return self.first("fence_scheduled", "reason") or self.first("fence_requested", "client")
 
     @property
+    def is_by_message(self) -> bool:
+        """Whether sbd obeyed a message on its disk, which another node or an administrator wrote."""
+        return self.own is not None and any(words in self.own.text for words in ("Received command", " requested a "))
+
+    @property
+    def is_own_decision(self) -> bool:
+        """Whether the target reset itself before anyone asked for that."""
+        return self.lines[0][1] is self.own and not self.is_by_message
+
+    @property
     def key_lines(self) -> Evidence:
         """The beginning, the reason and the results."""
         wanted = (self.lines[0][1], self.motive, self.failed, self.own, self.done)
@@ -137,6 +147,12 @@ class Explanation:
     lost: tuple[int, ...] = ()
     """The nodes that it lost contact with, if none of them has a record of that."""
     fence: Fence | None = None
+    log_ends: datetime | None = None
+    """The time of the host's last line, if a boot follows it without a shutdown."""
+    sign: tuple[int, Event] | None = None
+    """The first sign of trouble, with the node that logged it."""
+    links: tuple[tuple[int, int, int], ...] = ()
+    """Pairs of nodes, and how often a link between them went down. Set only if that adds to what the rings show."""
 
     @property
     def time(self) -> datetime:
@@ -144,6 +160,11 @@ class Explanation:
         time = self.at or (self.fence and self.fence.begun)
         assert time
         return time
+
+    @property
+    def was_reset(self) -> bool:
+        """Whether the host went down, or was fenced, before the node was back."""
+        return self.last.cause is Cause.HOST_FAILED or bool(self.log_ends or (self.fence and self.fence.result))
 
     @property
     def last(self) -> Explanation:

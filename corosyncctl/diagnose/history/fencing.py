@@ -1,4 +1,4 @@
-"""Relates what other programs logged about fencing, and about the daemon's death, to the departures."""
+"""Relates what other programs logged about fencing to the departures."""
 
 from __future__ import annotations
 
@@ -11,30 +11,26 @@ from typing import Final
 
 from corosyncctl.diagnose.history.event import Event
 from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanation, Fence
+from corosyncctl.diagnose.history.failures import NOTICED, OPEN, with_failures
 from corosyncctl.diagnose.history.records import Records
-from corosyncctl.logs.remarks import BOOTED
 from corosyncctl.logs.times import JITTER
 
 _STEPS: Final = ("fence_scheduled", "fence_requested", "fence_failed", "fence_done", "self_fence")
 _DECISIONS: Final = ("fence_scheduled", "fence_requested")
-_NOTICED: Final = timedelta(seconds=90)
-"""How long the ring may take to notice that a node is gone."""
 _ECHO: Final = timedelta(seconds=10)
 """How far apart the nodes may report the same result."""
 _PATIENCE: Final = timedelta(minutes=5)
 """The longest interval between a departure and its fence, and between two steps of a fence."""
 _RETRY: Final = timedelta(minutes=20)
 """Pacemaker resumes a failed fence after cluster-recheck-interval, which is 15 minutes by default."""
-_OPEN: Final = (Cause.UNKNOWN, Cause.SILENCE, Cause.ENDED, Cause.HOST_FAILED)
-"""The causes that say only that a node vanished. No other cause is ever replaced."""
 
 
-def with_remarks(departures: Sequence[Explanation], remarks: Records, recorded: Container[int]) -> list[Explanation]:
+def with_remarks(departures: Sequence[Explanation], remarks: Records, recorded: Records) -> list[Explanation]:
     """Return the departures with their fences, and an entry for each fence that belongs to none.
 
     Only the ``recorded`` nodes have lines of the daemon, by which their clocks could be checked.
     """
-    by_node = _with_own_remarks(departures, remarks)
+    by_node = with_failures(departures, remarks, recorded)
     unmatched = []
     for node, fence in _fences(remarks):
         own, requester = by_node[node], by_node[fence.lines[0][0]]
@@ -48,17 +44,6 @@ def with_remarks(departures: Sequence[Explanation], remarks: Records, recorded: 
     return [each for own in by_node.values() for each in own] + unmatched
 
 
-def _with_own_remarks(departures: Sequence[Explanation], remarks: Records) -> dict[int, list[Explanation]]:
-    """Return each node's departures in order, corrected by what other programs logged on its host."""
-    by_node: dict[int, list[Explanation]] = defaultdict(list)
-    deaths = {node: [each for each in events if each.name == "daemon_died"] for node, events in remarks.items()}
-    for each in sorted(departures, key=lambda each: each.time):
-        own = deaths.get(each.node, [])
-        by_node[each.node].append(_unless_alive(_with_death(each, own), remarks.get(each.node, [])))
-        deaths[each.node] = [death for death in own if death.time > by_node[each.node][-1].time + JITTER]
-    return by_node
-
-
 def _with_attempt(found: Explanation, fence: Fence, recorded: Container[int]) -> Explanation:
     """Treat the attempts up to the first success as one fence, and only quote any later one."""
     if found.fence is None:
@@ -66,26 +51,6 @@ def _with_attempt(found: Explanation, fence: Fence, recorded: Container[int]) ->
     if found.fence.done:
         return found.citing(*fence.key_lines)
     return _with_fence(found, Fence(found.fence.lines + fence.lines), recorded)
-
-
-def _with_death(found: Explanation, deaths: Sequence[Event]) -> Explanation:
-    since = found.since or (found.silent or found.time - _NOTICED) - _ECHO
-    death = next((each for each in deaths if since <= each.time <= found.time + JITTER), None)
-    if death is None or found.cause not in (*_OPEN, Cause.DAEMON_FAILED):
-        return found
-    then = found.last if found.last.cause is Cause.HOST_FAILED else None
-    found = replace(found, at=death.time, since=None) if found.since else found
-    return replace(found, cause=Cause.DAEMON_FAILED, confidence=Confidence.CERTAIN, then=then).citing((found.node, death))
-
-
-def _unless_alive(found: Explanation, own: Sequence[Event]) -> Explanation:
-    """Make a reset the sequel if other programs were still logging on the host after it had left."""
-    if found.cause is not Cause.HOST_FAILED or found.since or found.detail:
-        return found
-    boots = [each.time for _, each in found.evidence if each.name == BOOTED]
-    if not boots or not any(found.time < each.time < boots[0] - JITTER for each in own):
-        return found
-    return replace(found, cause=Cause.SILENCE, then=found)
 
 
 def _fences(remarks: Records) -> Iterator[tuple[int, Fence]]:
@@ -114,7 +79,7 @@ def _place(departures: Sequence[Explanation], fence: Fence) -> int | None:
     if (place := _absence(departures, fence, ended)) is not None:
         return place
     place = bisect_right(departures, begun + JITTER, key=lambda each: each.time)
-    is_caused = place < len(departures) and departures[place].time <= ended + _NOTICED
+    is_caused = place < len(departures) and departures[place].time <= ended + NOTICED
     return place if is_caused else _absence(departures, fence, begun)
 
 
@@ -141,7 +106,7 @@ def _with_fence(found: Explanation, fence: Fence, recorded: Container[int]) -> E
         return replace(found, cause=Cause.SILENCE, then=found) if _accounts_for_boot(found, fence) else found
     if _is_fabric_fence(found, fence):
         return replace(found, confidence=Confidence.LIKELY, fence=_as_cause(found, fence))
-    if found.cause not in _OPEN:
+    if found.cause not in OPEN:
         return found
     fence = _as_cause(found, fence)
     return replace(found, cause=Cause.HOST_FAILED, confidence=_confidence(found, fence, recorded), then=None, fence=fence)

@@ -5,10 +5,14 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Final, NamedTuple
 
 from corosyncctl.diagnose.history.event import Event, members_changed, members_listed
+from corosyncctl.diagnose.history.failures import NOTICED
+from corosyncctl.diagnose.history.host_log import is_reset, last_logged
+from corosyncctl.diagnose.history.records import during
+from corosyncctl.logs.times import JITTER
 
 Logs = Mapping[str, Sequence[Event]]
 """The events of each host."""
@@ -22,7 +26,7 @@ class Identities(NamedTuple):
 
     ids: dict[str, int]
     assumed: list[str]
-    """The hosts that were given one of several ids which fit equally, and which lead to the same answers."""
+    """The hosts that were given one of several ids which lead to the same answers, or an id that only the timing suggests."""
 
 
 class _Constraints(NamedTuple):
@@ -59,6 +63,9 @@ def identify(logs: Logs, configured: Mapping[str, int]) -> Identities:
     assumed = _assign_by_elimination(logs, own, ids)
     targets = _fence_targets(logs)
     ids = _with_targets(logs, targets, ids)
+    failed = _unanimous(_by_failures(logs, ids))
+    ids.update(failed)
+    assumed.extend(failed)
     return Identities(ids | _placeholders((*logs, *targets), ids), assumed)
 
 
@@ -117,6 +124,24 @@ def _with_targets(logs: Logs, targets: Iterable[str], ids: dict[str, int]) -> di
     """Add the targets of fencing, whose own logs may be missing."""
     ids = ids | {name: int(name) for name in targets if name.isdecimal()}  # DLM asks by node id.
     return _unanimous(pair for events in logs.values() for pair in _fenced(events, ids)) | ids
+
+
+def _by_failures(logs: Logs, ids: Mapping[str, int]) -> Iterator[tuple[str, int]]:
+    """Pair an unidentified host with the nameless nodes that left just as it failed. Its daemon may have logged nothing."""
+    rings = sorted((each for events in logs.values() for each in events if each.ring), key=lambda each: each.time)
+    for host in sorted(logs.keys() - ids.keys()):
+        for since, until in _failures(logs[host]):
+            for ring in during(rings, since - JITTER, until):
+                yield from ((host, node) for node in members_changed(ring)[1] if node not in ids.values())
+
+
+def _failures(events: Sequence[Event]) -> Iterator[tuple[datetime, datetime]]:
+    """Yield the intervals in which the other nodes must have lost this host."""
+    for each in events:
+        if each.name in ("daemon_died", "self_fence"):
+            yield each.time, each.time + NOTICED
+        elif is_reset(each):
+            yield last_logged(each) - NOTICED, each.time
 
 
 def _placeholders(names: Iterable[str], ids: Mapping[str, int]) -> dict[str, int]:

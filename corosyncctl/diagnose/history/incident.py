@@ -302,7 +302,8 @@ def _breaks(node: int, events: Sequence[Event], everyone: Partition) -> Iterator
 
 def _ends_with_exit(events: Sequence[Event]) -> bool:
     """The daemon's other processes may log a line or two after its exit."""
-    return any(each.kind in ("stop", "killed") for each in events[-3:]) and events[-1].kind not in ("start", "ring")
+    last_lines = takewhile(lambda each: each.kind not in ("start", "ring"), reversed(events[-3:]))
+    return any(each.kind in ("stop", "killed") for each in last_lines)
 
 
 def _ends_with_shutdown(events: Sequence[Event]) -> bool:

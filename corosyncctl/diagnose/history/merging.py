@@ -11,8 +11,7 @@ from heapq import merge
 from typing import NamedTuple
 
 from corosyncctl.diagnose.history.clocks import zone_difference
-from corosyncctl.diagnose.history.event import Event, members_changed
-from corosyncctl.logs.remarks import BOOTED
+from corosyncctl.diagnose.history.event import Event
 from corosyncctl.logs.times import JITTER
 
 
@@ -68,7 +67,7 @@ def _rotation(file: str) -> int:
 
 
 def _key(each: Event) -> object:
-    if each.is_remark and each.fields:  # Pacemaker adds details in its own file.
+    if each.is_remark and "target" in each.fields:  # Pacemaker adds details in its own file.
         return each.subsystem, each.name, *(each.fields.get(name) for name in ("target", "reason", "client", "state"))
     return each.ring or each.text.partition(" | ")[0].strip()
 
@@ -100,22 +99,3 @@ def _unseen(events: Sequence[Event], seen: dict[object, list[datetime]]) -> Iter
         yield each
     for key, time in added:
         insort(seen[key], time)
-
-
-def separated(events: Sequence[Event]) -> tuple[list[Event], list[Event]]:
-    """Return the daemon's record and the remarks. The record also gets the first sign of each boot, which ends a run."""
-    record: list[Event] = []
-    boot = None
-    for each in events:
-        if each.name == BOOTED:
-            boot = boot or each
-        elif not each.is_remark:
-            survived = record and each.kind != "start" and each.pid and each.pid == record[-1].pid
-            record += [boot, each] if boot and not survived else [each]
-            boot = None
-    remarks = [each for each in events if each.is_remark and each.name != BOOTED]
-    if boot:  # A marker on the last line has no time. It can conclude an incident, but not date one.
-        last_ring = next((each for each in reversed(record) if each.ring), None)
-        is_usable = "undated" not in boot.fields or (last_ring and members_changed(last_ring)[1])
-        (record if is_usable else remarks).append(boot)
-    return record, remarks

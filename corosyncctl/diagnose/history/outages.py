@@ -29,8 +29,8 @@ class Outage(NamedTuple):
 
     @property
     def is_planned(self) -> bool:
-        """Whether all nodes were shut down cleanly, and none was fenced."""
-        return all(each.cause is Cause.STOPPED and not each.fence for each in self.departures)
+        """Whether all nodes were shut down cleanly, and none was fenced or reset."""
+        return all(each.cause is Cause.STOPPED and not each.fence and not each.was_reset for each in self.departures)
 
 
 def outages(incidents: Incidents, remarks: Records, node: int | None = None) -> list[Outage]:
@@ -38,10 +38,29 @@ def outages(incidents: Incidents, remarks: Records, node: int | None = None) -> 
     found = with_remarks(_without_repeats(list(_departures(incidents, node))), remarks, incidents.records)
     groups: list[list[Explanation]] = []
     for each in sorted((each for each in found if node in (None, each.node)), key=lambda each: (each.time, each.node)):
-        if not groups or each.time - groups[-1][0].time > MARGIN or any(each.node == other.node for other in groups[-1]):
+        if not groups or not _belongs_to(each, groups[-1]):
             groups.append([])
         groups[-1].append(each)
     return [Outage(tuple(group)) for group in groups]
+
+
+def _belongs_to(found: Explanation, group: Sequence[Explanation]) -> bool:
+    first = group[0]
+    if any(found.node == other.node for other in group):
+        return False
+    if found.since and first.since and found.log_ends and first.log_ends:  # Hosts that fail together boot at their own pace.
+        return found.since < first.time and abs(found.since - first.since) <= LEAD_UP
+    return found.time - first.time <= MARGIN
+
+
+def completed(found: Explanation, incidents: Incidents, remarks: Records) -> Explanation:
+    """Add the remarks to a node's last departure. The earlier departures take part, so that they keep their own fences."""
+    if not remarks or found.at is None:
+        return found
+    since = found.since or found.at
+    earlier = [each for each in _without_repeats(list(_departures(incidents, found.node))) if each.time < since - MARGIN]
+    own = (each for each in with_remarks([*earlier, found], remarks, incidents.records) if each.node == found.node)
+    return next((each for each in own if each.at and since <= each.at <= found.at), found)
 
 
 def _departures(incidents: Incidents, asked: int | None) -> Iterator[Explanation]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -26,6 +27,27 @@ def prepared(records: Records, here: int, running: Collection[int] = ()) -> dict
     offsets = _offsets({node: [each for each in events[exact:] if each.ring] for node, (events, exact) in own.items()})
     shifts = {node: offsets[node] - offsets.get(here, timedelta()) for node in own}
     return {node: [_moved(each, shifts[node]) for each in events] for node, (events, _) in own.items() if events}
+
+
+def during(events: Sequence[Event], since: datetime, until: datetime) -> Sequence[Event]:
+    """Return the events in a closed interval. They must be in chronological order."""
+    return events[bisect_left(events, since, key=_time) : bisect_right(events, until, key=_time)]
+
+
+def _time(event: Event) -> datetime:
+    return event.time
+
+
+def moved_along(remarks: Sequence[Event], record: Sequence[Event]) -> list[Event]:
+    """Correct the times of a host's remarks like that of the nearest event in its ``prepared`` record."""
+    shifts = sorted((each.time - each.shift, each.shift) for each in record)
+    found = []
+    for each in remarks:
+        logged = each.time - each.shift
+        place = bisect_left(shifts, (logged,))
+        around = [(abs(time - logged), shift) for time, shift in shifts[max(place - 1, 0) : place + 1]]
+        found.append(_moved(each, min(around)[1] - each.shift) if around else each)
+    return sorted(found, key=_time)
 
 
 def _moved(event: Event, shift: timedelta) -> Event:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from datetime import datetime
 from typing import Final
 
@@ -13,6 +13,7 @@ from corosyncctl.diagnose.history.incident import RESET_WINDOW
 from corosyncctl.diagnose.history.outages import LEAD_UP
 from corosyncctl.diagnose.history.records import Records
 from corosyncctl.logs.levels import ROUTINE, UNKNOWN
+from corosyncctl.logs.remarks import LAST_LINE, RETRANSMITS
 
 _ALIKE: Final = 3
 """The number of lines of one kind that a timeline has for each side, besides the evidence."""
@@ -52,13 +53,22 @@ def timeline(departures: Sequence[Explanation], records: Records, remarks: Recor
     since, until = _period(departures)
     lines = [line for line in _in_order(records, remarks) if since <= line[1].time <= until or line in selection.lines]
     _add_context(selection, lines, departures)
-    return tuple(line for line in dict.fromkeys(lines) if line in selection.lines)
+    return without_copies(line for line in lines if line in selection.lines)
+
+
+def without_copies(lines: Iterable[tuple[int, Event]]) -> Evidence:
+    """Return each line once. A few are both in the daemon's record and among the remarks."""
+    return tuple({(node, each.time, each.text): (node, each) for node, each in lines}.values())
 
 
 def _cited(departures: Sequence[Explanation]) -> Iterator[tuple[int, Event]]:
     """Yield the evidence. A routine line matters only as the last sign of life of a node that nobody saw leave."""
     for departure in departures:
+        fence = departure.fence
+        was_struck = fence and fence.is_cause and fence.motive
         for node, each in (*departure.evidence, *departure.last.evidence):
+            if was_struck and each.name == LAST_LINE:  # What a member happened to log as it was fenced explains nothing.
+                continue
             if departure.since or each.name or _is_of_note(each):
                 yield node, each
 
@@ -68,10 +78,12 @@ def _period(departures: Sequence[Explanation]) -> tuple[datetime, datetime]:
     beginnings, ends = [], []
     for each in departures:
         beginnings.append(min(each.time, each.fence.begun) if each.fence else each.time)
+        if each.since and each.log_ends:
+            beginnings.append(each.since)
         limit = each.time + RESET_WINDOW
         ends.append(min(each.back or limit, limit))
     since = min(beginnings) - LEAD_UP
-    if any(each.since for each in departures):  # Without a witness, a departure is dated by the restart.
+    if any(each.since and not each.log_ends for each in departures):  # Without a witness, a departure is dated by the restart.
         since -= RESET_WINDOW
     return since, max(ends)
 
@@ -87,7 +99,7 @@ def _add_context(selection: _Selection, lines: Sequence[tuple[int, Event]], depa
             selection.add(node, each, counts=False)
         elif _is_start_of_stranger(selection, node, each) or _is_startup(each, first, restarts.get(node)):
             continue
-        elif _is_of_note(each):
+        elif _is_of_note(each) and each.name != LAST_LINE:  # Those that matter are evidence.
             selection.offer(node, each)
 
 
@@ -113,7 +125,7 @@ def latest_lines(records: Records, remarks: Records, until: datetime | None) -> 
     places = defaultdict(list)
     for place, (_, each) in enumerate(lines):
         places[each.name].append(place)
-    return tuple(lines[place] for place in sorted(place for alike in places.values() for place in alike[-_ALIKE:]))
+    return without_copies(lines[place] for place in sorted(place for alike in places.values() for place in alike[-_ALIKE:]))
 
 
 def _in_order(records: Records, remarks: Records) -> list[tuple[int, Event]]:
@@ -130,14 +142,14 @@ def _is_arrival(each: Event) -> bool:
 
 
 def _room(each: Event) -> int:
-    if each.name in ("fence_scheduled", "fence_requested", "fence_done", "peer_state", "token_late", "link_up"):
+    if each.name in ("fence_scheduled", "fence_requested", "fence_done", "peer_state", "token_late", "link_up", "host_stopping"):
         return 1
     return _ALIKE
 
 
 def _is_of_note(each: Event) -> bool:
     if each.is_remark:
-        return each.fields.get("state") != "member"
+        return each.fields.get("state") != "member" and each.name != RETRANSMITS
     if each.name:
         return each.is_notable() or each.name in ("shutdown_signal", "leave_not_received", "link_lossy", "pair_unreachable")
     if each.text.startswith(("Retransmit List", "The network interface is down", "A processor joined or left")):

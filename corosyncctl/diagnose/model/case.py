@@ -121,10 +121,16 @@ class Case:
     """The nodes that have the record of an unfinished restart."""
     remarks: Records = field(default_factory=dict)
     """The relevant lines of other programs, on the clock of ``history``."""
+    system_logs: Collection[str] = ()
+    """The hosts whose whole system log was read, by their ``short`` names."""
+    notes: Sequence[str] = ()
+    """Which system logs of a live cluster could not be read in full, and why."""
     aliases: Mapping[str, int] = field(default_factory=dict)
     """The other names that the logs have for the nodes."""
     is_live: bool = True
     """False if there are only log files. Nothing is then known about the present, and ``here`` is 0."""
+    in_retrospect: bool = False
+    """Whether a past incident is being described, so that no node counts as absent."""
     strangers: Mapping[int, Snapshot] = field(default_factory=dict)
     """The snapshots of the hosts whose daemon runs with another node id than this node's list gives them."""
     device_connected: bool | None = None
@@ -146,6 +152,10 @@ class Case:
     def name(self, node: int) -> str:
         """Return the name of a node, even of one that is not configured here."""
         return self.names.get(node, f"node {node}")
+
+    def has_system_log(self, node: int) -> bool:
+        """Return whether a node's whole system log was read."""
+        return any(host in (str(node), short(self.name(node))) or self.aliases.get(host) == node for host in self.system_logs)
 
     def daemon(self, node: int) -> Daemon:
         """Return the observed state of a node's daemon."""
@@ -180,7 +190,7 @@ class Case:
 
         Without a local daemon, these are this node and the others known to be stopped or hung.
         """
-        if not self.is_live:
+        if not self.is_live or self.in_retrospect:
             return []
         if self.snapshot:
             return [node.id for node in self.snapshot.missing]

@@ -51,14 +51,18 @@ ALONE = {node: (*loses(f"{node}.d", *others(node)), (90, NO_QUORUM)) for node in
 
 
 @pytest.mark.parametrize("fenced", [False, True])
-def test_switch_outage_blames_no_node(fenced):
+@pytest.mark.parametrize("has_links", [False, True])
+def test_switch_outage_blames_no_node(fenced, has_links):
+    downs = {node: [(96, f"link: host: {peer} link: 0 is down") for peer in others(node) if has_links] for node in NAMES}
     records = {
-        node: history(*lines, rebooted=joins(1, 2, 3)) if fenced else history(*lines, *joins(*others(node)))
+        node: history(*downs[node], *lines, rebooted=joins(1, 2, 3))
+        if fenced
+        else history(*downs[node], *lines, *joins(*others(node)))
         for node, lines in ALONE.items()
     }
     (found,) = same_everywhere(records)
     assert found.summary.startswith("The cluster split into [n1], [n2] and [n3] at ")
-    assert ("reset" in found.summary, found.candidates, "the switch" in found.next_step) == (fenced, (), True)
+    assert ("reset" in found.summary, not found.candidates, "the switch" in found.next_step) == (fenced, has_links, True)
 
 
 def test_switch_outage_blames_no_node_while_it_lasts():
@@ -227,3 +231,10 @@ def test_step_in_a_text_log_does_not_shift_its_later_events():
     stepped = [replace(each, time=each.time + timedelta(hours=2 * (place < 2))) for place, each in enumerate(own)]
     found = prepared({1: MAJORITY, 3: stepped}, 1)[3]
     assert (found[2:], found[1].time < found[2].time) == (own[2:], True)
+
+
+@pytest.mark.parametrize(("boots", "is_loop"), [("aaa", True), ("abc", False), ("aab", False), (["", "", ""], False)])
+def test_crash_loop_needs_restarts_within_one_boot(boots, is_loop):
+    runs = (record((age, START), (age - 1, ALL)) for age in (300, 200, 100))
+    events = [replace(each, boot=boot) for boot, run in zip(boots, runs, strict=True) for each in run]
+    assert ("crash-loop" in [each.id for each in ask({1: events}, 1)]) == is_loop

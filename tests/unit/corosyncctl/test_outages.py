@@ -155,7 +155,7 @@ def test_reason_precedes_the_departure(tmp_path, node, tag, text, words):
 def test_poison_pill_is_not_the_victims_decision(tmp_path):
     text = answer(tmp_path, Journals().say([3], "sbd[5]", "Received command reset from oak on disk /dev/sdb").split(REST))
     assert "it was fenced by a message on its sbd device" in text
-    assert "add the logs of all nodes" in text
+    assert "See who asked for the fence" in text
 
 
 def test_proxmox_declaration_causes_no_departure(tmp_path):

@@ -1,0 +1,127 @@
+"""Words what led to a departure and what followed it: the first sign, the failed links, the lost quorum and the reset."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import datetime, timedelta
+from typing import Final
+
+from corosyncctl.diagnose.history.event import Event, members_changed
+from corosyncctl.diagnose.history.explanation import Cause, Explanation
+from corosyncctl.diagnose.history.outages import outages
+from corosyncctl.diagnose.history.quorum_losses import QuorumLoss, loss_before_reset
+from corosyncctl.diagnose.history.records import during
+from corosyncctl.diagnose.model.case import Case
+from corosyncctl.logs.remarks import RETRANSMITS
+from corosyncctl.logs.times import JITTER
+from corosyncctl.tool import counted, listed, printable
+
+_QUOTED: Final = 200
+_AFTER_JOIN: Final = timedelta(seconds=15)
+
+
+def moment(time: datetime) -> str:
+    """Format a time, with its date if that is not today."""
+    time = time.astimezone()
+    return f"{time:%H:%M:%S}" if time.date() == datetime.now().astimezone().date() else f"{time:%Y-%m-%d %H:%M:%S}"
+
+
+def first_sign(case: Case, group: Sequence[Explanation]) -> Iterator[str]:
+    """Yield the sentence that quotes the earliest sign of trouble."""
+    if signs := [each.sign for each in group if each.sign]:
+        node, line = min(signs, key=lambda sign: sign[1].time)
+        text = line.text.removeprefix(f"{line.subsystem}: ").partition(" | ")[0].strip()
+        text = text if len(text) <= _QUOTED else f"{text[:_QUOTED]}..."
+        when = moment(line.time) + _after_join(case, node, line)
+        yield printable(f'The first sign of trouble was at {when}, when {line.subsystem} on {case.name(node)} logged "{text}".')
+
+
+def _after_join(case: Case, node: int, line: Event) -> str:
+    """A node that joins with a wrong MTU or a bad link can stall the whole ring."""
+    lately = during(case.history.get(node, []), line.time - _AFTER_JOIN, line.time)
+    joined = sorted(other for each in lately for other in members_changed(each)[0] - {node})
+    return f", just after {listed(map(case.name, joined))} joined" if joined and line.name == RETRANSMITS else ""
+
+
+def failed_links(case: Case, found: Explanation) -> Iterator[str]:
+    """Yield the sentence on how often each pair's link went down."""
+    if found.links:
+        pairs = (f"{case.name(one)} to {case.name(other)} ({counted(count, 'time')})" for one, other, count in found.links)
+        yield f"These links went down: {listed(pairs, 6)}."
+
+
+def _loss(case: Case, found: Explanation) -> QuorumLoss | None:
+    return loss_before_reset(found, case.history.get(found.node, [])) if found.at else None
+
+
+def _loss_as_member(case: Case, found: Explanation) -> QuorumLoss | None:
+    """Return a loss of quorum that came before the node's own departure, and so was not its result."""
+    loss = _loss(case, found)
+    return loss if loss and (found.since or loss.line.time + JITTER < found.time) and not found.then else None
+
+
+def quorum_lost_before(case: Case, group: Sequence[Explanation]) -> Iterator[str]:
+    """Yield a sentence for the first of these nodes that was left without quorum, and then reset."""
+    if loss := next(filter(None, (_loss_as_member(case, each) for each in group)), None):
+        is_confirmed = any(each.fence and each.fence.result for each in group)
+        yield lost_quorum(case, loss) + ("" if is_confirmed else " That can trigger a reset.")
+
+
+def quorum_lost_after(case: Case, group: Sequence[Explanation]) -> Iterator[str]:
+    """Yield a sentence for the nodes that lost quorum by leaving, since watchdogs and fencing react to that."""
+    losses = [loss for each in group if (loss := _loss(case, each)) and not _loss_as_member(case, each)]
+    if losses:
+        names = listed(case.name(loss.node) for loss in losses)
+        yield f"{names} lost quorum at {moment(min(loss.line.time for loss in losses))}."
+
+
+def lost_quorum(case: Case, loss: QuorumLoss) -> str:
+    """Return the sentence on when a node lost quorum, and through whose departure."""
+    text = f"{case.name(loss.node)} lost quorum at {moment(loss.line.time)}"
+    if names := listed(map(case.name, sorted(loss.left))):
+        were = "were" if len(loss.left) > 1 else "was"
+        text += f", when {names} {were} shut down" if _was_planned(case, loss) else f", when it lost contact with {names}"
+    if earlier := listed(map(case.name, sorted(loss.absent - loss.left))):
+        text += f"; {earlier} had left before"
+    return f"{text}."
+
+
+def _was_planned(case: Case, loss: QuorumLoss) -> bool:
+    if loss.ring is None:
+        return False
+    departures = (each for outage in outages(case.incidents, {}) for each in outage.departures)
+    return loss.left <= {it.node for it in departures if it.cause is Cause.STOPPED and abs(it.time - loss.ring.time) <= JITTER}
+
+
+def broken_logs(case: Case, group: Sequence[Explanation]) -> Iterator[str]:
+    """Yield a sentence on the hosts that booted without a shutdown."""
+    ends = [f"{case.name(each.node)} at {moment(each.log_ends)}" for each in group if each.log_ends]
+    if ends:
+        yield f"The log breaks off without a shutdown on {listed(ends)}."
+
+
+def next_step(case: Case, found: Explanation) -> str:
+    """Return the advice that follows from the beginning of the chain, or "" if that is the departure itself."""
+    if loss := _loss_as_member(case, found):
+        return _to_keep_quorum(case, loss)
+    if found.sign is None or found.sign[1].name == "peer_state" or found.cause is Cause.DAEMON_FAILED:
+        return ""
+    name, line = case.name(found.node), found.sign[1]
+    if line.name == "resource_trouble":
+        return f"Find out why that operation failed on {name}; its resource agent logs the reason."
+    if line.name == RETRANSMITS:
+        return "" if found.links else "Check the ring's network for packet loss, overload and different MTUs."
+    if line.name == "network_trouble" and line.subsystem == "kernel":
+        is_carrier = "down" in line.text.lower()
+        return f"Check the {'cable and switch port' if is_carrier else 'driver and firmware'} of that network card on {name}."
+    return f"Start with the first sign: find out why {line.subsystem} logged that on {name}."
+
+
+def _to_keep_quorum(case: Case, loss: QuorumLoss) -> str:
+    if not loss.left:
+        return "The votes changed without a departure. Check the quorum device and the expected votes."
+    if not _was_planned(case, loss):
+        return f"Find out why {listed(map(case.name, sorted(loss.left)))} left, since that cost the quorum."
+    if sum(node > 0 for node in case.names) == 2:
+        return "Two nodes need a working quorum device, or one loses quorum whenever the other stops."
+    return "Before you stop a node, check that the others keep quorum: corosyncctl quorum --without NODE"
