@@ -1,4 +1,4 @@
-"""Measures how fast corosyncctl reads a large syslog, and how the diagnosis scales with the number of missing nodes.
+"""Measures how fast corosyncctl reads large logs, and how the diagnosis scales with the number of missing nodes.
 
 Times are the CPU times of whole processes. With ``--baseline``, the runs of the two checkouts alternate.
 """
@@ -27,6 +27,21 @@ _OTHERS = (
     "pvedaemon[{0}]: <root@pam> successful auth for user 'monitor@pve'",
 )
 _OURS = ("[TOTEM ] Retransmit List: {0:x}", "[KNET  ] link: host: 2 link: 1 is down", "[KNET  ] rx: host: 2 link: 1 is up")
+_PACEMAKER = (
+    "pacemaker-based     [901] (cib_perform_op) \tinfo: Diff: +++ 0.{0}.2 (null)",
+    "pacemaker-based     [901] (cib_process_request) \tinfo: Completed cib_modify operation for section status: OK (rc=0)",
+    "pacemaker-schedulerd[905] (determine_online_status) \tinfo: Node node2 is online",
+    "pacemaker-controld  [906] (log_executor_event) \tnotice: Result of monitor operation for db on node1: ok | call={0}",
+)
+_AUDIT = (
+    "type=SYSCALL msg=audit(1740787200.104:{0}): arch=c000003e syscall=59 success=yes exit=0 ppid=1 pid={0} auid=0 uid=0",
+    "type=CRED_ACQ msg=audit(1740787200.104:{0}): pid={0} uid=0 msg='op=PAM:setcred acct=root terminal=cron res=success'",
+)
+_LAYOUTS = {
+    "syslog": ("%b %d %H:%M:%S node1 ", _OTHERS),
+    "pacemaker.log": ("%b %d %H:%M:%S.104 node1 ", _PACEMAKER),
+    "audit.log": ("", _AUDIT),
+}
 # It uses the former module paths, which every release has.
 _MISSING = """
 import time
@@ -51,15 +66,16 @@ for missing in (1, 10):
 """
 
 
-def write_syslog(path: Path, megabytes: int) -> None:
-    """Write a syslog in which one line in a hundred is Corosync's."""
+def write_log(path: Path, megabytes: int) -> None:
+    """Write the kind of log that the file's name selects. One line in a hundred is Corosync's, so that some are relevant."""
     random, now = Random(1), datetime(2025, 3, 1, tzinfo=UTC)
+    layout, texts = _LAYOUTS[path.name]
     with path.open("w") as file:
         while file.tell() < megabytes * 10**6:
             now += timedelta(seconds=10)
-            head, number = f"{now:%b %d %H:%M:%S} node1 ", random.randrange(1000, 60000)
-            texts = [*random.choices(_OTHERS, k=99), f"corosync[900]:   {random.choice(_OURS)}"]
-            file.writelines(f"{head}{text.format(number)}\n" for text in texts)
+            head, number = now.strftime(layout), random.randrange(1000, 60000)
+            file.writelines(f"{head}{text.format(number)}\n" for text in random.choices(texts, k=99))
+            file.write(f"{now:%b %d %H:%M:%S} node1 corosync[900]:   {random.choice(_OURS).format(number)}\n")
 
 
 def measure(checkout: Path, *words: str) -> tuple[float, float]:
@@ -75,20 +91,23 @@ def measure(checkout: Path, *words: str) -> tuple[float, float]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--baseline", type=Path, metavar="FOLDER", help="a checkout to compare with")
-    parser.add_argument("--megabytes", type=count, default=200, help="the size of the syslog (200)")
+    parser.add_argument("--megabytes", type=count, default=200, help="the size of each log (200)")
     parser.add_argument("--repeats", type=count, default=3, help="runs of each command (3)")
     options = parser.parse_args()
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-    runs = [(ROOT, "explain"), (ROOT, "events"), *[(options.baseline, "events")] * bool(options.baseline)]
-    for checkout, command in runs:  # This compiles the modules, as an installation does.
-        measure(checkout, command, "--help")
-    with tempfile.TemporaryDirectory() as folder:
-        write_syslog(path := Path(folder, "syslog"), options.megabytes)
-        rounds = [[measure(checkout, command, str(path)) for checkout, command in runs] for _ in range(options.repeats)]
-    for (checkout, command), results in zip(runs, zip(*rounds, strict=True), strict=True):
-        rates, memory = [options.megabytes / seconds for seconds, _ in results], max(peak for _, peak in results)
-        print(f"{checkout} {command}: {median(rates):.1f} MB/s ({min(rates):.1f} to {max(rates):.1f}), {memory:.0f} MB")
-    for checkout in dict(runs):
+    checkouts = [ROOT, options.baseline] if options.baseline else [ROOT]
+    for checkout in checkouts:  # This compiles the modules, as an installation does.
+        measure(checkout, "explain", "--help")
+    for name, command in (("syslog", "events"), *((name, "explain") for name in _LAYOUTS)):
+        with tempfile.TemporaryDirectory() as folder:
+            write_log(path := Path(folder, name), options.megabytes)
+            rounds = [[measure(checkout, command, str(path)) for checkout in checkouts] for _ in range(options.repeats)]
+        for checkout, results in zip(checkouts, zip(*rounds, strict=True), strict=True):
+            rates, memory = [options.megabytes / seconds for seconds, _ in results], max(peak for _, peak in results)
+            print(
+                f"{checkout} {command} {name}: {median(rates):.1f} MB/s ({min(rates):.1f} to {max(rates):.1f}), {memory:.0f} MB"
+            )
+    for checkout in checkouts:
         print(checkout, flush=True)
         subprocess.run([sys.executable, "-W", "ignore", "-c", _MISSING], cwd=checkout, check=True)
 

@@ -22,7 +22,7 @@ _STAMP: Final = r"(?:\w{3} +\d\d? |\d{4}-\d\d-\d\d[T ])\d\d:\d\d:"
 _PREFIX: Final = LazyPattern(rf"(?: *>)+ *|(?!{_STAMP})(?:[\w./-]{{1,255}}[:-](?:\d+:)?| *\d+\t)(?={_STAMP})")
 _TIMED: Final = LazyPattern(rf"\s*{_STAMP}")
 _NEW_ENTRY: Final = LazyPattern(rf"\d\d:\d\d:\d\d.{{0,300}}[]:] |^\s*(?:{_STAMP}|--(?: |$)|\{{|\.\.\.|$)")
-_SHORTENED: Final = LazyPattern(r"[^<]{60,240}[^-=<]>$|.{40,240}(?:\w\.\.\.|…) ?\w")
+_SHORTENED: Final = LazyPattern(r"[^<]{60,240}[^-=<]>$|.{40,240}(?:\w\.\.\.|…)\w")
 """The marks of journalctl's pager and of systemctl status."""
 _OF_THE_CLUSTER: Final = LazyPattern(r" (?:corosync|pacemaker-\w+|stonith-ng|crmd|pengine|pve-ha-crm)\[\d+\]: ")
 """The programs whose lines change their meaning if a node is cut off. Others use those marks in intact lines too."""

@@ -59,7 +59,7 @@ class Sieve:
     def _drop(self, run: str, number: int, following: str) -> Generator[tuple[int, str], None, int]:
         """Drop a run of lines, and return the next line number. Its last line is yielded if it may have been wrapped."""
         end = after = number + run.count("\n") + 1
-        if following and not _TIMED.match(following):
+        if not _TIMED.match(following):
             run, _, last = run.rpartition("\n")
             end -= 1
             yield end, last

@@ -7,11 +7,12 @@ from typing import Final
 
 import pytest
 
-from corosyncctl.diagnose.history.departure import departure, last_to_leave, why_left
+from corosyncctl.diagnose.history.departure import departure, last_to_leave
 from corosyncctl.diagnose.history.explanation import Cause, Confidence
 from corosyncctl.diagnose.history.records import prepared
 from corosyncsim.plan import faults
 from tests.simulation.explained_runs import KILL, OTHER_KEY, run
+from tests.support.departures import why_left
 from tests.support.series import series
 
 SEEDS: Final = 8

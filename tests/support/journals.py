@@ -32,6 +32,29 @@ class Journals:
         self.now += timedelta(seconds=seconds)
         return self
 
+    def quiet(self):
+        """Begin the logs long after the cluster's start, when only other programs log."""
+        self.entries = {node: [] for node in ALL}
+        return self.wait(-60).idle(60)
+
+    def idle(self, seconds, nodes=ALL):
+        for _ in range(seconds // 10):
+            self.wait(10).say(nodes, "backup[64]", "nothing to do")
+        return self
+
+    def links_down(self, *pairs):
+        for one, other in pairs:
+            self.daemon([one], f"link: host: {other} link: 0 is down", "KNET")
+            self.daemon([other], f"link: host: {one} link: 0 is down", "KNET")
+        return self.wait(1)
+
+    def stop_second(self):
+        """Node 2 stops while node 3 is down, which leaves node 1 without quorum."""
+        self._sequence += 4
+        self.daemon([2], "Node was shut down by a signal", "MAIN")._ring([1], [1], "left: 2")
+        self.daemon([1], "This node is within the non-primary component and will NOT provide any services.", "QUORUM")
+        return self.daemon([2], "Corosync Cluster Engine exiting normally", "MAIN")
+
     def say(self, nodes, tag, text):
         for node in nodes:
             self.entries[node].append((self.now, tag, text))

@@ -135,12 +135,21 @@ def _ended(case: Case, node: int, past: Explanation) -> Explanation | None:
     found = _with_last_error(ended, events)
     has_rebooted = bool(boot and events[-1].boot) and boot != events[-1].boot
     if any(each.kind == "ring" for each in since_start(events)) and (has_rebooted or ended.cause not in _ORDERLY):
-        whole = departure(case.incidents_until_now, node)
-        if whole.back is None and whole.then:
-            found = replace(whole, then=whole.then if has_rebooted else found)
-        elif whole.back is None and whole.cause is found.cause:
-            found = found.citing(*whole.evidence)
+        found = _within_departure(found, departure(case.incidents_until_now, node), has_rebooted=has_rebooted)
     return replace(found, evidence=tuple(line for line in found.evidence if line[1] != present))
+
+
+def _within_departure(end: Explanation, whole: Explanation, *, has_rebooted: bool) -> Explanation:
+    """Combine the end of a run with what all records show, which may be an earlier cause."""
+    if whole.back:
+        return end
+    if whole.then:
+        return replace(whole, then=whole.then if has_rebooted else end)
+    if whole.cause is not end.cause:
+        return end
+    if end.since and not whole.since:  # Only a witness's times can show that a fence came first.
+        end = replace(end, at=whole.at, since=None, silent=whole.silent)
+    return end.citing(*whole.evidence)
 
 
 def _stranger(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:

@@ -330,7 +330,7 @@ def _beyond_the_log(case: Case, found: Explanation, names: str) -> str:
         return f"Look for a core dump on {names} (coredumpctl list corosync), or for what sent the signal."
     if found.cause is Cause.SILENCE and found.log_ends and found.log_ends > found.time:
         return f"The host of {names} was still logging after it had left. Check its network, and whether its daemon hung."
-    if found.cause in (Cause.SILENCE, Cause.HOST_FAILED):
+    if found.cause in (Cause.SILENCE, Cause.HOST_FAILED) and found.log_ends:
         return f"Check the power and network of {names}, and the event log of its management controller or hypervisor."
     return ""
 

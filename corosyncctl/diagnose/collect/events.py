@@ -1,7 +1,7 @@
 """Reads events from logs and flight records."""
 
 import sys
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
@@ -12,8 +12,8 @@ from typing import Final
 from corosyncctl.cluster.flight_record import files_in
 from corosyncctl.diagnose.history.event import Event, event
 from corosyncctl.logs.order import in_written_order
-from corosyncctl.logs.reader import Log, Reader, distinct, read_file, same_host
-from corosyncctl.tool import Failed, listed, printable
+from corosyncctl.logs.reader import Log, Reader, distinct, read_file
+from corosyncctl.tool import Failed, printable
 
 _LOG_DELAY: Final = timedelta(seconds=2)
 """The longest delay between an event's timestamp in the flight record and its timestamp in the journal."""
@@ -43,27 +43,6 @@ def events_in(logs: Iterable[Log], *, with_hosts: bool = False) -> list[Event]:
 def read(paths: Iterable[Path]) -> list[Event]:
     """Return all events in these logs and flight records, in chronological order. Raises Failed, OSError."""
     return events_in(map(read_file, paths))
-
-
-def read_named(paths: Iterable[Path], names: Collection[str] = (), others: Collection[str] = ()) -> list[Event]:
-    """Read one node's events from files that the user named, and report what was skipped. Raises Failed, OSError.
-
-    ``names`` are the node's names and addresses, and ``others`` those of the other nodes.
-    """
-    return events_in(_one_host(path, names, others) for path in paths)
-
-
-def _one_host(path: Path, names: Collection[str], others: Collection[str]) -> Log:
-    log = read_file(path, names)
-    own = [host for host in log.hosts if any(same_host(host, name) for name in names)]
-    if len(log.hosts) > 1 and len(own) != 1:
-        raise Failed(
-            f"{path} has lines of several hosts ({listed(log.hosts, 8)}), and it is unclear which is the node's; "
-            f"extract them with: corosyncctl events --json --host HOST {path}"
-        )
-    if not own and any(same_host(host, name) for host in log.hosts for name in others):
-        raise Failed(f"{path} is the log of another node, {log.hosts[0]}")
-    return reported(path, log)
 
 
 def reported(path: Path, log: Log) -> Log:

@@ -40,7 +40,7 @@ from corosyncctl.diagnose.history.incident import (
     unannounced,
 )
 from corosyncctl.diagnose.history.placement import by_links
-from corosyncctl.diagnose.history.records import Records, prepared
+from corosyncctl.diagnose.history.records import Records
 from corosyncctl.logs.remarks import BOOTED
 
 
@@ -73,14 +73,6 @@ _WITNESSED: Final = {"kill_requested": Cause.KILLED, "node_shut_down": Cause.STO
 
 ``peer_exited`` comes last, because it also follows a kill or a shutdown.
 """
-
-
-def why_left(records: Records, here: int, node: int) -> Explanation:
-    """Return why ``node`` last left, according to these records. The view of ``here`` takes precedence.
-
-    A single record is never enough for a certain explanation.
-    """
-    return departure(prepared(records, here), node, here)
 
 
 def last_to_leave(records: Records | Incidents, known: Collection[int]) -> list[int]:

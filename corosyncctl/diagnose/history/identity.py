@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import datetime, timedelta
+from datetime import timedelta
 from typing import Final, NamedTuple
 
 from corosyncctl.diagnose.history.event import Event, members_changed, members_listed
@@ -63,9 +63,9 @@ def identify(logs: Logs, configured: Mapping[str, int]) -> Identities:
     assumed = _assign_by_elimination(logs, own, ids)
     targets = _fence_targets(logs)
     ids = _with_targets(logs, targets, ids)
-    failed = _unanimous(_by_failures(logs, ids))
-    ids.update(failed)
-    assumed.extend(failed)
+    timed = _unanimous(_by_timing(logs, ids))
+    ids.update(timed)
+    assumed.extend(timed)
     return Identities(ids | _placeholders((*logs, *targets), ids), assumed)
 
 
@@ -126,22 +126,25 @@ def _with_targets(logs: Logs, targets: Iterable[str], ids: dict[str, int]) -> di
     return _unanimous(pair for events in logs.values() for pair in _fenced(events, ids)) | ids
 
 
-def _by_failures(logs: Logs, ids: Mapping[str, int]) -> Iterator[tuple[str, int]]:
-    """Pair an unidentified host with the nameless nodes that left just as it failed. Its daemon may have logged nothing."""
-    rings = sorted((each for events in logs.values() for each in events if each.ring), key=lambda each: each.time)
+def _by_timing(logs: Logs, ids: Mapping[str, int]) -> Iterator[tuple[str, int]]:
+    """Pair an unidentified host with the nameless nodes that left just as it failed or stopped. It may have logged no ring."""
+    lines = sorted((each for events in logs.values() for each in events if each.name), key=lambda each: each.time)
     for host in sorted(logs.keys() - ids.keys()):
-        for since, until in _failures(logs[host]):
-            for ring in during(rings, since - JITTER, until):
-                yield from ((host, node) for node in members_changed(ring)[1] if node not in ids.values())
+        for each in logs[host]:
+            yield from ((host, node) for node in _left_after(each, lines) - set(ids.values()))
 
 
-def _failures(events: Sequence[Event]) -> Iterator[tuple[datetime, datetime]]:
-    """Yield the intervals in which the other nodes must have lost this host."""
-    for each in events:
-        if each.name in ("daemon_died", "self_fence"):
-            yield each.time, each.time + NOTICED
-        elif is_reset(each):
-            yield last_logged(each) - NOTICED, each.time
+def _left_after(end: Event, lines: Sequence[Event]) -> set[int]:
+    """Return the nodes that left when and how this event would have made its host leave."""
+    if end.name == "shutdown_signal":
+        return {node for each in during(lines, end.time - JITTER, end.time + JITTER) for node in members_changed(each)[1]}
+    if end.name in ("daemon_died", "self_fence"):
+        lines = during(lines, end.time - JITTER, end.time + NOTICED)
+    elif is_reset(end):
+        lines = during(lines, last_logged(end) - NOTICED, end.time)
+    else:
+        return set()
+    return {node for each in lines if each.name == "leave_not_received" for node in each.fields["nodes"]}
 
 
 def _placeholders(names: Iterable[str], ids: Mapping[str, int]) -> dict[str, int]:

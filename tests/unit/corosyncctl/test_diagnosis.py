@@ -18,12 +18,12 @@ from corosyncctl.diagnose.analysis.wording import WORDS
 from corosyncctl.diagnose.checks.catalog import RULES
 from corosyncctl.diagnose.checks.facts import Facts
 from corosyncctl.diagnose.collect import observe
-from corosyncctl.diagnose.history.departure import why_left
 from corosyncctl.diagnose.history.explanation import Cause
 from corosyncctl.diagnose.model.case import Files, Network
 from corosyncctl.diagnose.model.findings import IDS, Severity, exit_status
 from corosyncctl.monitor import metrics
 from corosyncctl.monitor.readings import Reading
+from tests.support.departures import why_left
 from tests.support.series import series
 from tests.unit.corosyncctl.observations import (
     ALL,

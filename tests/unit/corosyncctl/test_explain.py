@@ -13,10 +13,10 @@ from corosyncctl.diagnose.analysis.answer import answer, last_to_leave, links_do
 from corosyncctl.diagnose.analysis.narrative import in_words
 from corosyncctl.diagnose.analysis.wording import WORDS
 from corosyncctl.diagnose.collect.events import parse
-from corosyncctl.diagnose.history.departure import why_left
 from corosyncctl.diagnose.history.event import Event, event
 from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanation
 from corosyncctl.diagnose.model.case import Case
+from tests.support.departures import why_left
 
 BEGINNING = datetime(2026, 3, 1, 10, 0, 0).astimezone()
 NOW = BEGINNING + timedelta(seconds=60)

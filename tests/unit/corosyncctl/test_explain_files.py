@@ -11,7 +11,6 @@ import subprocess
 import sys
 import tarfile
 import textwrap
-import time
 import tracemalloc
 import zipfile
 from datetime import UTC, datetime
@@ -20,7 +19,6 @@ from pathlib import Path
 import pytest
 
 from coroipc.errors import AccessDenied
-from corosyncctl.__main__ import main
 from corosyncctl.commands import explain_input
 from corosyncctl.diagnose import log_files
 from corosyncctl.diagnose.collect import observe
@@ -43,25 +41,6 @@ ANSWER = (
     'fir lost quorum at 2025-06-02 09:00:08. fir was fenced by Pacemaker at 09:00:10 ("peer is no longer part of the cluster").\n'
     "This is certain.\n"
 )
-
-
-@pytest.fixture
-def explain(tmp_path, capsys):
-    def run(files, *words, status=0):
-        for name, content in files.items():
-            Path(name).parent.mkdir(parents=True, exist_ok=True)
-            Path(name).write_bytes(encoded(content))
-            os.utime(name, (datetime(2025, 7, 1).timestamp(),) * 2)
-        assert main(["explain", *(words or ["."])]) == status
-        return capsys.readouterr()
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.chdir(tmp_path)
-        patch.setattr(observe, "take_probed", lambda: pytest.fail("the local daemon was asked"))
-        patch.setenv("TZ", "UTC0")
-        time.tzset()
-        yield run
-    time.tzset()
 
 
 def encoded(content):

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from corosyncctl.diagnose.collect.events import parse, read
-from corosyncctl.diagnose.history.departure import why_left
 from corosyncctl.diagnose.history.event import members_changed
 from corosyncctl.diagnose.history.explanation import Cause
+from tests.support.departures import why_left
 
 OLD_RECORD = Path(__file__).parents[2] / "data" / "flight_record_without_fields.jsonl"
 """Written by node 1 at commit 2941238: node 3 was killed with SIGKILL, then node 2 was expelled."""

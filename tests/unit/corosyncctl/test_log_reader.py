@@ -14,7 +14,8 @@ import zstandard
 
 from corosyncctl.__main__ import main
 from corosyncctl.commands import events as command
-from corosyncctl.diagnose.collect.events import parse, read, read_named
+from corosyncctl.diagnose.collect.events import events_in, parse, read, reported
+from corosyncctl.diagnose.log_files import LogFiles
 from corosyncctl.logs import files
 from corosyncctl.logs.reader import Reader, read_file
 from corosyncctl.logs.skipped import Reason
@@ -31,6 +32,11 @@ JOURNAL = {
     "SYSLOG_IDENTIFIER": "corosync",
     "MESSAGE": f"  [TOTEM ] {RING}",
 }
+
+
+def read_named(paths):
+    """Read files as ``corosyncctl events`` does."""
+    return events_in(reported(path, read_file(path)) for path in paths)
 
 
 @pytest.fixture(autouse=True)
@@ -181,16 +187,18 @@ def test_monotonic_times_of_the_running_system_are_dated():
 CENTRAL = "".join(f"Oct 12 10:00:01 {host} corosync[77]:   [TOTEM ] of {host}\n" for host in ("node1", "Node2.example", "node10"))
 
 
-def test_a_node_gets_only_its_own_lines(saved, capsys):
-    for name, host in (("node1", "node1"), ("node2", "Node2.example"), ("node10.example", "node10")):
-        assert [each.text for each in read_named([saved(CENTRAL)], [name])] == [f"of {host}"]
-        assert "skipped 2 lines of other hosts" in capsys.readouterr().err
-    for names in ([], ["node3"]):
-        with pytest.raises(Failed, match=r"several hosts \(node1, node10 and node2.example\)"):
-            read_named([saved(CENTRAL)], names)
-    assert len(read_named([saved(LINE)], ["ring-name"], ["node2"])) == 1
+@pytest.mark.parametrize(("name", "host"), [("node1", "node1"), ("node2", "Node2.example"), ("node10.example", "node10")])
+def test_a_node_gets_only_its_own_lines(saved, name, host):
+    log = read_file(saved(CENTRAL), [name])
+    assert ([line.entry.text for line in log.lines], log.skipped.counts[Reason.OTHER_HOST]) == ([f"of {host}"], 2)
+
+
+def test_record_of_another_node_is_refused(saved):
+    nodes = {1: ["node1"], 3: ["node3"]}
+    with pytest.raises(Failed, match=r"several hosts \(node1, node10 and node2\)"):
+        LogFiles(nodes).add(str(saved(CENTRAL)), "node3")
     with pytest.raises(Failed, match="the log of another node, node1"):
-        read_named([saved(LINE)], ["node2"], ["node1"])
+        LogFiles(nodes).add(str(saved(LINE)), "node3")
 
 
 def test_events_names_and_selects_hosts(saved, capsys):

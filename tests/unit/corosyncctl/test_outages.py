@@ -1,5 +1,6 @@
 """Whole logs tell what happened. Cutting them may cost certainty, but never leads to another story."""
 
+import re
 from datetime import timedelta
 from pathlib import Path
 from random import Random
@@ -23,6 +24,10 @@ def cut_off():
 
 def silent():
     return Journals().split(REST)
+
+
+def quiet():
+    return Journals().quiet()
 
 
 STORIES = {
@@ -55,6 +60,19 @@ STORIES = {
         "oak, elm and fir: lost contact, then host reset",
     ),
     "blackout": (Journals().boot(*ALL).start(*ALL).join(*ALL), "oak, elm and fir: host reset"),
+    "quiet, power": (quiet().split(REST).boot(3).restart(), "fir: host reset"),
+    "quiet, reboot": (quiet().stop().boot(3).restart(), "fir: clean stop"),
+    "quiet, crash": (quiet().say([3], "systemd[1]", DIED).split(REST).restart(), "fir: daemon died"),
+    "quiet, hung": (quiet().split(REST).idle(50).boot(3).restart(), "fir: fell silent, then host reset"),
+    "stop under a watchdog": (quiet().stop().idle(60).boot(3).restart(), "fir: clean stop, then host reset"),
+    "lost quorum": (
+        quiet().stop().idle(30).stop_second().idle(50).say([1], "watchdog-mux[5]", EXPIRED).boot(1),
+        "fir: clean stop | elm: clean stop | oak: fenced",
+    ),
+    "network card": (
+        quiet().say([3], "kernel", "eno1: Detected Hardware Unit Hang").split(REST, [3]).condemn().fence().boot(3).restart(),
+        "fir: lost contact, then fenced",
+    ),
 }
 LOGS = {name: {host: logs.lines(node) for node, host in logs.hosts.items()} for name, (logs, _) in STORIES.items()}
 TRUTHS = {name: truth for name, (_, truth) in STORIES.items()}
@@ -269,3 +287,28 @@ def test_mangled_logs_still_give_incidents_in_order(tmp_path, seed):
         for node in (None, *case.names):
             times = [each.time for each in departures(case, node)]
             assert times == sorted(times)
+
+
+def facts(case):
+    """Return the links of the chain that the summaries of all incidents state."""
+    texts = [of_past(case, "", past(case, until=each.time)) for each in past(case).outages]
+    summaries = re.sub("(?m)^Possible causes.*", "", "\n".join(text.partition("\n\n")[0] for text in texts))
+    return set(re.findall(r"lost quorum at|was fenced|daemon crashed|not scheduled|Unit Hang|db failed there", summaries))
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(1, 10))])
+@pytest.mark.parametrize("story", STORIES)
+def test_more_evidence_never_gives_a_poorer_answer(tmp_path, story, seed):
+    """Add one program's lines on one host at a time."""
+    sources = sorted({(host, line.split()[2].partition("[")[0]) for host, lines in LOGS[story].items() for line in lines})
+    Random(seed).shuffle(sources)
+    known = set()
+    for count in range(1, len(sources) + 1):
+        logs = {
+            host: [line for line in lines if (host, line.split()[2].partition("[")[0]) in sources[:count]]
+            for host, lines in LOGS[story].items()
+        }
+        told_now = facts(read(tmp_path, logs))
+        assert known <= told_now, sources[:count]
+        known = told_now

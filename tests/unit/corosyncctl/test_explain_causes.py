@@ -1,0 +1,278 @@
+"""``explain`` gives the chain from the first sign to the fence, and raises no alarm on ordinary logs."""
+
+import json
+import re
+import textwrap
+
+import pytest
+
+from corosyncctl.logs import files, formats, sieve
+from tests.support.journals import ALL, REST, Journals
+from tests.unit.corosyncctl.test_explain_files import journal
+
+MARKER = f"-- Boot {'a' * 32} --"
+EXPIRED = "client (PID 13) watchdog expired - disable watchdog updates"
+ABORTED = "corosync.service: Main process exited, code=killed, status=6/ABRT"
+BROKEN_OFF = "without a shutdown on fir at 2025-06-02 09:00:00"
+NOTHING = "No departure or fence is recorded."
+
+
+def quiet():
+    return Journals().quiet()
+
+
+def summary(output):
+    return output.out.partition("\n")[0]
+
+
+def advice(output):
+    return " ".join(re.findall(r"(?m)^Next: (.*)", output.out))
+
+
+def incidents(explain, logs):
+    return [each["summary"] for each in json.loads(explain(logs, ".", "--json").out)["incidents"]]
+
+
+@pytest.fixture(params=["small", "large"])
+def any_size(request, monkeypatch):
+    """A large log is sifted, in blocks."""
+    if request.param == "large":
+        monkeypatch.setattr(sieve, "_SMALL", 0)
+        monkeypatch.setattr(sieve, "_SAMPLE", 1)
+        monkeypatch.setattr(files, "_CHUNK", 333)
+
+
+RESET = quiet().boot(3)
+RESETS = {
+    "syslog": RESET.lines(3, stamp="%b %d %H:%M:%S"),
+    "journal": quiet().say([3], "", MARKER).boot(3).lines(3),
+    "json": [json.dumps(journal(line.strip())) + "\n" for line in RESET.lines(3)],
+    "NULs": [*RESET.lines(3)[:-1], "\0" * 50, RESET.lines(3)[-1]],
+    "central syslog": sorted([*RESET.lines(3), *quiet().idle(90).lines(1) * 20]),
+    "boot begins before the kernel's line": quiet().wait(80).say([3], "lvm[3]", "1 volume").wait(-80).boot(3).lines(3),
+    "logout": quiet().say([3], "systemd[990]", "Reached target shutdown.target - Shutdown.").boot(3).lines(3),
+}
+
+
+@pytest.mark.parametrize("form", RESETS)
+def test_boot_without_a_shutdown_is_an_incident(explain, any_size, form):
+    output = explain({"log": "".join(RESETS[form])})
+    assert BROKEN_OFF in summary(output)
+    assert re.search("09:00:00 .* backup: nothing to do", output.out)
+
+
+ORDINARY = {
+    "logind": quiet().say([3], "systemd-logind[6]", "System is rebooting.").idle(300).boot(3),
+    "systemd": quiet().say([3], "systemd[1]", "Stopped target multi-user.target - Multi-User System.").idle(90).boot(3),
+    "journald": quiet().say([3], "systemd-journald[2]", "Journal stopped").boot(3),
+    "rsyslog": quiet().say([3], "rsyslogd", '[origin software="rsyslogd"] exiting on signal 15.').boot(3),
+    "sysvinit": quiet().say([3], "init", "Switching to runlevel: 6").idle(10).boot(3),
+    "one unit": quiet().say([3], "", MARKER).wait(80).idle(20),
+}
+
+
+@pytest.mark.parametrize("form", ORDINARY)
+def test_clean_reboot_is_no_incident(explain, any_size, form):
+    assert explain(ORDINARY[form].files([3])).out.startswith(NOTHING)
+
+
+@pytest.mark.parametrize("word", ["kernel", "kernel|pacemaker|corosync", "Linux"])
+def test_filter_that_hides_the_shutdown_shows_no_reset(explain, word):
+    logs = quiet().say([3], "kernel", "eth0: renamed").say([3], "pacemakerd[3]", "hello").say([3], "apt[3]", "corosync is new")
+    lines = logs.say([3], "systemd[1]", "Shutting down.").boot(3).lines(3)
+    assert explain({"log": "".join(line for line in lines if re.search(word, line))}).out.startswith(NOTHING)
+
+
+def test_missing_rotated_file_shows_no_reset(explain):
+    assert explain({"log.2": "".join(RESET.lines(3)[:-1]), "log": RESET.lines(3)[-1]}).out.startswith(NOTHING)
+
+
+def test_reset_of_another_host_does_not_displace_an_incident(explain):
+    stranger = "".join(quiet().idle(900).boot(3).lines(3)).replace("fir", "printer")
+    assert explain(quiet().split(REST, [3]).files() | {"printer": stranger}).out.startswith("fir left")
+
+
+def test_hosts_that_fail_together_are_one_incident(explain):
+    assert incidents(explain, quiet().boot(1).boot(2).boot(3).files()) == ["oak, elm and fir: host reset"]
+
+
+@pytest.mark.parametrize("text", ["root : COMMAND=/bin/db -phunter2", "set passwd=hunter2", "GET https://me:hunter2@host/"])
+def test_last_lines_omit_credentials(explain, text):
+    output = explain(quiet().say([3], "app[1]", text).boot(3).files([3]), ".", "--json").out
+    assert ("[omitted]" in output, "hunter2" in output) == (True, False)
+
+
+@pytest.mark.parametrize("nodes", [[3], ALL])
+@pytest.mark.parametrize("text", ["corosync: a.c:12: step: Assertion `count' failed.", "free(): invalid pointer"])
+def test_crash_is_quoted(explain, nodes, text):
+    logs = quiet().say([3], "corosync[703]", text).say([3], "systemd[1]", ABORTED).split(REST).files(nodes)
+    assert text.removeprefix("corosync: ") in summary(explain(logs))
+    assert incidents(explain, logs) == ["fir: daemon died"]
+
+
+@pytest.mark.parametrize(
+    "logs", [quiet().split(REST), quiet().split(REST).condemn().fence(), quiet().split(REST).boot(3), quiet().fence()]
+)
+def test_given_log_is_not_asked_for(explain, logs):
+    status = 0 if "left" in logs.files()["oak.log"] else 1
+    text = explain(logs.files(), status=status).out
+    assert not re.search("(?i)system log|add the", text)
+    assert "Read the last lines" not in text or "nothing to do" not in text
+
+
+def test_lost_quorum_precedes_the_watchdog(explain):
+    logs = quiet().stop().idle(600).stop_second().say([1], "pve-ha-lrm[9]", "status change active => lost_agent_lock")
+    output = explain(logs.idle(50).say([1], "watchdog-mux[5]", EXPIRED).boot(1).files())
+    loss = "oak lost quorum at 2025-06-02 09:10:00, when elm was shut down; fir had left before."
+    assert summary(output).startswith(loss)
+    assert "fenced by its own watchdog-mux" in summary(output)
+    assert "quorum --without" in advice(output)
+    assert explain({}, "quorum", ".").out.startswith(loss)
+
+
+def test_start_without_quorum_is_no_loss(explain):
+    logs = quiet().stop().start(3).daemon([3], "This node is within the non-primary component", "QUORUM").join(3)
+    assert explain(logs.files(), "quorum", ".").out.startswith("No loss of quorum")
+
+
+@pytest.mark.parametrize(
+    ("tag", "text", "is_sign"),
+    [
+        ("kernel", "e1000e eno1: Detected Hardware Unit Hang:", True),
+        ("sbd[5]", "warning: inquisitor_child: Servant /dev/sdb is outdated (age: 11)", True),
+        ("pve-ha-lrm[5]", "loop took too long (48 seconds)", True),
+        ("kernel", "ata2: SATA link down (SStatus 0)", False),
+        ("kernel", "veth104i0: Link is Down", False),
+        ("corosync[703]", "[TOTEM ] Retransmit List: 1a", False),
+        ("pacemaker-controld[4]", "error: Result of monitor operation for db on fir: Timed out", False),
+    ],
+)
+def test_first_sign_of_a_silent_node(explain, tag, text, is_sign):
+    told = summary(explain(quiet().say([3], tag, text).split(REST).boot(3).restart().files()))
+    assert ("first sign" in told, text in told) == (is_sign, is_sign)
+
+
+def test_usual_message_is_no_sign(explain):
+    logs = quiet()
+    for load in range(20):
+        logs.idle(30).say([3], "pacemaker-controld[4]", f"notice: High CPU load detected: {load}")
+    assert "first sign" not in explain(logs.split(REST).boot(3).files()).out
+
+
+def test_stall_after_a_join_is_the_first_sign(explain):
+    logs = quiet().stop().restart().daemon(ALL, "Completed service synchronization", "MAIN")
+    for frame in range(11):
+        logs.wait(5).daemon(REST, f"Retransmit List: {frame:x}")
+    told = summary(explain(logs.say(REST, "watchdog-mux[5]", EXPIRED).boot(*REST).files()))
+    assert 'just after fir joined, when corosync on elm logged "Retransmit List: 0"' in told
+
+
+def test_only_failures_of_the_blamed_resource_are_signs(explain):
+    logs = quiet()
+    for result in ("monitor operation for web on fir: Error", "stop operation for db on fir: Timed out"):
+        logs.wait(5).say([3], "pacemaker-controld[4]", f"error: Result of {result}")
+    logs.condemn("db failed there").say([3], "pacemaker-controld[4]", "notice: Result of stop operation for ip on fir: OK")
+    output = explain(logs.fence().split(REST).boot(3).files())
+    assert "db on fir: Timed out" in summary(output)
+    assert "fir: OK" not in output.out
+
+
+@pytest.mark.parametrize(
+    ("tag", "text", "means"),
+    [
+        ("sbd[5]", "warning: inquisitor_child: /dev/sdb requested a reset", "a message on its sbd device"),
+        ("watchdog-mux[5]", "client (PID 1) did not stop watchdog - disable watchdog updates", "its own watchdog-mux"),
+        ("pacemakerd[5]", "emerg: Panicking the system directly: Subdaemon requested panic", "its own pacemakerd"),
+    ],
+)
+def test_wordings_of_a_reset(explain, tag, text, means):
+    assert f"it was fenced by {means}" in summary(explain(quiet().say([3], tag, text).split(REST).files()))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Fencing/shutdown of node fir was not expected",
+        "Received manual confirmation that fir has been fenced",
+        "Waiting 1m20s for fir to self-fence (reboot)",
+        "Unexpected result (error) was recorded for monitor of db on fir",
+    ],
+)
+def test_wordings_that_are_quoted(explain, text):
+    assert text in explain(quiet().split(REST).say([1], "pacemaker-fenced[4]", f"notice: {text}").files()).out
+
+
+def test_unfencing_is_no_fence(explain):
+    logs = quiet().stop().restart().say(ALL, "pacemaker-fenced[4]", "notice: Operation 'on' targeting fir by fir for a@oak: OK")
+    assert incidents(explain, logs.files()) == ["fir: clean stop"]
+
+
+@pytest.mark.parametrize(("hours", "is_fence"), [(2, True), (200, False)])
+def test_recent_fence_is_preferred_to_a_later_drop_out(explain, hours, is_fence):
+    logs = Journals().split(REST).condemn().fence().boot(3).restart().wait(hours * 3600).split([1, 3], [2]).wait(2).join(2)
+    assert summary(explain(logs.files())).startswith("fir left" if is_fence else "elm left")
+
+
+@pytest.mark.parametrize(
+    ("pairs", "sides", "blamed", "is_certain"),
+    [
+        ([(1, 3), (2, 3)], ([1], [2], [3]), ["fir"], False),
+        ([(1, 3), (2, 3)], ([1, 3], [2]), ["fir"], False),
+        ([(1, 3), (2, 3)], ([1, 2], [3]), ["fir"], True),
+        ([(1, 3), (2, 3), (1, 2)], ([1], [2], [3]), [], True),
+        ([(1, 3), (2, 3), (1, 2)], ([1, 2], [3]), ["fir"], False),
+        ([(1, 3)], ([1], [2], [3]), [], False),
+    ],
+)
+def test_links_place_a_network_fault(explain, pairs, sides, blamed, is_certain):
+    output = explain(Journals().links_down(*pairs).split(*sides).files())
+    assert (re.findall(r"\b(?:oak|elm|fir)\b", advice(output)), "This is certain" in output.out) == (blamed, is_certain)
+
+
+FENCED = quiet().condemn("the orders database failed there").fence().split(REST).lines(1)
+REASON = 'it was fenced by Pacemaker at 09:00:02 ("the orders database failed there").'
+
+
+@pytest.mark.parametrize("width", [60, 72, 76, 80, 100, 120])
+def test_wrapped_lines_are_joined(explain, any_size, width):
+    assert summary(explain({"mail": "".join(f"{textwrap.fill(line, width)}\n" for line in FENCED)})).endswith(REASON)
+
+
+def test_context_lines_of_grep_are_read(explain):
+    assert summary(explain({"paste": "".join(f"messages-12-{line}" for line in FENCED)})).endswith(REASON)
+
+
+@pytest.mark.parametrize("rest", [lambda _: "", lambda _: ">", lambda text: f"\n{text}"], ids=["cut", "pager", "terminal"])
+def test_damaged_lines_are_reported_and_not_used(explain, rest):
+    lines = (line[:115] + rest(line[115:]) if len(line) > 115 else line for line in map(str.rstrip, FENCED))
+    output = explain({"paste": "\n".join(lines)})
+    assert "cut short or broken" in output.err
+    assert summary(output).count("the orders") == 0 == output.out.count("will be fenced")
+
+
+def test_two_hosts_named_localhost_are_told_apart(explain):
+    logs = quiet().split(REST, [3]).boot(3).restart()
+    logs.hosts = dict.fromkeys(ALL, "localhost")
+    assert incidents(explain, {"paste": "".join(logs.lines(1) + logs.lines(3))}) == ["node 3: lost contact, then host reset"]
+
+
+def test_ring_just_after_an_exit(explain):
+    logs = Journals().stop().wait(5).join(3)
+    assert explain(logs.files([3])).out.startswith(NOTHING)
+
+
+@pytest.mark.parametrize(
+    "layout",
+    [
+        "Jun 02 09:00:00.123 oak pacemaker-schedulerd[40] (pe_fence_node@unpack.c:1) \twarning: {}\n",
+        "Jun 02 09:00:00 oak pacemaker-based     [40] (pe_fence_node) \twarning: {}\n",
+        "Jun 02 09:00:00 [40] oak    pengine:  warning: pe_fence_node:\t{}\n",
+    ],
+)
+def test_pacemaker_and_audit_logs_are_sifted(explain, monkeypatch, layout):
+    parsed, parse = [], formats.Parser.parse
+    monkeypatch.setattr(formats.Parser, "parse", lambda self, line: parsed.append(line) or parse(self, line))
+    log = layout.format("Node elm is online") * 1000 + layout.format("Node fir will be fenced: db failed there")
+    output = explain({"pacemaker.log": log, "audit.log": "type=LOGIN msg=audit(1748854800.1:7): pid=1\n" * 1000}, status=1)
+    assert "pacemaker.log:1001" in output.out
+    assert len(parsed) < 100
