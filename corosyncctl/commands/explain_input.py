@@ -16,6 +16,9 @@ from pathlib import Path
 from typing import Final
 
 from coroipc.errors import AccessDenied, SecurityError
+from corosyncctl.diagnose.analysis.past import past
+from corosyncctl.diagnose.history.incident import RESET_WINDOW
+from corosyncctl.diagnose.history.outages import Outage
 from corosyncctl.diagnose.history.records import moved_along
 from corosyncctl.diagnose.log_files import LogFiles
 from corosyncctl.diagnose.model.case import Case
@@ -148,7 +151,17 @@ def with_system_logs(live: Case, node: int | None, until: datetime | None) -> Ca
         if log.problem:
             problems[f"{'was read only in part' if log.parts else 'was not read'}: {log.problem}"].append(live.name(host))
     notes = [f"The system log of {listed(names)} {problem}." for problem, names in problems.items()]
-    return replace(_with_remarks(live, files.case()), notes=notes)
+    read = files.case()
+    if read.system_logs and _misses_incident(read, past(live, node, until).chosen):
+        notes.append("The system log has nothing about the cluster at that time; it may have been rotated.")
+    return replace(_with_remarks(live, read), notes=notes)
+
+
+def _misses_incident(read: Case, incident: Outage | None) -> bool:
+    if incident is None or incident.is_planned:
+        return False
+    events = (each for own in (*read.records.values(), *read.remarks.values()) for each in own)
+    return all(abs(each.time - incident.time) > RESET_WINDOW for each in events)
 
 
 def _combined(live: Case, read: Case) -> Case:

@@ -24,6 +24,7 @@ from corosyncctl.logs.node_names import NodeNames, names_in
 from corosyncctl.logs.order import in_written_order, side_by_side
 from corosyncctl.logs.pastes import restored
 from corosyncctl.logs.reader import Log, Reader, written_at
+from corosyncctl.logs.remarks import BOOTED
 from corosyncctl.logs.skipped import Reason
 from corosyncctl.tool import Failed, listed, printable
 
@@ -110,6 +111,8 @@ class LogFiles:
             self.irrelevant += not (is_named or notes or log.skipped.damage)
             return
         self.used.append(Used(file.name, log.hosts, len(log.lines)))
+        if any(short(line.host) == "localhost" and line.entry.event == BOOTED for line in log.lines) and len(log.hosts) == 1:
+            self.notes.append(f"{file.name} names only localhost. If it is from several hosts, put each into its own file.")
         for host, part in _by_writer(file.name, log):
             self._spelling.setdefault(short(host), host.removeprefix("/"))
             events = [event(*line.entry, file=file.name, number=line.number) for line in _thinned(part)]

@@ -5,13 +5,15 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from datetime import timedelta
 from itertools import pairwise
 from typing import Final
 
 from corosyncctl.logs.formats import Line
-from corosyncctl.logs.remarks import BOOTED
+from corosyncctl.logs.remarks import BOOTED, LAST_LINE
 from corosyncctl.logs.times import JITTER, ring_sequence
 
+_LATE_LINE: Final = timedelta(seconds=10)
 _RING: Final = re.compile(r"A new membership \(([^)]+)\)")
 
 
@@ -47,11 +49,17 @@ def side_by_side(lines: Sequence[Line]) -> list[list[Line]]:
 
 
 def _is_another_host(earlier: Sequence[Line], later: Sequence[Line]) -> bool:
-    """A step of the clock keeps the daemon's pid or follows a boot, and an older file ends before the newer one begins."""
-    before, after = ({line.entry.pid for line in lines} - {0} for lines in (earlier, later))
-    if not before or not after or before & after or BOOTED in (earlier[-1].entry.event, later[0].entry.event):
+    if later[0].entry.event == BOOTED:  # A host may boot with a wrong clock.
         return False
-    return later[-1].entry.time >= earlier[0].entry.time
+    if later[-1].entry.time < earlier[0].entry.time:  # An older file ends before the newer one begins.
+        return False
+    before, after = ({line.entry.pid for line in lines} - {0} for lines in (earlier, later))
+    if before and after:  # A step of the clock keeps the daemon's pid.
+        return before.isdisjoint(after)
+    if earlier[-1].entry.event == BOOTED and earlier[0].entry.event == LAST_LINE:  # Nobody logs while the host is down.
+        return later[0].entry.time >= earlier[0].entry.time and not later[0].entry.text.startswith("Corosync Cluster")
+    # A host's last lines cannot lie long before others of the same boot.
+    return later[0].entry.event == LAST_LINE and earlier[-1].entry.time - later[0].entry.time > _LATE_LINE
 
 
 def _continues(earlier: Sequence[Line], later: Sequence[Line]) -> bool:

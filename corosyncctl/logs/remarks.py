@@ -95,8 +95,8 @@ _ANY: Final = {
     + re.sub(r"\(\?P<\w+>", "(?:", f"(?:{'|'.join(pattern for _, pattern in texts)})")
     for program, texts in _TEXTS.items()
 }
-OF_PACEMAKER: Final = _ANY[_PACEMAKER]
-"""The pattern of the text of any remark by Pacemaker."""
+OF_PACEMAKER: Final = f"{_LEAD}(?=[A-Z]){_ANY[_PACEMAKER].removeprefix(_LEAD)}"
+"""The pattern of the text of any remark by Pacemaker. All begin with a capital, which rejects most words cheaply."""
 _INITIALS: Final = "".join(f"[{''.join(sorted({name[place] for name in PROGRAMS.split('|')}))}]" for place in range(3))
 _TAGGED: Final = "|".join(f"(?:{name})[][0-9]*+: {text}" for name, text in reversed(_ANY.items()))
 TAGGED: Final = f"(?={_INITIALS})(?:corosync|{_TAGGED})"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from datetime import timedelta
 from typing import Final
@@ -32,12 +32,11 @@ def of_present(case: Case, what: str, found: list[Finding], told: list[Explanati
     """Describe a live cluster: its findings, then any unplanned incident that they leave out."""
     past = past or NO_PAST
     is_told = past.chosen is not None and any(_covers(one, each) for one in told for each in past.chosen.departures)
-    shown = _with_timeline(found, past) if is_told and case.remarks else found
-    parts = [in_words(case, each) for each in shown if each.id != logged.ID]
+    parts = _told_with(case, found, told, past) if is_told else _each_in_words(case, found)
     if what == "quorum" and case.snapshot and case.snapshot.quorate:
         parts.insert(0, f"{case.snapshot.cluster} is {verdict(case.snapshot)}.")
     if past.chosen and not is_told and _deserves_telling(past.chosen, found):
-        parts.append(f"{_title(past)}:\n{_incident(case, past)}")
+        parts = _with_incident(case, past, parts, found)
     if past.chosen and (len(past.outages) > 1 or not is_told):
         parts.append(_listing(case, past))
     nothing = {"": "No node is missing, and none has left", "links": "All members reach each other"}
@@ -47,25 +46,48 @@ def of_present(case: Case, what: str, found: list[Finding], told: list[Explanati
     return "\n\n".join(parts)
 
 
+def _each_in_words(case: Case, found: Iterable[Finding]) -> list[str]:
+    return [in_words(case, each) for each in found if each.id != logged.ID]
+
+
+def _told_with(case: Case, found: list[Finding], told: list[Explanation], past: Past) -> list[str]:
+    """Describe findings that are about the chosen incident."""
+    assert past.chosen
+    if _has_sequel(past.chosen.departures) and not _has_sequel(told):
+        # In the record of a node that was cut off, it is the others that left. That view lacks its own reset.
+        return [*_each_in_words(case, (each for each in found if each.severity)), _incident(case, past)]
+    return _each_in_words(case, _with_timeline(found, past) if case.remarks else found)
+
+
+def _has_sequel(departures: Iterable[Explanation]) -> bool:
+    return any(each.fence or each.log_ends for each in departures)
+
+
 def _with_timeline(found: list[Finding], past: Past) -> list[Finding]:
     """Give the whole timeline to the first finding that cites a part of it."""
     for place, each in enumerate(found):
         if not set(each.evidence).isdisjoint(past.timeline):
-            lines = sorted(without_copies((*past.timeline, *each.evidence)), key=lambda line: line[1].time)
+            known = (line for line in each.evidence if line[1].is_notable())
+            lines = sorted(without_copies((*past.timeline, *known)), key=lambda line: line[1].time)
             return [*found[:place], each._replace(evidence=tuple(lines)), *found[place + 1 :]]
     return found
 
 
 def _deserves_telling(outage: Outage, found: list[Finding]) -> bool:
-    """A fence is described even beside a present fault, which may be its result."""
-    if any(each.fence for each in outage.departures):
+    """A fence or reset is described even beside a present fault, which may be its result."""
+    if _has_sequel(outage.departures):
         return True
     return not outage.is_planned and not any(map(_is_pressing, found))
 
 
-def _title(past: Past) -> str:
-    latest = next(each for each in reversed(past.outages) if not each.is_planned)
-    return "The latest unplanned incident" if latest is past.chosen else "An earlier incident"
+def _with_incident(case: Case, past: Past, parts: list[str], found: list[Finding]) -> list[str]:
+    """Add the chosen incident. A fence goes before the later drop-outs, but after a present fault."""
+    text = _incident(case, past)
+    if past.chosen is next(each for each in reversed(past.outages) if not each.is_planned):
+        return [*parts, f"The latest unplanned incident:\n{text}"]
+    if any(map(_is_pressing, found)):
+        return [*parts, f"An earlier incident:\n{text}"]
+    return [text, *(f"Later: {part}" for part in parts)]
 
 
 def _is_pressing(finding: Finding) -> bool:
@@ -74,8 +96,6 @@ def _is_pressing(finding: Finding) -> bool:
 
 
 def _covers(told: Explanation, departure: Explanation) -> bool:
-    if departure.fence and not told.fence:
-        return False
     is_same = told.at is None or told.at - departure.time <= JITTER or departure.back is None
     return is_same and (departure.node in (told.node, *told.culprits) or told.node in departure.lost)
 

@@ -203,7 +203,8 @@ def label(found: Explanation) -> str:
 
 
 def _words(case: Case, found: Explanation) -> Words:
-    return WORDS[found.cause] if found.node in case.absent else _IN_THE_PAST.get(found.cause, WORDS[found.cause])
+    is_present = found.node in case.absent and not found.log_ends
+    return WORDS[found.cause] if is_present else _IN_THE_PAST.get(found.cause, WORDS[found.cause])
 
 
 def findings_of(case: Case, explanations: Iterable[Explanation]) -> list[Finding]:
@@ -324,8 +325,6 @@ def _advice(case: Case, found: Explanation, nodes: Sequence[int]) -> str:
 
 def _beyond_the_log(case: Case, found: Explanation, names: str) -> str:
     """Replace the advice to read a log that has been read."""
-    if not case.has_system_log(found.node):
-        return ""
     if found.cause is Cause.DAEMON_FAILED and found.sign:
         return f"Look for a core dump on {names} (coredumpctl list corosync), or for what sent the signal."
     if found.cause is Cause.SILENCE and found.log_ends and found.log_ends > found.time:
@@ -440,7 +439,7 @@ def _command(case: Case, found: Explanation) -> str:
     name = case.name(found.node)
     if found.links and found.culprits:
         return f"the errors and drops of the interfaces (ip -s link) and the load, on {case.name(found.culprits[0])}"
-    if not case.is_live or (case.asked and found.was_reset and case.has_system_log(found.node)):
+    if not case.is_live or (found.was_reset and case.has_system_log(found.node)):
         return missing_logs.to_settle(case, found.node)
     if found.last.cause is Cause.HOST_FAILED and (case.asked or found.node == case.here) and not found.then:
         return f"the fencing history (stonith_admin --history '*'), and on {name}: journalctl -b -1 -e"

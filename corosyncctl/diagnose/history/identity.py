@@ -130,8 +130,9 @@ def _by_timing(logs: Logs, ids: Mapping[str, int]) -> Iterator[tuple[str, int]]:
     """Pair an unidentified host with the nameless nodes that left just as it failed or stopped. It may have logged no ring."""
     lines = sorted((each for events in logs.values() for each in events if each.name), key=lambda each: each.time)
     for host in sorted(logs.keys() - ids.keys()):
+        taken = {node for name, node in ids.items() if "/" not in host or name in logs}  # A nameless log fits any name.
         for each in logs[host]:
-            yield from ((host, node) for node in _left_after(each, lines) - set(ids.values()))
+            yield from ((host, node) for node in _left_after(each, lines) - taken)
 
 
 def _left_after(end: Event, lines: Sequence[Event]) -> set[int]:

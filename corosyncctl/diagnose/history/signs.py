@@ -39,10 +39,16 @@ def _signs(found: Explanation, name: str, records: Records, remarks: Records) ->
         if not found.at:
             yield from _reports_of_loss(fence, name, remarks)
     elif found.cause is Cause.DAEMON_FAILED:
-        yield from (line for line in found.evidence if line[1].name in (DYING_LINE, "daemon_died"))
+        yield from _reports_of_death(found)
     elif (found.at or fence) and found.cause in (*OPEN, Cause.NETWORK, Cause.NOT_SCHEDULED):
         own = _own_trouble(found, records.get(found.node, []), remarks.get(found.node, []))
         yield from ((found.node, each) for each in own)
+
+
+def _reports_of_death(found: Explanation) -> _Lines:
+    """Only the daemon or the kernel gives the reason, although the journal may stamp systemd's report earlier."""
+    lines = [line for line in found.evidence if line[1].name in (DYING_LINE, "daemon_died")]
+    yield from [line for line in lines if line[1].subsystem in ("corosync", "kernel")] or lines
 
 
 def _failed_operations(fence: Fence, target: int, name: str, remarks: Records) -> _Lines:

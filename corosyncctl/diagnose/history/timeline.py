@@ -17,6 +17,7 @@ from corosyncctl.logs.remarks import LAST_LINE, RETRANSMITS
 
 _ALIKE: Final = 3
 """The number of lines of one kind that a timeline has for each side, besides the evidence."""
+_OF_EVERY_START: Final = ("confinement_incomplete", "resource_without_recovery", "watchdog_off")
 _NOISE: Final = ("has no active links", "not enabled by", "missing a recovery key")
 
 
@@ -150,8 +151,10 @@ def _room(each: Event) -> int:
 def _is_of_note(each: Event) -> bool:
     if each.is_remark:
         return each.fields.get("state") != "member" and each.name != RETRANSMITS
+    if each.name in _OF_EVERY_START or any(text in each.text for text in _NOISE):
+        return False
     if each.name:
         return each.is_notable() or each.name in ("shutdown_signal", "leave_not_received", "link_lossy", "pair_unreachable")
     if each.text.startswith(("Retransmit List", "The network interface is down", "A processor joined or left")):
         return True
-    return each.level not in (*ROUTINE, UNKNOWN) and not any(text in each.text for text in _NOISE)
+    return each.level not in (*ROUTINE, UNKNOWN)

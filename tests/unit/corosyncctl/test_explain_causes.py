@@ -276,3 +276,16 @@ def test_pacemaker_and_audit_logs_are_sifted(explain, monkeypatch, layout):
     output = explain({"pacemaker.log": log, "audit.log": "type=LOGIN msg=audit(1748854800.1:7): pid=1\n" * 1000}, status=1)
     assert "pacemaker.log:1001" in output.out
     assert len(parsed) < 100
+
+
+@pytest.mark.parametrize("order", [(1, 3), (3, 1)])
+def test_boot_of_another_localhost_is_not_the_survivors(explain, order):
+    logs = quiet().split(REST).condemn().wait(20).fence().boot(3)
+    logs.hosts = dict.fromkeys(ALL, "localhost")
+    paste = "".join(line for node in order for line in logs.lines(node))
+    assert incidents(explain, {"paste": paste}) == ["fir: fell silent, then fenced"]
+
+
+def test_assertion_is_quoted_although_systemd_is_stamped_earlier(explain):
+    logs = quiet().say([3], "corosync[703]", "corosync: a.c:1: step: Assertion `count' failed.")
+    assert "Assertion" in summary(explain(logs.wait(-1).say([3], "systemd[1]", ABORTED).files([3])))

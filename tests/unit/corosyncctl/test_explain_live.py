@@ -3,6 +3,7 @@
 import json
 import subprocess
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 
@@ -108,3 +109,22 @@ def test_log_over_the_limit_is_reported(live, monkeypatch):
 def test_past_loss_of_quorum(live):
     logs = running().stop().wait(60).stop_second().wait(60).start(2, 3).join(2, 3)
     assert "elm was shut down; fir had left before. It had quorum again at 2025-06-02 09:03:02" in live(logs, "quorum").out
+
+
+def test_rotated_log_is_reported(live):
+    logs = failed_stop()
+    Path("oak").mkdir()
+    Path("oak/journal").write_text(f"{(logs.now + timedelta(days=3)).isoformat()} oak backup[64]: nothing to do\n")
+    assert "may have been rotated" in live(logs, "3", members=REST, file="elsewhere").out
+
+
+def test_fence_comes_before_a_later_drop_out(live):
+    logs = failed_stop().boot(3).restart().wait(7200).split([1, 3], [2]).wait(2).join(2)
+    output = live(logs, "--ssh")
+    assert "db failed there" in summary(output)
+    assert "Later: elm left" in output.out
+
+
+def test_node_that_was_cut_off_reports_its_own_reset(live):
+    told = summary(live(running().split([1], [2, 3]).boot(1).start(1).join(1), ""))
+    assert ("oak lost quorum" in told, "without a shutdown on oak" in told) == (True, True)
