@@ -8,10 +8,9 @@ from typing import Final
 
 from corosyncctl.logs.formats import Line, journal_entry
 from corosyncctl.logs.lazy_pattern import LazyPattern
-from corosyncctl.logs.remarks import LAST_LINE, is_unrelated
+from corosyncctl.logs.remarks import LAST_LINE, LAST_LINES_QUOTED, is_unrelated
 
 REMEMBERED: Final = 100
-QUOTED: Final = 3
 _LONGEST_ENTRY: Final = 16 << 10
 _EARLY_BOOT: Final = timedelta(seconds=5)
 """syslog may write other lines of a new boot before the kernel's first one."""
@@ -24,6 +23,8 @@ _SHUTDOWN: Final = LazyPattern(
     r"|Reached target .*(?:Reboot|Power.Off|Halt|System Shutdown|Final Step|Unmount All))"
 )
 """What shows a shutdown only at the very end of a log. A user's systemd logs none of these at a logout."""
+_SHUTDOWN_OR_LOGOUT: Final = LazyPattern(r"systemd: (?:Reached target .*Shutdown|Stopped target )")
+_LOGOUT: Final = LazyPattern(r"systemd: .*(?:Exit the Session|User Manager for)")
 _SECRET: Final = LazyPattern(r"(?i)(passw|passphrase|secret|token|key\b|bearer|authorization|COMMAND=|CMD \(|://(?=\S*@))(\w*).+")
 
 
@@ -64,11 +65,20 @@ class LastLines:
         self.parse_deferred()
         gap = _EARLY_BOOT if boot.entry.subsystem == "kernel" else timedelta()
         lines = sorted((it for it in self._lines.pop(boot.host, ()) if _between(it[1], boot) >= gap), key=lambda it: it[0])
-        for number, line in lines:
-            if _between(line, lines[-1][1]) <= _FINAL and _SHUTDOWN.match(f"{line.entry.subsystem}: {line.entry.text}"):
-                return [(number, _as_remark(line, "host_stopping"))]
+        if shutdown := _shutdown([it for it in lines if _between(it[1], lines[-1][1]) <= _FINAL]):
+            return [(shutdown[0], _as_remark(shutdown[1], "host_stopping"))]
         is_abrupt = is_intact and boot.host in self.unfiltered
-        return [(number, _as_remark(line, LAST_LINE, abrupt=is_abrupt)) for number, line in lines[-QUOTED:]]
+        return [(number, _as_remark(line, LAST_LINE, abrupt=is_abrupt)) for number, line in lines[-LAST_LINES_QUOTED:]]
+
+
+def _shutdown(final: list[tuple[int, Line]]) -> tuple[int, Line] | None:
+    """Return the first of a boot's final lines that shows a shutdown."""
+    texts = [f"{line.entry.subsystem}: {line.entry.text}" for _, line in final]
+    has_logout = any(map(_LOGOUT.match, texts))
+    for line, text in zip(final, texts, strict=True):
+        if _SHUTDOWN.match(text) or (_SHUTDOWN_OR_LOGOUT.match(text) and not has_logout):
+            return line
+    return None
 
 
 def _is_unfiltered(line: Line) -> bool:

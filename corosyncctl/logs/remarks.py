@@ -14,6 +14,7 @@ from corosyncctl.logs.lazy_pattern import LazyPattern
 BOOTED: Final = "host_booted"
 LAST_LINE: Final = "host_last_line"
 """One of a host's last lines before a boot, by any program."""
+LAST_LINES_QUOTED: Final = 3
 DYING_LINE: Final = "daemon_last_line"
 RETRANSMITS: Final = "ring_trouble"
 """These two are copies of the daemon's own lines that its flight record lacks."""

@@ -104,6 +104,8 @@ def next_step(case: Case, found: Explanation) -> str:
     """Return the advice that follows from the beginning of the chain, or "" if that is the departure itself."""
     if loss := _loss_as_member(case, found):
         return _to_keep_quorum(case, loss)
+    if found.lost and all(map(case.has_system_log, found.lost)) and not found.sign and (loss := _loss(case, found)):
+        return _to_keep_quorum(case, loss)  # The others' logs show no loss of contact, so they had failed.
     if found.sign is None or found.sign[1].name == "peer_state" or found.cause is Cause.DAEMON_FAILED:
         return ""
     name, line = case.name(found.node), found.sign[1]

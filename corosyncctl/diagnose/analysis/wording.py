@@ -225,7 +225,8 @@ def _finding(case: Case, group: Sequence[Explanation]) -> Finding:
     remedy = _remedy(case, found, nodes) if severity > Severity.PASS else None
     step = _next_step(case, found, nodes, remedy)
     if severity is Severity.PASS and "{remedy}" in _words(case, found).next:
-        step = _AFTER_STOP if found.log_ends and not found.fence else ""  # The daemon has already been restarted.
+        has_reset_itself = found.fence.is_own_decision if found.fence else found.log_ends
+        step = _AFTER_STOP if has_reset_itself else ""  # The daemon has already been restarted.
     elif candidates == _RESTARTED and found.cause not in _NEED_SYNC:
         step = f"If the daemon is still down, {step[0].lower()}{step[1:]}"
     evidence = tuple(sorted(dict.fromkeys(line for each in group for line in each.evidence), key=lambda line: line[1].time))
@@ -326,6 +327,8 @@ def _advice(case: Case, found: Explanation, nodes: Sequence[int]) -> str:
 def _beyond_the_log(case: Case, found: Explanation, names: str) -> str:
     """Replace the advice to read a log that has been read."""
     if found.cause is Cause.DAEMON_FAILED and found.sign:
+        if "Killed process" in found.sign[1].text:
+            return f"Find out what used up the memory of {names}."
         return f"Look for a core dump on {names} (coredumpctl list corosync), or for what sent the signal."
     if found.cause is Cause.SILENCE and found.log_ends and found.log_ends > found.time:
         return f"The host of {names} was still logging after it had left. Check its network, and whether its daemon hung."

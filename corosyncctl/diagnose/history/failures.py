@@ -14,8 +14,7 @@ from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanat
 from corosyncctl.diagnose.history.host_log import is_reset, last_logged
 from corosyncctl.diagnose.history.incident import RESET_WINDOW
 from corosyncctl.diagnose.history.records import Records, during
-from corosyncctl.logs.last_lines import QUOTED
-from corosyncctl.logs.remarks import BOOTED, DYING_LINE, LAST_LINE
+from corosyncctl.logs.remarks import BOOTED, DYING_LINE, LAST_LINE, LAST_LINES_QUOTED
 from corosyncctl.logs.times import JITTER
 
 NOTICED: Final = timedelta(seconds=90)
@@ -36,7 +35,7 @@ def with_failures(departures: Sequence[Explanation], remarks: Records, records: 
             if line.name == "daemon_died":
                 _add_death(own, _death(node, line, events), record)
             elif is_reset(line):
-                _add_reset(own, _reset(node, line, events[max(place - QUOTED, 0) : place]), record)
+                _add_reset(own, _reset(node, line, events[max(place - LAST_LINES_QUOTED, 0) : place]), record)
         own[:] = [_unless_alive(each, events) for each in own]
     return by_node
 

@@ -139,7 +139,7 @@ def _left_after(end: Event, lines: Sequence[Event]) -> set[int]:
     """Return the nodes that left when and how this event would have made its host leave."""
     if end.name == "shutdown_signal":
         return {node for each in during(lines, end.time - JITTER, end.time + JITTER) for node in members_changed(each)[1]}
-    if end.name in ("daemon_died", "self_fence"):
+    if end.name in ("daemon_died", "self_fence") or (end.kind == "stop" and end.fields["status"]):
         lines = during(lines, end.time - JITTER, end.time + NOTICED)
     elif is_reset(end):
         lines = during(lines, last_logged(end) - NOTICED, end.time)

@@ -21,6 +21,9 @@ from corosyncctl.diagnose.history.records import Records
 Partition = frozenset[int]
 RESET_WINDOW: Final = timedelta(minutes=10)
 """How soon after losing its peers a node that kept quorum must be back from a reset for the two to be related."""
+_OF_A_RUNNING_DAEMON: Final = ("shutdown_signal", "daemon_crashed")
+_FATAL_STATUSES: Final = (-1, 15)
+"""An engine's exit, and a fatal error of the ring or the watchdog."""
 _PROMPTLY: Final = timedelta(seconds=10)
 _SAME_TIME: Final = timedelta(seconds=90)
 """How far apart two sides may form their rings, with long timeouts."""
@@ -330,7 +333,12 @@ def unannounced(events: Sequence[Event], place: int) -> set[int]:
 def _begins_in_service(events: Sequence[Event]) -> bool:
     """Return whether a record without its start is that of a daemon in a ring, rather than of refused starts."""
     first_run = takewhile(lambda each: each.kind != "start", events)
-    return any(each.subsystem != "MAIN" or each.name == "shutdown_signal" for each in first_run)
+    return any(each.subsystem != "MAIN" or each.name in _OF_A_RUNNING_DAEMON or _is_fatal_error(each) for each in first_run)
+
+
+def _is_fatal_error(each: Event) -> bool:
+    """A daemon exits like this only after it has logged its start, so that start lies before the record."""
+    return each.kind == "stop" and each.fields["status"] in _FATAL_STATUSES
 
 
 def _pause_before(events: Sequence[Event], place: int) -> Event | None:

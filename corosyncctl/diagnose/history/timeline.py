@@ -17,7 +17,7 @@ from corosyncctl.logs.remarks import LAST_LINE, RETRANSMITS
 
 _ALIKE: Final = 3
 """The number of lines of one kind that a timeline has for each side, besides the evidence."""
-_OF_EVERY_START: Final = ("confinement_incomplete", "resource_without_recovery", "watchdog_off")
+_OF_EVERY_START: Final = ("confinement_incomplete", "memory_lock_denied", "resource_without_recovery", "watchdog_off")
 _NOISE: Final = ("has no active links", "not enabled by", "missing a recovery key")
 
 

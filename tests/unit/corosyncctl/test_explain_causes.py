@@ -50,7 +50,11 @@ RESETS = {
     "NULs": [*RESET.lines(3)[:-1], "\0" * 50, RESET.lines(3)[-1]],
     "central syslog": sorted([*RESET.lines(3), *quiet().idle(90).lines(1) * 20]),
     "boot begins before the kernel's line": quiet().wait(80).say([3], "lvm[3]", "1 volume").wait(-80).boot(3).lines(3),
-    "logout": quiet().say([3], "systemd[990]", "Reached target shutdown.target - Shutdown.").boot(3).lines(3),
+    "logout": quiet()
+    .say([3], "systemd[990]", "Reached target shutdown.target - Shutdown.")
+    .say([3], "systemd[990]", "Reached target Exit the Session.")
+    .boot(3)
+    .lines(3),
 }
 
 
@@ -64,6 +68,7 @@ def test_boot_without_a_shutdown_is_an_incident(explain, any_size, form):
 ORDINARY = {
     "logind": quiet().say([3], "systemd-logind[6]", "System is rebooting.").idle(300).boot(3),
     "systemd": quiet().say([3], "systemd[1]", "Stopped target multi-user.target - Multi-User System.").idle(90).boot(3),
+    "last target": quiet().say([3], "systemd[1]", "Reached target Shutdown.").boot(3),
     "journald": quiet().say([3], "systemd-journald[2]", "Journal stopped").boot(3),
     "rsyslog": quiet().say([3], "rsyslogd", '[origin software="rsyslogd"] exiting on signal 15.').boot(3),
     "sysvinit": quiet().say([3], "init", "Switching to runlevel: 6").idle(10).boot(3),
@@ -289,3 +294,13 @@ def test_boot_of_another_localhost_is_not_the_survivors(explain, order):
 def test_assertion_is_quoted_although_systemd_is_stamped_earlier(explain):
     logs = quiet().say([3], "corosync[703]", "corosync: a.c:1: step: Assertion `count' failed.")
     assert "Assertion" in summary(explain(logs.wait(-1).say([3], "systemd[1]", ABORTED).files([3])))
+
+
+def test_error_exit_is_tied_to_its_departure(explain):
+    logs = quiet().daemon([3], "Corosync Cluster Engine exiting with status 15 at main.c:1.", "MAIN")
+    assert incidents(explain, logs.files([3])) == incidents(explain, logs.split(REST).files()) == ["fir: exited with error"]
+
+
+def test_last_node_is_not_blamed_for_the_failure_of_the_others(explain):
+    logs = quiet().split([1]).idle(50, [1]).say([1], "watchdog-mux[5]", EXPIRED).boot(*ALL).start(*ALL).join(*ALL)
+    assert "Find out why elm and fir left" in advice(explain(logs.files(), "oak", "."))
