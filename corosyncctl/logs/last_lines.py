@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from bisect import insort
 from collections import deque
 from datetime import timedelta
+from operator import itemgetter
 from typing import Final
 
 from corosyncctl.logs.formats import Line, journal_entry
@@ -35,16 +37,16 @@ class LastLines:
         self.unfiltered: set[str] = set()
         """The hosts that have lines of programs outside the cluster stack."""
         self._maximum_hosts = maximum_hosts
-        self._lines: dict[str, deque[tuple[int, Line]]] = {}
+        self._lines: dict[str, list[tuple[int, Line]]] = {}
         self._entries: deque[tuple[int, str]] = deque(maxlen=REMEMBERED)
 
     def add(self, number: int, line: Line) -> None:
         """Remember a line that is not a remark."""
-        if line.host not in self._lines:
-            if len(self._lines) >= self._maximum_hosts:
-                return
-            self._lines[line.host] = deque(maxlen=REMEMBERED)
-        self._lines[line.host].append((number, line))
+        if line.host not in self._lines and len(self._lines) >= self._maximum_hosts:
+            return
+        own = self._lines.setdefault(line.host, [])
+        insort(own, (number, line), key=itemgetter(0))  # The sieve passes on lines out of order.
+        del own[:-REMEMBERED]
         if _is_unfiltered(line):
             self.unfiltered.add(line.host)
 
@@ -64,7 +66,7 @@ class LastLines:
         """Return the lines before a boot as remarks, and forget them. The field ``abrupt`` tells that a shutdown is missing."""
         self.parse_deferred()
         gap = _EARLY_BOOT if boot.entry.subsystem == "kernel" else timedelta()
-        lines = sorted((it for it in self._lines.pop(boot.host, ()) if _between(it[1], boot) >= gap), key=lambda it: it[0])
+        lines = [(number, line) for number, line in self._lines.pop(boot.host, ()) if _between(line, boot) >= gap]
         if shutdown := _shutdown([it for it in lines if _between(it[1], lines[-1][1]) <= _FINAL]):
             return [(shutdown[0], _as_remark(shutdown[1], "host_stopping"))]
         is_abrupt = is_intact and boot.host in self.unfiltered

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import time
+import select
 from typing import Final
 
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Snapshot, time_limit
@@ -21,7 +21,7 @@ def are_many(snapshot: Snapshot) -> bool:
 
 def watch(snapshot: Snapshot) -> tuple[int, int]:
     """Wait, and return the frames retransmitted and sent since the snapshot. Raises CorosyncError, Failed."""
-    time.sleep(WATCH_SECONDS)
+    select.select([], [], [], WATCH_SECONDS)  # time.sleep fails under libfaketime, with which clock steps are tested.
     with time_limit(ANSWER_SECONDS), Cmap(Map.STATS) as statistics:
         now = {key: int(value.value) for key, value in statistics.items("stats.srp.mcast_")}
     return now["stats.srp.mcast_retx"] - (snapshot.frames_resent or 0), now["stats.srp.mcast_tx"] - (snapshot.frames_sent or 0)

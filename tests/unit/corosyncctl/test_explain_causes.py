@@ -304,3 +304,11 @@ def test_error_exit_is_tied_to_its_departure(explain):
 def test_last_node_is_not_blamed_for_the_failure_of_the_others(explain):
     logs = quiet().split([1]).idle(50, [1]).say([1], "watchdog-mux[5]", EXPIRED).boot(*ALL).start(*ALL).join(*ALL)
     assert "Find out why elm and fir left" in advice(explain(logs.files(), "oak", "."))
+
+
+@pytest.mark.parametrize(("text", "told"), [("Journal stopped", NOTHING), ("Data hash table is full", BROKEN_OFF)])
+def test_very_last_line_of_a_large_log_counts(explain, text, told):
+    logs = quiet().wait(-9005)
+    logs.entries[3].clear()
+    logs.idle(9000).wait(5).say([3], "systemd-journald[2]", text).say([3], "", MARKER).boot(3)
+    assert told in summary(explain(logs.files([3])))
