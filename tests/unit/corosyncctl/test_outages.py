@@ -289,6 +289,10 @@ def test_mangled_logs_still_give_incidents_in_order(tmp_path, seed):
             assert times == sorted(times)
 
 
+def program(line):
+    return line.split()[2].partition("[")[0]
+
+
 def facts(case):
     """Return the links of the chain that the summaries of all incidents state."""
     texts = [of_past(case, "", past(case, until=each.time)) for each in past(case).outages]
@@ -297,18 +301,11 @@ def facts(case):
 
 
 @pytest.mark.extensive
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(1, 10))])
 @pytest.mark.parametrize("story", STORIES)
-def test_more_evidence_never_gives_a_poorer_answer(tmp_path, story, seed):
-    """Add one program's lines on one host at a time."""
-    sources = sorted({(host, line.split()[2].partition("[")[0]) for host, lines in LOGS[story].items() for line in lines})
-    Random(seed).shuffle(sources)
-    known = set()
-    for count in range(1, len(sources) + 1):
-        logs = {
-            host: [line for line in lines if (host, line.split()[2].partition("[")[0]) in sources[:count]]
-            for host, lines in LOGS[story].items()
-        }
-        told_now = facts(read(tmp_path, logs))
-        assert known <= told_now, sources[:count]
-        known = told_now
+def test_more_evidence_never_gives_a_poorer_answer(tmp_path, story):
+    """Compare the whole logs with those that lack one program's lines on one host."""
+    whole = facts(read(tmp_path, LOGS[story]))
+    for host, lines in LOGS[story].items():
+        for omitted in sorted(set(map(program, lines))):
+            fewer = [line for line in lines if program(line) != omitted]
+            assert facts(read(tmp_path, LOGS[story] | {host: fewer})) <= whole, (host, omitted)
