@@ -8,7 +8,7 @@ from typing import Final
 
 from corosyncctl.diagnose.history.event import Event, members_changed
 from corosyncctl.diagnose.history.explanation import Cause, Explanation
-from corosyncctl.diagnose.history.outages import outages
+from corosyncctl.diagnose.history.outages import LEAD_UP, outages
 from corosyncctl.diagnose.history.quorum_losses import QuorumLoss, loss_before_reset
 from corosyncctl.diagnose.history.records import during
 from corosyncctl.diagnose.model.case import Case
@@ -63,8 +63,17 @@ def _loss_as_member(case: Case, found: Explanation) -> QuorumLoss | None:
 def quorum_lost_before(case: Case, group: Sequence[Explanation]) -> Iterator[str]:
     """Yield a sentence for the first of these nodes that was left without quorum, and then reset."""
     if loss := next(filter(None, (_loss_as_member(case, each) for each in group)), None):
-        is_confirmed = any(each.fence and each.fence.result for each in group)
-        yield lost_quorum(case, loss) + ("" if is_confirmed else " That can trigger a reset.")
+        yield lost_quorum(case, loss)
+        if not any(each.fence and each.fence.result for each in group):
+            yield _unannounced_reset(case, loss)
+
+
+def _unannounced_reset(case: Case, loss: QuorumLoss) -> str:
+    """A watchdog's announcement seldom reaches the disk, but the warnings before it do."""
+    later = during(case.remarks.get(loss.node, []), loss.line.time, loss.restart or loss.line.time + LEAD_UP)
+    if warning := next((each for each in later if each.name == "watchdog_trouble"), None):
+        return f"Warnings of {warning.subsystem} follow, so its watchdog probably reset the host."
+    return "That can trigger a reset."
 
 
 def quorum_lost_after(case: Case, group: Sequence[Explanation]) -> Iterator[str]:

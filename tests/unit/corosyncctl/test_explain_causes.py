@@ -312,3 +312,8 @@ def test_very_last_line_of_a_large_log_counts(explain, text, told):
     logs.entries[3].clear()
     logs.idle(9000).wait(5).say([3], "systemd-journald[2]", text).say([3], "", MARKER).boot(3)
     assert told in summary(explain(logs.files([3])))
+
+
+def test_watchdog_is_named_although_its_announcement_is_lost(explain):
+    logs = quiet().stop().idle(20).stop_second().idle(10).say([1], "sbd[5]", "warning: Latency: No liveness for 14s")
+    assert "Warnings of sbd follow, so its watchdog probably reset the host" in summary(explain(logs.boot(1).files()))
