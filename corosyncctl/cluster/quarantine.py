@@ -22,7 +22,10 @@ _CAUSES: Final = {
         "it stalled the ring (frames to or from it were lost)",
         "Check its MTU and its log; run corosyncctl doctor there.",
     ),
-    "unreachable": ("it and {peer} cannot reach each other", "Check firewall rules, VLANs and switch ports between these two."),
+    "unreachable": (
+        "it and {peer} cannot reach each other",
+        "Check firewall rules, VLANs and switch ports between these two, and that each has the other in its nodelist.",
+    ),
     "silent": ("it transmits but never responds", "Check its firewall for incoming traffic."),
 }
 """The reason and the remedy for each cause."""

@@ -53,6 +53,7 @@ def diagnose(case: Case) -> Diagnosis:
         found += _peers(ring_case, [each for each in absences if case.snapshot or each.node not in case.absent], found)
     for ring_rule in (ring.quarantines, ring.flapping, ring.stall, ring.unstable, ring.device, ring.expected_votes):
         found += _once_each(each for seen in case.witnesses for each in ring_rule(seen, found))
+    found += [each for seen in case.vantages.values() for each in ring.unlisted_members(seen)]
     if own := case.vantages.get(ring_case.here):
         found += [*ring.second_quorum(ring_case, own, absences), *ring.no_quorum(ring_case, own, found)]
     # Skip the file checks if the daemon is waiting to start, because that finding already quotes the file's error.

@@ -168,6 +168,17 @@ def expected_votes(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]
         yield seen.finding("expected-votes-high", Severity.WARN, summary, step)._replace(remedy=remedy)
 
 
+def unlisted_members(seen: Vantage) -> Iterator[Finding]:
+    """Report members that a node has no address for. The ring works only while the token need not pass between the two."""
+    if not seen.links:  # A multicast ring needs no nodelist.
+        return
+    nameless = (node for node in seen.view.nodes if node.name == f"node {node.id}")
+    if names := listed(node.name for node in nameless if node.member and not node.links):
+        summary = f"The nodelist of {seen.name} lacks {names}, which is a member. The next membership change can break the ring."
+        step = "Run corosyncctl config sync on a node with the correct file."
+        yield seen.finding("nodelist-mismatch", Severity.WARN, summary, step)
+
+
 def split_brain(case: Case) -> Iterator[Finding]:
     """Report two disjoint partitions that both have quorum."""
     views = (seen.view for seen in case.vantages.values() if seen.view.quorate and seen.view.votes)

@@ -89,7 +89,7 @@ WORDS: Final = {
     Cause.BROKEN_PAIR: Words(
         "broken-pair",
         "{culprits} cannot reach each other, although other nodes reach both",
-        "Check firewall rules, VLANs and switch ports between these two.",
+        "Check firewall rules, VLANs and switch ports between these two, and that each has the other in its nodelist.",
         "the path between the two is blocked; one of them was paused or restarted meanwhile; heavy packet loss",
     ),
     Cause.KEY: Words(

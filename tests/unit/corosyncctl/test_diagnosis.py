@@ -222,6 +222,7 @@ INCIDENTS = {
         case(view(), files={1: Files(pending=["totem.token"], key_in_force=False)}),
         "config-not-in-force key-not-in-force",
     ),
+    "a member is not listed": (case(changed(view(), 3, name="node 3", links=())), "nodelist-mismatch"),
     "qnetd dead": (case(with_device("not voting")), "device-not-voting"),
     "qdevice stopped on a peer": (case(changed(with_device("voting"), 2, device="not registered")), "device-not-voting"),
     "qnetd dead, and a node off": (case(with_device("not voting", (1,))), "node-missing device-not-voting no-quorum"),
