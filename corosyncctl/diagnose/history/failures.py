@@ -116,7 +116,9 @@ def _ends_in(found: Explanation, reset: Explanation) -> bool:
 
 def _with_reset(found: Explanation, reset: Explanation) -> Explanation:
     found = replace(found, log_ends=reset.log_ends)
-    if found.cause not in OPEN or (found.since and reset.since and found.time < reset.since):
+    # A host that was still logging does not tell how its daemon had left, which may have been a clean stop.
+    has_outlived = reset.since is not None and found.time < reset.since
+    if found.cause not in OPEN or (has_outlived and (found.since or found.cause is Cause.UNKNOWN)):
         return replace(found, then=found.then or reset).citing(*reset.evidence)
     if found.since and reset.since:  # The daemon's last line may be weeks older than the host's.
         recent = tuple(line for line in found.evidence if line[1].time >= reset.since - RESET_WINDOW)

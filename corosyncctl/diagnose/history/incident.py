@@ -105,7 +105,8 @@ class Incidents:
         self._rings: dict[tuple[int, str | None], list[int]] = defaultdict(list)
         self._runs: dict[int, slice] = {}
         """The run that each exit ends, by the identity of its event."""
-        everyone = set(records)
+        # A host without an id or a ring may be any of the members, so it is not a further one.
+        everyone = {node for node, events in records.items() if node >= 0 or any(each.ring for each in events)}
         for node, events in records.items():
             start = 0
             for place, each in enumerate(events):

@@ -309,3 +309,9 @@ def test_more_evidence_never_gives_a_poorer_answer(tmp_path, story):
         for omitted in sorted(set(map(program, lines))):
             fewer = [line for line in lines if program(line) != omitted]
             assert facts(read(tmp_path, LOGS[story] | {host: fewer})) <= whole, (host, omitted)
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize(("story", "seed"), [("stop under a watchdog", 26), ("network card", 14)])
+def test_cuts_that_once_told_another_story(tmp_path, story, seed):
+    test_cut_logs_do_not_contradict_the_whole(tmp_path, story, seed)
