@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
@@ -15,6 +15,9 @@ from corosyncctl.tool import Failed
 
 TOOL_SECONDS: Final = 20.0
 _PROMOTED: Final = ("Promoted", "Master")
+_NEVER_PROMOTED: Final = ("unpromoted", "slave")
+"""Target roles, in lower case because crm_mon repeats the administrator's spelling."""
+_FIRST_SET: Final = "cib-bootstrap-options"
 
 
 def read_cib() -> Element | None:
@@ -61,24 +64,24 @@ def properties(cib: Element) -> dict[str, str]:
 
 def parse(cib: Element, monitor: Element, dc: str, idle: bool, cache: str) -> Pacemaker:
     """Combine the CIB, crm_mon's status, and the controller's node cache as ``crm_node --list`` prints it."""
-    fenced = [each.get("target") for each in monitor.iter("fence_event") if each.get("status") != "failed"]
     directories = {each.get("id"): _pairs(each, "instance_attributes").get("directory") for each in cib.iter("primitive")}
     nodes = {}
-    for node in monitor.iterfind("nodes/node[@type='member']"):
-        if (number := node.get("id", "")).isdecimal():
-            name = node.get("name", "")
+    for node in monitor.iterfind("nodes/node"):
+        number, name = node.get("id", ""), node.get("name", "")
+        if node.get("type") != "remote" and number.isdecimal():
             nodes[int(number)] = PacemakerNode(
                 name=name,
-                online=node.get("online") == "true" and node.get("pending") != "true",
+                online=_is_online(cib, node),
                 unclean=node.get("unclean") == "true",
                 maintenance=node.get("maintenance") == "true",
                 resources=int(node.get("resources_running", 0)),
                 permanent=_pairs(cib, f"configuration/nodes/node[@id='{number}']/instance_attributes"),
                 transient=_pairs(cib, f"status/node_state[@id='{number}']/transient_attributes/instance_attributes"),
                 standby=node.get("standby") == "true",
-                fences=fenced.count(name),
+                fences=_fences(monitor, name),
                 directories=[os.path.normpath(path) for each in active_on(monitor, name) if (path := directories.get(each))],
             )
+    role_names = {_name(each): _role_name(each, parents) for each, parents in _resources(monitor.iterfind("resources/*"), ())}
     remembered = [*re.findall(r"^\d+", cache, re.MULTILINE), *(each.get("id", "") for each in cib.iterfind("status/node_state"))]
     active = monitor.iterfind("resources//resource[@active='true']")
     return Pacemaker(
@@ -91,27 +94,57 @@ def parse(cib: Element, monitor: Element, dc: str, idle: bool, cache: str) -> Pa
         dlm_resources=sorted({_name(each) for each in active if each.get("resource_agent", "").endswith((":controld", ":dlm"))}),
         remembered=sorted({int(each) for each in remembered if each.isdecimal()}),
         roles=roles(monitor),
-        failures=[_failure(each) for each in monitor.iterfind("failures/failure")],
+        failures=[_failure(each, role_names) for each in monitor.iterfind("failures/failure")],
     )
+
+
+def _is_online(cib: Element, node: Element) -> bool:
+    if node.get("type") == "ping":  # It only votes, so the scheduler calls it offline even while its Pacemaker runs.
+        state = cib.find(f"status/node_state[@id='{node.get('id')}'][@join='member']")
+        return state is not None and state.get("crmd") not in ("offline", "0")
+    return node.get("online") == "true" and node.get("pending") != "true"
+
+
+def _fences(monitor: Element, node: str) -> int:
+    """Count a node's completed and pending fences. The action "on" is unfencing, which a healthy node gets when it joins."""
+    events = (each for each in monitor.iter("fence_event") if each.get("target", "").lower() == node.lower())
+    return sum(each.get("action") != "on" and each.get("status") != "failed" for each in events)
 
 
 def roles(monitor: Element) -> list[Role]:
     """Return where each enabled resource is started and promoted, according to crm_mon."""
+    if monitor.find("summary/cluster_options[@stop-all-resources='true']") is not None:
+        return []
     found: dict[tuple[str, bool], Role] = {}
     for resource, parents in _resources(monitor.iterfind("resources/*"), ()):
         if resource.get("target_role", "").lower() == "stopped" or "true" in (resource.get("orphaned"), resource.get("removed")):
             continue
-        name = _name(resource)
-        if parents and parents[0].tag == "bundle" and name.startswith(f"{_name(parents[0])}-"):
-            name = re.sub(r"-(\d+|ip-.*)$", lambda suffix: "" if suffix[1].isdecimal() else "-ip", name)  # One for all replicas.
-        is_working = resource.get("failed") != "true" and resource.get("active") == "true"
-        nodes = [node.get("name", "") for node in resource.iterfind("node") if is_working]
-        may_promote = any(each.tag == "bundle" or each.get("multi_state") == "true" for each in parents)
-        for promoted in (False, True) if may_promote else (False,):
+        name = _role_name(resource, parents)
+        nodes = [node.get("name", "") for node in resource.iterfind("node") if _is_working(resource)]
+        for promoted in (False, True) if _may_promote(resource, parents) else (False,):
             earlier = found[name, promoted].nodes if (name, promoted) in found else ()
             added = nodes if not promoted or resource.get("role") in _PROMOTED else ()
             found[name, promoted] = Role(name, promoted, sorted((*earlier, *added)), [_name(each) for each in parents])
     return list(found.values())
+
+
+def _role_name(resource: Element, parents: tuple[Element, ...]) -> str:
+    """Return the name that a resource shares with its other instances, or with its counterparts in a bundle's replicas."""
+    name = _name(resource)
+    if parents and parents[0].tag == "bundle" and name.startswith(f"{_name(parents[0])}-"):
+        return re.sub(r"-(\d+|ip-.*)$", lambda suffix: "" if suffix[1].isdecimal() else "-ip", name)
+    return name
+
+
+def _is_working(resource: Element) -> bool:
+    """A failure that on-fail=ignore covers sets only ``failure_ignored``, so such a resource counts as working."""
+    return resource.get("active") == "true" and resource.get("failed") != "true"
+
+
+def _may_promote(resource: Element, parents: tuple[Element, ...]) -> bool:
+    if resource.get("target_role", "").lower() in _NEVER_PROMOTED:
+        return False
+    return any(each.tag == "bundle" or each.get("multi_state") == "true" for each in parents)
 
 
 def active_on(monitor: Element, node: str) -> list[str]:
@@ -133,15 +166,37 @@ def _name(resource: Element) -> str:
     return resource.get("id", "").partition(":")[0]  # Without a clone's instance number.
 
 
-def _failure(failure: Element) -> Failure:
+def _failure(failure: Element, role_names: Mapping[str, str]) -> Failure:
     action, node = failure.get("op_key") or failure.get("id", ""), failure.get("node", "")
     resource = re.sub(r"(:\d+)?_(migrate_to|migrate_from|last_failure|[a-z-]+)_\d+$", "", action)
-    result = failure.get("exitreason") or failure.get("exitstatus")
-    return Failure(resource, node, f"{action} on {node} at {failure.get('last-rc-change', 'an unknown time')}: {result}")
+    text = f"{action} on {node} at {failure.get('last-rc-change', 'an unknown time')}: {_result(failure)}"
+    return Failure(role_names.get(resource, resource), node, text)
+
+
+def _result(failure: Element) -> str:
+    if (reason := failure.get("exitreason", "")) not in ("", "none"):
+        return reason
+    if (execution := failure.get("status", "complete")).lower() not in ("complete", "done"):
+        return execution  # After a timeout, for example, the exit status is not the agent's.
+    return failure.get("exitstatus", "")
 
 
 def _pairs(parent: Element, sets: str) -> dict[str, str]:
-    return {each.get("name", ""): each.get("value", "") for each in parent.iterfind(f"{sets}/nvpair")}
+    """Merge sets of name-value pairs. As in Pacemaker, the first value of a name wins."""
+    values: dict[str, str] = {}
+    for block in sorted(parent.iterfind(sets), key=_precedence):
+        for pair in block.iterfind("nvpair[@name]"):
+            values.setdefault(pair.get("name", ""), pair.get("value", ""))
+    return values
+
+
+def _precedence(block: Element) -> tuple[bool, bool, float]:
+    """Order sets like pcmk__cmp_nvpair_blocks. Rules are not evaluated, so a set that has one comes last."""
+    try:
+        score = float(block.get("score", 0))  # It also accepts INFINITY.
+    except ValueError:
+        score = 0
+    return block.find("rule") is not None, block.get("id") != _FIRST_SET, -score
 
 
 def xml_of(*command: str) -> Element | None:
