@@ -140,11 +140,28 @@ class Dependents:
         """Whether a loss of quorum would stop a service or reset the host."""
         return bool(self.pacemaker or self.dlm or self.proxmox_ha or (self.sbd and self.sbd.running))
 
+    @property
+    def properties(self) -> Mapping[str, str] | None:
+        """Pacemaker's cluster properties; None if the CIB was not read."""
+        return self.pacemaker.properties if self.pacemaker else self.stored_properties
+
+    def property_name(self, name: str) -> str:
+        """Return this CIB's name for a property. Pacemaker 3.0.2 has renamed stonith-* to fencing-*, and prefers the new name."""
+        known, renamed = self.properties or {}, name.replace("stonith-", "fencing-")
+        if renamed in known:
+            return renamed
+        if name not in known and any(each.startswith("fencing-") for each in known):
+            return renamed
+        return name
+
     def cluster_property(self, name: str) -> str | None:
         """Return a property of Pacemaker: "" if it is unset, and None if the CIB was not read."""
-        known = self.pacemaker.properties if self.pacemaker else self.stored_properties
-        # Pacemaker 3.0.2 has renamed the stonith- properties.
-        return None if known is None else known.get(name.replace("stonith-", "fencing-"), known.get(name, ""))
+        return None if self.properties is None else self.properties.get(self.property_name(name), "")
+
+    def is_on(self, name: str) -> bool:
+        """Return whether a property that defaults to true is known to be on."""
+        value = self.cluster_property(name)
+        return value is not None and value.lower() not in ("false", "no", "n", "off", "0")
 
 
 class Node(NamedTuple):

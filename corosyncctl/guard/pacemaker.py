@@ -17,11 +17,8 @@ def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
         _check_start(nodes, step.nodes, verdict)
     elif isinstance(step, Stop):
         for number in step.nodes:
-            viewers = sorted(nodes, key=lambda viewer: viewer != number)
-            for dependents in (nodes[viewer].dependents for viewer in viewers):
-                if dependents.pacemaker and number in dependents.pacemaker.nodes:
-                    _check_node(dependents, dependents.pacemaker.nodes[number], step, verdict)
-                    break
+            if viewer := _viewer_of(nodes, number):
+                _check_node(viewer, number, step, verdict)
         if step.forecast and not step.maintenance:
             _check_forecast(nodes, step, step.forecast, verdict)
 
@@ -42,18 +39,22 @@ def stranded(step: Stop) -> list[Role]:
     return [role for role in roles if not role.is_among(step.allowed_outages)]
 
 
-def _is_on(dependents: Dependents, name: str) -> bool:
-    """Return whether a property that defaults to true is known to be on."""
-    value = dependents.cluster_property(name)
-    return value is not None and value.lower() not in ("false", "no", "n", "off", "0")
+def _viewer_of(nodes: Nodes, number: int) -> Dependents | None:
+    """Return the facts of a node whose Pacemaker knows this node, preferably its own."""
+    for viewer in sorted(nodes, key=lambda viewer: viewer != number):
+        dependents = nodes[viewer].dependents
+        if dependents.pacemaker and number in dependents.pacemaker.nodes:
+            return dependents
+    return None
 
 
-def _check_node(dependents: Dependents, node: PacemakerNode, step: Stop, verdict: Verdict) -> None:
+def _check_node(dependents: Dependents, number: int, step: Stop, verdict: Verdict) -> None:
     assert dependents.pacemaker is not None
+    node = dependents.pacemaker.nodes[number]
     if step.how in (How.STOP, How.RESTART):
         _check_shutdown(dependents.pacemaker, node, step, verdict)
     elif step.how is How.KILL and node.online:
-        if _is_on(dependents, "stonith-enabled") and not dependents.pacemaker.maintenance:
+        if dependents.is_on("stonith-enabled") and not dependents.pacemaker.maintenance:
             verdict.effects.append(f"Pacemaker will fence {node.name}.")
         elif node.resources:
             text = f"Pacemaker would not fence {node.name}, whose resources would keep running; use corosyncctl stop {node.name}"
@@ -137,19 +138,42 @@ def _moves(forecast: Forecast) -> Iterator[str]:
 def _check_start(nodes: Nodes, starting: Collection[int], verdict: Verdict) -> None:
     """Refuse to gain quorum without a node that is up but stopped: Pacemaker and DLM fence a node that they have not seen."""
     running = [number for number, node in nodes.items() if node.running or number in starting]
-    views = [view for node in nodes.values() if (view := node.dependents.pacemaker)]
-    seen = {number for view in views for number, node in view.nodes.items() if not node.unclean}
-    unseen = [node.name for number, node in nodes.items() if number not in running and number not in seen]
-    needs_none = any(nodes[number].dependents.cluster_property("no-quorum-policy") == "ignore" for number in running)
-    has_quorum = needs_none or any(node.view and node.view.quorate for node in nodes.values())
-    has_decided = has_quorum and any(node.dependents.pacemaker or node.dependents.dlm for node in nodes.values())
-    fences = any(
-        each.dlm_fences_at_start or (_is_on(each, "stonith-enabled") and _is_on(each, "startup-fencing"))
-        for each in (nodes[number].dependents for number in running)
-    )
-    if unseen and fences and not has_decided and (has_quorum or quorum.is_gained(nodes, running)):
+    unseen = _unseen(nodes, running)
+    if not unseen:
+        return
+    if not any(_fences_at_start(nodes[number].dependents) for number in running):
+        return
+    if _enables_fencing(nodes, running):
         verdict.refuse(
             f"the cluster would fence {listed(unseen)}, which it has not seen. Use corosyncctl start --all, "
             f"and stop that node afterwards. To accept the fence, add {' '.join(f'--skip {name}' for name in unseen)}",
             forceable=True,
         )
+
+
+def _unseen(nodes: Nodes, running: Collection[int]) -> list[str]:
+    """Return the nodes that stay stopped, and that no Pacemaker knows to be safely down."""
+    accounted = set(running)
+    for node in nodes.values():
+        if view := node.dependents.pacemaker:
+            accounted.update(number for number, each in view.nodes.items() if not each.unclean)
+    return [node.name for number, node in nodes.items() if number not in accounted]
+
+
+def _fences_at_start(dependents: Dependents) -> bool:
+    if dependents.dlm_fences_at_start:
+        return True
+    return dependents.is_on("stonith-enabled") and dependents.is_on("startup-fencing")
+
+
+def _enables_fencing(nodes: Nodes, running: Collection[int]) -> bool:
+    """Return whether it is this start that gives Pacemaker or DLM the right to fence."""
+    is_quorate = any(node.view and node.view.quorate for node in nodes.values())
+    if is_quorate or any(_ignores_quorum(nodes[number].dependents) for number in running):
+        # One that is already running has made its decision.
+        return not any(node.dependents.pacemaker or node.dependents.dlm for node in nodes.values())
+    return quorum.is_gained(nodes, running)
+
+
+def _ignores_quorum(dependents: Dependents) -> bool:
+    return (dependents.cluster_property("no-quorum-policy") or "").lower() == "ignore"

@@ -14,10 +14,11 @@ from typing import Final
 
 from corosyncctl.cluster.prediction import Keys
 from corosyncctl.cluster.timers import Timers
-from corosyncctl.guard.facts import Node, Nodes, Sbd
+from corosyncctl.guard.facts import Dependents, Node, Nodes, Sbd
 from corosyncctl.guard.steps import Continue, How, Reconfigure, Start, Step, Stop
 from corosyncctl.guard.verdict import Verdict
 from corosyncctl.guard.vote_change import TWO_NODE
+from corosyncctl.tool import listed
 from corosyncd.icmap.values import integer_of
 
 FENCE_TIMEOUT: Final = "stonith-watchdog-timeout"
@@ -39,16 +40,16 @@ def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
             continue
         match step:
             case Continue():
-                _check_start(node, sbd, verdict)
+                _check_start(node, sbd, node.dependents, verdict)
                 verdict.warnings += _broken_rules(node, sbd, node.keys)
             case Reconfigure() if number in step.keys:
                 _check_change(node, sbd, step.keys[number], verdict)
             case Stop() if number not in step.nodes:
                 _check_survivor(nodes, number, step.nodes, step.how is How.REMOVE and verdict.stand_alone, verdict)
             case Stop(how=How.RESTART):
-                _check_start(node, sbd, verdict)
+                _check_start(node, sbd, node.dependents, verdict)
             case Start() if number in step.nodes and not sbd.running:
-                _check_start(node, sbd, verdict)
+                _check_start(node, sbd, node.dependents, verdict)
 
 
 def seconds_of(text: str) -> int | None:
@@ -73,61 +74,77 @@ def _latest_reset(timers: Timers, watchdog: int) -> float:
     return watchdog + REACTION_SECONDS + 2 * timers.ring_ms / 1000 + FORMING_SECONDS + _device_seconds(timers)
 
 
-def _properties_to(fence: int) -> str:
-    names = f"{REQUEST_TIMEOUT} and {FENCE_TIMEOUT}" if fence > DEFAULT_REQUEST_SECONDS else FENCE_TIMEOUT
-    return f"{names} to {fence}"
+def _properties_to(cib: Dependents, fence: int) -> str:
+    names = [REQUEST_TIMEOUT, FENCE_TIMEOUT] if fence > DEFAULT_REQUEST_SECONDS else [FENCE_TIMEOUT]
+    return f"{listed(map(cib.property_name, names))} to {fence}"
 
 
-def _remedy(sbd: Sbd, timers: Timers) -> str:
+def _duration(cib: Dependents, name: str) -> int:
+    """Return a cluster property in seconds; 0 if it is unset, invalid or unknown."""
+    return seconds_of(cib.cluster_property(name) or "") or 0
+
+
+def _remedy(cib: Dependents, sbd: Sbd, timers: Timers) -> str:
     watchdog, fence = advised_timeouts(timers, sbd.timeout or 0)
     restart = "restart sbd with corosyncctl restart --all, or stop --all and start --all"
     if sbd.msgwait is not None:
         return f"Create sbd's disks again with a watchdog timeout of {watchdog} s and twice that as msgwait, and {restart}"
     then = f", and {restart}" if sbd.running else ""
-    return f"Set Pacemaker's {_properties_to(fence)}, then SBD_WATCHDOG_TIMEOUT to {watchdog} on every node{then}"
+    return f"Set Pacemaker's {_properties_to(cib, fence)}, then SBD_WATCHDOG_TIMEOUT to {watchdog} on every node{then}"
 
 
 def _has_two_node(keys: Keys) -> bool:
     return bool(integer_of(keys.get(TWO_NODE), 0))
 
 
-def _distrust(sbd: Sbd, timers: Timers) -> str:
+def _distrust(cib: Dependents, sbd: Sbd, timers: Timers) -> str:
     """Return why sbd does not trust the quorum with these timers, and the remedy; "" if it does."""
     if not sbd.diskless or sbd.timeout is None or _device_seconds(timers) <= sbd.timeout:
         return ""
     return (
         f"the quorum device's sync_timeout, {_device_seconds(timers)} s, exceeds the watchdog timeout, {sbd.timeout} s. "
-        f"{_remedy(sbd, timers)}"
+        f"{_remedy(cib, sbd, timers)}"
     )
 
 
-def _check_start(node: Node, sbd: Sbd, verdict: Verdict) -> None:
-    timers = Timers.of(node.keys)
-    fence = seconds_of(node.dependents.cluster_property(FENCE_TIMEOUT) or "")
-    if distrust := _distrust(sbd, timers):
+def _check_start(node: Node, sbd: Sbd, cib: Dependents, verdict: Verdict) -> None:
+    if distrust := _distrust(cib, sbd, Timers.of(node.keys)):
         verdict.refuse(f"sbd cannot start on {node.name}: {distrust}", forceable=True)
-    elif sbd.msgwait is None and sbd.timeout and fence and 0 < fence < sbd.timeout:
-        offline = "" if node.dependents.pacemaker else "restore SBD_WATCHDOG_TIMEOUT, start the node, and "
+    else:
+        _check_fence_timeout(node, sbd, cib, verdict)
+
+
+def _check_fence_timeout(node: Node, sbd: Sbd, cib: Dependents, verdict: Verdict) -> None:
+    if sbd.msgwait is not None or not sbd.timeout:
+        return
+    fence = _duration(cib, FENCE_TIMEOUT)
+    if 0 < fence < sbd.timeout:
+        _, advised = advised_timeouts(Timers.of(node.keys), sbd.timeout)
+        offline = "" if cib.pacemaker else "restore SBD_WATCHDOG_TIMEOUT, start the node, and "
         verdict.refuse(
-            f"Pacemaker cannot start on {node.name}: {FENCE_TIMEOUT}, {fence} s, is below sbd's watchdog timeout, "
-            f"{sbd.timeout} s. First {offline}raise {_properties_to(advised_timeouts(timers, sbd.timeout)[1])}",
+            f"Pacemaker cannot start on {node.name}: {cib.property_name(FENCE_TIMEOUT)}, {fence} s, is below sbd's watchdog "
+            f"timeout, {sbd.timeout} s. First {offline}raise {_properties_to(cib, advised)}",
             forceable=True,
         )
+
+
+def _check_longer_sync(node: Node, sbd: Sbd, timers: Timers, verdict: Verdict) -> None:
+    if distrust := _distrust(node.dependents, sbd, timers):
+        verdict.refuse(f"sbd would {'reset' if sbd.running else 'not start on'} {node.name}: {distrust}")
+    elif sbd.outdated:
+        verdict.refuse(
+            f"sbd's configuration on {node.name} was edited after sbd started, and a watchdog timeout below "
+            f"{_device_seconds(timers)} s would reset the host. Restart sbd first: corosyncctl restart --all, or stop --all "
+            "and start --all"
+        )
+    elif sbd.timeout is None:
+        verdict.refuse(f"sbd's watchdog timeout on {node.name} cannot be read; check its configuration and its disks")
 
 
 def _check_change(node: Node, sbd: Sbd, keys: Keys, verdict: Verdict) -> None:
     before, after = Timers.of(node.keys), Timers.of(keys)
     if sbd.diskless and _device_seconds(after) > _device_seconds(before):
-        if distrust := _distrust(sbd, after):
-            verdict.refuse(f"sbd would {'reset' if sbd.running else 'not start on'} {node.name}: {distrust}")
-        elif sbd.outdated:
-            verdict.refuse(
-                f"sbd's configuration on {node.name} was edited after sbd started, and a watchdog timeout below "
-                f"{_device_seconds(after)} s would reset the host. Restart sbd first: corosyncctl restart --all, or stop --all "
-                "and start --all"
-            )
-        elif sbd.timeout is None:
-            verdict.refuse(f"sbd's watchdog timeout on {node.name} cannot be read; check its configuration and its disks")
+        _check_longer_sync(node, sbd, after, verdict)
     if sbd.diskless and sbd.running and _has_two_node(node.keys) and TWO_NODE not in keys:
         verdict.refuse(
             f"sbd on {node.name} would not notice that two_node is deleted, and would reset the host when it is next alone. "
@@ -150,7 +167,7 @@ def _check_survivor(nodes: Nodes, number: int, stopping: Collection[int], gets_t
 
 def _broken_rules(node: Node, sbd: Sbd, keys: Keys) -> Iterator[str]:
     """Yield the conditions under which the next failure would reset a healthy host, or run a service twice."""
-    timers = Timers.of(keys)
+    timers, cib = Timers.of(keys), node.dependents
     if sbd.diskless and _has_two_node(keys):
         yield "with two_node and without a disk, sbd resets the node that outlives the other. Add a quorum device or a disk"
     if sbd.timeout is None:
@@ -158,20 +175,29 @@ def _broken_rules(node: Node, sbd: Sbd, keys: Keys) -> Iterator[str]:
     if sbd.timeout < int(timers.ring_ms / 1000) + RECONNECT_SECONDS:
         yield (
             f"sbd's watchdog timeout, {sbd.timeout} s, can reset a host during a pause that the ring survives "
-            f"({timers.ring_ms / 1000:.0f} s). {_remedy(sbd, timers)}"
+            f"({timers.ring_ms / 1000:.0f} s). {_remedy(cib, sbd, timers)}"
         )
     elif sbd.msgwait is not None and sbd.msgwait < 2 * sbd.timeout:
-        yield f"sbd's msgwait, {sbd.msgwait} s, is below twice its watchdog timeout. {_remedy(sbd, timers)}"
-    # A negative value stands for twice the watchdog timeout. Without a value, Pacemaker does not rely on the watchdog.
-    if sbd.diskless and (fence := seconds_of(node.dependents.cluster_property(FENCE_TIMEOUT) or "")):
-        fence, latest = fence if fence > 0 else 2 * sbd.timeout, _latest_reset(timers, sbd.timeout)
-        if fence < latest:
-            yield (
-                f"Pacemaker assumes a reset after {fence} s, but a cut-off node can run for {math.ceil(latest)} s. "
-                f"Raise {_properties_to(advised_timeouts(timers, sbd.timeout)[1])}"
-            )
-        elif fence > (request := seconds_of(node.dependents.cluster_property(REQUEST_TIMEOUT) or "") or DEFAULT_REQUEST_SECONDS):
-            yield (
-                f"a fence can time out after {request} s, before Pacemaker assumes the reset, so a lone survivor may never take "
-                f"over. Raise {REQUEST_TIMEOUT} to {fence}"
-            )
+        yield f"sbd's msgwait, {sbd.msgwait} s, is below twice its watchdog timeout. {_remedy(cib, sbd, timers)}"
+    if sbd.diskless:
+        yield from _broken_fence_rules(cib, timers, sbd.timeout)
+
+
+def _broken_fence_rules(cib: Dependents, timers: Timers, watchdog: int) -> Iterator[str]:
+    fence = _duration(cib, FENCE_TIMEOUT)
+    if not fence:  # Pacemaker does not rely on the watchdog.
+        return
+    if fence < 0:  # Pacemaker derives the value.
+        fence = 2 * watchdog
+    latest = _latest_reset(timers, watchdog)
+    request = _duration(cib, REQUEST_TIMEOUT) or DEFAULT_REQUEST_SECONDS
+    if fence < latest:
+        yield (
+            f"Pacemaker assumes a reset after {fence} s, but a cut-off node can run for {math.ceil(latest)} s. "
+            f"Raise {_properties_to(cib, advised_timeouts(timers, watchdog)[1])}"
+        )
+    elif fence > request:
+        yield (
+            f"a fence can time out after {request} s, before Pacemaker assumes the reset, so a lone survivor may never take "
+            f"over. Raise {cib.property_name(REQUEST_TIMEOUT)} to {fence}"
+        )
