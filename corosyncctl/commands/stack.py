@@ -12,7 +12,6 @@ from corosyncctl.change import portable
 from corosyncctl.change.command import rolling_out
 from corosyncctl.change.options import add_outage_argument
 from corosyncctl.cluster.restart_record import RESUME_SECONDS
-from corosyncctl.guard.facts import Pacemaker
 from corosyncctl.guard.pacemaker import stranded
 from corosyncctl.guard.steps import How, Start, Stop
 from corosyncctl.guard.verdict import Harm, Verdict
@@ -20,6 +19,7 @@ from corosyncctl.ssh import TargetHost
 from corosyncctl.stack import attributes, checks, cycle, preconditions
 from corosyncctl.stack.cluster import QUICK, Cluster
 from corosyncctl.stack.operations import Command, Stack, Stage
+from corosyncctl.stack.order import ordered
 from corosyncctl.tool import Failed, listed, printable
 
 
@@ -136,7 +136,8 @@ def _restart(options: argparse.Namespace) -> int:
     changes = ""
     with _controlling(options) as (cluster, chosen):
         hosts = _restartable(cluster, chosen, named=bool(options.node))
-        todo = _ordered(cluster, [host for host in hosts if not _has_reached(Stage.DONE, cluster.stacks[host], purpose)], options)
+        todo = [host for host in hosts if not _has_reached(Stage.DONE, cluster.stacks[host], purpose)]
+        todo = ordered(cluster, todo, maintenance=options.maintenance, has_command=bool(options.command))
         if done := [host for host in hosts if host not in todo]:
             print(printable(f"An interrupted run has already restarted {_names(done)}."))
         _check(cluster, todo, options.maintenance)
@@ -175,30 +176,6 @@ def _has_reached(stage: Stage, stack: Stack, purpose: str) -> bool:
     return is_current and stack.record is not None and (stack.record.purpose, stack.record.stage) == (purpose, stage)
 
 
-def _ordered(cluster: Cluster, hosts: list[TargetHost], options: argparse.Namespace) -> list[TargetHost]:
-    """Put a node that is already down first, and Pacemaker's DC last, so that there is one election.
-
-    A command may remove corosyncctl, which a rerun needs, so with one this node comes after the DC. A restart clears a node's
-    failures, so a node whose resources cannot move yet comes after all others.
-    """
-    has_failures = len(hosts) > 1 and not options.maintenance and any(_has_failures(view) for view in cluster.pacemakers.values())
-    stuck = [host for host in hosts if has_failures and stranded(checks.stop_of(cluster, [host], How.RESTART))]
-    controllers = [host for host, view in cluster.pacemakers.items() if view.nodes[host.id].name == view.dc]
-    return sorted(
-        hosts,
-        key=lambda host: (
-            not cluster.stacks[host].unfinished,
-            host in stuck,
-            host.local and bool(options.command),
-            host in controllers,
-        ),
-    )
-
-
-def _has_failures(view: Pacemaker) -> bool:
-    return bool(view.failures) or any(name.startswith("fail-count-") for node in view.nodes.values() for name in node.transient)
-
-
 def _check(cluster: Cluster, hosts: list[TargetHost], maintenance: bool) -> None:
     """Refuse in advance what would fail at a later node."""
     untouched = [host for host in hosts if not cluster.stacks[host].unfinished]
@@ -207,6 +184,10 @@ def _check(cluster: Cluster, hosts: list[TargetHost], maintenance: bool) -> None
     if untouched != hosts:  # A vote and a place for resources are missing until the first node is back.
         verdict = Verdict([each for each in verdict.objections if each.harm is Harm.OTHER and not each.forceable])
     cluster.rollout.obey(verdict, force=cluster.rollout.force)
+    if len(hosts) > 1:
+        print(printable(f"The order is {_names(hosts)}."))
+        if verdict.effects:
+            print("This plan assumes the present placement at each stop. A resource that has moved by then may move again.")
 
 
 def _planned_stop(cluster: Cluster, host: TargetHost, earlier: list[TargetHost], maintenance: bool) -> Stop:

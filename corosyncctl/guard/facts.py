@@ -80,6 +80,8 @@ class Pacemaker:
     roles: Sequence[Role] = ()
     """Every resource that is meant to run, even if it runs nowhere. Fence devices are omitted."""
     failures: Sequence[Failure] = ()
+    guests: Mapping[str, str] = field(default_factory=dict)
+    """The node that hosts each guest node or bundle replica."""
 
 
 @dataclass(frozen=True)

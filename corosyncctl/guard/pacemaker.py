@@ -125,14 +125,15 @@ def _outage(names: str, roles: Collection[Role], step: Stop, has_company: bool) 
 
 
 def _moves(forecast: Forecast) -> Iterator[str]:
+    """Yield the roles that move or stop. A clone that only loses the stopping node's instance is not worth a mention."""
     after = {role.label: role.nodes for role in forecast.after}
     for role in forecast.before:
         nodes = after.get(role.label, ())
         gone, new = sorted({*role.nodes} - {*nodes}), sorted({*nodes} - {*role.nodes})
         if gone and new:
             yield f"{role.label} moves to {listed(new)}"
-        elif gone:
-            yield f"{role.label} continues on {listed(nodes)}" if nodes else f"{role.label} stops"
+        elif gone and not nodes:
+            yield f"{role.label} stops"
 
 
 def _check_start(nodes: Nodes, starting: Collection[int], verdict: Verdict) -> None:

@@ -95,7 +95,14 @@ def parse(cib: Element, monitor: Element, dc: str, idle: bool, cache: str) -> Pa
         remembered=sorted({int(each) for each in remembered if each.isdecimal()}),
         roles=roles(monitor),
         failures=[_failure(each, role_names) for each in monitor.iterfind("failures/failure")],
+        guests=_guests(monitor),
     )
+
+
+def _guests(monitor: Element) -> dict[str, str]:
+    places = {each.get("id"): node.get("name", "") for each in monitor.iter("resource") for node in each.iterfind("node")}
+    launchers = {each.get("name", ""): each.get("id_as_resource") for each in monitor.iterfind("nodes/node[@id_as_resource]")}
+    return {guest: places[launcher] for guest, launcher in launchers.items() if launcher in places}
 
 
 def _is_online(cib: Element, node: Element) -> bool:
