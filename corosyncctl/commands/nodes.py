@@ -188,7 +188,7 @@ def _add(options: argparse.Namespace) -> int:
             if _has_joined(local, joiner):
                 # The node has already joined, so an interrupted run can have missed only the update of the quorum device.
                 device.follow([*hosts, joiner], options.algorithm)
-                return conclude(options, f"{new.name} is a member, with node id {joiner.id}.")
+                return _conclude_addition(options, rollout, joiner, "a member")
         rollout.edit(hosts, lambda file: _enter(file, joiner, addresses, options.two_node))
         rollout.inspect([joiner], key_file=local.key_file)
         path, text = next(iter(rollout.files[hosts[0]].items()))
@@ -219,7 +219,26 @@ def _add(options: argparse.Namespace) -> int:
         _mention_two_node(rollout)
         if device:
             device.follow([*hosts, joiner], options.algorithm)
-    return conclude(options, f"{new.name} is {'a member' if running else 'configured'}, with node id {joiner.id}.")
+    return _conclude_addition(options, rollout, joiner, "a member" if running else "configured")
+
+
+def _conclude_addition(options: argparse.Namespace, rollout: Rollout, joiner: TargetHost, state: str) -> int:
+    """Pacemaker is left to ``start``: it would place resources on a node that no fence device may know yet."""
+    message = f"{joiner.name} is {state}, with node id {joiner.id}."
+    if _is_outside_pacemaker(rollout, joiner):
+        message += (
+            " It has not joined Pacemaker. Once it can be fenced and has the resources' software, "
+            f"run corosyncctl start {joiner.name}"
+        )
+    return conclude(options, message)
+
+
+def _is_outside_pacemaker(rollout: Rollout, joiner: TargetHost) -> bool:
+    others = [state for host, state in rollout.states.items() if host.id != joiner.id]
+    for state in others:
+        if state.dependents and (view := state.dependents.pacemaker):
+            return joiner.id not in view.nodes or not view.nodes[joiner.id].online
+    return any(state.has_pacemaker for state in others)
 
 
 def _require_one_ring(rollout: Rollout, joiner: TargetHost) -> None:

@@ -13,13 +13,14 @@ from corosyncctl.change.command import rolling_out
 from corosyncctl.change.options import add_outage_argument
 from corosyncctl.cluster.restart_record import RESUME_SECONDS
 from corosyncctl.guard.pacemaker import stranded
-from corosyncctl.guard.steps import How, Start, Stop
+from corosyncctl.guard.steps import How, Stop
 from corosyncctl.guard.verdict import Harm, Verdict
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack import attributes, checks, cycle, preconditions
 from corosyncctl.stack.cluster import QUICK, Cluster
 from corosyncctl.stack.operations import Command, Stack, Stage
 from corosyncctl.stack.order import ordered
+from corosyncctl.stack.start_plan import StartPlan
 from corosyncctl.tool import Failed, listed, printable
 
 
@@ -103,12 +104,13 @@ def _stop(options: argparse.Namespace) -> int:
 def _start(options: argparse.Namespace) -> int:
     with _controlling(options) as (cluster, hosts):
         cycle.require_startable(cluster, [host for host in hosts if host not in cluster.running])
-        cluster.require([Start([host.id for host in hosts])])
+        plan = StartPlan(cluster.stacks, hosts)
+        cluster.require([plan.step])
         if not options.dry_run:
             was_down = any(_is_as_left(cluster.stacks[host]) for host in hosts)
             recorded = [record.roles for host in hosts if (record := cluster.stacks[host].unfinished) and was_down]
             cluster.resources.expect(cluster.pacemakers, next(iter(recorded), None))
-            cycle.bring_up(cluster, hosts, strict=False)
+            cycle.bring_up(cluster, hosts, strict=False, services=plan.services)
             if any(cluster.stacks[host].record for host in hosts):  # Give the restart up, so that a new one skips no node.
                 others = [host for host, stack in cluster.stacks.items() if not stack.unfinished]
                 cycle.store(cluster, dict.fromkeys((*hosts, *others)))
@@ -117,6 +119,11 @@ def _start(options: argparse.Namespace) -> int:
             views = (cluster.stacks[host].state.snapshot for host in hosts)
             if view := next((view for view in views if view and not view.quorate), None):
                 print(printable(f"There is no quorum yet without {listed(node.name for node in view.missing)}."))
+    if plan.voters:
+        print(printable(f"Pacemaker is masked on {_names(plan.voters)}, and stays stopped there."))
+    if plan.omissions:  # This is no reason to refuse: the other nodes may need the daemon's vote.
+        outcome = "Nothing was changed." if options.dry_run else "Everything else was started."
+        raise Failed(".\n".join((*plan.omissions, outcome)))
     return _conclude(options, "start", "Started", hosts)
 
 

@@ -82,6 +82,8 @@ class Pacemaker:
     failures: Sequence[Failure] = ()
     guests: Mapping[str, str] = field(default_factory=dict)
     """The node that hosts each guest node or bundle replica."""
+    watchdog_nodes: Sequence[str] = ()
+    """The nodes, in lower case, to which a fence_watchdog device limits self-fencing; empty if all nodes do it."""
 
 
 @dataclass(frozen=True)

@@ -35,6 +35,10 @@ _UNITS: Final = {"ms": 0.001, "us": 0.000001, "s": 1, "m": 60, "h": 3600}
 
 def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
     """Add this party's findings to the verdict."""
+    if isinstance(step, Start):
+        for number in step.nodes:
+            _check_joining(nodes, nodes[number], number in step.pacemaker, verdict)
+        return
     for number, node in nodes.items():
         if (sbd := node.dependents.sbd) is None:
             continue
@@ -47,8 +51,6 @@ def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
             case Stop() if number not in step.nodes:
                 _check_survivor(nodes, number, step.nodes, step.how is How.REMOVE and verdict.stand_alone, verdict)
             case Stop(how=How.RESTART):
-                _check_start(node, sbd, node.dependents, verdict)
-            case Start() if number in step.nodes and not sbd.running:
                 _check_start(node, sbd, node.dependents, verdict)
 
 
@@ -105,6 +107,51 @@ def _distrust(cib: Dependents, sbd: Sbd, timers: Timers) -> str:
         f"the quorum device's sync_timeout, {_device_seconds(timers)} s, exceeds the watchdog timeout, {sbd.timeout} s. "
         f"{_remedy(cib, sbd, timers)}"
     )
+
+
+def _check_joining(nodes: Nodes, node: Node, starts_pacemaker: bool, verdict: Verdict) -> None:
+    sbd, cib = node.dependents.sbd, _governing_cib(nodes, node)
+    if sbd and not sbd.running:
+        _check_start(node, sbd, cib, verdict)
+    elif sbd and starts_pacemaker:
+        _check_fence_timeout(node, sbd, cib, verdict)
+    elif starts_pacemaker and (need := _need_for_sbd(node, cib)):
+        verdict.refuse(
+            f"{node.name} has no sbd, {need}. Configure and enable sbd there as on the other nodes, before Pacemaker starts",
+            forceable=True,
+        )
+
+
+def _governing_cib(nodes: Nodes, node: Node) -> Dependents:
+    """Return the facts of the node whose CIB a starting node will use: a live one, or else its own, unless it is new."""
+    everyone = [each.dependents for each in nodes.values()]
+    for other in everyone:
+        if other.pacemaker:
+            return other
+    for other in everyone:
+        if other.sbd and other.properties and _is_new(node, other):
+            return other
+    return node.dependents
+
+
+def _is_new(node: Node, cib: Dependents) -> bool:
+    """Return whether a node has no CIB of this cluster. Debian's package leaves one of its example cluster."""
+    return node.dependents.cluster_property("cluster-name") != cib.cluster_property("cluster-name")
+
+
+def _need_for_sbd(node: Node, cib: Dependents) -> str:
+    """Return why Pacemaker must not run on this node without sbd; "" if it may."""
+    if cib is node.dependents:  # Only a live CIB is searched for exemptions, and the node has run with this one before.
+        return ""
+    limited_to = cib.pacemaker.watchdog_nodes if cib.pacemaker else ()
+    if limited_to and node.name.lower() not in limited_to:
+        return ""
+    if _duration(cib, FENCE_TIMEOUT):  # See pcmk__valid_fencing_watchdog_timeout.
+        return f"so Pacemaker would exit there, because {cib.property_name(FENCE_TIMEOUT)} is set"
+    # An established node without sbd is taken to have another fence device.
+    if cib.sbd and cib.is_on("stonith-enabled") and _is_new(node, cib):
+        return "so it might run resources although it cannot be fenced"
+    return ""
 
 
 def _check_start(node: Node, sbd: Sbd, cib: Dependents, verdict: Verdict) -> None:

@@ -44,6 +44,8 @@ class Start:
     """These nodes start together, with their services."""
 
     nodes: Collection[int]
+    pacemaker: Collection[int] = ()
+    """Those of them on which Pacemaker starts."""
 
 
 @dataclass(frozen=True)

@@ -59,6 +59,11 @@ def is_enabled(service: str) -> bool | None:
     return None if status else service in (line.partition("|")[0].strip() for line in output.splitlines())
 
 
+def is_masked(service: str) -> bool:
+    """Return whether the administrator has forbidden systemd to start a service, which need not be installed."""
+    return _is_systemd() and _systemctl("is-enabled", service).startswith("masked")
+
+
 def dependents(services: Iterable[str]) -> list[str]:
     """Return the other services that systemd stops together with these."""
     found = units.show([f"{name}.service" for name in services], "RequiredBy", "BoundBy", "ConsistsOf")

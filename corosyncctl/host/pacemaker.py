@@ -96,7 +96,13 @@ def parse(cib: Element, monitor: Element, dc: str, idle: bool, cache: str) -> Pa
         roles=roles(monitor),
         failures=[_failure(each, role_names) for each in monitor.iterfind("failures/failure")],
         guests=_guests(monitor),
+        watchdog_nodes=_watchdog_nodes(cib),
     )
+
+
+def _watchdog_nodes(cib: Element) -> list[str]:
+    device = _pairs(cib, "configuration/resources//primitive[@type='fence_watchdog']/instance_attributes")
+    return re.findall(r"[^\s,;]+", device.get("pcmk_host_list", "").lower())
 
 
 def _guests(monitor: Element) -> dict[str, str]:

@@ -56,6 +56,8 @@ def _inspect(config: str, request: Inspect) -> Stack:
         pmxcfs=_PMXCFS in active,
         record=record,
         record_seconds=seconds,
+        pacemaker_installed="Pacemaker" in programs.relying_on_fencing(),
+        pacemaker_masked=request.details and init_system.is_masked(PACEMAKER),
     )
 
 

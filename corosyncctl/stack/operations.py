@@ -71,6 +71,8 @@ class Stack(Message):
     record: Record | None = None
     record_seconds: float = 0
     """The age of the record."""
+    pacemaker_installed: bool = False
+    pacemaker_masked: bool = False
 
     @property
     def pacemaker(self) -> Pacemaker | None:
