@@ -47,7 +47,8 @@ def conclude(options: argparse.Namespace, message: str) -> int:
     """Print the outcome of a command, and return its exit status."""
     print(printable("Dry run: nothing was changed." if options.dry_run else message))
     if getattr(options, "skip", None) and not options.dry_run:
-        print(printable(f"Before {listed(options.skip)} starts again, run corosyncctl config sync on this node."))
+        print(printable(f"As soon as ssh reaches {listed(options.skip)} again, run corosyncctl config sync on this node."))
+        print("If the daemon there is stopped, or has exited over its old file, use corosyncctl start after that.")
     if getattr(options, "assume_down", None) and not options.dry_run:
         print(
             printable(f"{listed(options.assume_down)} must never start with the old configuration: replace or delete it first.")

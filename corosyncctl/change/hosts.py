@@ -38,6 +38,11 @@ class Agents:
             raise Failed("this command controls the hosts' services, so it cannot be used with a named instance")
         self._copies = self._copies or {}
 
+    @property
+    def uses_copy(self) -> bool:
+        """Whether each host gets a copy of this corosyncctl before its first operation."""
+        return self._copies is not None
+
     def ask(
         self,
         operation: Operation[Request, Reply],

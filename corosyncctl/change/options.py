@@ -8,7 +8,7 @@ def add_common_arguments(parser: argparse.ArgumentParser, *, skip: bool = True) 
     parser.add_argument("--dry-run", action="store_true", help="validate on all nodes and show the change, but do not make it")
     parser.add_argument("-c", "--config", default="", metavar="FILE", help="configuration file on every node (default: its own)")
     if skip:
-        text = "leave out a node that is down; run 'config sync' before it starts again (may be repeated)"
+        text = "leave out a node that is down; run 'config sync' as soon as it is back (may be repeated)"
         parser.add_argument("--skip", action="append", default=[], metavar="NODE", help=text)
         text = (
             "for disaster recovery: as --skip, and assert that the node is powered off and will not start with its old "

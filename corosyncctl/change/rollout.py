@@ -100,6 +100,8 @@ class Rollout:
         the caller must call ``refuse_unknown`` itself. Without ``edits_files``, it may run on Proxmox VE.
         """
         self._edits_files = edits_files
+        if self.agents.uses_copy:  # On busy hosts, the first result can take half a minute.
+            print("Copying corosyncctl to the nodes, and inspecting them.", flush=True)
         before = self.agents.local_state()
         if edits_files:
             refuse_proxmox(before, "this host")
@@ -349,8 +351,11 @@ class Rollout:
         if alone:
             self.step("prepare", operations.STAND_ALONE, dict.fromkeys(alone, operations.StandAlone(True)), "may continue alone")
             self.wait("prepare", alone, "needs one vote", _needs_partner)
+        result = "stopped and disabled"
+        if files := self._leaver_states[leaver].files:
+            result += f"; its configuration is now {listed(f'{path}.removed' for path in files)}"
         try:
-            self.step("stop", operations.RETIRE, {leaver: Message()}, "stopped and disabled; its file is now FILE.removed")
+            self.step("stop", operations.RETIRE, {leaver: Message()}, result)
         except Failed:
             if not any(isinstance(each, str) or not obstacle(each) for each in self.agents.states(alone, compare=False).values()):
                 self.agents.ask(operations.STAND_ALONE, dict.fromkeys(alone, operations.StandAlone(False)))
