@@ -23,7 +23,7 @@ def write_converted(options: argparse.Namespace) -> int:
     else:
         mode = "w" if options.force or is_packaged_example(options.output) else "x"
         try:
-            with open(options.output, mode, errors="surrogateescape") as file:
+            with open(options.output, mode, encoding="utf-8", errors="surrogateescape") as file:
                 file.write(converted.text)
         except FileExistsError:
             print(f"{options.output} exists; add --force to overwrite it", file=sys.stderr)

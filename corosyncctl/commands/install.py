@@ -64,7 +64,7 @@ class Item:
         if isinstance(self.content, Path):
             self.path.symlink_to(self.content)
         else:
-            self.path.write_text(self.content)
+            self.path.write_text(self.content, "utf-8", "surrogateescape")
             if self.content.startswith("#!"):
                 self.path.chmod(0o755)
 
@@ -188,7 +188,7 @@ def items(root: Path, *, openrc: bool) -> Iterator[Item]:
     data = files("corosyncctl") / "data"
 
     def template(name: str) -> str:
-        return (data / name).read_text().replace("@bin@", str(prefix / "bin"))
+        return (data / name).read_text("utf-8").replace("@bin@", str(prefix / "bin"))
 
     if openrc:
         yield Item(root / "etc/init.d/corosync", template("openrc"))
