@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 _COLLECTION_THRESHOLD = 100_000
 """Allocations between collections. Most commands finish with fewer, and their imports create little garbage."""
+_DEFAULT_THRESHOLDS = gc.get_threshold()
 
 
 def command_line(arguments: Sequence[str] | None) -> Sequence[str]:
@@ -29,3 +30,8 @@ def command_line(arguments: Sequence[str] | None) -> Sequence[str]:
         stream.reconfigure(encoding="utf-8", errors="surrogateescape")
         setattr(sys, name, stream)
     return sys.argv[1:]
+
+
+def collect_as_usual() -> None:
+    """Restore Python's garbage collection, for a command that keeps running."""
+    gc.set_threshold(*_DEFAULT_THRESHOLDS)

@@ -16,6 +16,7 @@ from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.monitor.overview import case_of
 from corosyncctl.monitor.readings import DaemonMonitor, compare_files
 from corosyncctl.monitor.sampler import Sampler
+from corosyncctl.startup import collect_as_usual
 from corosyncctl.tool import Failed, retry_while_busy
 from corosyncd.extras import needs
 
@@ -89,6 +90,7 @@ def _serve(options: argparse.Namespace) -> int:
     if options.metrics_listen:  # Accept any Host header here, because Prometheus sends the name of its scrape target.
         only_metrics = server.application([server.metrics_route(sampler)], None)
         listeners.append((_listen(options.metrics_listen, "metrics", "/metrics"), only_metrics))
+    collect_as_usual()
     sampler.start()
     server.run(listeners)
     return 0

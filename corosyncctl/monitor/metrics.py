@@ -63,6 +63,14 @@ METRICS: Final[dict[str, tuple[str, Sequence[str]]]] = {
 Value = tuple[str, float | None, Sequence[str]]
 
 
+class _Collector:
+    def __init__(self, families: Iterable[Metric]) -> None:
+        self._families = families
+
+    def collect(self) -> Iterable[Metric]:
+        return self._families
+
+
 def render(reading: Reading | None, files: Files | None, found: Sequence[Finding] = (), stalls: int | None = None) -> bytes:
     """Return the text exposition format. Without a reading there is only ``corosync_up 0``."""
     families: dict[str, GaugeMetricFamily | CounterMetricFamily] = {
@@ -74,13 +82,8 @@ def render(reading: Reading | None, files: Files | None, found: Sequence[Finding
                 kind = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
                 families[name] = kind(f"corosync_{name}", METRICS[name][0], labels=["cluster_name", *METRICS[name][1]])
             families[name].add_metric([reading.snapshot.cluster, *map(printable, labels)], float(value))
-
-    class Collector:
-        def collect(self) -> Iterable[Metric]:
-            return families.values()
-
     registry = CollectorRegistry()
-    registry.register(Collector())
+    registry.register(_Collector(families.values()))
     return generate_latest(registry)
 
 
