@@ -13,6 +13,7 @@ from corosyncctl.diagnose.collect.events import recent
 from corosyncctl.diagnose.collect.observe import of_snapshot, without_daemon
 from corosyncctl.diagnose.model.case import Case, Files
 from corosyncctl.diagnose.model.findings import Finding
+from corosyncctl.monitor.planned_stops import stopped_during
 from corosyncctl.monitor.readings import Reading
 from corosyncctl.monitor.sampler import BACKGROUND_SECONDS, HISTORY_SECONDS, HUNG, LATENCIES_KEPT, NOT_RUNNING, Sampler
 from corosyncctl.tool import counted
@@ -76,6 +77,7 @@ def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
         "latencies": latencies,
         "latency_seconds": BACKGROUND_SECONDS * LATENCIES_KEPT,
         "memberships": [(each.time, None if each.members is None else sorted(each.members)) for each in memberships],
+        "stopped": stopped_during(case, memberships, reading.time),
         "quorum": [(each.time, each.quorate) for each in memberships],
         "history_seconds": HISTORY_SECONDS,
     }

@@ -6,11 +6,13 @@ const TIMEOUT_MS = 3000;
 const DENSE_NODES = 12;
 // The diagnosis puts a command at the end of a line, after a colon or on a line of its own.
 const COMMAND = /(?<=: |\n {2})((?:corosync[\w-]*|systemctl|journalctl|ip|ping|ps|ssh) [^\n]*[^.\n])$/m;
+const TONES = {member: "good", voting: "good", quorate: "good", stopped: "planned"};
 const SVG = "http://www.w3.org/2000/svg";
 
 const byId = (id) => document.getElementById(id);
 const clock = (seconds) => new Date(seconds * 1000).toLocaleTimeString([], {hourCycle: "h23"});
-const nodeState = (node) => node.quarantine?.state === "held" ? "quarantined" : node.member ? "member" : "missing";
+const isPlanned = (problem) => problem.id === "daemon-stopped";
+const problemTone = (problem) => isPlanned(problem) ? "planned" : problem.severity;
 const milliseconds = (seconds) => `${(seconds * 1000).toFixed(2)} ms`;
 
 function element(tag, attributes, ...children) {
@@ -51,10 +53,16 @@ function copy({target}) {
   document.execCommand("copy");
 }
 
+function nodeState(view, node) {
+  if (node.quarantine?.state === "held") return "quarantined";
+  if (node.member) return "member";
+  return view.problems.some((problem) => isPlanned(problem) && problem.nodes.includes(node.id)) ? "stopped" : "missing";
+}
+
 // The numbers of the problems that concern a node or a link.
 function marks(view, concerns) {
   return view.problems.flatMap((problem, index) =>
-    concerns(problem) ? [element("span", {class: `mark ${problem.severity}`, title: `${problem.cause} ${problem.next_step}`}, index + 1)] : []);
+    concerns(problem) ? [element("span", {class: `mark ${problemTone(problem)}`, title: `${problem.cause} ${problem.next_step}`}, index + 1)] : []);
 }
 
 // Plots scale the available history to their full width.
@@ -82,7 +90,8 @@ function linkCell(view, node, number) {
   const link = node.links.find((each) => each.number === number);
   if (!link || node.id === view.snapshot.node) return element("td", {class: "muted", ...label}, link?.address ?? "");
   const problems = marks(view, (problem) => problem.links.some(([id, each]) => id === node.id && each === number));
-  const tone = !link.connected ? "bad" : problems.length ? "warn" : "good";
+  const down = nodeState(view, node) === "stopped" ? "planned" : "bad";
+  const tone = !link.connected ? down : problems.length ? "warn" : "good";
   return element("td", {class: "link", title: link.address, ...label},
     element("span", {class: `state ${tone}`}, link.connected ? "up" : "down"),
     element("span", {class: "latency"}, link.latency_seconds ? milliseconds(link.latency_seconds) : ""),
@@ -95,7 +104,9 @@ function nodeHistory(view, node) {
   return view.memberships.map(([time, members], index) => {
     const quorate = view.quorum[index][1];
     if (members === null) return [time, "unknown"];
-    return [time, members.includes(node.id) ? (quorate ? "member" : "inquorate") : quorate ? "absent" : "unreachable"];
+    if (members.includes(node.id)) return [time, quorate ? "member" : "inquorate"];
+    if (view.stopped?.[index].includes(node.id)) return [time, "stopped"];
+    return [time, quorate ? "absent" : "unreachable"];
   });
 }
 
@@ -123,15 +134,15 @@ function timeline(view, history) {
       element("title", {}, `${state} from ${clock(start)} to ${clock(end)}`));
   });
   return element("td", {}, element("svg", {class: "timeline", viewBox: `0 0 ${width} 1`, preserveAspectRatio: "none"},
-    ...["member", "quorate", "unreachable", "absent", "inquorate"].flatMap(bars)));
+    ...["member", "quorate", "stopped", "unreachable", "absent", "inquorate"].flatMap(bars)));
 }
 
 function drawTable(view) {
   const {snapshot} = view;
   const links = [...new Set(snapshot.nodes.flatMap((node) => node.links.map((link) => link.number)))].sort();
   const device = snapshot.nodes.find((node) => node.id === snapshot.node).device;
-  const row = (title, good, state, votes, ...rest) => element("tr", {},
-    element("th", {scope: "row"}, ...title), element("td", {class: good ? "good" : "bad"}, ...state),
+  const row = (title, state, votes, ...rest) => element("tr", {},
+    element("th", {scope: "row"}, ...title), element("td", {class: TONES[state[0]] ?? "bad"}, ...state),
     element("td", {class: "votes"}, votes), ...rest);
   const wide = (text) => links.length ? [element("td", {class: "muted", colspan: links.length}, text)] : [];
   update(byId("head"), element("tr", {},
@@ -142,15 +153,15 @@ function drawTable(view) {
   update(byId("nodes"),
     ...snapshot.nodes.map((node) => row(
       [node.name, element("span", {class: "muted"}, node.id === snapshot.node ? " (here)" : "")],
-      nodeState(node) === "member", [nodeState(node), ...marks(view, (problem) => problem.nodes.includes(node.id))],
+      [nodeState(view, node), ...marks(view, (problem) => problem.nodes.includes(node.id))],
       node.member ? node.votes ?? "" : "–", ...links.map((number) => linkCell(view, node, number)),
       timeline(view, nodeHistory(view, node)))),
-    ...device ? [row(["Quorum device"], device === "voting", [device, ...marks(view, (problem) => problem.id === "device-not-voting")],
+    ...device ? [row(["Quorum device"], [device, ...marks(view, (problem) => problem.id === "device-not-voting")],
       snapshot.votes.device_votes || "–", ...wide(snapshot.device_host ?? ""), element("td", {}))] : [],
-    row(["Quorum"], snapshot.quorate, [snapshot.quorate ? "quorate" : "no quorum"], snapshot.votes?.total ?? "", ...wide(""),
+    row(["Quorum"], [snapshot.quorate ? "quorate" : "no quorum"], snapshot.votes?.total ?? "", ...wide(""),
       timeline(view, quorumHistory(view))));
   update(byId("legend"), `Plots show up to ${view.latency_seconds / 60} minutes of latency. MTU is knet's payload per packet. `
-    + "The timeline covers up to an hour: green is a member with quorum, red is missing or without quorum, "
+    + "The timeline covers up to an hour: green is a member with quorum, blue was shut down cleanly, red is missing or without quorum, "
     + "amber was out of reach while this node had no quorum, and grey was not observed.");
   byId("view").hidden = false;
 }
@@ -159,8 +170,8 @@ function drawSummary({name, verdict, tone, margin = "", source = "", problems = 
   document.title = `${name}: ${verdict}`;
   byId("quorum").className = tone;
   for (const [id, text] of Object.entries({cluster: name, quorum: verdict, margin, source})) update(byId(id), text);
-  update(byId("problems"), ...problems.map((problem, index) => element("li", {class: problem.severity},
-    element("strong", {}, element("b", {class: `mark ${problem.severity}`}, index + 1), problem.cause),
+  update(byId("problems"), ...problems.map((problem, index) => element("li", {class: problemTone(problem)},
+    element("strong", {}, element("b", {class: `mark ${problemTone(problem)}`}, index + 1), problem.cause),
     " ", element("small", {class: "muted"}, problem.id),
     ...[problem.doubt, problem.next_step].filter(Boolean).map((text) => element("p", {}, ...withCommands(text))))));
   update(byId("incident"), ...incident ? [element("strong", {}, "Last incident: "), incident] : []);

@@ -1,0 +1,33 @@
+"""Tells which absences in the page's timeline began with a clean shutdown."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from math import inf
+
+from corosyncctl.diagnose.history.departure import in_incident
+from corosyncctl.diagnose.history.explanation import Cause
+from corosyncctl.diagnose.model.case import Case
+from corosyncctl.monitor.sampler import Membership
+
+
+def stopped_during(case: Case, memberships: Sequence[Membership], now: float) -> list[list[int]]:
+    """Return the nodes that were stopped on purpose during each membership. Without a flight record, none is known."""
+    stops = list(_stops(case))
+    ends = [*(each.time for each in memberships[1:]), now]
+    found = []
+    for membership, end in zip(memberships, ends, strict=False):
+        middle = (membership.time + end) / 2  # The sampler and the record time a change slightly differently.
+        found.append(sorted({node for node, left, back in stops if left <= middle < back}))
+    return found
+
+
+def _stops(case: Case) -> Iterator[tuple[int, float, float]]:
+    """Yield the node, the time of its departure and that of its return, for each clean shutdown that this node has seen."""
+    for incident in case.incidents:
+        if (seen := incident.breaks.get(case.here)) is None:
+            continue
+        for node in seen.lost:
+            departure = in_incident(case.incidents, incident, node, case.here)
+            if departure.cause is Cause.STOPPED:
+                yield node, seen.time.timestamp(), departure.back.timestamp() if departure.back else inf
