@@ -56,6 +56,8 @@ def test_the_page_follows_the_cluster_and_survives_restarts(tmp_path):
             assert time.monotonic() - changed < 2
             lab[5].wait_end()
             shows(page, "it was shut down cleanly")
+            assert page.evaluate("document.querySelector('tbody tr:nth-child(5) td.planned').firstChild.data") == "stopped"
+            assert page.evaluate("document.querySelectorAll('tbody tr:nth-child(5) rect.stopped').length") == 1
             for number in (1, 3):
                 lab[number].faults.rule(f"ip saddr {lab.network.addresses(4 - number)[1]} drop")
             shows(page, "Link 1 to node3 is down")

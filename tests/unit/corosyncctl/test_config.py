@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -362,3 +365,14 @@ def test_convert_says_when_yaml_would_reject_the_key_file(tmp_path: Path) -> Non
     (refusal,) = convert(str(tmp_path / "a.conf")).notes
     assert "would not start" in refusal
     assert "is accessible to other users" in refusal
+
+
+@pytest.mark.extensive
+def test_convert_keeps_an_accent_in_an_ascii_locale(tmp_path: Path) -> None:
+    nodes = "nodelist {\nnode {\nnodeid: 1\nring0_addr: 127.0.0.1\n}\n}\n"
+    (tmp_path / "a.conf").write_text(f"totem {{\nversion: 2\ncluster_name: café\n}}\n{nodes}", "utf-8")
+    environment = os.environ | {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
+    for old, new in (("a.conf", "b.yaml"), ("b.yaml", "c.conf")):
+        command = [sys.executable, "-m", "corosyncctl", "config", "convert", tmp_path / old, "-o", tmp_path / new]
+        subprocess.run(command, env=environment, check=True)
+    assert "cluster_name: café" in (tmp_path / "c.conf").read_text("utf-8")

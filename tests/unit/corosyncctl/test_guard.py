@@ -177,6 +177,7 @@ def test_expel_announces_the_fence_and_refuses_without_one():
         ([1, 2], {}, ""),
         ([1], {"stored_properties": {}}, ""),
         ([1], {"stored_properties": {"no-quorum-policy": "ignore"}}, "would fence n2 and n3"),
+        ([1], {"stored_properties": {"no-quorum-policy": "Ignore"}}, "would fence n2 and n3"),
         ([1, 2, 3], {"stored_properties": {}}, ""),
     ],
 )
@@ -195,3 +196,16 @@ def test_a_fence_must_not_time_out_before_the_watchdog_is_assumed_to_have_fired(
     pacemaker = replace(ONLINE, properties={"stonith-watchdog-timeout": "90", **limit})
     lines = judge(cluster(2, keys=DEVICE, sbd=Sbd(timeout=35), pacemaker=pacemaker), [Continue()]).lines()
     assert any("Raise stonith-timeout to 90" in line for line in lines) == warns
+
+
+@pytest.mark.parametrize(
+    ("properties", "remedy"),
+    [
+        ({"fencing-watchdog-timeout": "40", "stonith-watchdog-timeout": "90"}, "fencing-timeout and fencing-watchdog-timeout"),
+        ({"fencing-watchdog-timeout": "30", "stonith-timeout": "60"}, "raise stonith-timeout and fencing-watchdog-timeout"),
+        ({"stonith-watchdog-timeout": "90", "fencing-timeout": "60"}, "Raise fencing-timeout to 90"),
+    ],
+)
+def test_a_remedy_names_the_property_that_the_cib_uses(properties, remedy):
+    nodes = cluster(2, keys=DEVICE, sbd=Sbd(timeout=35), pacemaker=replace(ONLINE, properties=properties))
+    assert remedy in judge(nodes, [Continue()]).lines()[-1]

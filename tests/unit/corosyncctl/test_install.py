@@ -19,6 +19,7 @@ def test_everything_is_put_in_place_and_removed_again(tmp_path: Path, capsys: py
     assert main(install) == 0
     unit = (tmp_path / "usr/lib/systemd/system/corosync.service").read_text()
     assert f"ExecStart={sys.prefix}/bin/corosyncd -f $COROSYNC_OPTIONS\n" in unit
+    assert "\nLogsDirectory=corosync cluster\n" in unit
     serve = (tmp_path / "usr/lib/systemd/system/corosync-serve.service").read_text()
     assert f"ExecStart={sys.prefix}/bin/corosyncctl serve " in serve
     accounts = (tmp_path / "usr/lib/sysusers.d/corosyncd.conf").read_text()

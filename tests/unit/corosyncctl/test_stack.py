@@ -45,7 +45,7 @@ def take_down(cluster, node):
 
 @pytest.mark.parametrize(("line", "order"), [(["restart", "--all"], [1, 3, 2]), (UPGRADE, [3, 2, 1])])
 def test_restart_takes_the_dc_last_unless_this_node_may_lose_corosyncctl(cluster, line, order):
-    cluster.dc = 2
+    cluster.dc, cluster.candidates = 2, {}
     assert main(line) == 0
     assert ([node for node, _ in cluster.stops], cluster.most_down, cluster.services) == (order, 1, ONLINE)
     assert not any(cluster.records.values())
@@ -343,3 +343,15 @@ def test_node_set_resumes_after_any_interruption(new_cluster, after):
         assert main(READDRESS) == 0
         assert readdressed(cluster)
         assert (cluster.services, cluster.transient[2], cluster.most_down) == (ONLINE, {"standby": "on"}, 1)
+
+
+def test_the_copy_is_announced_before_any_host_is_contacted(cluster, capsys):
+    cluster.interrupt_at = 0
+    assert (main(UPGRADE), cluster.calls) == (1, [])
+    assert capsys.readouterr().out.startswith("Copying corosyncctl")
+
+
+def test_node_remove_names_the_renamed_file(cluster, capsys):
+    cluster.services[3] = []
+    assert main(["node", "remove", "n3"]) == 0
+    assert f"{PATH}.removed" in capsys.readouterr().out

@@ -68,9 +68,10 @@ def test_a_stop_is_undone_if_no_node_takes_over(cluster):
 @pytest.mark.parametrize("options", [["--allow-outage", "web"], ["--maintenance"]])
 def test_a_resource_that_does_not_return_ends_the_restart_and_its_reruns(cluster, capsys, options):
     cluster.candidates[WEB] = [2]
+    cluster.candidates[PRIMARY] = [1, 3]  # So that a node is still to come.
     after(cluster, "stack_run", cluster.broken.add)
     assert [main([*UPGRADE, *options]) for _ in range(2)] == [1, 1]
-    assert (cluster.commands, cluster.in_maintenance) == ([2], "--maintenance" in options)
+    assert (cluster.commands, cluster.in_maintenance) == ([3, 2], "--maintenance" in options)
     assert "web no longer runs anywhere" in capsys.readouterr().err
     after(cluster, "stack_run", cluster.broken.discard)
     assert (main([*UPGRADE[:-1], OLD, *options]), cluster.in_maintenance) == (0, False)
@@ -144,3 +145,33 @@ def test_a_failed_replica_is_restarted_before_its_primary(cluster):
     cluster.dc, cluster.candidates[PRIMARY], cluster.failures = 2, [1], [failure("db", 2)]
     after(cluster, "stack_start", lambda node: node == 2 and cluster.candidates[PRIMARY].append(2))
     assert (main(["restart", "--all"]), [node for node, _ in cluster.stops]) == (0, [3, 2, 1])
+
+
+def role(name, *nodes, promoted=False):
+    return {"resource": name, "promoted": promoted, "nodes": list(nodes)}
+
+
+@pytest.mark.parametrize(
+    ("roles", "options", "order"),
+    [
+        ([role("db", "n1", "n2", "n3"), role("db", "n2", promoted=True)], [], "n3, n1 and n2"),
+        ([role("web", "n2")], ["--maintenance"], "n3, n1 and n2"),
+        ([role("db", "n2", promoted=True), role("a", "n3"), role("b", "n3")], [], "n1, n3 and n2"),
+        ([role("db", "bundle-0", promoted=True)], [], "n3, n1 and n2"),
+        ([role("fs", "n2", "n3")], [], "n1, n2 and n3"),
+        ([role("web", "n2"), role("tape", "n3")], ["--allow-outage", "tape"], "n1, n3 and n2"),
+    ],
+    ids=["primary", "maintenance", "primary after services", "bundle", "clone", "pinned"],
+)
+def test_passive_nodes_go_first_even_if_they_are_local_or_the_dc(cluster, capsys, roles, options, order):
+    cluster.reported_by_pacemaker = {"roles": roles, "guests": {"bundle-0": "n2"}}
+    assert main([*UPGRADE, *options, "--dry-run"]) == 0
+    assert f"in this order, {order}." in capsys.readouterr().out
+
+
+def test_the_plan_states_its_assumption_and_only_what_changes(cluster, capsys):
+    cluster.forecast = {"before": [role("fs", "n1", "n2"), role("web", "n1")], "after": [role("fs", "n2"), role("web", "n2")]}
+    assert main([*UPGRADE, "--dry-run"]) == 0
+    output = capsys.readouterr().out
+    assert "Without n1: web moves to n2.\n" in output
+    assert "assumes the present placement" in output

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from corosyncctl.commands.arguments import parse
 from corosyncsim.__main__ import _parser
 
 ROOT = Path(__file__).parents[3]
@@ -29,3 +30,25 @@ def test_defect_names():
             parser.parse_args([command, option, *(["1"] if command == "replay" else [])])
             accepted.add(line)
     assert sorted(DEFECTS - accepted) == []
+
+
+@pytest.mark.parametrize(
+    ("line", "name", "value"),
+    [
+        ("restart --al", "all", True),
+        ("stop --dry --a", "all", True),
+        ("stop n1 --allo web", "allow_outage", ["web"]),
+        ("restart --run=--a n1", "command", "--a"),
+        ("stop -- --a", "node", ["--a"]),
+        ("node set n2=192.0.2.2 --a=n3", "assume_down", ["n3"]),
+        ("setup n1=192.0.2.1 --t", "two_node", True),
+    ],
+)
+def test_a_later_option_does_not_take_an_abbreviation(line, name, value):
+    assert getattr(parse(line.split()), name) == value
+
+
+def test_abbreviations_of_the_diagnosis():
+    assert parse(["explain", "--re", "n1=file"]).record == parse(["explain", "--record", "n1=file"]).record
+    with pytest.raises(SystemExit, match="0"):
+        parse(["events", "--h"])

@@ -1,0 +1,69 @@
+"""The rarer values that Pacemaker's schemas allow in its status and its CIB."""
+
+from xml.etree.ElementTree import fromstring
+
+import pytest
+
+from corosyncctl.host import pacemaker
+
+NODE = '<nodes><node name="a" id="1" online="true" type="member"/></nodes>'
+BUNDLE = """<nodes><node name="db-0" id="db-0" online="true" type="remote" id_as_resource="db-podman-0"/></nodes>
+<resources><bundle id="db"><replica id="0">
+<resource id="db-podman-0" active="true"><node name="a"/></resource></replica></bundle></resources>"""
+
+
+def parsed(status="", configuration="", states=""):
+    cib = fromstring(f"<cib><configuration>{configuration}</configuration><status>{states}</status></cib>")
+    return pacemaker.parse(cib, fromstring(f"<result>{status}</result>"), "a", True, "")
+
+
+@pytest.mark.parametrize(
+    ("action", "status", "fences"),
+    [("on", "success", 0), ("on", "pending", 0), ("off", "success", 1), ("reboot", "pending", 1), ("reboot", "failed", 0)],
+)
+def test_unfencing_is_not_a_fence(action, status, fences):
+    history = f'<fence_history><fence_event action="{action}" status="{status}" target="a"/></fence_history>'
+    assert parsed(NODE + history).nodes[1].fences == fences
+
+
+@pytest.mark.parametrize(("controller", "online"), [("online", True), ("1790000000", True), ("offline", False), ("0", False)])
+def test_a_ping_node_is_online_while_its_controller_is(controller, online):
+    node = '<nodes><node name="a" id="1" online="false" type="ping"/></nodes>'
+    assert parsed(node, states=f'<node_state id="1" join="member" crmd="{controller}"/>').nodes[1].online is online
+
+
+@pytest.mark.parametrize(("target", "roles"), [("Promoted", 2), ("Started", 2), ("Unpromoted", 1), ("slave", 1), ("Stopped", 0)])
+def test_a_role_that_the_administrator_has_turned_off_is_not_expected(target, roles):
+    clone = f'<resources><clone id="c" multi_state="true"><resource id="db" target_role="{target}"/></clone></resources>'
+    assert len(parsed(clone).roles) == roles
+    assert parsed(f'<summary><cluster_options stop-all-resources="true"/></summary>{clone}').roles == []
+
+
+def test_a_bundles_replica_is_traced_to_its_host_and_its_role():
+    view = parsed(f'{BUNDLE}<failures><failure op_key="db-podman-0_start_0" node="a"/></failures>')
+    assert view.failures[0].resource == view.roles[0].resource
+    assert view.guests == {"db-0": "a"}
+
+
+@pytest.mark.parametrize(
+    ("reason", "status", "result"), [("none", "complete", "error"), ("", "Timed Out", "Timed Out"), ("full", "Done", "full")]
+)
+def test_a_failure_has_its_most_specific_result(reason, status, result):
+    failure = f'<failure op_key="db_start_0" exitstatus="error" exitreason="{reason}" status="{status}"/>'
+    assert parsed(f"<failures>{failure}</failures>").failures[0].text.endswith(f": {result}")
+
+
+@pytest.mark.parametrize(
+    ("sets", "winner"),
+    [(["", ""], 0), (["", 'score="INFINITY"', 'score="9"'], 1), (['score="9"', 'id="cib-bootstrap-options"', ""], 1)],
+)
+def test_property_sets_have_pacemakers_precedence(sets, winner):
+    block = '<cluster_property_set {1}><nvpair name="p" value="{0}"/></cluster_property_set>'
+    blocks = "".join(block.format(*each) for each in enumerate(sets))
+    assert parsed(configuration=f"<crm_config>{blocks}</crm_config>").properties == {"p": str(winner)}
+
+
+def test_a_watchdog_device_limits_the_nodes_that_need_sbd():
+    hosts = '<instance_attributes><nvpair name="pcmk_host_list" value="A, b;c"/></instance_attributes>'
+    device = f'<resources><primitive id="watchdog" type="fence_watchdog">{hosts}</primitive></resources>'
+    assert parsed(configuration=device).watchdog_nodes == ["a", "b", "c"]

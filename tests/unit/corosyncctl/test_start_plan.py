@@ -1,0 +1,98 @@
+"""``node add`` and ``start`` with a node that has never run Pacemaker, against scripted hosts."""
+
+import pytest
+
+from corosyncctl.__main__ import main
+from tests.unit.corosyncctl import test_stack
+from tests.unit.corosyncctl.scripted_stack import OLD
+from tests.unit.corosyncctl.test_stack import ONLINE, take_down
+
+new_cluster = test_stack.new_cluster
+WATCHDOG = {"stonith-watchdog-timeout": "40"}
+DISKLESS = {"sbd": {"timeout": 15}}
+DISK = {"sbd": {"diskless": False, "timeout": 15, "msgwait": 30}}
+
+
+@pytest.fixture
+def cluster(new_cluster):
+    """n3 is the new node."""
+    cluster = new_cluster()
+    cluster.services[3], cluster.reported[3] = [], {"configured": [], "pacemaker_installed": True}
+    return cluster
+
+
+def stop_all(cluster):
+    for node in (1, 2, 3):
+        take_down(cluster, node)
+
+
+@pytest.mark.parametrize("uses_pacemaker", [True, False])
+def test_node_add_says_how_to_join_pacemaker(cluster, capsys, uses_pacemaker):
+    cluster.services[4], cluster.installed[4], cluster.version[4] = [], OLD, OLD
+    if not uses_pacemaker:
+        inspect = cluster.inspect
+        cluster.inspect = lambda *call: inspect(*call) | {"dependents": {}, "has_pacemaker": False}
+    assert main(["node", "add", "n4=192.0.2.4,198.51.100.4"]) == 0
+    assert capsys.readouterr().out.endswith("corosyncctl start n4\n") is uses_pacemaker
+
+
+def test_a_new_node_follows_the_running_ones(cluster):
+    assert (main(["start", "n3"]), cluster.services) == (0, ONLINE)
+
+
+def test_a_new_node_never_begins_with_an_empty_cib_alone(cluster):
+    stop_all(cluster)
+    assert (main(["start", "n3"]), cluster.services[3]) == (1, [])
+    assert (main(["start", "--all"]), cluster.services) == (0, ONLINE)
+
+
+def test_an_installed_pacemaker_that_no_node_uses_stays_stopped(cluster):
+    stop_all(cluster)
+    inspect = cluster.inspect
+    cluster.inspect = lambda *call: inspect(*call) | {"has_pacemaker": False}
+    cluster.reported = dict.fromkeys((1, 2, 3), cluster.reported[3])
+    assert (main(["start", "--all"]), any(cluster.services.values())) == (0, False)
+
+
+@pytest.mark.parametrize(("masked", "status", "text"), [(False, 1, "not installed on n3"), (True, 0, "masked on n3")])
+def test_a_node_without_pacemaker_is_reported_and_still_votes(cluster, capsys, masked, status, text):
+    stop_all(cluster)
+    cluster.reported[3] |= {"pacemaker_installed": False, "pacemaker_masked": masked}
+    assert (main(["start", "--all", "--dry-run"]), cluster.changes()) == (status, [])
+    assert (main(["start", "--all"]), cluster.members, cluster.services) == (status, {1, 2, 3}, ONLINE | {3: []})
+    assert text in "".join(capsys.readouterr())
+
+
+def test_giving_up_a_restart_reports_that_pacemaker_stays_stopped(cluster):
+    cluster.failing_command = {3}
+    assert main(["restart", "n3", "--run", "false"]) == 1
+    assert (main(["start", "n3"]), cluster.members, cluster.services[3]) == (1, {1, 2, 3}, [])
+    assert (main(["start", "n3"]), cluster.services) == (0, ONLINE)
+
+
+@pytest.mark.parametrize(
+    ("view", "others", "own", "reason"),
+    [
+        ({"properties": WATCHDOG}, DISKLESS, {}, "n3 has no sbd"),
+        ({"properties": {"fencing-watchdog-timeout": "-1"}}, DISKLESS, {"stored_properties": {}}, "fencing-watchdog-timeout is"),
+        ({"properties": WATCHDOG}, DISKLESS, {"sbd": {"timeout": 60}}, "Pacemaker cannot start on n3"),
+        ({"properties": WATCHDOG}, DISKLESS, DISKLESS, ""),
+        ({"properties": WATCHDOG}, DISKLESS, {"sbd": {"timeout": 15, "running": False}}, ""),
+        ({"properties": WATCHDOG, "watchdog_nodes": ["n1", "n2"]}, DISKLESS, {}, ""),
+        ({"properties": {"stonith-watchdog-timeout": "0"}}, {}, {}, ""),
+        ({}, DISK, {}, "cannot be fenced"),
+        ({}, DISK, {"stored_properties": {"cluster-name": "debian"}}, "cannot be fenced"),
+        ({}, DISK, {"stored_properties": {}}, ""),
+    ],
+)
+def test_pacemaker_starts_only_with_the_sbd_that_the_cluster_needs(cluster, capsys, view, others, own, reason):
+    cluster.reported_by_pacemaker, cluster.dependents = view, {1: others, 2: others, 3: own}
+    assert (main(["start", "n3"]), cluster.services[3]) == ((1, []) if reason else (0, ["pacemaker"]))
+    assert reason in capsys.readouterr().err
+
+
+def test_a_new_node_of_a_stopped_cluster_needs_sbd_too(cluster, capsys):
+    stop_all(cluster)
+    cluster.dependents = {node: {"sbd": {"timeout": 15, "running": False}, "stored_properties": WATCHDOG} for node in (1, 2)}
+    assert (main(["start", "--all"]), cluster.changes()) == (1, [])
+    assert "n3 has no sbd" in capsys.readouterr().err
