@@ -91,7 +91,8 @@ def shell(machine, script):
 class Command:
     """A command line that root has typed on a machine. ``transcript`` is the file that receives the line and its output."""
 
-    def __init__(self, machine, line, transcript):
+    def __init__(self, machine, line, transcript, seconds=COMMAND_SECONDS):
+        self._seconds = seconds
         self._machine = machine
         self._transcript = transcript
         self._pid_file = f"/run/{transcript.stem}.pid"
@@ -105,12 +106,12 @@ class Command:
 
     def wait_for(self, probe, what):
         """Wait until ``probe`` returns a true value. Fails if the command exits before that."""
-        wait_until(lambda: self._process.poll() is not None or probe(), what, self.output, COMMAND_SECONDS)
+        wait_until(lambda: self._process.poll() is not None or probe(), what, self.output, self._seconds)
         assert self._process.poll() is None, f"the command exited before {what}:\n{self.output()}"
 
     def wait(self):
         """Wait for the command to exit, and return its status."""
-        wait_until(lambda: self._process.poll() is not None, "the command to exit", self.output, COMMAND_SECONDS)
+        wait_until(lambda: self._process.poll() is not None, "the command to exit", self.output, self._seconds)
         return self._process.returncode
 
     def kill(self):
@@ -122,13 +123,13 @@ class Command:
 class BootedCluster:
     """The machines of a layout in CLUSTERS. Each has Debian's corosync and, in /root, two packages and the portable tool."""
 
-    def __init__(self, layout, folder, network):
+    def __init__(self, layout, folder, network, earlier):
         self.folder = folder
         self.network = network
         self.numbers = CLUSTERS[layout]
         self.has_device = ARBITER not in self.numbers
         self.units = [unit for unit in UNITS if self.has_device or unit != "corosync-qdevice"]
-        self.earlier_package, self.current_package = packages.earlier_package(), packages.current_package()
+        self.earlier_package, self.current_package = packages.earlier_package(earlier), packages.current_package()
         self.machines = {}
         """All machines by number, including the arbiter."""
 
@@ -346,12 +347,15 @@ def power_switch(cluster):
 
 
 @contextlib.contextmanager
-def booted_cluster(layout, origin, folder):
-    """Yield a cluster that runs the resource. ``origin`` is ``corosync`` or ``setup``, and ``folder`` is an empty directory."""
-    tree = packages.root_file_system()
+def booted_cluster(layout, origin, folder, *, tree=None, earlier=packages.EARLIER):
+    """Yield a cluster that runs the resource. ``origin`` is ``corosync`` or ``setup``, and ``folder`` is an empty directory.
+
+    ``tree`` replaces the usual root file system, and ``earlier`` is the commit of the earlier package.
+    """
+    tree = tree or packages.root_file_system()
     with contextlib.ExitStack() as stack:
         network = stack.enter_context(contextlib.closing(Namespaces(CLUSTERS["three"], folder)))
-        cluster = BootedCluster(layout, folder, network)
+        cluster = BootedCluster(layout, folder, network, earlier)
         (folder / "history").touch()
         for number in CLUSTERS["three"]:
             cluster.boot(number, stack.enter_context(Machine(tree, cluster.name(number))))

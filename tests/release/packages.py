@@ -40,12 +40,11 @@ mv /opt/corosyncd /root/dist
 """
 
 
-def root_file_system():
-    """Return a Debian with the cluster stack, sshd, and the dependencies of our package."""
+def root_file_system(name="cluster", services=()):
+    """Return a Debian with the cluster stack, sshd, the dependencies of our package, and the packages in ``services``."""
     libraries = (f"python3-{name}" for name in ("cryptography", "lz4", "rich", "setproctitle", "uvloop", "yaml", "zstandard"))
-    return debian(
-        "cluster", RELEASE, (*DEBIAN, "corosync-qdevice", "corosync-qnetd", "openssh-server", "iproute2", "nftables", *libraries)
-    )
+    tools = ("corosync-qdevice", "corosync-qnetd", "openssh-server", "iproute2", "nftables")
+    return debian(name, RELEASE, (*DEBIAN, *tools, *libraries, *services))
 
 
 def earlier_package(name=EARLIER):

@@ -72,6 +72,7 @@ GATE = {
     "simulation": Step(["python -m corosyncsim campaign --jobs 2 --seeds 1-150"]),
     "faults": Step([f"make single-faults JOBS=3 ONLY='{' '.join(SAMPLE_FAULTS)}'"], (*C_CLIENTS, *DEVICE)),
     "upgrade": Step(release("test_upgrade.py"), LAB),
+    "database": Step(release("test_database.py"), (*LAB, *MACHINES)),
     "debian12": Step(release("test_debian.py -k bookworm"), MACHINES),
     "readme": Step(release("test_install.py -k readme"), MACHINES),
     "kernels": Step(
