@@ -16,18 +16,22 @@ REMEMBERED: Final = 100
 _LONGEST_ENTRY: Final = 16 << 10
 _EARLY_BOOT: Final = timedelta(seconds=5)
 """syslog may write other lines of a new boot before the kernel's first one."""
+_FASTEST_BOOT: Final = timedelta(seconds=2)
 _FINAL: Final = timedelta(seconds=30)
 _SHUTDOWN: Final = LazyPattern(
-    r"systemd-shutdown|shutdown:|init: Switching to runlevel: [06]|\S*journal\S*: Journal stopped"
+    r"systemd-shutdown|shutdown:|\S*journal\S*: Journal stopped"
     r"|\S*syslog\S*: .*(?:exiting|shutting down)|exiting on signal"
     r"|kernel: .*(?:Kernel logging \(proc\) stopped|reboot: |systemd-shutdown)"
     r"|systemd: (?:Stopping .*System Logg|Stopped target .*(?:Graphical|Network|File Systems|Login Prompts)"
-    r"|Reached target .*(?:Reboot|Power.Off|Halt|System Shutdown|Final Step|Unmount All))"
+    r"|Stopped .*Load Kernel Modules|Reached target .*(?:Reboot|Power.Off|Halt|System Shutdown|Final Step|Unmount All))"
 )
 """What shows a shutdown only at the very end of a log. A user's systemd logs none of these at a logout."""
 _SHUTDOWN_OR_LOGOUT: Final = LazyPattern(r"systemd: (?:Reached target .*Shutdown|Stopped target )")
 _LOGOUT: Final = LazyPattern(r"systemd: .*(?:Exit the Session|User Manager for)")
-_SECRET: Final = LazyPattern(r"(?i)(passw|passphrase|secret|token|key\b|bearer|authorization|COMMAND=|CMD \(|://(?=\S*@))(\w*).+")
+_SECRET: Final = LazyPattern(
+    r"(?i)((?:passw|passphrase|secret|token|key\b|bearer|authorization|credential)\w*+"
+    r"|(?:pass|pwd|psk|COMMAND)=|CMD(?:END)? \(|invalid user|://(?=\S*@)| --?(?=[a-z])).+"
+)
 
 
 class LastLines:
@@ -66,9 +70,12 @@ class LastLines:
         """Return the lines before a boot as remarks, and forget them. The field ``abrupt`` tells that a shutdown is missing."""
         self.parse_deferred()
         gap = _EARLY_BOOT if boot.entry.subsystem == "kernel" else timedelta()
-        lines = [(number, line) for number, line in self._lines.pop(boot.host, ()) if _between(line, boot) >= gap]
+        remembered = self._lines.pop(boot.host, [])
+        lines = [(number, line) for number, line in remembered if _between(line, boot) >= gap]
         if shutdown := _shutdown([it for it in lines if _between(it[1], lines[-1][1]) <= _FINAL]):
             return [(shutdown[0], _as_remark(shutdown[1], "host_stopping"))]
+        if _shutdown([it for it in remembered if (ahead := _between(it[1], boot)) < gap and abs(ahead) >= _FASTEST_BOOT]):
+            return []  # The host booted within seconds, or with its clock behind.
         is_abrupt = is_intact and boot.host in self.unfiltered
         return [(number, _as_remark(line, LAST_LINE, abrupt=is_abrupt)) for number, line in lines[-LAST_LINES_QUOTED:]]
 
@@ -97,5 +104,5 @@ def _between(earlier: Line, later: Line) -> timedelta:
 
 def _as_remark(line: Line, name: str, **fields: bool) -> Line:
     """Any program may have written the line, so it is cut where a credential or a command line could follow."""
-    text = _SECRET.sub(r"\1\2 [omitted]", line.entry.text)
+    text = _SECRET.sub(r"\1 [omitted]", line.entry.text)
     return line._replace(entry=line.entry._replace(text=text, event=name, fields=fields))

@@ -74,6 +74,7 @@ _TEXTS: Final = {
         ("host_stopping", r"System is (?:rebooting|powering down|halting)|Power key pressed|Shutting down\."),
         ("host_stopping", r"The system will (?:reboot|power off|halt) now|Stopped target (?:\S+ - )?Multi-User"),
     ),
+    r"init": (("host_stopping", r"Switching to runlevel: [06]"),),
     r"kernel": (
         (BOOTED, KERNEL_BOOT),
         ("daemon_died", r"Killed process \d+ \(corosync\)|corosync\[\d+\]:? (?:segfault|general protection)"),

@@ -56,6 +56,8 @@ def _told_with(case: Case, found: list[Finding], told: list[Explanation], past: 
     if _has_sequel(past.chosen.departures) and not _has_sequel(told):
         # In the record of a node that was cut off, it is the others that left. That view lacks its own reset.
         return [*_each_in_words(case, (each for each in found if each.severity)), _incident(case, past)]
+    if _has_sequel(told):  # The reason for a fence says more than the count of departures.
+        found = sorted(found, key=lambda each: each.id == "node-flapping")
     return _each_in_words(case, _with_timeline(found, past) if case.remarks else found)
 
 

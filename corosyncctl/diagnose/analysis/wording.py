@@ -197,9 +197,15 @@ def label(found: Explanation) -> str:
     if fence := found.fence:
         outcome = "fenced" if fence.result else "fencing failed" if fence.failed else "fencing requested"
         words = [outcome] if fence.is_cause or not found.at else [words[0], outcome]
-        if found.cause is Cause.STOPPED and fence.done and fence.done.time < found.time:
+        if _stopped_after_fence(found):
             words.reverse()
     return ", then ".join(words)
+
+
+def _stopped_after_fence(found: Explanation) -> bool:
+    """Pacemaker stops the daemon on a node that survives its own fence."""
+    done = found.fence.done if found.fence else None
+    return found.cause is Cause.STOPPED and done is not None and done.time < found.time
 
 
 def _words(case: Case, found: Explanation) -> Words:
@@ -254,6 +260,10 @@ def _summary(case: Case, group: Sequence[Explanation]) -> str:
         sentences.append(f"{name} {fence_wording.fenced(found.fence)}.")
     elif found.fence and found.fence.is_cause:
         sentences.append(f"{_subject(case, found, name, False)}: it {fence_wording.fenced(found.fence, found.at)}.")
+    elif found.fence and len(group) == 1 and _stopped_after_fence(found):
+        fenced = fence_wording.fenced(found.fence, found.at)
+        sentences.append(f"{_subject(case, found, name, False)}: it {fenced}, and its daemon was then shut down.")
+        sentences += chain.broken_logs(case, group)
     else:
         sentences.append(_departure(case, group))
         sentences += chain.failed_links(case, found)

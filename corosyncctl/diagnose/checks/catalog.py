@@ -271,12 +271,14 @@ def log(facts: Facts) -> Result:
 def losses(facts: Facts) -> Result:
     """Lost frames are retransmitted. Frequent retransmits slow down the cluster, and can break the ring.
 
-    The totals include faults that ended long ago, so this warns only if they are still rising.
+    The totals include faults that ended long ago, so this warns only if they still rise during 5 s of test messages.
     """
     snapshot = facts.snapshot
     if snapshot is None or snapshot.frames_sent is None or snapshot.frames_resent is None:
         return Result(Severity.SKIP, "no daemon is responding" if snapshot is None else "the daemon does not count them")
     text = f"{snapshot.frames_resent:,} of {snapshot.frames_sent:,} frames were retransmitted"
+    if facts.new_frames is None:
+        return Result(Severity.SKIP, f"{text}, and the daemon then stopped responding")
     if are_many(snapshot):
         resent, sent = facts.new_frames
         text += f" since the daemon started, and {resent:,} of {sent:,} in the last {WATCH_SECONDS:.0f} s"

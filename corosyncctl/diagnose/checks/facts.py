@@ -116,7 +116,7 @@ class Facts:
     now: float = 0.0
     """Seconds since the epoch."""
     findings: tuple[Finding, ...] = ()
-    new_frames: tuple[int, int] = (0, 0)
+    new_frames: tuple[int, int] | None = (0, 0)
     """The frames retransmitted and sent while ``doctor`` watched. It does so only if the totals are high."""
     has_record: bool = True
     """Whether the daemon's flight record or log was read."""

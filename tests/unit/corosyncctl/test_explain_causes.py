@@ -317,3 +317,29 @@ def test_very_last_line_of_a_large_log_counts(explain, text, told):
 def test_watchdog_is_named_although_its_announcement_is_lost(explain):
     logs = quiet().stop().idle(20).stop_second().idle(10).say([1], "sbd[5]", "warning: Latency: No liveness for 14s")
     assert "Warnings of sbd follow, so its watchdog probably reset the host" in summary(explain(logs.boot(1).files()))
+
+
+CLEAN = {
+    "clock behind": quiet().idle(200).say([3], "syslogd", "exiting on signal 15").wait(-180),
+    "boot within seconds": quiet().say([3], "syslogd", "exiting on signal 15").wait(-77),
+    "slow sysvinit": quiet().say([3], "init", "Switching to runlevel: 6").idle(60),
+    "grep -i kernel": quiet().say([3], "systemd[1]", "Stopped systemd-modules-load.service - Load Kernel Modules."),
+}
+
+
+@pytest.mark.parametrize("logs", [each.boot(3) for each in CLEAN.values()], ids=list(CLEAN))
+def test_logged_shutdown_is_not_overlooked(explain, any_size, logs):
+    assert explain(logs.files([3])).out.startswith(NOTHING)
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["Started /sbin/fence_ipmilan -p hunter2", "curl --user a:hunter2", "(root) CMDEND (db hunter2)", "DB_PASS=hunter2"],
+)
+def test_last_lines_omit_arguments(explain, text):
+    assert "hunter2" not in explain(quiet().say([3], "app[1]", text).boot(3).files([3])).out
+
+
+def test_stop_after_a_fence_is_told_as_its_sequel(explain):
+    told = summary(explain(quiet().condemn("node is unclean").fence().wait(3).stop().files()))
+    assert 'it was fenced by Pacemaker at 09:00:02 ("node is unclean"), and its daemon was then shut down' in told

@@ -128,3 +128,12 @@ def test_fence_comes_before_a_later_drop_out(live):
 def test_node_that_was_cut_off_reports_its_own_reset(live):
     told = summary(live(running().split([1], [2, 3]).boot(1).start(1).join(1), ""))
     assert ("oak lost quorum" in told, "without a shutdown on oak" in told) == (True, True)
+
+
+def test_third_fence_comes_before_the_count_of_drop_outs(live):
+    logs = running()
+    for _ in range(3):
+        logs.condemn("db failed there").fence().split(REST).boot(3).restart().idle(30)
+    output = live(logs.wait(-3 * 86400), "3", "--ssh")
+    assert "[node-flapping]" in output.out
+    assert "db failed there" in summary(output)
