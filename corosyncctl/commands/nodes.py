@@ -16,6 +16,7 @@ from corosyncctl.change.hosts import State, TargetHost, known_hosts
 from corosyncctl.change.new_key import KEY_BYTES
 from corosyncctl.change.options import add_common_arguments, add_outage_argument
 from corosyncctl.change.rollout import Rollout
+from corosyncctl.change.state import facts_of
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.timers import PROFILES, STANDARD, Profile
 from corosyncctl.commands import new_cluster
@@ -234,11 +235,12 @@ def _conclude_addition(options: argparse.Namespace, rollout: Rollout, joiner: Ta
 
 
 def _is_outside_pacemaker(rollout: Rollout, joiner: TargetHost) -> bool:
-    others = [state for host, state in rollout.states.items() if host.id != joiner.id]
-    for state in others:
+    others = {host: state for host, state in rollout.states.items() if host.id != joiner.id}
+    for state in others.values():
         if state.dependents and (view := state.dependents.pacemaker):
             return joiner.id not in view.nodes or not view.nodes[joiner.id].online
-    return any(state.has_pacemaker for state in others)
+    nodes = facts_of(others)
+    return any(state.has_pacemaker and not nodes[host.id].has_foreign_cib for host, state in others.items())
 
 
 def _require_one_ring(rollout: Rollout, joiner: TargetHost) -> None:

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from corosyncctl.cluster.prediction import Keys
 from corosyncctl.cluster.snapshot import Snapshot
+from corosyncd.icmap.values import text_of
 
 
 @dataclass(frozen=True)
@@ -178,6 +179,12 @@ class Node(NamedTuple):
     keys: Keys
     """The quorum settings and timers in force or, on a stopped node, in its file."""
     dependents: Dependents
+
+    @property
+    def has_foreign_cib(self) -> bool:
+        """Whether the node's CIB names another cluster, like the example that Debian's package leaves."""
+        cluster = self.view.cluster if self.view else text_of(self.keys.get("totem.cluster_name"))
+        return self.dependents.cluster_property("cluster-name") not in (None, "", cluster)
 
 
 Nodes = Mapping[int, Node]

@@ -111,7 +111,13 @@ def _distrust(cib: Dependents, sbd: Sbd, timers: Timers) -> str:
 
 def _check_joining(nodes: Nodes, node: Node, starts_pacemaker: bool, verdict: Verdict) -> None:
     sbd, cib = node.dependents.sbd, _governing_cib(nodes, node)
-    if sbd and not sbd.running:
+    if sbd and starts_pacemaker and _lacks_disk(node, sbd, cib):
+        verdict.refuse(
+            f"sbd has no disk on {node.name}, which might run resources although it cannot be fenced. Configure sbd there as on "
+            f"the other nodes, and run corosyncctl stop {node.name} before you start it",
+            forceable=True,
+        )
+    elif sbd and not sbd.running:
         _check_start(node, sbd, cib, verdict)
     elif sbd and starts_pacemaker:
         _check_fence_timeout(node, sbd, cib, verdict)
@@ -124,11 +130,10 @@ def _check_joining(nodes: Nodes, node: Node, starts_pacemaker: bool, verdict: Ve
 
 def _governing_cib(nodes: Nodes, node: Node) -> Dependents:
     """Return the facts of the node whose CIB a starting node will use: a live one, or else its own, unless it is new."""
-    everyone = [each.dependents for each in nodes.values()]
-    for other in everyone:
+    for other in (each.dependents for each in nodes.values()):
         if other.pacemaker:
             return other
-    for other in everyone:
+    for other in (each.dependents for each in nodes.values() if not each.has_foreign_cib):
         if other.sbd and other.properties and _is_new(node, other):
             return other
     return node.dependents
@@ -137,6 +142,13 @@ def _governing_cib(nodes: Nodes, node: Node) -> Dependents:
 def _is_new(node: Node, cib: Dependents) -> bool:
     """Return whether a node has no CIB of this cluster. Debian's package leaves one of its example cluster."""
     return node.dependents.cluster_property("cluster-name") != cib.cluster_property("cluster-name")
+
+
+def _lacks_disk(node: Node, sbd: Sbd, cib: Dependents) -> bool:
+    """Return whether a new node would miss a fence by disk. Debian's package enables sbd without one."""
+    if cib.sbd is None or cib.sbd.msgwait is None or _duration(cib, FENCE_TIMEOUT):
+        return False
+    return sbd.diskless and sbd.msgwait is None and cib.is_on("stonith-enabled") and _is_new(node, cib)
 
 
 def _need_for_sbd(node: Node, cib: Dependents) -> str:

@@ -52,4 +52,6 @@ class StartPlan:
 
 
 def _own_services(stack: Stack) -> Sequence[str]:
-    return stack.unfinished.services if stack.unfinished else stack.configured
+    if stack.unfinished:
+        return stack.unfinished.services
+    return [name for name in stack.configured if not (name == PACEMAKER and stack.pacemaker_masked)]

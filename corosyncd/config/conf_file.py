@@ -6,7 +6,6 @@ whereas this parser reports them all.
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -150,7 +149,7 @@ def _split(line: str, mark: str, start: Place, offset: int) -> tuple[Scalar, Sca
 
 def _path(section: _Section, name: Scalar, problems: Problems) -> str:
     """Return the dotted path of a key or section, reporting an error if it is too long."""
-    if len(os.fsencode(section.path + name.text)) + 1 >= PATH_LIMIT:
+    if len((section.path + name.text).encode(errors="surrogateescape")) + 1 >= PATH_LIMIT:
         message = f"the full path of this key has {PATH_LIMIT} or more characters; shorten it"
         problems.error(name.place, section.path, message)
         return section.path
@@ -198,4 +197,4 @@ def _fault(value: str, line: str) -> str:
         return "of several lines"
     if value != value.strip(_BLANKS):
         return "with leading or trailing whitespace"
-    return "of this length" if len(os.fsencode(line)) > LONGEST_LINE else ""
+    return "of this length" if len(line.encode(errors="surrogateescape")) > LONGEST_LINE else ""

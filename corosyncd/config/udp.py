@@ -5,7 +5,6 @@ Source: corosync.conf(5); docs/protocol/totem.md §4, docs/protocol/configuratio
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 from ipaddress import ip_address
 
@@ -31,7 +30,7 @@ def broadcasts(document: Document, link: int = 0) -> bool:
 def group_of_cluster(name: str, family: int) -> str:
     """Derive the multicast address from the cluster name, as Corosync does. ``family`` is 4 or 6."""
     number = 0
-    for byte in os.fsencode(name):
+    for byte in name.encode(errors="surrogateescape"):
         number = number * 2 + byte - (byte & 0x80) * 2  # C's char is signed.
     number &= 0xFFFF
     return f"ff15::{number:x}" if family == 6 else f"239.192.{number >> 8}.{number % 255}"

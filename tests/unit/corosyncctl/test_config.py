@@ -370,8 +370,10 @@ def test_convert_says_when_yaml_would_reject_the_key_file(tmp_path: Path) -> Non
 @pytest.mark.extensive
 def test_convert_keeps_an_accent_in_an_ascii_locale(tmp_path: Path) -> None:
     nodes = "nodelist {\nnode {\nnodeid: 1\nring0_addr: 127.0.0.1\n}\n}\n"
-    (tmp_path / "a.conf").write_text(f"totem {{\nversion: 2\ncluster_name: café\n}}\n{nodes}", "utf-8")
+    (tmp_path / "a.conf").write_text(f"totem {{\nversion: 2\ntransport: udp\ncluster_name: café\n}}\n{nodes}", "utf-8")
     environment = os.environ | {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
     command = [sys.executable, "-m", "corosyncctl", "config", "convert", tmp_path / "a.conf", "-o", tmp_path / "b.yaml"]
     subprocess.run(command, env=environment, check=True)
     assert "café" in (tmp_path / "b.yaml").read_text("utf-8")
+    subprocess.run([*command[:-3], tmp_path / "b.yaml", "-o", tmp_path / "c.conf"], env=environment, check=True)
+    assert "café" in (tmp_path / "c.conf").read_text("utf-8")

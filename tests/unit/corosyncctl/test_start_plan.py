@@ -11,6 +11,7 @@ new_cluster = test_stack.new_cluster
 WATCHDOG = {"stonith-watchdog-timeout": "40"}
 DISKLESS = {"sbd": {"timeout": 15}}
 DISK = {"sbd": {"diskless": False, "timeout": 15, "msgwait": 30}}
+EXAMPLE = {"stored_properties": {"cluster-name": "debian"}}
 
 
 @pytest.fixture
@@ -81,6 +82,9 @@ def test_giving_up_a_restart_reports_that_pacemaker_stays_stopped(cluster):
         ({"properties": WATCHDOG, "watchdog_nodes": ["n1", "n2"]}, DISKLESS, {}, ""),
         ({"properties": {"stonith-watchdog-timeout": "0"}}, {}, {}, ""),
         ({}, DISK, {}, "cannot be fenced"),
+        ({}, DISK, {"sbd": {"timeout": 15, "running": False}}, "has no disk"),
+        ({}, DISK, DISK, ""),
+        ({"properties": WATCHDOG}, DISK, DISKLESS, ""),
         ({}, DISK, {"stored_properties": {"cluster-name": "debian"}}, "cannot be fenced"),
         ({}, DISK, {"stored_properties": {}}, ""),
     ],
@@ -96,3 +100,26 @@ def test_a_new_node_of_a_stopped_cluster_needs_sbd_too(cluster, capsys):
     cluster.dependents = {node: {"sbd": {"timeout": 15, "running": False}, "stored_properties": WATCHDOG} for node in (1, 2)}
     assert (main(["start", "--all"]), cluster.changes()) == (1, [])
     assert "n3 has no sbd" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("others", [{}, DISK])
+def test_a_mask_outweighs_a_leftover_cib(cluster, others):
+    take_down(cluster, 3)
+    cluster.reported[3] |= {"configured": ["pacemaker"], "pacemaker_masked": True}
+    cluster.dependents = {1: others, 2: others, 3: EXAMPLE}
+    assert (main(["start", "n3"]), cluster.members, cluster.services[3]) == (0, {1, 2, 3}, [])
+
+
+def test_a_new_nodes_example_cib_does_not_govern_the_others(cluster):
+    stop_all(cluster)
+    established = {"stored_properties": {}}
+    cluster.dependents = {1: established, 2: established, 3: EXAMPLE | {"sbd": {"timeout": 15, "running": False}}}
+    assert (main(["start", "--all"]), cluster.services) == (0, ONLINE)
+
+
+def test_node_add_ignores_a_pacemaker_that_is_merely_installed(cluster, capsys):
+    cluster.services = {node: [] for node in (1, 2, 3, 4)}
+    cluster.installed[4], cluster.version[4] = OLD, OLD
+    cluster.dependents = dict.fromkeys((1, 2, 3), EXAMPLE)
+    assert main(["node", "add", "n4=192.0.2.4,198.51.100.4"]) == 0
+    assert "Pacemaker" not in capsys.readouterr().out
