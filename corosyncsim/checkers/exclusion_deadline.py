@@ -100,7 +100,7 @@ class ExclusionDeadlines:
                 node.token_seq = token.token_seq
                 self._renew(node_id, now, clock)
         elif kind == wiretap.JOIN:
-            self._join(node, wiretap.join(frame), now)
+            self._join(node, wiretap.join(frame), now, clock)
         elif kind == wiretap.COMMIT:
             later = wiretap.commit_ring_id(frame).sequence > node.ring_id.sequence
             node.hears_others |= later and wiretap.sender(frame) != node_id
@@ -114,9 +114,10 @@ class ExclusionDeadlines:
             node.ring.token_at[node_id] = now
             node.token_due = clock + self._parameters.token
 
-    def _join(self, node: _Node, join: wiretap.Join, now: float) -> None:
+    def _join(self, node: _Node, join: wiretap.Join, now: float, clock: float) -> None:
         ring = node.ring
         if join.sender in ring.nodes and join.ring_seq < node.ring_id.sequence:
+            node.hears_others |= clock >= node.token_due  # As in Corosync, a stale join counts once the node is gathering.
             return
         node.hears_others = True
         ring.responded.add(join.sender)

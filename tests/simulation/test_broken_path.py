@@ -139,3 +139,16 @@ def test_an_outage_that_ends_during_the_wait_costs_no_timeout(hung, seed):
     cluster.heal()
     cluster.run(merge_wait.LONGEST_WAIT + 0.2 if hung else merge_wait.LONGEST_WAIT)
     assert cluster.nodes[node].core.members == (1, 2, 3)
+
+
+def test_a_replayed_join_that_counts_towards_consensus_is_no_violation():
+    """As in Corosync, a gathering node does not check a join's ring sequence number, so it waits for the sender once more."""
+    cluster = formed(plan(**TIMERS))
+    cluster.partition([3])
+    node = cluster.nodes[3]
+    assert cluster.run_until(lambda: node.core.state is State.GATHER, 2.0)
+    join = encode_memb_join(memb_join(sender=2, ring_seq=1, proc=(1, 2, 3)))
+    node.arrive(join, len(join), 2, 0)
+    cluster.run(2 * CONSENSUS + 0.2)
+    assert node.core.members == (3,)
+    assert cluster.recorder.deadlines.violations == []
