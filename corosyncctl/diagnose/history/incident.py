@@ -190,7 +190,8 @@ class Incidents:
         if not witness.lost:
             return one.time < self._restart(other) and other.time < self._restart(one)
         last = self.records[ended.node][ended.place - 1]
-        if last.kind == "stop" and not last.fields["status"] and witness.time - last.time > _PROMPTLY:
+        is_clean = last.name == "shutdown_signal" or (last.kind == "stop" and not last.fields["status"])
+        if is_clean and witness.time - last.time > _PROMPTLY:
             return False
         is_near = ended.time - _SAME_TIME < witness.time < self._restart(ended) + _SAME_TIME
         return is_near and ended.node in witness.lost and not (ended.previous and witness.node in ended.previous.lost)
