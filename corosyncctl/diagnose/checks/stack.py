@@ -39,7 +39,8 @@ def sbd(facts: Facts) -> Result:
         return Result(Severity.PASS, f"{text}, and msgwait {own.msgwait} s")
     if (fence := facts.dependents.cluster_property(FENCE_TIMEOUT)) is None:
         return Result(Severity.SKIP, f"{text}; Pacemaker's {FENCE_TIMEOUT} could not be read")
-    return Result(Severity.PASS, f"{text}, and {FENCE_TIMEOUT} is {fence or 'unset, so fencing needs another device'}")
+    name = facts.dependents.property_name(FENCE_TIMEOUT)
+    return Result(Severity.PASS, f"{text}, and {name} is {fence or 'unset, so fencing needs another device'}")
 
 
 def unfinished(facts: Facts) -> Result:
