@@ -20,13 +20,14 @@ def check(history: History) -> Iterator[Violation]:
     lists = history.node_lists
     if lists is None:
         return
+    unaffected = lists.agreeing - lists.removed
     for process, events in history.events.items():
-        if process.node_id not in lists.agreeing or len(lists.agreeing) < 2:
+        if process.node_id not in unaffected or len(unaffected) < 2:
             continue
         times = [
             event.time
             for event in events
-            if isinstance(event, Delivered) and event.originator in lists.agreeing and event.originator != process.node_id
+            if isinstance(event, Delivered) and event.originator in unaffected and event.originator != process.node_id
         ]
         for before, after in pairwise([0.0, *(time for time in times if time < lists.until), lists.until]):
             gap = after - before

@@ -12,7 +12,7 @@ from corosyncsim.model.recorder import Recorder
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.model.world import World
 from corosyncsim.plan.faults import Fault
-from corosyncsim.plan.listing import HARMLESS, RELOAD, Listing, Mistake, true_listing
+from corosyncsim.plan.listing import HARMLESS, MISSING, RELOAD, Listing, Mistake, true_listing
 from corosyncsim.record.history import NodeLists
 
 PAUSE: Final = 0.1
@@ -83,6 +83,8 @@ class OddNodes:
         lists = NodeLists(frozenset(plan.node_ids) - reloading, plan.duration, timeout)
         notes = [note for history in self._histories() for note in history]
         for mistake in plan.mistakes:
+            if mistake.kind == MISSING and mistake.host in reloading:
+                lists.removed.update(set(cluster.hosts).difference(mistake.listing.hosts))
             if mistake.kind not in HARMLESS and mistake.host not in reloading and not _named(mistake, notes):
                 lists.unnamed[mistake.host] = str(mistake)
         return lists

@@ -173,6 +173,8 @@ class NodeLists:
     """The misconfigured hosts that no log identifies, with their mistakes."""
     longest: float = 0.0
     """The longest observed gap between deliveries."""
+    removed: set[int] = field(default_factory=set)
+    """The nodes that a member's reload omits. As in Corosync, the timeouts may evict them instead of that member."""
 
 
 class Quiet(NamedTuple):

@@ -15,9 +15,9 @@ NODES = (3, 7)
 SECONDS = 4.0
 SEEDS = 20
 BLOCK = 2
-REGRESSIONS = (82, 136, 279)
+REGRESSIONS = (82, 136, 279, 150)
 """Two nodes with the same mistake in a ring with those that they contradict; a refusal that made the others suspect each
-other; a node that kept apart from a ring that it agreed with."""
+other; a node that kept apart from a ring that it agreed with; a node that only one member removed."""
 
 
 def violations(seed: int) -> list[str]:
