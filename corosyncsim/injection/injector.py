@@ -155,6 +155,8 @@ class Injector:
 
         def recover() -> None:
             node.step_cost = 0.0
+            # A batch of datagrams is charged for in advance, so the node can stay busy beyond the planned end.
+            self._cluster.recorder.fault_prolonged(fault.kind, fault.nodes, node.busy_until)
 
         return recover
 

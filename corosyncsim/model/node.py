@@ -115,6 +115,11 @@ class SimulatedNode:
         self._crash_after: int | None = None
 
     @property
+    def busy_until(self) -> float:
+        """When the simulated CPU is next free."""
+        return self._busy_until
+
+    @property
     def incarnation(self) -> int:
         """The number of times that the node has started."""
         return self.process.incarnation

@@ -145,6 +145,12 @@ class Recorder:
         self.history.faults.append(InjectedFault(self._kernel.now, self._kernel.now + duration, kind, nodes, text, link))
         self.trace.write("fault", text)
 
+    def fault_prolonged(self, kind: str, nodes: tuple[int, ...], until: float) -> None:
+        """Record that the latest such fault lasts at least until this time."""
+        faults = self.history.faults
+        place = max(place for place, each in enumerate(faults) if (each.kind, each.nodes) == (kind, nodes))
+        faults[place] = faults[place]._replace(until=max(faults[place].until, until))
+
     def clock_jumped(self, process: Process, ahead: float) -> None:
         """Record that a node's clock is now ``ahead`` seconds ahead of simulated time."""
         self.deadlines.jumped(process.node_id, ahead - self._ahead.get(process.node_id, 0.0))

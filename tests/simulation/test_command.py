@@ -187,3 +187,9 @@ def test_a_defect_without_its_mechanism_is_accepted_and_says_so(capsys):
 
 def test_former_defect_names_lead_to_current_ones():
     assert set(FORMER_NAMES.values()) - set(NAMES) == {None}
+
+
+@pytest.mark.extensive
+def test_the_backlog_of_a_slow_node_counts_as_part_of_that_fault():
+    options = ["--level=cluster", "--links=1-2", "--encrypted", "--nodes=2-5", "--minutes=0.5", "--no-shrink"]
+    assert main(["run", "--seeds=20285", *options]) == 0
