@@ -122,9 +122,10 @@ def test_healthy_replicas_keep_serving(seed):
 
 
 @pytest.mark.extensive
-@pytest.mark.parametrize(("scenario", "first"), [(Healthy, 2), (Deployments, 59)])
-def test_simulation_fails_if_a_healthy_replica_stops(scenario, first):
-    assert any("has stopped" in str(scenario(seed, DEFECTS["ResultsAlwaysCount"]).run()) for seed in range(first, 500))
+@pytest.mark.parametrize("defect", ["ResultsAlwaysCount"])
+def test_simulation_fails_if_a_healthy_replica_stops(defect):
+    for scenario, first in ((Healthy, 2), (Deployments, 59)):
+        assert any("has stopped" in str(scenario(seed, DEFECTS[defect]).run()) for seed in range(first, 500))
 
 
 @pytest.mark.extensive
