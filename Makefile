@@ -168,17 +168,16 @@ fuzz: $(STAMP) $(filter $(COMPILED),$(BUILD))
 mutate: $(STAMP)
 	$(BIN)/python -m tests.mutation --module '$(MODULE)' --seconds $(SECONDS) --seed $(or $(SEED),1)
 
-bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root, gcc, perf, UML)
+bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root, gcc, UML)
 	$(BIN)/python -m bench --compiled $(COMPILED) --chart build/performance.svg
-	$(BIN)/python -m bench --compiled $(COMPILED) --rings encrypted wide --sched-rr no
+	$(BIN)/python -m bench.bursts --compiled $(COMPILED)
+	PYTHONPATH=$(COMPILED):. $(BIN)/python -P -m bench.engine_link
 	$(BIN)/python -m bench.startup --compiled $(COMPILED)
-	$(BIN)/python -m bench.message_stages --compiled $(COMPILED)
 	$(BIN)/python -m bench.reload --compiled $(COMPILED)
 	$(BIN)/python -m bench.packet_loss --compiled $(COMPILED)
 	$(BIN)/python -m bench.cluster_size --compiled $(COMPILED)
 	$(BIN)/python -m bench.membership_phases --compiled $(COMPILED)
 	$(BIN)/python -m bench.calls --compiled $(COMPILED)
-	$(BIN)/python -m bench.wakeups --compiled $(COMPILED)
 	$(BIN)/python -m bench.logs
 	$(BIN)/python -m bench.pacemaker.updates --compiled $(COMPILED)
 	$(BIN)/python -m bench.gfs2_locks --compiled $(COMPILED)

@@ -41,9 +41,9 @@ def main() -> None:
     table = list(rows(samples, plan.sides))
     report.show(table, facts)
     if options.chart is not None:
-        window = plan.windows[-1]
+        window = plan.windows[0]
         scheduling = "default scheduling" if options.sched_rr == "auto" else f"sched_rr: {options.sched_rr}"
-        title = f"Three nodes and their clients on {len(os.sched_getaffinity(0))} cores; {window.title}; {scheduling}"
+        title = f"{window.title.capitalize()}; {scheduling}"
         options.chart.write_text(chart.draw((row for row in table if row.window is window), title))
     if options.json is not None:
         chosen = {
@@ -56,7 +56,7 @@ def main() -> None:
 
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
-        prog="bench", description="Three nodes of corosyncd, pure and compiled, and of upstream, under the same C programs."
+        prog="bench", description="Rings of corosyncd, pure and compiled, and of upstream, under the same C programs."
     )
     parser.add_argument(
         "--quick", action="store_true", help="about two minutes: short loads, one repeat, all clusters up at once"
@@ -76,7 +76,7 @@ def _options() -> argparse.Namespace:
         nargs="+",
         choices=[window.name for window in WINDOWS],
         default=[window.name for window in USUAL],
-        help="settings of the ring to measure (all but wide, a larger window, and unpaced)",
+        help="the rings to measure (own-cores lan encrypted); all but own-cores and lan have three nodes on shared cores",
     )
     parser.add_argument("--seconds", type=command_line.seconds, help="of each load (3; quick: 1)")
     parser.add_argument(
@@ -85,7 +85,7 @@ def _options() -> argparse.Namespace:
         help="trials of each side in each setting; the table has median and range (5; quick: 1)",
     )
     command_line.add_scheduling_option(parser)
-    parser.add_argument("--chart", type=_writable, metavar="FILE", help="draw the ratios of the last ring there, as SVG")
+    parser.add_argument("--chart", type=_writable, metavar="FILE", help="draw the ratios of the first ring there, as SVG")
     parser.add_argument("--json", type=_writable, metavar="FILE", help="write all samples there as well")
     parser.add_argument(
         "--profile",

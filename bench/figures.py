@@ -16,27 +16,33 @@ SIDES: Final = (PURE, COMPILED, UPSTREAM)
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """A ring configuration, used for all sides."""
+    """A ring's configuration and layout, used for all sides."""
 
     name: str
     title: str
     totem: Mapping[str, int | str]
+    own_cores: bool = False
+    """Whether two nodes have a core each, with their clients. Otherwise three nodes share all cores."""
+    delay_ms: float = 0
+    """The delay that is added in each direction between two such nodes."""
 
 
 UDPU: Final = Window("udpu", "udpu", {"transport": "udpu"})
 KNET: Final = Window("knet", "knet in clear", {"transport": "knet", "crypto_cipher": "none", "crypto_hash": "none"})
 ENCRYPTED: Final = Window(
-    "encrypted", "knet with aes256 and sha256", {"transport": "knet", "crypto_cipher": "aes256", "crypto_hash": "sha256"}
+    "encrypted",
+    "three nodes on shared cores, encrypted knet",
+    {"transport": "knet", "crypto_cipher": "aes256", "crypto_hash": "sha256"},
 )
 WIDE: Final = Window(
     "wide", "udpu, window_size 300, max_messages 150", {"transport": "udpu", "window_size": 300, "max_messages": 150}
 )
 UNPACED: Final = Window("unpaced", "encrypted knet without token pacing", {**ENCRYPTED.totem, "token_pacing": "no"})
-WINDOWS: Final = (UDPU, KNET, ENCRYPTED, WIDE, UNPACED)
-USUAL: Final = (UDPU, KNET, ENCRYPTED)
+OWN_CORES: Final = Window("own-cores", "two nodes with a core each, encrypted knet", ENCRYPTED.totem, own_cores=True)
+LAN: Final = Window("lan", "two nodes with a core each, encrypted knet, 0.25 ms there and back", ENCRYPTED.totem, True, 0.125)
+WINDOWS: Final = (OWN_CORES, LAN, ENCRYPTED, UDPU, KNET, WIDE, UNPACED)
+USUAL: Final = (OWN_CORES, LAN, ENCRYPTED)
 """The configurations measured by default."""
-AT_REST: Final = (UDPU, ENCRYPTED)
-"""The configurations in which startup and idle costs are also measured."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,21 +63,18 @@ class Figure:
 FIGURES: Final = (
     Figure("small_rate", "messages of 64 bytes, per second"),
     Figure("small_cpu", "daemons' CPU time per 64-byte message, µs", 1),
-    Figure("all_rate", "messages of 64 bytes from all nodes, per second", windows=(ENCRYPTED,)),
-    Figure("python_rate", "Python client, 256 in flight, messages per second", windows=(ENCRYPTED,)),
-    Figure("python_bulk_rate", "Python client with mcast_many, messages per second", windows=(ENCRYPTED,)),
-    Figure("other_python_rate", "the same with single sends and --libraries", windows=(ENCRYPTED,)),
+    Figure("all_rate", "messages of 64 bytes from all nodes, per second", windows=(OWN_CORES,)),
+    Figure("python_rate", "Python client, 256 in flight, messages per second", windows=(OWN_CORES,)),
+    Figure("python_bulk_rate", "Python client with mcast_many, messages per second", windows=(OWN_CORES,)),
+    Figure("other_python_rate", "the same with single sends and --libraries", windows=(OWN_CORES,)),
     Figure("medium_rate", "messages of 1 KB, per second"),
     Figure("bulk_rate", "messages of 1 MB, MB per second", 1),
     Figure("round_trip_p50", "round trip of a message, median, µs"),
     Figure("round_trip_p99", "round trip of a message, 99th percentile, µs"),
-    Figure("safe_p50", "round trip of a safe message (upstream: agreed), median, µs", windows=(ENCRYPTED,)),
+    Figure("safe_p50", "round trip of a safe message (upstream: agreed), median, µs", windows=(OWN_CORES,)),
     Figure("after_idle_p50", "first message after 150 ms of idle, median, µs"),
-    Figure("cmap_p50", "cmap_get, median, µs", windows=(UDPU,)),
-    Figure("notification_p50", "cmap_set until its notification, median, µs", windows=(UDPU,)),
-    Figure("idle_cpu", "CPU time of an idle node, % of a core", 2, windows=AT_REST),
-    Figure("memory", "memory of an idle node, MB", 1, windows=AT_REST),
-    Figure("start_cpu", "CPU time of a start, ms", windows=AT_REST),
+    Figure("idle_cpu", "CPU time of an idle node, % of a core", 2, windows=(OWN_CORES,)),
+    Figure("memory", "memory of an idle node, MB", 1, windows=(OWN_CORES,)),
 )
 
 Samples = dict[tuple[str, str, str], list[float]]

@@ -30,7 +30,6 @@ class Programs:
 
     folder: Path
     cpg_load: Path
-    cmap_load: Path
 
 
 @contextlib.contextmanager
@@ -38,9 +37,7 @@ def compiled() -> Iterator[Programs]:
     """Compile the programs in a temporary directory. Raises MissingRequirement."""
     with TemporaryDirectory(prefix="corosyncd-bench-") as name:
         folder = Path(name)
-        cpg_load = compile_program(folder, "cpg_load", "-lcpg", "-lcmap")
-        cmap_load = compile_program(folder, "cmap_load", "-lcmap")
-        yield Programs(folder, cpg_load, cmap_load)
+        yield Programs(folder, compile_program(folder, "cpg_load", "-lcpg", "-lcmap"))
 
 
 def compile_program(folder: Path, name: str, *libraries: str) -> Path:

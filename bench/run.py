@@ -34,7 +34,7 @@ def run(programs: Programs, plan: Plan, say: Callable[[str], None]) -> tuple[Sam
     facts["load average after"] = conditions.load_average()
     facts["real-time priority used"] = ", ".join(f"{side} {_USED[seen]}" for side, seen in realtime.items())
     facts["system.sched_rr"] = plan.sched_rr
-    facts["loads"] = f"three nodes; {plan.load_seconds:g} s each, {plan.round_trips} round trips, {plan.idle_seconds:g} s idle"
+    facts["loads"] = f"{plan.load_seconds:g} s each, {plan.round_trips} round trips, {plan.idle_seconds:g} s idle"
     facts["repeats"] = f"{plan.repeats}" + (", all clusters up at once" if plan.together and len(plan.sides) > 1 else "")
     return samples, facts
 

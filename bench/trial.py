@@ -1,4 +1,4 @@
-"""One trial: starts three daemons of one kind in network namespaces, and takes all measurements."""
+"""One trial: starts daemons of one kind in network namespaces, and takes all measurements."""
 
 from __future__ import annotations
 
@@ -10,10 +10,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from bench.figures import AT_REST, COMPILED, ENCRYPTED, PURE, UDPU, UPSTREAM, Window
+from bench import own_cores
+from bench.figures import COMPILED, OWN_CORES, PURE, UPSTREAM, Window
 from bench.programs import SOURCES, BenchError, Client, Programs
 from bench.usage import processor_share, processor_time, proportional_set_size
-from corosynclab import DEADLINE, Lab, Node
+from corosynclab import DEADLINE, Lab
 from corosynclab.node import PACKAGES
 
 SENDER: Final = 1
@@ -24,10 +25,6 @@ MEDIUM: Final = 1000
 BULK: Final = 1_000_000
 """Message sizes in bytes."""
 IDLE_PAUSE_MS: Final = 150
-KEY, VALUE = "totem.cluster_name", "lab"
-"""The key that the cmap load reads, and its value in the lab's configuration."""
-TRACKED_KEY: Final = "bench.tracked"
-"""The key that one connection sets and another tracks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,10 +55,17 @@ class Cluster:
 
     def wait_formed(self) -> None:
         """Wait until all nodes are members of one ring. Raises LabError on timeout, or if the wrong build is running."""
-        self.lab.wait_ring(NODES)
+        self.lab.wait_ring(tuple(self.lab.nodes))
         kind = {PURE: "corosyncd runs as pure Python", COMPILED: "corosyncd runs compiled"}.get(self.side, "")
         for node in self.lab:
             node.wait_logged(kind)
+            if self.window.own_cores:
+                own_cores.pin(node)
+
+    def client(self, number: int, output: Path, *command: str | Path) -> Client:
+        """Start a client where its node runs."""
+        pinned = ("taskset", "--cpu-list", str(own_cores.core(number))) if self.window.own_cores else ()
+        return Client(self.lab[number], output, *pinned, *command)
 
     def daemon(self, number: int) -> frozenset[int]:
         """Return the pids of a node's daemon processes."""
@@ -89,10 +93,13 @@ def scheduling(sched_rr: str | None) -> dict[str, str]:
 
 @contextlib.contextmanager
 def cluster(side: str, window: Window, sched_rr: str | None, packages: Path = PACKAGES) -> Iterator[Cluster]:
-    """Run three daemons of one kind for the duration of the context. ``packages`` is where corosyncd is installed."""
+    """Run daemons of one kind for the duration of the context. ``packages`` is where corosyncd is installed."""
     system = scheduling(sched_rr)
-    upstream = NODES if side == UPSTREAM else ()
-    with Lab(len(NODES), namespaces=True, upstream=upstream, packages=packages, totem=window.totem, system=system) as lab:
+    nodes = own_cores.nodes() if window.own_cores else NODES
+    upstream = nodes if side == UPSTREAM else ()
+    with Lab(len(nodes), namespaces=True, upstream=upstream, packages=packages, totem=window.totem, system=system) as lab:
+        if window.delay_ms:
+            own_cores.add_delay(lab, window.delay_ms)
         for node in lab:
             node.start()
         yield Cluster(side, window, lab)
@@ -102,13 +109,8 @@ def measure(ring: Cluster, programs: Programs, plan: Plan) -> Measured:
     """Take all measurements on a formed ring. Raises BenchError, LabError."""
     realtime = ring.realtime()
     ring.wait_formed()
-    start = max(processor_time(ring.daemon(number)) for number in NODES)
-    figures = {}
-    if ring.window in AT_REST:
-        figures = {"start_cpu": start * 1000} | _idle(ring, plan.idle_seconds)
-    if ring.window is UDPU:
-        figures |= _map(ring, programs, plan.load_seconds)
-    daemons = [pid for number in NODES for pid in ring.daemon(number)]
+    figures = _idle(ring, plan.idle_seconds) if ring.window is OWN_CORES else {}
+    daemons = [pid for number in ring.lab.nodes for pid in ring.daemon(number)]
     before = processor_time(daemons)
     small = run_load(ring, programs, "throughput", SMALL, plan.load_seconds)
     figures["small_cpu"] = (processor_time(daemons) - before) * 1e6 / small["messages"]
@@ -124,7 +126,7 @@ def measure(ring: Cluster, programs: Programs, plan: Plan) -> Measured:
         "round_trip_p50": round_trip["p50_us"],
         "round_trip_p99": round_trip["p99_us"],
     }
-    if ring.window is ENCRYPTED:
+    if ring.window is OWN_CORES:
         figures["python_rate"] = run_python(ring, programs, plan.load_seconds, PACKAGES)
         figures["python_bulk_rate"] = run_python(ring, programs, plan.load_seconds, PACKAGES, "bulk")
         if plan.libraries is not None:
@@ -144,10 +146,9 @@ def run_load(ring: Cluster, programs: Programs, mode: str, size: int, amount: fl
     group = f"bench-{mode}-{size}"
 
     def start(number: int, *arguments: str) -> Client:
-        node = ring.lab[number]
-        return Client(node, programs.folder / f"{ring.lab.name}-{number}-{group}", programs.cpg_load, *arguments)
+        return ring.client(number, programs.folder / f"{ring.lab.name}-{number}-{group}", programs.cpg_load, *arguments)
 
-    witnesses = {number: start(number, "witness", group) for number in WITNESSES}
+    witnesses = {number: start(number, "witness", group) for number in ring.lab.nodes if number != SENDER}
     for witness in witnesses.values():
         witness.wait_ready()
     limit = DEADLINE + (amount if mode == "throughput" else 0)
@@ -166,17 +167,17 @@ def run_load(ring: Cluster, programs: Programs, mode: str, size: int, amount: fl
 def run_python(ring: Cluster, programs: Programs, seconds: float, libraries: Path, *mode: str) -> float:
     """Return the messages per second of the Python client, with the client libraries in the directory ``libraries``."""
     command = ("env", f"PYTHONPATH={libraries}", sys.executable, "-P", str(SOURCES / "python_load.py"), str(seconds), *mode)
-    client = Client(ring.lab[SENDER], programs.folder / f"{ring.lab.name}-python", *command)
+    client = ring.client(SENDER, programs.folder / f"{ring.lab.name}-python", *command)
     return float(client.result(DEADLINE + seconds)["per_second"])
 
 
 def run_all_senders(ring: Cluster, programs: Programs, size: int, seconds: float) -> dict[str, Any]:
     """Return a report of what each node delivers while all send. Raises BenchError if delivery orders differ."""
     group = f"bench-all-{size}"
-    arguments = ("throughput", group, str(size), str(seconds), str(len(NODES)))
+    arguments = ("throughput", group, str(size), str(seconds), str(len(ring.lab.nodes)))
     clients = [
-        Client(node, programs.folder / f"{ring.lab.name}-{node.number}-{group}", programs.cpg_load, *arguments)
-        for node in ring.lab
+        ring.client(number, programs.folder / f"{ring.lab.name}-{number}-{group}", programs.cpg_load, *arguments)
+        for number in ring.lab.nodes
     ]
     reports = [client.result(DEADLINE + seconds) for client in clients]
     if len({(report["messages"], report["order"]) for report in reports}) != 1:
@@ -184,21 +185,8 @@ def run_all_senders(ring: Cluster, programs: Programs, size: int, seconds: float
     return reports[0] | {"per_second": reports[0]["messages"] / max(report["seconds"] for report in reports)}
 
 
-def _map(ring: Cluster, programs: Programs, seconds: float) -> dict[str, float]:
-    """Measure the latency of reading a key, and from setting a key to receiving its notification."""
-    node: Node = ring.lab[SENDER]
-
-    def load(*arguments: str) -> dict[str, Any]:
-        output = programs.folder / f"{ring.lab.name}-cmap-{arguments[0]}"
-        return Client(node, output, programs.cmap_load, *arguments, str(seconds)).result(DEADLINE + seconds)
-
-    read = load("get", KEY, VALUE)
-    told = load("notify", TRACKED_KEY)
-    return {"cmap_p50": read["p50_us"], "notification_p50": told["p50_us"]}
-
-
 def _idle(ring: Cluster, seconds: float) -> dict[str, float]:
     """Return the highest CPU and memory usage among the nodes, before any load is applied."""
-    shares = processor_share(lambda: [ring.daemon(number) for number in NODES], seconds)
-    sizes = [proportional_set_size(ring.daemon(number)) for number in NODES]
+    shares = processor_share(lambda: [ring.daemon(number) for number in ring.lab.nodes], seconds)
+    sizes = [proportional_set_size(ring.daemon(number)) for number in ring.lab.nodes]
     return {"idle_cpu": max(shares), "memory": max(sizes) / 1e6}

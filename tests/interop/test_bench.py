@@ -1,6 +1,6 @@
 """``python -m bench`` reports all figures for both daemons, cleans up, and fails if nodes deliver different messages.
 
-Nothing here asserts a speed.
+Nothing here asserts that anything is fast.
 """
 
 from __future__ import annotations
@@ -13,13 +13,14 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from bench import profiler, trial
-from bench.figures import ENCRYPTED, FIGURES, PURE, UDPU, UPSTREAM
+from bench.figures import FIGURES, LAN, OWN_CORES, PURE, UDPU, UPSTREAM, USUAL
 from bench.programs import BenchError, Client, MissingRequirement, Programs, compiled
 from bench.trial import SENDER, WITNESSES, Cluster, cluster, run_load
 from corosynclab import DEADLINE, wait_until
@@ -41,11 +42,11 @@ def test_a_quick_run_prints_every_row_for_both_sides_and_leaves_nothing(tmp_path
     scratch = tmp_path / "scratch"
     scratch.mkdir()
     quick = ("--quick", "--seconds", "0.5", "--sched-rr", "no")
-    done = bench(*quick, "--rings", "udpu", "encrypted", "--libraries", str(ROOT), "--json", str(output), TMPDIR=str(scratch))
+    done = bench(*quick, "--libraries", str(ROOT), "--json", str(output), TMPDIR=str(scratch))
     assert done.returncode == 0, done.stdout + done.stderr
     assert list(scratch.iterdir()) == []
 
-    expected = [(window, figure) for window in (UDPU, ENCRYPTED) for figure in FIGURES if window in figure.windows]
+    expected = [(window, figure) for window in USUAL for figure in FIGURES if window in figure.windows]
     table = [line.strip("| ").split("|")[0].strip() for line in done.stdout.splitlines() if line.startswith("|")]
     assert [label for label in table if label in {figure.label for figure in FIGURES}] == [figure.label for _, figure in expected]
 
@@ -67,6 +68,30 @@ def ring() -> Iterator[Cluster]:
     with cluster(UPSTREAM, UDPU, None) as ring:
         ring.wait_formed()
         yield ring
+
+
+@pytest.mark.parametrize("side", [PURE, UPSTREAM])
+def test_each_node_and_its_clients_have_a_core_of_their_own(side, tmp_path):
+    report = 'import json, os; print(json.dumps({"cores": list(os.sched_getaffinity(0))}))'
+    with cluster(side, OWN_CORES, None) as ring:
+        ring.wait_formed()
+        for number, core in zip((1, 2), sorted(os.sched_getaffinity(0)), strict=False):
+            threads = [int(thread) for pid in ring.daemon(number) for thread in os.listdir(f"/proc/{pid}/task")]
+            assert set().union(*map(os.sched_getaffinity, threads)) == {core}
+            assert ring.client(number, tmp_path / "cores", sys.executable, "-c", report).result() == {"cores": [core]}
+
+
+def test_the_token_of_a_lan_ring_passes_through_the_delay_line(programs):
+    with cluster(UPSTREAM, replace(LAN, delay_ms=20), None) as ring:
+        assert run_load(ring, programs, "latency", 64, 10)["p50_us"] > 20_000
+
+
+@pytest.mark.parametrize(
+    ("command", "figures"),
+    [("bench.bursts --seconds 0.1 --repeats 1", r"(\| 0.1 s, after .* \d+\.\d\d \|\n){2}"), ("bench.engine_link", r"\d µs")],
+)
+def test_a_smaller_benchmark_prints_its_figures(command, figures):
+    assert re.search(figures, subprocess.check_output([sys.executable, "-m", *command.split()], cwd=ROOT, text=True))
 
 
 def test_a_witness_that_saw_another_order_fails_the_run(

@@ -1,0 +1,45 @@
+"""The layout that resembles a deployment: two nodes, each with its clients on a core of its own."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from bench.programs import MissingRequirement
+from corosyncd.daemon.system.process import set_realtime
+from corosynclab import Lab, Node
+from corosynclab.namespaces import Namespaces
+from corosynclab.shaping import DELAY_LINE, Cable, compile_program, shape
+from corosynclab.waiting import execute
+
+
+def nodes() -> tuple[int, ...]:
+    """Return the nodes' numbers. Raises MissingRequirement."""
+    if len(os.sched_getaffinity(0)) < 2:
+        raise MissingRequirement("this needs two cores, one for each node.")
+    return 1, 2
+
+
+def core(number: int) -> int:
+    """Return a node's core."""
+    return sorted(os.sched_getaffinity(0))[number - 1]
+
+
+def pin(node: Node) -> None:
+    """Move every thread of a running daemon to its node's core."""
+    for pid in node.processes():
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            os.sched_setaffinity(int(thread), {core(node.number)})
+
+
+def add_delay(lab: Lab, delay_ms: float) -> None:
+    """Delay the packets in each direction. The delay line runs in real time, or the daemons would add to the delay."""
+    assert isinstance(lab.network, Namespaces)
+    with TemporaryDirectory() as folder:
+        shape(lab.network, 2, Cable(delay_ms=delay_ms), compile_program(DELAY_LINE, Path(folder)))
+    for pid in execute("ip", "netns", "pids", lab.network.switch).stdout.split():
+        try:
+            set_realtime(int(pid))
+        except PermissionError:
+            raise MissingRequirement("a ring with a delay needs the right to run in real time.") from None
