@@ -90,7 +90,7 @@ def read_key(document: Document) -> bytearray:
     if "totem.keyfile" in document.values or "totem.key" not in document.values:
         key = _read_key_file(document, document.text("totem.keyfile", KEY_FILE))
     else:
-        key = bytearray(os.fsencode(document.text("totem.key")) + b"\0")  # Corosync includes the terminating NUL in the key.
+        key = bytearray(f"{document.text('totem.key')}\0", "utf-8", "surrogateescape")  # Corosync includes the NUL.
     if key is not None and not SMALLEST_KEY <= len(key) <= LARGEST_KEY:
         message = f"the key has {len(key)} bytes; create one with corosync-keygen and copy it to every node"
         allowed, accepted = f"{SMALLEST_KEY} to {LARGEST_KEY} bytes", len(key) > LARGEST_KEY

@@ -8,7 +8,6 @@ Source: getaddrinfo(3), resolv.conf(5); docs/protocol/configuration.md §5.
 
 from __future__ import annotations
 
-import os
 import socket
 import threading
 import time
@@ -132,7 +131,8 @@ class SystemResolver:
 def _query(name: str, family: socket.AddressFamily) -> list[str]:
     """Return a name's numeric addresses. Raises TimeoutError if the C library gives up on the name servers."""
     try:
-        host = name if name.isascii() else os.fsencode(name)  # Pass bytes to bypass Python's IDNA encoding, which Corosync lacks.
+        # Pass the file's bytes to bypass Python's IDNA encoding, which Corosync lacks.
+        host = name if name.isascii() else name.encode(errors="surrogateescape")
         return [_numeric(*answer[4]) for answer in socket.getaddrinfo(host, None, family=family, type=socket.SOCK_DGRAM)]
     except (OSError, UnicodeError) as error:
         if isinstance(error, socket.gaierror) and error.errno == socket.EAI_AGAIN:

@@ -377,3 +377,11 @@ def test_convert_keeps_an_accent_in_an_ascii_locale(tmp_path: Path) -> None:
     assert "café" in (tmp_path / "b.yaml").read_text("utf-8")
     subprocess.run([*command[:-3], tmp_path / "b.yaml", "-o", tmp_path / "c.conf"], env=environment, check=True)
     assert "café" in (tmp_path / "c.conf").read_text("utf-8")
+
+
+@pytest.mark.extensive
+def test_check_accepts_a_key_with_an_accent_in_an_ascii_locale(tmp_path):
+    totem = f"totem {{\nversion: 2\ncrypto_cipher: aes256\ncrypto_hash: sha256\nkey: {'é' * 100}\n}}\n"
+    (tmp_path / "a.conf").write_text(totem + "nodelist {\nnode {\nnodeid: 1\nring0_addr: 127.0.0.1\n}\n}\n", "utf-8")
+    environment = os.environ | {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
+    assert subprocess.call([sys.executable, "-m", "corosyncctl", "config", "check", tmp_path / "a.conf"], env=environment) == 0
