@@ -15,6 +15,7 @@ from tests.interop.operated import operated
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(400)]
 
 SCREENSHOTS = Path("build/screenshots")
+BESIDE_ITS_COMMAND = "(it) => it.getBoundingClientRect().left >= it.previousSibling.getBoundingClientRect().right"
 
 
 def serve(node, port=0):
@@ -30,6 +31,7 @@ def picture(page, name, width=1280, height=420):
     SCREENSHOTS.mkdir(parents=True, exist_ok=True)
     page.screenshot(SCREENSHOTS / f"{name}-phone.png", 360, 1100)
     assert page.evaluate("document.querySelector('main').scrollWidth") <= 360
+    assert page.evaluate(f"[...document.querySelectorAll('button')].every({BESIDE_ITS_COMMAND})")
     page.screenshot(SCREENSHOTS / f"{name}.png", width, height)
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from corosynclab import wait_until
 from corosynclab.namespaces import Namespaces
 from tests.interop.machine import Machine
+from tests.release import picture
 from tests.release.booted import FILES, SSH, shell
 from tests.release.cache import CHECKOUT
 from tests.release.fresh_host import INSTALL, fresh_host
@@ -91,6 +92,7 @@ def main():
     for command, output in samples.items():
         page = CHECKOUT / PAGES[command]
         page.write_text(with_sample(page.read_text(), command, DIFF.sub("…\n", output)))
+    picture.retake()
 
 
 if __name__ == "__main__":

@@ -43,8 +43,9 @@ function update(parent, ...children) {
   patch(parent, fresh);
 }
 
-const withCommands = (text) => text.split(COMMAND).flatMap((part, index) =>
-  index % 2 ? [element("code", {}, part), element("button", {type: "button", "aria-label": `Copy ${part}`}, "Copy")] : [part]);
+const command = (text) => element("span", {class: "command"},
+  element("code", {}, text), element("button", {type: "button", "aria-label": `Copy ${text}`}, "Copy"));
+const withCommands = (text) => text.split(COMMAND).map((part, index) => index % 2 ? command(part) : part);
 
 // The newer clipboard API needs HTTPS, which the server does not offer.
 function copy({target}) {
