@@ -7,6 +7,8 @@ COMPILED := build/compiled
 # argparse wraps usage lines to COLUMNS.
 SPHINX := COLUMNS=72 $(BIN)/sphinx-build --quiet --fail-on-warning --doctree-dir build/docs/doctrees
 FRESH  ?= --fresh-env
+# A directory's text without its line breaks, which argparse places differently from Python 3.13 on.
+words_in = cat $(1)/* | tr -s '[:space:]' ' '
 
 MINUTES ?=
 BUILD   ?=
@@ -17,11 +19,13 @@ HYPOTHESIS ?= quick
 NODES   ?= $(or $(OURS),5)
 TRANSPORT ?= knet
 UPSTREAM ?= $(or $(STOCK),0)
-INPUTS  ?= 200000
+INPUTS  ?=
 SEED    ?=
 MODULE  ?=
 SECONDS ?= 1800
 ONLY    ?=
+# PART=2/5 runs the second fifth of make compare, changes or diagnosis.
+PART    ?= 1/1
 
 # BUILD=build/compiled selects that build. PYTHONSAFEPATH keeps the working directory from shadowing it.
 BUILD_PYTHON := $(if $(BUILD),PYTHONSAFEPATH=1 PYTHONPATH=$(abspath $(BUILD)):$(CURDIR) )$(BIN)/python
@@ -59,9 +63,9 @@ test: $(STAMP)  ## run the quick tests (a minute; no root needed)
 extensive: $(STAMP)  ## run the slower tests that need no root
 	$(PYTEST) -m '($(MARKERS))$(ON_BUILD)' --hypothesis-profile $(HYPOTHESIS) --numprocesses 3 --dist loadfile --no-loadscope-reorder $(CLUSTER) tests/simulation tests/unit tests/fuzz
 
-# The unit tests on the other supported Python versions, which must be installed.
+# The tests on the other supported Python versions. Needs root and micromamba.
 pythons: $(STAMP)
-	.ci/pythons $(VENV)
+	$(BIN)/python -m tests.release --again pythons
 
 # Test the compiled build, and compare it with the pure build.
 compiled: $(COMPILED)
@@ -87,12 +91,13 @@ imports: $(STAMP)  ## check the import contracts
 docs: $(STAMP)  ## build the manual in build/docs/html (FRESH= for changes only)
 	$(SPHINX) $(FRESH) --builder html docs build/docs/html
 	$(SPHINX) --builder man docs build/docs/man
-	@diff -ruw corosyncctl/data/man build/docs/man || { echo 'The man pages are out of date: run make man.'; exit 1; }
+	@test "$$($(call words_in,corosyncctl/data/man))" = "$$($(call words_in,build/docs/man))" || \
+		{ diff -ruw corosyncctl/data/man build/docs/man; echo 'The man pages are out of date: run make man.'; exit 1; }
 
 man: $(STAMP)  ## regenerate the committed man pages
 	$(SPHINX) $(FRESH) --builder man docs corosyncctl/data/man
 
-# Regenerate the sample output in the README and the manual on booted machines. Needs the interop setup.
+# Regenerate the sample output and the picture in the README and the manual. Needs the interop setup and chromium.
 samples: $(STAMP)
 	$(BIN)/python -m tests.release.samples
 
@@ -117,13 +122,13 @@ incidents: $(STAMP)
 
 # The cluster commands under traffic, interrupted, and in random order under faults. Needs the interop setup and openssh-server.
 changes: $(STAMP)
-	$(BIN)/python -m pytest tests/interop/test_cluster_changes.py tests/interop/test_device_commands.py tests/interop/test_random_changes.py
-	$(BIN)/python -m tests.changes --steps $(or $(STEPS),200) --seed $(or $(SEED),1)
+	$(BIN)/python -m pytest -p tests.release.shard --shard=$(PART) tests/interop/test_cluster_changes.py tests/interop/test_device_commands.py tests/interop/test_random_changes.py
+	$(BIN)/python -m tests.changes $(STEPS:%=--steps %) --seed $(or $(SEED),1) --part $(PART)
 
 # Check the diagnosis on every node for generated incidents and healthy clusters. Needs the compare setup and iputils-ping.
 diagnosis: $(STAMP)
 	$(BIN)/python -m pytest tests/diagnosis
-	$(BIN)/python -m tests.diagnosis --count $(or $(SCENARIOS),100) --healthy $(or $(HEALTHY),20) --seed $(or $(SEED),1) --jobs $(or $(JOBS),3)
+	$(BIN)/python -m tests.diagnosis --count $(or $(SCENARIOS),100) --healthy $(or $(HEALTHY),20) --seed $(or $(SEED),1) --jobs $(or $(JOBS),3) --part $(PART)
 
 # The alert rules, the dashboard and the live page. Needs the interop setup, prometheus and chromium.
 monitoring: $(STAMP)
@@ -131,21 +136,19 @@ monitoring: $(STAMP)
 
 # Real daemons under random faults, verified by the property checkers. Needs the interop setup.
 chaos: $(STAMP)
-	$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),30) --corosyncd $(NODES) --upstream $(UPSTREAM) --transport $(TRANSPORT) $(if $(SEED),--seed $(SEED))
+	$(BIN)/python -m tests.chaos $(MINUTES:%=--minutes %) --corosyncd $(NODES) --upstream $(UPSTREAM) --transport $(TRANSPORT) $(if $(SEED),--seed $(SEED))
 
 # Five encrypted nodes under load, packet loss and kills; BUILD=build/compiled selects that build. Needs the interop setup.
 soak: $(STAMP)
-	$(BIN)/python -m tests.chaos.soak --minutes $(or $(MINUTES),60) --seed $(or $(SEED),1) $(if $(BUILD),--build $(BUILD))
+	$(BIN)/python -m tests.chaos.soak $(MINUTES:%=--minutes %) --seed $(or $(SEED),1) $(if $(BUILD),--build $(BUILD))
 
-# The replicated dictionary: the model, 2,000 simulated seeds, then a mixed ring under faults. Needs the interop setup.
+# The replicated dictionary: the model, simulated seeds, then a mixed ring under faults. Needs the interop setup.
 replication: $(STAMP)
-	$(BIN)/python -m tests.replication.model
-	$(BIN)/python -m tests.replication --seeds 2000
-	$(BIN)/python -m tests.replication.chaos --minutes $(or $(MINUTES),10)
+	$(BIN)/python -m tests.release --again replication $(MINUTES:%=--minutes %)
 
 # Generated scenarios on corosyncd, Corosync and mixed rings; fails if corosyncd does worse. Needs the interop setup.
 compare: $(STAMP)
-	$(BIN)/python -m tests.compare --scenarios $(or $(SCENARIOS),200) --seed $(or $(SEED),1) --jobs $(or $(JOBS),3)
+	$(BIN)/python -m tests.compare --scenarios $(or $(SCENARIOS),200) --seed $(or $(SEED),1) --jobs $(or $(JOBS),3) --part $(PART)
 
 # The same comparison for every single fault, or those that match a pattern in ONLY. Also needs the cpu cgroup controller.
 single-faults: $(COMPILED)
@@ -154,7 +157,7 @@ single-faults: $(COMPILED)
 # Compare the effects of random reloads on corosyncd, Corosync and mixed rings. Needs the interop setup.
 reconfigure: $(STAMP)
 	$(BIN)/python -m pytest -m extensive tests/interop/test_reconfiguration.py
-	$(BIN)/python -m tests.reconfigure.differential --steps $(or $(STEPS),300) --seed $(or $(SEED),1)
+	$(BIN)/python -m tests.reconfigure.differential $(STEPS:%=--steps %) --seed $(or $(SEED),1)
 
 # Two real nodes with each numeric setting at its bounds. Needs the interop setup.
 bounds: $(STAMP)
@@ -162,7 +165,7 @@ bounds: $(STAMP)
 
 # Fuzz every decoder, with coverage guidance if atheris is installed. BUILD=build/compiled selects that build, without guidance.
 fuzz: $(STAMP) $(filter $(COMPILED),$(BUILD))
-	$(BUILD_PYTHON) -m tests.fuzz --inputs $(INPUTS) --seed $(or $(SEED),1) $(if $(BUILD),--compiled $(BUILD))
+	$(BUILD_PYTHON) -m tests.fuzz $(INPUTS:%=--inputs %) --seed $(or $(SEED),1) $(if $(BUILD),--compiled $(BUILD))
 
 # List the random code changes that no unit test detects, for example with MODULE=corosyncd/totem.
 mutate: $(STAMP)

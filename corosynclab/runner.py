@@ -61,6 +61,13 @@ def minutes(text: str) -> float:
     return float(text)
 
 
+def _part(text: str) -> tuple[int, int]:
+    number, _, parts = text.partition("/")
+    if not (number.isdecimal() and parts.isdecimal() and 1 <= int(number) <= int(parts)):
+        raise argparse.ArgumentTypeError(f"expected a fraction such as 2/5, got {text}")
+    return int(number), int(parts)
+
+
 def _build(text: str) -> Path:
     if not Path(text, "corosyncd").is_dir():
         raise argparse.ArgumentTypeError(f"expected a directory that contains corosyncd, got {text}")
@@ -73,6 +80,7 @@ def parser(module: str, description: str | None, output: str, jobs: int = 1) -> 
     new.add_argument("--jobs", type=positive, default=jobs, help="cases at a time (%(default)s)")
     new.add_argument("--output", "--results", type=Path, default=Path(output), help="for results and logs (%(default)s)")
     new.add_argument("--resume", action="store_true", help="skip the cases that have a result from the same code")
+    new.add_argument("--part", type=_part, default="1/1", metavar="N/PARTS", help="run only this share of the cases (1/1)")
     new.add_argument("--list", action="store_true", help="only print the cases")
     new.set_defaults(program=new.prog, packages=PACKAGES)
     return new
@@ -101,11 +109,15 @@ def main(
 
     ``prepare`` runs once, before the workers are forked. ``summarise`` prints totals, and may return a reason to fail.
     """
+    number, parts = options.part
+    cases = cases[(number - 1) * len(cases) // parts : number * len(cases) // parts]
     if options.list:
         print(*(case.description or case.arguments for case in cases), sep="\n")
         return 0
     interrupt_once()
     try:
+        if not cases:
+            raise LabError("no case is selected")
         if missing := missing_requirements():
             raise LabError(f"a campaign needs {'; '.join(missing)}")
         prepare()

@@ -5,6 +5,7 @@ It is a chaos trial with its own faults and load. Each round is checked and then
 
 from __future__ import annotations
 
+import math
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -42,7 +43,7 @@ class Soak(Trial):
 
     def __init__(self, plan: Plan, results: Path, say: Callable[[str], None]) -> None:
         super().__init__(plan, results, say)
-        self._required_cycles = int(plan.minutes * CYCLES_PER_HOUR / 60)
+        self._required_cycles = math.ceil(plan.minutes * CYCLES_PER_HOUR / 60)
         self._memory: dict[int, list[memory.Usage]] = {number: [] for number in SURVIVORS}
         self._last_usage: dict[int, memory.Usage] = {}
         """The latest sample of each process, by pid."""
@@ -113,7 +114,9 @@ class Soak(Trial):
     def _check_memory(self) -> None:
         for number, samples in self._memory.items():
             if len(samples) < memory.MINIMUM_SAMPLES:
-                self._say(f"node {number}: memory trend NOT checked: needs {memory.MINIMUM_SAMPLES} rounds, got {len(samples)}")
+                self.outcome.violations.append(
+                    f"node {number}: the memory trend needs {memory.MINIMUM_SAMPLES} rounds, got {len(samples)}"
+                )
                 continue
             grown = memory.growth(samples)
             self._say(f"node {number}: growth per quarter: {grown.resident:+} KiB resident, {grown.in_use:+} KiB in use")

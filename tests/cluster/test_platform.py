@@ -15,7 +15,7 @@ ctypes.CDLL.__getitem__ = lambda library, name: find(library, "missing" if name 
 """
 OLD_KERNEL = """
 import errno, os
-def pidfd_open(pid):
+def pidfd_open(pid, flags=0):
     raise OSError(errno.ENOSYS, "Function not implemented")
 os.pidfd_open = pidfd_open
 """

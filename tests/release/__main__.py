@@ -1,6 +1,6 @@
 """Run the release gate, or the named steps and campaigns. Needs root on a disposable Debian 12, PyPI and the git history.
 
-Results go to tests/release/ledger.jsonl. A piece that has passed for this version runs again only with --again.
+Results go to tests/release/ledger.jsonl. A piece that has passed runs again only with --again.
 Exit status: 0 if every selected piece has passed, 1 if one has failed, 2 for a missing requirement, 3 if some have yet to run.
 Downloads and root file systems are kept in $RELEASE_CACHE (default: /var/cache/corosyncd-release-check).
 """
@@ -8,6 +8,7 @@ Downloads and root file systems are kept in $RELEASE_CACHE (default: /var/cache/
 import argparse
 import math
 import os
+import re
 import shlex
 import shutil
 import signal
@@ -24,7 +25,8 @@ from tests.release.ledger import FAILED, Ledger, head
 from tests.release.steps import CAMPAIGNS, GATE, NOT_IN_DEBIAN, VARIABLES, pieces
 
 CLEANUP_SECONDS = 120
-UNSET = ("PYTEST_ADDOPTS", "MAKEFLAGS", "PYTHONDONTWRITEBYTECODE", "BUILD", "MARKERS", "CLUSTER", "HYPOTHESIS", "SEED", "GUESTS")
+MAKE_VARIABLES = re.findall(r"\$\(([A-Z]+)\b", (CHECKOUT / "Makefile").read_text())
+UNSET = {"PYTEST_ADDOPTS", "MAKEFLAGS", "PYTHONDONTWRITEBYTECODE", "GUESTS", *MAKE_VARIABLES} - {"PYTHON", "VENV"}
 ENVIRONMENT = {name: value for name, value in os.environ.items() if name not in UNSET} | {"COROSYNCD_FORBID_SKIPS": "1"}
 """A result must mean that the whole piece has run, whatever the caller's shell has set."""
 
@@ -103,7 +105,7 @@ def main(root=CHECKOUT, gate=GATE, campaigns=CAMPAIGNS, version=VERSION):
     if unknown := [name for name in named if not named[name]]:
         parser.error(f"unknown step {unknown[0]}; {choices}")
     selected = {piece.name: piece for found in named.values() for piece in found}.values()
-    ledger = Ledger(root, version)
+    ledger = Ledger(root, version, gate)
     try:
         head(root)
         due = [piece for piece in selected if not ledger.has_passed(piece) or options.again]

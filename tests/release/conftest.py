@@ -1,4 +1,17 @@
-"""Prints the table of test_fencing.py."""
+"""A directory for tests that drop root, and the table of test_fencing.py."""
+
+import tempfile
+from pathlib import Path
+
+import pytest
+
+
+@pytest.fixture
+def readable():
+    """A directory that other users can read, unlike ``tmp_path``."""
+    with tempfile.TemporaryDirectory(prefix="corosyncd-python-") as name:
+        Path(name).chmod(0o755)
+        yield Path(name)
 
 
 def pytest_terminal_summary(terminalreporter):

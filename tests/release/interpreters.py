@@ -1,6 +1,11 @@
 """Builds of Python other than the distribution's, and virtual environments."""
 
+import re
+
 from tests.release.cache import CHECKOUT, cached, shell
+
+SUPPORTED = re.findall(r"Python :: (3\.\d+)", (CHECKOUT / "pyproject.toml").read_text())
+OLDEST, NEWEST = SUPPORTED[0], SUPPORTED[-1]
 
 
 def conda_forge(version):

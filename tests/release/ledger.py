@@ -1,8 +1,11 @@
-"""The record of the release check: the latest result of each piece for one version, and the commit on which it ran."""
+"""The record of the release check: the latest result of each piece, and the commit on which it ran.
+
+A result of the gate counts for one version. The campaigns take a day, so theirs count for a release and all of its candidates.
+"""
 
 import json
 import subprocess
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -35,8 +38,8 @@ def head(root: Path) -> str:
 class Ledger:
     """Reads the file for each question, because another run may be recording other steps. Raises ValueError if it is damaged."""
 
-    def __init__(self, root: Path, version: str) -> None:
-        self._file, self.version = root / FILE, version
+    def __init__(self, root: Path, version: str, gate: Collection[str]) -> None:
+        self._file, self.version, self._gate = root / FILE, version, gate
 
     def find(self, piece: Piece) -> Entry | None:
         entry = self._read().get(piece.name)
@@ -70,7 +73,12 @@ class Ledger:
                 entries.append(Entry(**json.loads(line)))
             except (ValueError, TypeError):
                 raise ValueError(f"{self._file}:{number}: not a result; delete this line") from None
-        return {entry.piece: entry for entry in entries if entry.version == self.version}
+        return {entry.piece: entry for entry in entries if self._counts(entry)}
+
+    def _counts(self, entry: Entry) -> bool:
+        if entry.piece.partition("/")[0] in self._gate:
+            return entry.version == self.version
+        return entry.version.partition("rc")[0] == self.version.partition("rc")[0]
 
     def _write(self, entries: Iterable[Entry]) -> None:
         new = self._file.with_suffix(".jsonl.new")

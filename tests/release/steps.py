@@ -1,6 +1,7 @@
 """The release gate and the campaigns. docs/internals/verification.md says why each step is in the gate, or when to run it.
 
-Every test belongs to one of them: see tests/unit/project/test_gates.py.
+A run that has a make target is defined only once: either the step calls the target, or the target calls the step.
+Every test belongs to a step: see tests/unit/project/test_gates.py.
 """
 
 from typing import NamedTuple
@@ -61,6 +62,10 @@ def release(arguments: str, parts: int = 1) -> list[str]:
     return pytest(f"--timeout 7200 --tb short tests/release/{arguments}", parts)
 
 
+def make(target: str, parts: int) -> list[str]:
+    return [f"make {target} PART={part}/{parts}" for part in range(1, parts + 1)]
+
+
 def seeds(command: str, first: int, last: int, each: int) -> list[str]:
     ranges = [(start, min(start + each - 1, last)) for start in range(first, last + 1, each)]
     return [f"python -m {command}".format(first=start, last=end, count=end - start + 1) for start, end in ranges]
@@ -74,7 +79,7 @@ GATE = {
     "upgrade": Step(release("test_upgrade.py"), LAB),
     "database": Step(release("test_database.py"), (*LAB, *MACHINES)),
     "debian12": Step(release("test_debian.py -k bookworm"), MACHINES),
-    "readme": Step(release("test_install.py -k readme"), MACHINES),
+    "readme": Step([*release("test_install.py -k readme"), *release("test_readme.py", 2)], (*MACHINES, *COMPILER, "micromamba")),
     "kernels": Step(
         [
             *release("test_owners.py::TestThreeWithSbd -k 'partition or [crash]'"),
@@ -84,7 +89,7 @@ GATE = {
         GUESTS,
     ),
 }
-"""What a release must pass, within two hours on two cores. It may need nothing but packages from Debian and PyPI."""
+"""What a release must pass, in about two hours on two cores. It needs only packages from Debian, PyPI and conda-forge."""
 
 CAMPAIGNS = {
     "barriers": Step(release("test_barriers.py"), ("herd7",)),
@@ -92,9 +97,8 @@ CAMPAIGNS = {
     "debian13": Step(release("test_debian.py -k trixie", 4), MACHINES),
     "fresh-host": Step([*release("test_fresh_host.py", 2), *release("test_sudo.py")], (*LAB, *MACHINES)),
     "dist-upgrade": Step(release("test_dist_upgrade.py", 2), MACHINES),
-    "install": Step(release("test_install.py", 5), (*COMPILER, *MACHINES, "python3-venv", "micromamba")),
-    "pythons": Step(["make pythons"], COMPILER),
-    "python3.14": Step(release("test_pythons.py -k conda", 2), (*COMPILER, "micromamba")),
+    "install": Step(release("test_install.py -k 'not readme'", 2), (*COMPILER, *MACHINES, "python3-venv", "micromamba")),
+    "pythons": Step(release("test_pythons.py -k conda", 5), (*COMPILER, "micromamba")),
     "oldest": Step(release("test_pythons.py -k oldest"), (*COMPILER, "micromamba")),
     "aarch64": Step(release("test_emulated.py -k aarch64", 2), (*EMULATOR, "qemu-system-arm")),
     "watchdog": Step(release("test_emulated.py -k watchdog", 3), (*EMULATOR, "qemu-system-x86")),
@@ -118,59 +122,34 @@ CAMPAIGNS = {
     "interop": Step(
         pytest(
             f"{SLOW} --dist loadfile tests/interop" + "".join(f" --ignore=tests/interop/test_{name}.py" for name in OWN_STEP), 3
-        ),
-        (*C_CLIENTS, *CLUSTER_STACK, "libcfg-dev", "libsam-dev", "libqb-dev", "corosync-notifyd", "openssh-server"),
+        )
+        + release("test_newest_corosync.py"),
+        (*C_CLIENTS, *MACHINES, *CLUSTER_STACK, "libcfg-dev", "libsam-dev", "libqb-dev", "corosync-notifyd", "openssh-server"),
     ),
     "load": Step(pytest("tests/interop/test_load.py"), C_CLIENTS),
-    "compare": Step(seeds("tests.compare --seed {first} --scenarios {count}", 1, 200, 15), (*C_CLIENTS, *DEVICE)),
+    "compare": Step(make("compare", 14), (*C_CLIENTS, *DEVICE)),
     "single-faults": Step([f"make single-faults ONLY={name}.*" for name in FAULTS], (*C_CLIENTS, *DEVICE)),
-    "sick": Step(seeds("tests.compare --seed {first} --scenarios {count}", 1000, 1019, 7), (*C_CLIENTS, *DEVICE)),
+    "sick": Step(make("compare SEED=1000 SCENARIOS=20", 3), (*C_CLIENTS, *DEVICE)),
     "campaign": Step(seeds(f"corosyncsim run {SIMULATED} --jobs 2 --seeds {{first}}-{{last}}", 151, 1000, 125)),
     "quarantine": Step(seeds("tests.simulation.sick_nodes {first}-{last}", 1, 500, 125)),
-    "incidents": Step(pytest("--numprocesses 2 tests/interop/test_incidents.py"), (*LAB, "iputils-ping")),
-    "diagnosis": Step(
-        [
-            *pytest("tests/diagnosis"),
-            *seeds("tests.diagnosis --seed {first} --count {count}", 1, 100, 25),
-            "python -m tests.diagnosis --count 0 --healthy 20",
-        ],
-        (*C_CLIENTS, *DEVICE, "iputils-ping"),
-    ),
-    "monitoring": Step(
-        pytest("tests/interop/test_prometheus.py tests/interop/test_page.py", 2), (*LAB, "prometheus", "chromium")
-    ),
-    "reload": Step(
-        [*pytest("-m extensive tests/interop/test_reconfiguration.py"), "python -m tests.reconfigure.differential --steps 20"],
-        (*C_CLIENTS, *CLUSTER_STACK),
-    ),
-    "bounds": Step(["python -m tests.reconfigure.bounds"], LAB),
-    "changes": Step(
-        [
-            *pytest("tests/interop/test_cluster_changes.py", 3),
-            *pytest("tests/interop/test_device_commands.py"),
-            *pytest("tests/interop/test_random_changes.py"),
-            *seeds("tests.changes --seed {first} --steps 10", 1, 3, 1),
-        ],
-        (*C_CLIENTS, *DEVICE, "openssh-server"),
-    ),
+    "incidents": Step(["make incidents"], (*LAB, "iputils-ping")),
+    "diagnosis": Step(make("diagnosis", 6), (*C_CLIENTS, *DEVICE, "iputils-ping")),
+    "monitoring": Step(["make monitoring"], (*LAB, "prometheus", "chromium")),
+    "reload": Step(["make reconfigure"], (*C_CLIENTS, *CLUSTER_STACK)),
+    "bounds": Step(["make bounds"], LAB),
+    "changes": Step(make("changes", 6), (*C_CLIENTS, *DEVICE, "openssh-server")),
     "overlap": Step(release("test_device_overlap.py", 4), (*LAB, *DEVICE, "openssh-server")),
     "replication": Step(
         [
             "python -m tests.replication.model",
             *seeds("tests.replication --first {first} --seeds {count}", 1, 2000, 250),
-            "python -m tests.replication.chaos --minutes 2",
+            "python -m tests.replication.chaos",
         ],
         LAB,
     ),
-    "fuzz": Step(["python -m tests.fuzz"]),
-    "chaos": Step(
-        [
-            "python -m tests.chaos --minutes 2 --seed 1 --transport udpu",
-            "python -m tests.chaos --minutes 1 --seed 2 --corosyncd 3 --upstream 2",
-        ],
-        C_CLIENTS,
-    ),
-    "soak": Step(["python -m tests.chaos.soak --minutes 1"], C_CLIENTS),
+    "fuzz": Step(["make fuzz"]),
+    "chaos": Step(["make chaos SEED=2 NODES=3 UPSTREAM=2", "make chaos SEED=1 TRANSPORT=udpu"], C_CLIENTS),
+    "soak": Step(["make soak"], C_CLIENTS),
     "bench": Step(pytest("tests/interop/test_bench.py"), C_CLIENTS),
 }
 

@@ -2,6 +2,7 @@
 
 import re
 import shutil
+import subprocess
 from contextlib import contextmanager
 
 import pytest
@@ -101,8 +102,14 @@ def administered(installed):
         yield machine
 
 
-def test_lintian_finds_no_error(dist):
-    assert [line for line in (dist / "lintian.txt").read_text().splitlines() if line.startswith("E:")] == []
+def test_lintian_has_no_error_or_warning(dist):
+    assert [line for line in (dist / "lintian.txt").read_text().splitlines() if line.startswith(("E:", "W:"))] == []
+
+
+def test_a_release_sorts_above_any_build_of_its_candidates(dist):
+    (package,) = dist.glob("corosyncd_*.deb")
+    release, suffix = re.fullmatch(r"([\d.]+)(?:rc\d+)?(.*)", package.name.split("_")[1]).groups()
+    assert subprocess.call(["dpkg", "--compare-versions", release + suffix, "gt", f"{release}rc99+git99991231000000+deb99"]) == 0
 
 
 def test_daemon_and_libraries_are_compiled(node):

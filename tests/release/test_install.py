@@ -8,7 +8,7 @@ import pytest
 
 from tests.interop.machine import NAME, Machine
 from tests.release.cache import CHECKOUT, TIME_LIMIT, copy_source, debian, shell
-from tests.release.interpreters import conda_forge, encrypted_ring, environment
+from tests.release.interpreters import NEWEST, conda_forge, encrypted_ring, environment
 
 PREREQUISITES = ("systemd-sysv", "dbus", "gcc", "libc6-dev", "python3-dev", "python3-venv")
 
@@ -38,14 +38,22 @@ def test_pure_build_forms_an_encrypted_ring(dist, tmp_path, kind):
 
 def test_compiled_wheel_from_the_sdist_installs_without_a_compiler(dist, tmp_path):
     """With the newest Python, since the Debian packages compile for the older ones."""
-    python = environment(conda_forge("3.14"), tmp_path)
+    python = environment(conda_forge(NEWEST), tmp_path)
     build = 'COROSYNCD_COMPILE=1 "$PYTHON" -m pip wheel --quiet --no-cache-dir --no-deps "$DIST"/*.tar.gz'
     shell(build, cwd=tmp_path, PYTHON=python, DIST=dist)
     (wheel,) = tmp_path.glob("*.whl")
-    # posix_ipc publishes no wheel for this Python, so the manual says to build one.
-    shell('"$PYTHON" -m pip wheel --quiet posix_ipc && "$PYTHON" -m pip install --quiet posix_ipc-*', cwd=tmp_path, PYTHON=python)
-    install(python, wheel.as_uri(), CC="false")
+    # Some libraries publish no wheel for this Python, so the manual says to build them.
+    libraries = '"$PYTHON" -m pip wheel --quiet --wheel-dir libraries "$WHEEL[daemon,knet,fast]"'
+    shell(libraries, cwd=tmp_path, PYTHON=python, WHEEL=wheel)
+    install(python, wheel.as_uri(), CC="false", PIP_FIND_LINKS=tmp_path / "libraries", PIP_NO_INDEX=1)
     assert encrypted_ring(python) == "compiled"
+
+
+def test_the_sdist_builds_the_manual_and_the_wheels(dist, tmp_path):
+    """``make deb`` builds from the source distribution in any case."""
+    script = 'tar --extract --strip-components 1 --file "$DIST"/*.tar.gz; make docs wheel'
+    shell(script, cwd=tmp_path, DIST=dist, PATH="/usr/bin:/bin", HOME=tmp_path)
+    assert sorted(wheel.name.endswith("-any.whl") for wheel in tmp_path.glob("dist/*.whl")) == [False, True]
 
 
 def test_readme_commands_give_a_compiled_cluster_that_starts_at_boot(tmp_path):

@@ -6,6 +6,7 @@ import re
 import sys
 from collections import Counter
 
+from corosynclab.runner import positive
 from libcpg.replication import Core
 from tests.replication.budgets import Budgets
 from tests.replication.defects import DEFECTS
@@ -25,7 +26,7 @@ EXPECTED_ERRORS = re.compile("stops voting|is not deterministic|applied other co
 
 def main():
     parser = argparse.ArgumentParser(prog="python -m tests.replication", description=__doc__)
-    parser.add_argument("--seeds", type=int, default=2000, help="how many (2000)")
+    parser.add_argument("--seeds", type=positive, default=2000, help="how many (2000)")
     parser.add_argument("--first", type=int, default=1, help="the first seed (1)")
     parser.add_argument("--defect", choices=DEFECTS, help="run with a deliberate defect")
     parser.add_argument("--only", choices=SCENARIOS, help="run one kind of scenario (all)")

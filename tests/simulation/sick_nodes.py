@@ -265,7 +265,7 @@ def main() -> int:
         for name, violation in run.broken.items():
             print(f"{run.scenario}\n  {name}: {violation}", flush=True)
     print(", ".join(f"{name.replace('_', ' ')}: {count}" for name, count in totals.items()))
-    return int(totals["failed"] > 0)
+    return int(totals["failed"] > 0 or not totals["runs"])
 
 
 if __name__ == "__main__":

@@ -37,6 +37,17 @@ def test_bad_case_fails_alone(campaign, bad, capsys):
     assert "Replay: python -m example --only a\n" in output
 
 
+def test_a_campaign_without_a_case_does_not_pass(campaign):
+    assert campaign() == 2
+
+
+def test_the_parts_have_every_case_once(capsys):
+    for number in (1, 2, 3):
+        options = runner.parser("example", "", "").parse_args(["--list", "--part", f"{number}/3"])
+        runner.main(options, [Case(name, name, passes) for name in "abcdefg"])
+    assert capsys.readouterr().out.split() == list("abcdefg")
+
+
 def test_resume_trusts_only_sure_results_of_the_same_code(campaign, tmp_path):
     assert campaign(a=passes, b=lambda _: Result(doubtful=True)) == 0
     assert (campaign(a=fails), campaign(b=fails)) == (0, 1)

@@ -70,8 +70,8 @@ def wheel(source: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def tracked() -> set[Path]:
-    """The files of the checkout that git knows and that still exist, but for hidden ones."""
-    return {path for path in tracked_files() if not path.parts[0].startswith(".")}
+    """The files of the checkout that git knows and that still exist, but for git's own."""
+    return {path for path in tracked_files() if not path.parts[0].startswith(".git")}
 
 
 def files(folder: Path) -> set[Path]:

@@ -50,12 +50,13 @@ def python_commands(script):
 def selects(arguments, test, marks):
     """Whether pytest with these arguments runs a test. Paths with shell expansions select nothing."""
     options = dict(pairwise(arguments))
+    keyword = options.get("-k", "")
     paths = [word for word in arguments if word.startswith("tests/")]
     marked = defaultdict(bool, dict.fromkeys(marks, True))
     return (
         any(test.startswith((f"{path}/", f"{path}::")) for path in paths)
         and f"--ignore={test.partition('::')[0]}" not in arguments
-        and options.get("-k", "") in test
+        and (keyword.removeprefix("not ") in test) != keyword.startswith("not ")
         and eval(options.get("-m", "True"), {}, marked)  # A marker expression is valid Python.
     )
 
@@ -81,8 +82,14 @@ def test_every_long_run_is_in_a_gate(gates):
     assert runs - NOT_TESTS - {module for module, *_ in gates} == set()
 
 
+def test_no_long_run_is_defined_in_both_the_makefile_and_a_step():
+    run = re.compile(r"(?<=-m )tests\.[\w.]+|(?<= )tests/\w+/test_\w+\.py")
+    in_steps = run.findall("\n".join(piece.command for piece in pieces(GATE | CAMPAIGNS)))
+    assert set(in_steps) & set(run.findall((ROOT / "Makefile").read_text())) == set()
+
+
 def test_the_gate_needs_only_packages():
-    assert {need for step in GATE.values() for need in step.needs}.isdisjoint(NOT_IN_DEBIAN | VARIABLES)
+    assert {need for step in GATE.values() for need in step.needs} & {*NOT_IN_DEBIAN, *VARIABLES} == {"micromamba"}
 
 
 @pytest.mark.parametrize(("heading", "steps"), [("The gate", GATE), ("Campaigns", CAMPAIGNS)])

@@ -48,7 +48,7 @@ def check(tmp_path):
         (tmp_path / "ran").write_text("")
         (tmp_path / "behaviour").write_text(f"import os, time; {second}")
         command = [sys.executable, "-c", PROGRAM, tmp_path, version, *options]
-        status = subprocess.call(command, cwd=Path(__file__).parents[3], env={"MARKERS": "few"})
+        status = subprocess.call(command, cwd=Path(__file__).parents[3], env={"MARKERS": "few", "MINUTES": "1", "STEPS": "1"})
         return status, (tmp_path / "ran").read_text()
 
     return run
@@ -69,6 +69,10 @@ def test_results_count_only_for_their_version(check):
     assert [check(), check("--status", version="1.1"), check(version="1.1")] == [(0, "12"), (3, ""), (0, "12")]
 
 
+def test_a_release_keeps_the_campaigns_of_its_candidates_but_not_their_gate(check):
+    assert [check("a", "b", version=each) for each in ("1.0rc1", "1.0", "1.1rc1")] == [(0, "123"), (0, "12"), (0, "123")]
+
+
 def test_failure_runs_again_and_is_remembered(check, capfd):
     assert [check(second="1 / 0"), check("--status"), check()] == [(1, "12"), (1, ""), (0, "2")]
     assert "failed before on the same commit" in capfd.readouterr().out
@@ -85,7 +89,7 @@ def test_after_a_fix_only_the_failed_piece_runs_and_each_result_names_its_commit
 
 
 def test_the_callers_variables_cannot_narrow_a_piece(check):
-    assert check(second="assert 'MARKERS' not in os.environ") == (0, "12")
+    assert check(second="assert {'MARKERS', 'MINUTES', 'STEPS'}.isdisjoint(os.environ)") == (0, "12")
 
 
 @pytest.mark.parametrize("file", ["ring.py", "untracked.py"])
