@@ -25,7 +25,7 @@ maximum_signature_line_length = 100
 toc_object_entries_show_parents = "hide"
 
 html_theme = "furo"
-html_title = "corosyncd manual"
+html_title = f"corosyncd {VERSION} manual"
 html_show_copyright = False
 html_copy_source = False
 html_static_path = ["manual.css"]

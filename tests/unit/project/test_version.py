@@ -9,7 +9,9 @@ ROOT = Path(__file__).parents[3]
 
 
 def test_the_changelog_starts_with_this_version_and_versions_only_rise():
-    headings = re.findall(r"^## ((\d+)\.(\d+)\.(\d+)(?:rc(\d+))?)$", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
+    headings = re.findall(
+        r"^## ((\d+)\.(\d+)\.(\d+)(?:rc(\d+))?) \(\d{4}-\d\d-\d\d\)$", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE
+    )
     versions = [tuple(float(part or "inf") for part in parts) for _, *parts in headings]  # A release follows its candidates.
     assert headings[0][0] == VERSION
     assert versions == sorted(set(versions), reverse=True)
