@@ -121,6 +121,7 @@ def check_state(state):
     check({line: int(digits[column]) for line, digits in BY_STATE.items() if digits[column] != "-"})
 
 
+@pytest.mark.extensive
 def test_statuses_before_first_start(lab):
     check_state("never started")
 

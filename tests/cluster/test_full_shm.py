@@ -26,6 +26,7 @@ FAILING = {"name": "missing", "import": "missing:Engine", "id": 8}
 
 
 @pytest.mark.parametrize(("links", "engines"), [(3, []), (LINKS + 1, [FAILING])], ids=["first start", "engine restart"])
+@pytest.mark.extensive
 def test_shm_fills_during_start(customize, links, engines):
     customize(FULL_AFTER.format(links=links))
     with Lab(1, engines=engines) as lab:

@@ -80,6 +80,7 @@ def test_another_build_than_the_requested_one_is_refused(compiled, folder, monke
     assert f"but imported {build.DESCRIPTION}" in capsys.readouterr().err
 
 
+@pytest.mark.extensive
 def test_an_input_that_takes_too_long_is_a_finding(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tests.fuzz.run.LONGEST_CPU_SECONDS", 0.0)
     with pytest.raises(Finding, match="processor time"):

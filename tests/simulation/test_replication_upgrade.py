@@ -65,6 +65,7 @@ def test_old_replica_that_returns_during_the_upgrade_gets_no_answers(caplog):
 
 @pytest.mark.parametrize("order", [(1, 2, 3), (3, 2, 1)], ids=["leader first", "leader last"])
 @pytest.mark.parametrize("release", [RC1, RC6, RC9])
+@pytest.mark.extensive
 def test_rolling_upgrade_of_state_directories_keeps_keys_and_tokens(release, order, tmp_path, caplog):
     world, tokens = World(3, machine=ManagedState, old=order, release=release, directory=tmp_path), []
     for node in order:

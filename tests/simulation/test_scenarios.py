@@ -16,6 +16,7 @@ SCENARIOS = sorted((Path(__file__).parent / "scenarios").glob("*.txt"))
 
 
 @pytest.mark.parametrize("path", series(SCENARIOS, 6), ids=lambda path: path.stem)
+@pytest.mark.extensive
 def test_a_scenario_shows_what_it_says(path: Path) -> None:
     text = path.read_text("utf-8")
     played, runner = perform(text)

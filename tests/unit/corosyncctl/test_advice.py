@@ -67,6 +67,7 @@ def test_start_is_not_advised_with_an_invalid_file(errors):
         (False, "hidden", False),
     ],
 )
+@pytest.mark.extensive
 def test_start_includes_the_services_that_stop_with_the_daemon(monkeypatch, tmp_path, device, installed, cib, started):
     monkeypatch.delenv("COROSYNC_INSTANCE", raising=False)
     monkeypatch.setattr(programs, "relying_on_fencing", lambda: ("Pacemaker",) * installed)

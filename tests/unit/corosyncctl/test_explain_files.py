@@ -257,6 +257,7 @@ def test_progress_appears_only_on_a_terminal(explain, monkeypatch):
     assert explain({}).err.endswith("0 MB read: oak.log\r\x1b[K")
 
 
+@pytest.mark.extensive
 def test_other_programs_lines_are_neither_parsed_nor_kept(explain, monkeypatch):
     noise = "Jun  2 08:00:00 oak kernel: [1.0] IN=eth0 DROP\n2025-06-02T08:00:00Z oak systemd[1]: Started.\n"
     explain(FILES | {"noise": noise * 80_000})

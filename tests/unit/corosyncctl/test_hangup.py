@@ -26,6 +26,7 @@ sys.exit(__main__.main())
 
 
 @pytest.mark.parametrize("channel", [os.openpty, os.pipe])
+@pytest.mark.extensive
 def test_a_command_outlives_its_output(channel):
     ours, theirs = channel()
     command = [sys.executable, "-c", PROGRAM, "restart", "--all"]

@@ -260,6 +260,7 @@ def agrees(part, whole):
 
 @pytest.mark.parametrize("seed", series(range(40), in_ci=4))
 @pytest.mark.parametrize("story", LOGS)
+@pytest.mark.extensive
 def test_cut_logs_do_not_contradict_the_whole(tmp_path, story, seed):
     full, random = read(tmp_path, LOGS[story]), Random(seed)
     truths = departures(full)
@@ -276,6 +277,7 @@ def test_cut_logs_do_not_contradict_the_whole(tmp_path, story, seed):
 
 
 @pytest.mark.parametrize("seed", series(range(60), in_ci=6))
+@pytest.mark.extensive
 def test_mangled_logs_still_give_incidents_in_order(tmp_path, seed):
     random = Random(seed)
     for logs in LOGS.values():

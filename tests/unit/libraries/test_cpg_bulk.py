@@ -92,6 +92,7 @@ def test_bulk_send_needs_a_group(daemon):
 
 @pytest.mark.parametrize("error", [None, LibraryError, TryAgain])
 @pytest.mark.parametrize("method", ["mcast", "mcast_many"])
+@pytest.mark.extensive
 def test_every_asyncio_send_lets_other_tasks_run(monkeypatch, method, error):
     """Even one that fails: another task may be the one that reconnects."""
     sleep = asyncio.sleep

@@ -181,6 +181,7 @@ def fork(directory, writes, end, restarts, **options):
 @pytest.mark.parametrize(
     ("end", "restarts"), [(World.kill, 0), (World.stop, 1), (World.stop, 3)], ids=["older epoch", "same epoch", "newer epoch"]
 )
+@pytest.mark.extensive
 def test_stray_log_is_never_ready_and_is_kept(tmp_path, writes, end, restarts, strict):
     world = fork(tmp_path, writes, end, restarts, strict=strict)
     stopped = watch_stops(world)
@@ -196,6 +197,7 @@ def test_stray_log_is_never_ready_and_is_kept(tmp_path, writes, end, restarts, s
 
 
 @pytest.mark.parametrize("writes", [1, 3, 5], ids=["longer", "as long", "shorter"])
+@pytest.mark.extensive
 def test_stray_log_of_format_3_is_never_ready(tmp_path, writes):
     world = fork(tmp_path, writes, World.stop, 1, strict=False, old=(1, 2, 3), release=RC9)
     stopped = watch_stops(world)
@@ -241,6 +243,7 @@ def test_replica_that_lags_does_not_count_towards_a_stray_majority(tmp_path, str
 
 
 @pytest.mark.parametrize("restarts", [1, 2, 3])
+@pytest.mark.extensive
 def test_stray_replica_without_older_digests_stops_before_it_can_be_elected(tmp_path, restarts, strict):
     world = formed(strict=strict, directory=tmp_path)
     submit(world, 1, b"common")

@@ -111,6 +111,7 @@ def test_queues_and_owners_survive_a_state_transfer():
 
 
 @pytest.mark.parametrize("survivors", [(), (3,)])
+@pytest.mark.extensive
 def test_tokens_and_revisions_increase_across_a_forced_recovery(tmp_path, survivors):
     world, seen = formed(directory=tmp_path), []
     for _ in range(2):

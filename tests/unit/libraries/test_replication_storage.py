@@ -261,6 +261,7 @@ def lagging(world):
 
 
 @pytest.mark.parametrize("replicas", [(1, 2, 4), (1, 2), (1, 2, 3, 4), (1, 2, 3, 4, 5)])
+@pytest.mark.extensive
 def test_changed_list_resumes_once_all_of_it_runs(lagging, replicas):
     world, epoch = lagging, lagging[2].core.status.epoch
     early = [node for node in replicas if node != 2]
@@ -324,6 +325,7 @@ def test_halves_of_a_list_share_no_token(tmp_path):
 
 
 @pytest.mark.parametrize("seconds", [number / 200 for number in range(1, 10)])
+@pytest.mark.extensive
 def test_change_survives_a_power_failure_at_any_moment(lagging, seconds):
     restart(lagging, (1, 2, 4), replicas=(1, 2, 4))
     lagging.run(seconds)

@@ -263,6 +263,7 @@ def test_ring_sequence_numbers_grow_by_four_from_the_highest_heard() -> None:
 
 
 @pytest.mark.parametrize("number", [1 << 33, 1 << 63, MAXIMUM_RING_SEQUENCE])
+@pytest.mark.extensive
 def test_forged_joins_do_not_use_up_the_ring_numbers(number: int) -> None:
     cluster = formed(3)
     for proc, failed in [((1, 2, 3), ()), ((2, 3), (1,))] * 3:
@@ -443,6 +444,7 @@ def test_a_cut_that_is_not_transitive_ends_in_one_ring_once_it_heals() -> None:
     cluster.run_until(lambda: cluster.formed((1, 2, 3)))
 
 
+@pytest.mark.extensive
 def test_a_node_that_sends_but_does_not_receive_ends_in_a_ring_of_its_own() -> None:
     cluster = formed(3, {"fail_recv_const": 50, "token": 1000})
     cluster.passes = lambda sender, receiver, frame: not (receiver == 3 and frame[3] == 1)

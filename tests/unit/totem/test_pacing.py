@@ -37,6 +37,7 @@ def test_a_request_reply_client_is_never_paced():
 
 
 @pytest.mark.parametrize("window", [2, 64, 400])
+@pytest.mark.extensive
 def test_a_client_with_a_window_loses_almost_nothing(window):
     assert run(lambda seconds: window)[0] > 0.99 * window / ROTATION
 
