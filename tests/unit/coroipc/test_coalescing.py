@@ -20,7 +20,6 @@ def served():
     server.handler.budget.return_value = 1 << 20
     files.requests.read_many.side_effect = lambda *limits: [request(2)]
     files.requests.unread.return_value = 0
-    files.events.unread.return_value = 0
     files.events.write_many.side_effect = len
     connection = Connection(server, ours, files, 1, ClientProcess(1, 0, 0), 1 << 20)
     connection.start()
@@ -52,14 +51,14 @@ def test_a_client_that_waits_for_responses_is_never_delayed(served):
     assert not loop.remove_reader.called
 
 
-@pytest.mark.parametrize("reads", [False, True])
-def test_events_end_a_streak_only_if_the_client_reads_them(served, reads):
+@pytest.mark.parametrize(("batch", "paused"), [(1, False), (6, False), (16, False), (64, True)])
+def test_a_client_whose_messages_come_back_at_once_is_paused_only_if_it_leaves_many_unread(served, batch, paused):
     connection, loop, send = served
-    for delivered in range(1, 3 * STREAM_WAKEUPS + 1):
+    for sent in range(3 * batch):
         send()
+        connection._files.events.unread.return_value = sent % batch
         connection.notify([b"event"])
-        connection._files.events.unread.return_value = 0 if reads else delivered
-    assert loop.remove_reader.call_count == (0 if reads else 3)
+    assert loop.remove_reader.called is paused
 
 
 def test_a_connection_that_closes_meanwhile_is_not_read_again(served):
