@@ -57,7 +57,7 @@ demo: $(STAMP)  ## start three local nodes, kill one, and watch it rejoin
 lab: $(STAMP)  ## run a local three-node cluster with an interactive prompt
 	$(BIN)/python -m corosynclab
 
-test: $(STAMP)  ## run the quick tests (two minutes; no root needed)
+test: $(STAMP)  ## run the quick tests (90 s; no root needed)
 	$(PYTEST) -m 'not extensive$(ON_BUILD)' --hypothesis-profile $(HYPOTHESIS) --numprocesses 3 --dist loadgroup tests/cluster tests/unit tests/simulation tests/fuzz
 
 extensive: $(STAMP)  ## run the slower tests that need no root

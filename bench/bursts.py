@@ -18,15 +18,16 @@ from corosynclab.node import PACKAGES
 
 IDLING: Final = "a second of idling"
 REQUESTS: Final = "1,000 round trips"
+IN_FLIGHT: Final = (4, 16)
 
 
-def burst(ring: Cluster, programs: Programs, seconds: float, after: str) -> float:
-    """Return the thousands of messages per second in one burst."""
+def burst(ring: Cluster, programs: Programs, seconds: float, after: str, *limit: str) -> float:
+    """Return the thousands of messages per second in one burst. ``limit`` is the number of messages in flight."""
     if after == IDLING:
         time.sleep(1)
     else:
         run_load(ring, programs, "latency", SMALL, 1000)
-    return float(run_load(ring, programs, "throughput", SMALL, seconds)["per_second"]) / 1000
+    return float(run_load(ring, programs, "throughput", SMALL, seconds, "1", *limit)["per_second"]) / 1000
 
 
 def main() -> None:
@@ -46,6 +47,9 @@ def main() -> None:
         for seconds, after in product(options.seconds, (IDLING, REQUESTS)):
             runs = [[burst(ring, programs, seconds, after) for ring in rings] for _ in range(options.repeats)]
             print(ratio_row(f"{seconds:g} s, after {after}", runs), flush=True)
+        for limit in IN_FLIGHT:
+            runs = [[burst(ring, programs, 1, REQUESTS, str(limit)) for ring in rings] for _ in range(options.repeats)]
+            print(ratio_row(f"1 s, with only {limit} in flight", runs), flush=True)
 
 
 if __name__ == "__main__":

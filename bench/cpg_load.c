@@ -3,6 +3,7 @@
  *
  *   cpg_load throughput GROUP SIZE SECONDS   send at full speed, wait for all deliveries, then send "stop"
  *            [SENDERS]                       the total number of senders, which must be the group's only members
+ *            [IN_FLIGHT]                     wait whenever this many of its messages are undelivered
  *   cpg_load latency GROUP SIZE COUNT        send one message at a time, waiting for its delivery
  *            [PAUSE_MS SECONDS]              pause before each message, and stop after SECONDS at the latest
  *   cpg_load safe-latency GROUP SIZE COUNT   the same with CPG_TYPE_SAFE
@@ -265,6 +266,7 @@ int main(int argc, char **argv)
 		cmap_handle_t statistics;
 		PERSIST("cmap_initialize_map", cmap_initialize_map(&statistics, CMAP_MAP_STATS));
 		int sender_total = argc > 5 ? atoi(argv[5]) : 1;
+		uint64_t in_flight = argc > 6 ? strtoull(argv[6], NULL, 10) : UINT64_MAX;
 		while (members_now < sender_total && !delivered) {
 			wait_and_dispatch(handle, fd, 1000);
 		}
@@ -273,6 +275,9 @@ int main(int argc, char **argv)
 		double end = start + amount;
 		while (now() < end) {
 			for (int i = 0; i < BATCH; i++) {
+				while (sent - own_delivered >= in_flight) {
+					wait_and_dispatch(handle, fd, 1000);
+				}
 				fill(message, iov.iov_len, sent, 0);
 				error = cpg_mcast_joined(handle, CPG_TYPE_AGREED, &iov, 1);
 				if (error == CS_ERR_TRY_AGAIN) {

@@ -5,6 +5,7 @@ Run ``python -m bench.engine_link``, or ``PYTHONPATH=build/compiled:. python -P 
 
 from __future__ import annotations
 
+import argparse
 import os
 import statistics
 import time
@@ -41,6 +42,7 @@ def answer(end: LinkEnd, reply: Ping | Pong) -> list[float]:
 
 def main() -> None:
     """Print the median time of an exchange."""
+    argparse.ArgumentParser(prog="bench.engine_link", description=__doc__).parse_args()
     os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
     os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))  # As in the daemon, a process does not preempt its waker.
     end, description, doorbell = LinkEnd.create("bench")

@@ -17,7 +17,7 @@ from corosynclab.waiting import execute
 def nodes() -> tuple[int, ...]:
     """Return the nodes' numbers. Raises MissingRequirement."""
     if len(os.sched_getaffinity(0)) < 2:
-        raise MissingRequirement("this needs two cores, one for each node.")
+        raise MissingRequirement("this needs two cores, one for each node; --rings encrypted runs on one.")
     return 1, 2
 
 

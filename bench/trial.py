@@ -139,7 +139,7 @@ def measure(ring: Cluster, programs: Programs, plan: Plan) -> Measured:
 def run_load(ring: Cluster, programs: Programs, mode: str, size: int, amount: float, *pacing: str) -> dict[str, Any]:
     """Run one sender and return its report, after checking that the other nodes delivered the same messages in the same order.
 
-    ``amount`` is a duration in seconds, or the number of round trips; ``pacing`` is the client's PAUSE_MS and SECONDS. The
+    ``amount`` is a duration in seconds, or the number of round trips; ``pacing`` has the client's optional arguments. The
     clients verify every message's content and counter.
     """
     ring.wait_formed()
