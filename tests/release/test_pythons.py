@@ -17,9 +17,9 @@ def install(python, folder, *requirements):
     shell('set -f; "$PYTHON" -m pip install --quiet $WHAT', cwd=folder, PYTHON=python, WHAT=" ".join(requirements))
 
 
-def run_tests(python, *paths):
-    command = '"$PYTHON" -m pytest --numprocesses 3 --dist loadfile -m "not exhaustive" $PATHS'
-    shell(command, PYTHON=python, PATHS=" ".join(paths))
+def run_tests(python, *paths, markers="not exhaustive"):
+    command = '"$PYTHON" -m pytest --numprocesses 3 --dist loadfile -m "$MARKERS" $PATHS'
+    shell(command, PYTHON=python, MARKERS=markers, PATHS=" ".join(paths))
 
 
 # Signals, forks and imports differ most between versions, so the newest also runs real daemons.
@@ -28,7 +28,7 @@ def test_conda_forge_python(readable, version, suite):
     python = environment(conda_forge(version), readable)
     install(python, readable, "./source[test]")
     assert encrypted_ring(python) == "pure"
-    run_tests(python, suite)
+    run_tests(python, suite, markers="" if version == NEWEST else "not exhaustive")
 
 
 def test_oldest_dependencies(tmp_path):
