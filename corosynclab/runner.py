@@ -68,6 +68,11 @@ def _part(text: str) -> tuple[int, int]:
     return int(number), int(parts)
 
 
+def part_slice(count: int, number: int, parts: int) -> slice:
+    """Return one of several contiguous parts of ``count`` items. ``number`` starts at 1."""
+    return slice((number - 1) * count // parts, number * count // parts)
+
+
 def _build(text: str) -> Path:
     if not Path(text, "corosyncd").is_dir():
         raise argparse.ArgumentTypeError(f"expected a directory that contains corosyncd, got {text}")
@@ -109,8 +114,7 @@ def main(
 
     ``prepare`` runs once, before the workers are forked. ``summarise`` prints totals, and may return a reason to fail.
     """
-    number, parts = options.part
-    cases = cases[(number - 1) * len(cases) // parts : number * len(cases) // parts]
+    cases = cases[part_slice(len(cases), *options.part)]
     if options.list:
         print(*(case.description or case.arguments for case in cases), sep="\n")
         return 0

@@ -2,6 +2,8 @@
 
 import pytest
 
+from corosynclab.runner import part_slice
+
 
 def pytest_addoption(parser):
     parser.addoption("--shard", default="1/1", metavar="PART/PARTS")
@@ -11,4 +13,4 @@ def pytest_addoption(parser):
 def pytest_collection_modifyitems(config, items):
     yield
     part, parts = map(int, config.getoption("shard").split("/"))
-    items[:] = items[(part - 1) * len(items) // parts : part * len(items) // parts]
+    items[:] = items[part_slice(len(items), part, parts)]
