@@ -84,9 +84,9 @@ def _parser() -> argparse.ArgumentParser:
         command.add_argument(
             "--defect", choices=(*NAMES, *FORMER_NAMES), metavar="NAME", help="inject a defect into one node: " + "; ".join(NAMES)
         )
-        command.add_argument("--nodes", type=_range(2, NODES_LIMIT), default=(3, 7), metavar="FEWEST-MOST")
+        nodes = command.add_argument("--nodes", type=_range(2, NODES_LIMIT), default=(3, 7), metavar="FEWEST-MOST")
         command.add_argument("--minutes", type=float, default=1.0, help="simulated time with faults, per seed")
-        command.add_argument(
+        distance = command.add_argument(
             "--distance", choices=DISTANCES, default="site", help="mean one-way delays: 0.6 to 6 ms, or 10 to 32 ms"
         )
         command.add_argument("--links", type=_range(1, LINKS_LIMIT), metavar="FEWEST-MOST", help="use knet with this many links")
@@ -96,14 +96,22 @@ def _parser() -> argparse.ArgumentParser:
             action="store_true",
             help="instead of other faults, give a minority of the nodes a wrong node list at startup or on reload",
         )
-        command.add_argument(
+        level = command.add_argument(
             "--level",
             choices=("ring", "cluster"),
             default="ring",
             help="simulate the ring only (fast), or full nodes with executive, engines and clients",
         )
+        _keep_abbreviations(command, nodes, "--n", "--no", "--nod", "--node")
+        _keep_abbreviations(command, distance, "--di")
+        _keep_abbreviations(command, level, "--l")
     campaign.set_defaults(**{**vars(run.parse_args(CAMPAIGN)), "seeds": CAMPAIGN_SEEDS})
     return parser
+
+
+def _keep_abbreviations(command: argparse.ArgumentParser, option: argparse.Action, *names: str) -> None:
+    """Accept the abbreviations of an option that later options have made ambiguous."""
+    command.add_argument(*names, dest=option.dest, type=option.type or str, choices=option.choices, help=argparse.SUPPRESS)
 
 
 def _plan(options: argparse.Namespace, seed: int) -> Plan:

@@ -52,3 +52,19 @@ def test_abbreviations_of_the_diagnosis():
     assert parse(["explain", "--re", "n1=file"]).record == parse(["explain", "--record", "n1=file"]).record
     with pytest.raises(SystemExit, match="0"):
         parse(["events", "--h"])
+
+
+@pytest.mark.parametrize(
+    ("line", "name", "value"),
+    [
+        ("run --l cluster", "level", "cluster"),
+        ("run --di site", "distance", "site"),
+        ("run --nod 2-3", "nodes", (2, 3)),
+        ("run --node=2-3", "nodes", (2, 3)),
+        ("replay 1 --n 2-3", "nodes", (2, 3)),
+        ("replay 1 --no 2-3", "nodes", (2, 3)),
+        ("replay 1", "nodes", (3, 7)),
+    ],
+)
+def test_abbreviations_of_the_simulator(line, name, value):
+    assert getattr(_parser().parse_args(line.split()), name) == value
