@@ -123,13 +123,13 @@ class Command:
 class BootedCluster:
     """The machines of a layout in CLUSTERS. Each has Debian's corosync and, in /root, two packages and the portable tool."""
 
-    def __init__(self, layout, folder, network, earlier):
+    def __init__(self, layout, folder, network):
         self.folder = folder
         self.network = network
         self.numbers = CLUSTERS[layout]
         self.has_device = ARBITER not in self.numbers
         self.units = [unit for unit in UNITS if self.has_device or unit != "corosync-qdevice"]
-        self.earlier_package, self.current_package = packages.earlier_package(earlier), packages.current_package()
+        self.earlier_package, self.current_package = packages.earlier_package(), packages.current_package()
         self.machines = {}
         """All machines by number, including the arbiter."""
 
@@ -347,15 +347,15 @@ def power_switch(cluster):
 
 
 @contextlib.contextmanager
-def booted_cluster(layout, origin, folder, *, tree=None, earlier=packages.EARLIER):
+def booted_cluster(layout, origin, folder, *, tree=None):
     """Yield a cluster that runs the resource. ``origin`` is ``corosync`` or ``setup``, and ``folder`` is an empty directory.
 
-    ``tree`` replaces the usual root file system, and ``earlier`` is the commit of the earlier package.
+    ``tree`` replaces the usual root file system.
     """
     tree = tree or packages.root_file_system()
     with contextlib.ExitStack() as stack:
         network = stack.enter_context(contextlib.closing(Namespaces(CLUSTERS["three"], folder)))
-        cluster = BootedCluster(layout, folder, network, earlier)
+        cluster = BootedCluster(layout, folder, network)
         (folder / "history").touch()
         for number in CLUSTERS["three"]:
             cluster.boot(number, stack.enter_context(Machine(tree, cluster.name(number))))

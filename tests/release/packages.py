@@ -4,8 +4,8 @@ from tests.interop.test_package import DEBIAN
 from tests.release.cache import CHECKOUT, build, commit, debian, source_files
 
 RELEASE = "bookworm"
-EARLIER = "da2a78a2"
-"""The latest release, 1.0.0rc6."""
+EARLIER = "abd02701"
+"""The previous release, 1.0.0rc9."""
 SINGLE = ("a56503e3", "15c73cd8")
 """Builds of 1.0.0rc1 and 1.0.0rc4, whose one package is tied to a minor version of Python."""
 _EARLIER_TIME, _CURRENT_TIME = 1_780_000_000, 1_790_000_000

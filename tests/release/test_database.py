@@ -7,14 +7,11 @@ from tests.release.booted import COMMAND_SECONDS, Command, booted_cluster
 from tests.release.database import PACKAGES, Database
 from tests.release.test_restart import PORTABLE, ROLL_BACK, check_daemons, restart, rolling_restart, succeed
 
-RELEASED = "abd02701"
-"""1.0.0rc9."""
-
 
 @pytest.fixture(scope="module")
 def database(tmp_path_factory):
     tree = packages.root_file_system("database", PACKAGES)
-    with booted_cluster("three", "corosync", tmp_path_factory.mktemp("cluster"), tree=tree, earlier=RELEASED) as cluster:
+    with booted_cluster("three", "corosync", tmp_path_factory.mktemp("cluster"), tree=tree) as cluster:
         database = Database(cluster)
         database.start()
         yield database
