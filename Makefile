@@ -139,7 +139,7 @@ chaos: $(STAMP)
 	$(BIN)/python -m tests.chaos $(MINUTES:%=--minutes %) --corosyncd $(NODES) --upstream $(UPSTREAM) --transport $(TRANSPORT) $(if $(SEED),--seed $(SEED))
 
 # Five encrypted nodes under load, packet loss and kills; BUILD=build/compiled selects that build. Needs the interop setup.
-soak: $(STAMP)
+soak: $(STAMP) $(filter $(COMPILED),$(BUILD))
 	$(BIN)/python -m tests.chaos.soak $(MINUTES:%=--minutes %) --seed $(or $(SEED),1) $(if $(BUILD),--build $(BUILD))
 
 # The replicated dictionary: the model, simulated seeds, then a mixed ring under faults. Needs the interop setup.

@@ -149,7 +149,7 @@ CAMPAIGNS = {
     ),
     "fuzz": Step(["make fuzz"]),
     "chaos": Step(["make chaos SEED=2 NODES=3 UPSTREAM=2", "make chaos SEED=1 TRANSPORT=udpu"], C_CLIENTS),
-    "soak": Step(["make soak"], C_CLIENTS),
+    "soak": Step(["make soak BUILD=build/compiled"], C_CLIENTS),
     "bench": Step(pytest("tests/interop/test_bench.py"), C_CLIENTS),
 }
 
