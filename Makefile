@@ -24,7 +24,7 @@ SEED    ?=
 MODULE  ?=
 SECONDS ?= 1800
 ONLY    ?=
-# PART=2/5 runs the second fifth of make compare, changes or diagnosis.
+# PART=2/5 runs the second fifth of make compare, changes, diagnosis or reconfigure.
 PART    ?= 1/1
 
 # BUILD=build/compiled selects that build. PYTHONSAFEPATH keeps the working directory from shadowing it.
@@ -144,7 +144,7 @@ soak: $(STAMP) $(filter $(COMPILED),$(BUILD))
 
 # The replicated dictionary: the model, simulated seeds, then a mixed ring under faults. Needs the interop setup.
 replication: $(STAMP)
-	$(BIN)/python -m tests.release --again replication $(MINUTES:%=--minutes %)
+	$(BIN)/python -m tests.release --again replication
 
 # Generated scenarios on corosyncd, Corosync and mixed rings; fails if corosyncd does worse. Needs the interop setup.
 compare: $(STAMP)
@@ -156,8 +156,8 @@ single-faults: $(COMPILED)
 
 # Compare the effects of random reloads on corosyncd, Corosync and mixed rings. Needs the interop setup.
 reconfigure: $(STAMP)
-	$(BIN)/python -m pytest -m extensive tests/interop/test_reconfiguration.py
-	$(BIN)/python -m tests.reconfigure.differential $(STEPS:%=--steps %) --seed $(or $(SEED),1)
+	$(BIN)/python -m pytest -p tests.release.shard --shard=$(PART) -m extensive tests/interop/test_reconfiguration.py
+	$(BIN)/python -m tests.reconfigure.differential $(STEPS:%=--steps %) --seed $(or $(SEED),1) --part $(PART)
 
 # Two real nodes with each numeric setting at its bounds. Needs the interop setup.
 bounds: $(STAMP)

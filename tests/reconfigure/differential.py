@@ -19,6 +19,7 @@ from tests.reconfigure.ring import Split, started
 UPSTREAM_NODES = {"corosyncd": (), "upstream": (1, 2, 3, 4), "mixed": (2, 4)}
 SETTLE_SECONDS = 40
 POLL_SECONDS = 0.5
+STEPS_PER_LAB = 75
 
 
 def differs_by_intent(key, configuration):
@@ -26,6 +27,13 @@ def differs_by_intent(key, configuration):
     if timer := re.fullmatch(r"runtime\.config\.totem\.interface\.(\d)\.(\w+)", key):
         return timer[2] not in configuration.interfaces.get(int(timer[1]), {})
     return key.endswith(".bindnetaddr")
+
+
+def upstream_can_miscount(old, new):
+    """Whether upstream's expected votes can stay too high until a second reload."""
+    if set(old.running) - set(new.running) and not new.stop_first:
+        return True  # The removed node announces those of its old file.
+    return sum(votes != old.votes.get(node, votes) for node, votes in new.votes.items()) > 1  # A sum between two changes.
 
 
 def required(configuration):
@@ -74,8 +82,7 @@ class Trial:
         verdicts = self._everywhere(lambda ring: self._reload(ring, new, requester)) | {"dry run": not prediction["refused"]}
         assert set(verdicts.values()) == {valid}, f"{verdicts}\n{self.logs()}"
         same_members = new.running == self.configuration.running
-        if sum(votes != self.configuration.votes.get(node, votes) for node, votes in new.votes.items()) > 1:
-            # Upstream can leave expected votes at the sum that it saw between two nodes' changes.
+        if upstream_can_miscount(self.configuration, new):
             self._everywhere(lambda ring: ring is ours or ring.reload(new, requester))
         if valid:
             self.configuration = new
@@ -153,15 +160,19 @@ def run(seed, steps, start=1):
     return runner.Result(f"steps {start} to {steps} agreed, under {messages} messages; upstream splits: {trial.upstream_splits}")
 
 
+def case(seed, start, end):
+    arguments = f"--seed {seed} --steps {end} --start {start}"
+    return runner.Case(f"seed-{seed}-step-{start}", arguments, lambda _folder: run(seed, end, start))
+
+
 def main():
     parser = runner.parser("tests.reconfigure.differential", __doc__, "build/reconfigure")
     parser.add_argument("--steps", type=runner.positive, default=300)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--start", type=runner.positive, default=1, help="skip to this step, to reproduce a failure")
     options = parser.parse_args()
-    arguments = runner.repeat(options, "seed", "steps", "start")
-    case = runner.Case(f"seed-{options.seed}", arguments, lambda _folder: run(options.seed, options.steps, options.start))
-    return runner.main(options, [case])
+    starts = range(options.start, options.steps + 1, STEPS_PER_LAB)
+    return runner.main(options, [case(options.seed, start, min(start + STEPS_PER_LAB - 1, options.steps)) for start in starts])
 
 
 if __name__ == "__main__":

@@ -135,7 +135,7 @@ CAMPAIGNS = {
     "incidents": Step(["make incidents"], (*LAB, "iputils-ping")),
     "diagnosis": Step(make("diagnosis", 6), (*C_CLIENTS, *DEVICE, "iputils-ping")),
     "monitoring": Step(["make monitoring"], (*LAB, "prometheus", "chromium")),
-    "reload": Step(["make reconfigure"], (*C_CLIENTS, *CLUSTER_STACK)),
+    "reload": Step(make("reconfigure", 4), (*C_CLIENTS, *CLUSTER_STACK)),
     "bounds": Step(["make bounds"], LAB),
     "changes": Step(make("changes", 6), (*C_CLIENTS, *DEVICE, "openssh-server")),
     "overlap": Step(release("test_device_overlap.py", 4), (*LAB, *DEVICE, "openssh-server")),
