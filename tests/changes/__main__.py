@@ -22,6 +22,7 @@ def summarise(records):
     counts = Counter(tuple(command) for record in records.values() for command in record.get("commands", ()))
     for (command, outcome), count in sorted(counts.items()):
         print(f"{command:15}{outcome:9}{count:4}")
+    return None if any(outcome != "refused" for _, outcome in counts) else "no command succeeded"
 
 
 def main():

@@ -19,6 +19,8 @@ def play(kind: type[Trial], plan: Plan, folder: Path) -> runner.Result:
     say = partial(print, flush=True)
     say(f"seed {plan.seed}: {plan.corosyncd} corosyncd nodes, {plan.upstream} upstream nodes, {plan.transport}")
     outcome = kind(plan, folder, say).run()
+    if plan.corosyncd and not outcome.replies:
+        outcome.violations.append("no quorum reply was checked")
     return runner.Result("\n".join(_report(outcome)), outcome.violations[:SHOWN_LIMIT])
 
 

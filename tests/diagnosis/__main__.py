@@ -27,6 +27,8 @@ from tests.diagnosis.incidents import Incident
 from tests.diagnosis.judge import Judge, Shortcoming, Verdict
 from tests.diagnosis.stage import Observed, staged
 
+SAMPLE_INCIDENTS = 15
+"""A run of this many incidents must exercise every check. Fewer may be the replay of a failure."""
 NAMED_SHARE: Final = 0.9
 BUSY_SECONDS: Final = 0.3
 """A host that delays a step by this much may cause faults of its own."""
@@ -136,6 +138,14 @@ def summarise(records: runner.Records) -> str | None:
     print("Run twice:", *having("repeated") or ["none"])
     print("Failed on a busy host:", *having("busy") or ["none"])
     print("Never steady, so not compared with the daemons' quorum:", *having("unsteady") or ["none"])
+    incident_names = [name for name, record in records.items() if "--healthy" not in record["replay"]]
+    if len(incident_names) >= SAMPLE_INCIDENTS:
+        if not nameable:
+            return "no incident had an observable cause"
+        if not having("followed"):
+            return "no remedy was followed"
+        if set(incident_names) <= set(having("unsteady")):
+            return "no incident became steady"
     return "explain --ssh missed too many causes" if len(nameable) - len(missed) < NAMED_SHARE * len(nameable) else None
 
 

@@ -169,6 +169,7 @@ class Chaos:
             call.pop("began", None)
             if outcome != "NotApplied":
                 history.append(Operation(**call))
+        problems += [f"nothing to check ({name}: 0)" for name in ("locks granted", "heals", "confirmed") if not self.counts[name]]
         return problems + [f"key {key} is not linearizable" for key in violations(history)]
 
     def check_resumption(self):

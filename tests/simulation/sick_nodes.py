@@ -246,6 +246,8 @@ PROPERTIES: Final[tuple[Callable[[Run], str | None], ...]] = (
     Run.members_agree,
     Run.readmission_needs_evidence,
 )
+SEEDS_WITH_A_HOLD = 50
+"""A run of this many seeds must quarantine a node. Fewer may be the replay of a failure."""
 
 
 def played(seed: int) -> Run:
@@ -265,6 +267,9 @@ def main() -> int:
         for name, violation in run.broken.items():
             print(f"{run.scenario}\n  {name}: {violation}", flush=True)
     print(", ".join(f"{name.replace('_', ' ')}: {count}" for name, count in totals.items()))
+    if totals["runs"] >= SEEDS_WITH_A_HOLD and not totals["with_a_hold"]:
+        print("no node was quarantined, so the rules were not checked")
+        return 1
     return int(totals["failed"] > 0 or not totals["runs"])
 
 
