@@ -212,7 +212,7 @@ def test_upgrade_from_the_previous_package_keeps_configuration_and_state(release
 
 
 @pytest.mark.parametrize("release", ["bookworm"], indirect=True)
-@pytest.mark.parametrize("earlier", [*packages.SINGLE, packages.EARLIER])
+@pytest.mark.parametrize("earlier", [*packages.SINGLE, "da2a78a2", packages.EARLIER])
 def test_daemon_of_an_earlier_package_survives_the_replacement_of_its_modules(release, dist, earlier):
     def journal():
         return node.run("journalctl", "--boot", "--unit=corosync").stdout
