@@ -70,7 +70,7 @@ def installed_hosts():
 
 
 def record(node1, node3):
-    """Create a cluster, restart one node and crash another. Return the output of each command."""
+    """Create a cluster, crash one node and restart another. Return the output of each command."""
     samples = {}
 
     def run(command):
@@ -78,11 +78,13 @@ def record(node1, node3):
         allowed = " || test $? = 1" if command in (DOCTOR, EXPLAIN) else ""
         samples[command] = node1.run("sh", "-c", f"HOME=/root {command} 2>&1{allowed}", timeout=300).stdout
 
-    for command in (SETUP, STATUS, DOCTOR, RESTART):
+    for command in (SETUP, STATUS, DOCTOR):
         run(command)
     shell(node3, "systemctl kill --signal=KILL --kill-whom=main corosync")
     wait_until(lambda: "Total votes:      2" in shell(node1, "corosync-quorumtool -s"), "a ring without node3")
     run(EXPLAIN)
+    shell(node1, "HOME=/root corosyncctl start node3")
+    run(RESTART)
     return samples
 
 

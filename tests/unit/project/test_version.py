@@ -23,3 +23,10 @@ def test_user_documentation_cites_no_commits():
         *(page for part in ("start", "howto", "reference") for page in ROOT.glob(f"docs/{part}/**/*.md")),
     ]
     assert [page.name for page in pages if re.search(r"\bcommit `?[0-9a-f]{7}", page.read_text())] == []
+
+
+def test_the_samples_show_this_release():
+    """``make samples`` regenerates them. A candidate may already show the number of its release."""
+    text = "".join(page.read_text() for page in (ROOT / "README.md", *ROOT.glob("docs/howto/*.md")))
+    samples = "".join(re.findall(r"```console\n.*?```", text, re.DOTALL))
+    assert set(re.findall(r"corosyncd (\d[\w.]+)", samples)) in ({VERSION}, {VERSION.partition("rc")[0]})
