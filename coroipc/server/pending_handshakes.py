@@ -15,16 +15,16 @@ from coroipc.messages import AUTHENTICATE
 from coroipc.server.client_ring import ClientProcess
 
 HALF_OPEN_LIMIT = 128
-"""Maximum half-open connections per server. Beyond it, the oldest is closed."""
+"""Maximum half-open connections per server. Beyond it, the oldest is closed.
 
-HANDSHAKE_TIMEOUT = 5.0
-"""Seconds allowed for a client to send its 24-byte connection request."""
+As in libqb, there is no time limit: on an overloaded host, a client can take long to send its request.
+"""
 
 Complete = Callable[[socket.socket, ClientProcess, int], None]
 
 
 class PendingHandshakes:
-    """The half-open connections of a server, each of which either completes its handshake or is closed."""
+    """The half-open connections of a server."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, complete: Complete) -> None:
         """``complete`` is called with the socket, the client and the requested message size, and takes over the socket."""
@@ -41,8 +41,7 @@ class PendingHandshakes:
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         if len(self._sockets) >= HALF_OPEN_LIMIT:
             self._discard(next(iter(self._sockets)))
-        expiry = self._loop.call_later(HANDSHAKE_TIMEOUT, self._discard, connection)
-        self._sockets[connection] = _Request(expiry)
+        self._sockets[connection] = _Request()
         self._loop.add_reader(connection.fileno(), self._readable, connection)
         # A C client has usually sent its request by the time its connection is accepted.
         self._readable(connection)
@@ -84,7 +83,7 @@ class PendingHandshakes:
         self._complete(connection, request.client, max_message_size)
 
     def _forget(self, connection: socket.socket) -> None:
-        self._sockets.pop(connection).expiry.cancel()
+        del self._sockets[connection]
         self._loop.remove_reader(connection.fileno())
 
     def _discard(self, connection: socket.socket) -> None:
@@ -94,6 +93,5 @@ class PendingHandshakes:
 
 @dataclass(slots=True)
 class _Request:
-    expiry: asyncio.TimerHandle
     received: bytearray = field(default_factory=bytearray)
     client: ClientProcess | None = None

@@ -232,18 +232,36 @@ def test_the_counters_have_the_names_of_the_stats_map() -> None:
 
 
 @pytest.mark.extensive
-def test_half_open_connections_are_limited_in_number_and_time() -> None:
-    with running_server(handshakes={"HALF_OPEN_LIMIT": 3, "HANDSHAKE_TIMEOUT": 0.05}) as server:
+def test_half_open_connections_are_limited_in_number() -> None:
+    with running_server(handshakes={"HALF_OPEN_LIMIT": 3}) as server:
         silent = [raw_connection(server.directory) for _ in range(5)]
         with server.caller() as caller:
             assert caller.call(request(ECHO), PATIENCE) == response(ECHO)
+        assert [connection.recv(1) for connection in silent[:3]] == [b""] * 3
         for connection in silent:
-            assert connection.recv(1) == b""
             connection.close()
 
 
+def test_a_handshake_has_no_time_limit() -> None:
+    """As with libqb. On an overloaded host, a client can wait for the CPU between connecting and sending its request."""
+
+    async def pending_after_an_hour() -> int:
+        loop = asyncio.get_running_loop()
+        pending = PendingHandshakes(loop, lambda connection, client, size: None)
+        client, accepted = socket.socketpair()
+        with client, accepted:
+            accepted.setblocking(False)
+            pending.add(accepted)
+            clock = loop.time
+            loop.time = lambda: clock() + 3600
+            await asyncio.sleep(0.001)  # Earlier timers run first.
+            return len(pending)
+
+    assert asyncio.run(pending_after_an_hour()) == 1
+
+
 def test_a_client_that_gives_up_during_its_handshake_is_forgotten_at_once() -> None:
-    """It would take a half-open place until its time is over, and its socket would wake the server again and again."""
+    """It would keep a half-open place, and its socket would wake the server again and again."""
 
     async def connect_and_leave(first_bytes: bytes) -> int:
         pending = PendingHandshakes(asyncio.get_running_loop(), lambda connection, client, size: None)
