@@ -38,6 +38,9 @@ class Cluster:
         self.rollout = rollout
         self._lost: set[TargetHost] = set()
         self.stacks = rollout.step("stack", operations.INSPECT, dict.fromkeys(hosts, THOROUGH), _services)
+        for host, stack in self.stacks.items():
+            if rollout.states[host].snapshot and not stack.state.snapshot:  # It must not pass for a node that was stopped.
+                raise Failed(f"the daemon on {host.name} no longer responds; see corosyncctl explain --ssh")
         self.resources = Resources(self.pacemakers, self.stacks)
 
     def judge(self, steps: Iterable[Step]) -> Verdict:

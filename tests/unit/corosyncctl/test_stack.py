@@ -355,3 +355,11 @@ def test_node_remove_names_the_renamed_file(cluster, capsys):
     cluster.services[3] = []
     assert main(["node", "remove", "n3"]) == 0
     assert f"{PATH}.removed" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("daemon", ["hung", "stopped"])
+@pytest.mark.parametrize("line", [UPGRADE, READDRESS, ["stop", "--all"], ["start", "--all"]], ids=" ".join)
+def test_a_daemon_that_stops_responding_is_not_taken_for_one_that_was_stopped(cluster, capsys, line, daemon):
+    cluster.reported[2] = {"state": cluster.inspect(2, {}) | {"daemon": daemon, "snapshot": None}}
+    assert (main(line), cluster.stops, cluster.written) == (1, [], {})
+    assert "the daemon on n2 no longer responds" in capsys.readouterr().err
