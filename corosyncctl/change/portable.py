@@ -32,7 +32,7 @@ _PACKAGES: Final = (
     *("rich", "yaml"),
 )
 _MAIN: Final = b"import sys\n\nfrom corosyncctl.__main__ import main\n\nsys.exit(main())\n"
-_PYTHONS: Final = ("/usr/bin/python3", *(f"python3.{minor}" for minor in range(14, 10, -1)), "python3")
+_PYTHONS: Final = ("/usr/bin/python3", *(f"python3.{minor}" for minor in range(15, 10, -1)), "python3")
 """The system's interpreter comes first, because an upgrade may replace a virtual environment."""
 _SCRIPT: Final = "; ".join(
     (

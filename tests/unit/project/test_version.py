@@ -3,7 +3,9 @@
 import re
 from pathlib import Path
 
+from corosyncctl.change import portable
 from corosyncd import VERSION
+from tests.release.interpreters import SUPPORTED
 
 ROOT = Path(__file__).parents[3]
 
@@ -30,3 +32,7 @@ def test_the_samples_show_this_release():
     text = "".join(page.read_text() for page in (ROOT / "README.md", *ROOT.glob("docs/howto/*.md")))
     samples = "".join(re.findall(r"```console\n.*?```", text, re.DOTALL))
     assert set(re.findall(r"corosyncd (\d[\w.]+)", samples)) in ({VERSION}, {VERSION.partition("rc")[0]})
+
+
+def test_the_portable_tool_looks_for_every_supported_python():
+    assert {f"python{version}" for version in SUPPORTED} <= set(portable._PYTHONS)
