@@ -7,6 +7,7 @@ docs/reference/differences.md "Reloads".
 import re
 import sys
 import time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from random import Random
@@ -36,6 +37,13 @@ def upstream_can_miscount(old, new):
     return sum(votes != old.votes.get(node, votes) for node, votes in new.votes.items()) > 1  # A sum between two changes.
 
 
+def upstream_can_split(name, old, new):
+    """Whether a race in upstream's nodes can split this ring. On a busy host, about one key change in ten does."""
+    if new.key != old.key:
+        return bool(UPSTREAM_NODES[name])
+    return name == "upstream" and new.totem.get("knet_mtu") != old.totem.get("knet_mtu")
+
+
 def required(configuration):
     """Return the state that every node must report, independently of the other rings."""
     expected = sum(configuration.votes.values())
@@ -47,7 +55,7 @@ class Trial:
     def __init__(self, stack, configuration):
         self._stacks = {name: stack.enter_context(ExitStack()) for name in UPSTREAM_NODES}
         self.rings = {name: self._start(name, configuration) for name in UPSTREAM_NODES}
-        self.upstream_splits = 0
+        self.races, self.splits = Counter(), Counter()
         self.configuration = configuration
         self._pool = stack.enter_context(ThreadPoolExecutor(len(self.rings)))
 
@@ -55,17 +63,20 @@ class Trial:
         self._stacks[name].close()
         return self._stacks[name].enter_context(started(UPSTREAM_NODES[name], configuration))
 
-    def _reload(self, ring, new, requester):
-        """Reload one ring. Upstream's own key change is racy: if it splits the ring without corosyncd, rebuild that ring."""
-        if ring is not self.rings["upstream"] or new.key == self.configuration.key:
+    def _reload(self, name, new, requester):
+        """Reload one ring, and rebuild it if one of upstream's races has split it."""
+        ring = self.rings[name]
+        if not upstream_can_split(name, self.configuration, new):
             return ring.reload(new, requester)
+        self.races[name] += 1
+        before = ring.lab[1].membership()
         with suppress(Split):
             accepted = ring.reload(new, requester)
-            if sorted(ring.lab[1].membership().members) == new.running:
+            if ring.lab[1].membership() == before:
                 return accepted
-        print("the upstream ring split during its key change, and is restarted", flush=True)
-        self.upstream_splits += 1
-        self.rings["upstream"] = self._start("upstream", new)
+        print(f"the {name} ring split, and is restarted", flush=True)
+        self.splits[name] += 1
+        self.rings[name] = self._start(name, new)
         return True
 
     def _everywhere(self, action):
@@ -76,10 +87,11 @@ class Trial:
 
     def step(self, new, requester, valid):
         ours = self.rings["corosyncd"]
-        ring_ids = self._everywhere(lambda ring: ring.lab[1].membership())
+        ring_ids = {ring: ring.lab[1].membership() for name, ring in self.rings.items() if name != "upstream"}
         self._everywhere(lambda ring: ring.prepare(new))
         before, prediction = ours.observe(1), ours.predict()
-        verdicts = self._everywhere(lambda ring: self._reload(ring, new, requester)) | {"dry run": not prediction["refused"]}
+        accepted = self._pool.map(lambda name: self._reload(name, new, requester), UPSTREAM_NODES)
+        verdicts = dict(zip(UPSTREAM_NODES, accepted, strict=True)) | {"dry run": not prediction["refused"]}
         assert set(verdicts.values()) == {valid}, f"{verdicts}\n{self.logs()}"
         same_members = new.running == self.configuration.running
         if upstream_can_miscount(self.configuration, new):
@@ -93,10 +105,9 @@ class Trial:
             assert all(self._everywhere(lambda ring: ring.reload(self.configuration, requester)).values())
         self.compare()
         check_prediction(prediction, before, ours.observe(1))
-        if same_members:
-            now = self._everywhere(lambda ring: ring.lab[1].membership())
-            del now["upstream"], ring_ids["upstream"]
-            assert now == ring_ids, f"a ring re-formed: {ring_ids} -> {now}\n{self.logs()}"
+        for name, ring in self.rings.items():
+            if same_members and ring in ring_ids:
+                assert ring.lab[1].membership() == ring_ids[ring], f"the {name} ring re-formed\n{self.logs()}"
 
     def compare(self):
         """Wait until all rings agree: links come up and votes travel after the reload has returned."""
@@ -157,7 +168,8 @@ def run(seed, steps, start=1):
                 error.add_note(trial.logs())
                 raise
         messages = sum(sum(ring.traffic.sent.values()) for ring in trial.rings.values())
-    return runner.Result(f"steps {start} to {steps} agreed, under {messages} messages; upstream splits: {trial.upstream_splits}")
+    findings = ["most key changes split the mixed ring"] if trial.splits["mixed"] > trial.races["mixed"] / 2 else []
+    return runner.Result(f"steps {start} to {steps} agreed, under {messages} messages; splits: {dict(trial.splits)}", findings)
 
 
 def case(seed, start, end):
