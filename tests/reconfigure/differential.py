@@ -37,13 +37,6 @@ def upstream_can_miscount(old, new):
     return sum(votes != old.votes.get(node, votes) for node, votes in new.votes.items()) > 1  # A sum between two changes.
 
 
-def upstream_can_split(name, old, new):
-    """Whether a race in upstream's nodes can split this ring. On a busy host, about one key change in ten does."""
-    if new.key != old.key:
-        return bool(UPSTREAM_NODES[name])
-    return name == "upstream" and new.totem.get("knet_mtu") != old.totem.get("knet_mtu")
-
-
 def required(configuration):
     """Return the state that every node must report, independently of the other rings."""
     expected = sum(configuration.votes.values())
@@ -55,7 +48,7 @@ class Trial:
     def __init__(self, stack, configuration):
         self._stacks = {name: stack.enter_context(ExitStack()) for name in UPSTREAM_NODES}
         self.rings = {name: self._start(name, configuration) for name in UPSTREAM_NODES}
-        self.races, self.splits = Counter(), Counter()
+        self.key_changes, self.splits = Counter(), Counter()
         self.configuration = configuration
         self._pool = stack.enter_context(ThreadPoolExecutor(len(self.rings)))
 
@@ -64,11 +57,11 @@ class Trial:
         return self._stacks[name].enter_context(started(UPSTREAM_NODES[name], configuration))
 
     def _reload(self, name, new, requester):
-        """Reload one ring, and rebuild it if one of upstream's races has split it."""
+        """Reload one ring. Upstream's key change is racy: if it splits a ring with upstream nodes, rebuild that ring."""
         ring = self.rings[name]
-        if not upstream_can_split(name, self.configuration, new):
+        if not UPSTREAM_NODES[name] or new.key == self.configuration.key:
             return ring.reload(new, requester)
-        self.races[name] += 1
+        self.key_changes[name] += 1
         before = ring.lab[1].membership()
         with suppress(Split):
             accepted = ring.reload(new, requester)
@@ -168,7 +161,7 @@ def run(seed, steps, start=1):
                 error.add_note(trial.logs())
                 raise
         messages = sum(sum(ring.traffic.sent.values()) for ring in trial.rings.values())
-    findings = ["most key changes split the mixed ring"] if trial.splits["mixed"] > trial.races["mixed"] / 2 else []
+    findings = ["most key changes split the mixed ring"] if trial.splits["mixed"] > trial.key_changes["mixed"] / 2 else []
     return runner.Result(f"steps {start} to {steps} agreed, under {messages} messages; splits: {dict(trial.splits)}", findings)
 
 

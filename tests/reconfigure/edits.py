@@ -93,7 +93,8 @@ def mtu(random, new):
 
 
 def crypto(random, new):
-    pairs = (("aes256", "sha256"), ("aes128", "sha1"), ("aes192", "sha512"), ("none", "sha384"), ("none", "none"))
+    """Never a hash alone: after a switch to that, upstream can drop all of its links when it next measures their MTU."""
+    pairs = (("aes256", "sha256"), ("aes128", "sha1"), ("aes192", "sha512"), ("aes256", "sha384"), ("none", "none"))
     new.totem["crypto_cipher"], new.totem["crypto_hash"] = random.choice(pairs)
     new.key = random.randbytes(256)
 
