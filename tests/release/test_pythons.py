@@ -18,7 +18,7 @@ def install(python, folder, *requirements):
 
 
 def run_tests(python, *paths, markers="not exhaustive"):
-    command = '"$PYTHON" -m pytest --numprocesses 3 --dist loadfile -m "$MARKERS" $PATHS'
+    command = '"$PYTHON" -m pytest --tb short --disable-warnings --numprocesses 3 --dist loadfile -m "$MARKERS" $PATHS'
     shell(command, PYTHON=python, MARKERS=markers, PATHS=" ".join(paths))
 
 
