@@ -28,6 +28,8 @@ from corosyncd.totem.ring import Ring
 
 USE, FORGET = 1, 2
 """The phases that a node announces. USE: it can decrypt with the new key. FORGET: it no longer needs the old key."""
+UPSTREAM_USE = CryptoPhase(USE, mark=b"")
+"""An upstream node's announcement, which names no key. The node sends FORGET once it has switched."""
 
 
 class NewKey(NamedTuple):
@@ -126,6 +128,8 @@ class CryptoKeyChange:
         if own.phase == USE:
             self._announce(CryptoPhase(FORGET, own.mark))
             return
+        if UPSTREAM_USE in self._announcements.values():
+            return  # That node may have missed a message, and can request it only with the old key.
         self._announced = None
         self._late = []
         self._knet.drop_keys()

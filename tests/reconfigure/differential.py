@@ -7,7 +7,6 @@ docs/reference/differences.md "Reloads".
 import re
 import sys
 import time
-from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from random import Random
@@ -48,7 +47,7 @@ class Trial:
     def __init__(self, stack, configuration):
         self._stacks = {name: stack.enter_context(ExitStack()) for name in UPSTREAM_NODES}
         self.rings = {name: self._start(name, configuration) for name in UPSTREAM_NODES}
-        self.key_changes, self.splits = Counter(), Counter()
+        self.upstream_splits = 0
         self.configuration = configuration
         self._pool = stack.enter_context(ThreadPoolExecutor(len(self.rings)))
 
@@ -56,20 +55,17 @@ class Trial:
         self._stacks[name].close()
         return self._stacks[name].enter_context(started(UPSTREAM_NODES[name], configuration))
 
-    def _reload(self, name, new, requester):
-        """Reload one ring. Upstream's key change is racy: if it splits a ring with upstream nodes, rebuild that ring."""
-        ring = self.rings[name]
-        if not UPSTREAM_NODES[name] or new.key == self.configuration.key:
+    def _reload(self, ring, new, requester):
+        """Reload one ring. Upstream's own key change is racy: if it splits the ring without corosyncd, rebuild that ring."""
+        if ring is not self.rings["upstream"] or new.key == self.configuration.key:
             return ring.reload(new, requester)
-        self.key_changes[name] += 1
-        before = ring.lab[1].membership()
         with suppress(Split):
             accepted = ring.reload(new, requester)
-            if ring.lab[1].membership() == before:
+            if sorted(ring.lab[1].membership().members) == new.running:
                 return accepted
-        print(f"the {name} ring split, and is restarted", flush=True)
-        self.splits[name] += 1
-        self.rings[name] = self._start(name, new)
+        print("the upstream ring split during its key change, and is restarted", flush=True)
+        self.upstream_splits += 1
+        self.rings["upstream"] = self._start("upstream", new)
         return True
 
     def _everywhere(self, action):
@@ -80,11 +76,10 @@ class Trial:
 
     def step(self, new, requester, valid):
         ours = self.rings["corosyncd"]
-        ring_ids = {ring: ring.lab[1].membership() for name, ring in self.rings.items() if name != "upstream"}
+        ring_ids = self._everywhere(lambda ring: ring.lab[1].membership())
         self._everywhere(lambda ring: ring.prepare(new))
         before, prediction = ours.observe(1), ours.predict()
-        accepted = self._pool.map(lambda name: self._reload(name, new, requester), UPSTREAM_NODES)
-        verdicts = dict(zip(UPSTREAM_NODES, accepted, strict=True)) | {"dry run": not prediction["refused"]}
+        verdicts = self._everywhere(lambda ring: self._reload(ring, new, requester)) | {"dry run": not prediction["refused"]}
         assert set(verdicts.values()) == {valid}, f"{verdicts}\n{self.logs()}"
         same_members = new.running == self.configuration.running
         if upstream_can_miscount(self.configuration, new):
@@ -98,9 +93,10 @@ class Trial:
             assert all(self._everywhere(lambda ring: ring.reload(self.configuration, requester)).values())
         self.compare()
         check_prediction(prediction, before, ours.observe(1))
-        for name, ring in self.rings.items():
-            if same_members and ring in ring_ids:
-                assert ring.lab[1].membership() == ring_ids[ring], f"the {name} ring re-formed\n{self.logs()}"
+        if same_members:
+            now = self._everywhere(lambda ring: ring.lab[1].membership())
+            del now["upstream"], ring_ids["upstream"]
+            assert now == ring_ids, f"a ring re-formed: {ring_ids} -> {now}\n{self.logs()}"
 
     def compare(self):
         """Wait until all rings agree: links come up and votes travel after the reload has returned."""
@@ -161,8 +157,7 @@ def run(seed, steps, start=1):
                 error.add_note(trial.logs())
                 raise
         messages = sum(sum(ring.traffic.sent.values()) for ring in trial.rings.values())
-    findings = ["most key changes split the mixed ring"] if trial.splits["mixed"] > trial.key_changes["mixed"] / 2 else []
-    return runner.Result(f"steps {start} to {steps} agreed, under {messages} messages; splits: {dict(trial.splits)}", findings)
+    return runner.Result(f"steps {start} to {steps} agreed, under {messages} messages; upstream splits: {trial.upstream_splits}")
 
 
 def case(seed, start, end):

@@ -11,8 +11,8 @@ from collections.abc import Callable
 import pytest
 
 from coroipc.layouts import encode
-from corosyncd.engines.cfg.wire import Function, Reload
-from corosyncd.executive.key_change import CryptoKeyChange, Encryption
+from corosyncd.engines.cfg.wire import CryptoPhase, Function, Reload
+from corosyncd.executive.key_change import FORGET, USE, CryptoKeyChange, Encryption
 from corosyncd.log.api import make_logger
 from tests.support import knet_network
 from tests.support.series import series
@@ -248,3 +248,40 @@ def test_reading_the_file_answers_the_pings_of_a_node_that_has_switched_already(
     late.change.file_read(encryption("new"))
     assert link.counters["tx_pong_packets"] > 0
     assert link.latency_max < 10_000, "waiting for the key is not the network's latency"
+
+
+def ring_with_a_lagging_upstream_node():
+    """Nodes 2 and 3 act as upstream's. Node 2 has switched, while node 3 has only announced that it will."""
+    ring = EncryptedCluster()
+    ring.members[1].change.file_read(encryption("new"))
+    for node in (2, 3):
+        ring.links.nodes[node].add_key(encryption("new").crypto(os.urandom))
+        ring.cluster[node].send(encode(CryptoPhase(USE)))
+    ring.links.nodes[3].use_key = lambda _number, _now: None
+    ring.run(0.1)
+    ring.links.nodes[2].use_key(1, ring.links.now)
+    ring.cluster[2].send(encode(CryptoPhase(FORGET)))
+    return ring
+
+
+def test_the_old_key_is_accepted_until_an_upstream_node_has_switched():
+    ring = ring_with_a_lagging_upstream_node()
+    installed = len(ring.cluster[1].configurations)
+    ring.run(10.0)
+    ring.cluster[3].send(b"still with the old key")
+    ring.run(1.0)
+    assert ring.cluster[1].messages[-1] == (3, b"still with the old key")
+    del ring.links.nodes[3].use_key
+    ring.cluster[3].send(encode(CryptoPhase(FORGET)))
+    ring.run_until(lambda: ring.speaks("new"))
+    assert len(ring.cluster[1].configurations) == installed
+
+
+def test_the_old_key_is_dropped_if_that_node_fails_instead():
+    ring = ring_with_a_lagging_upstream_node()
+    ring.run(1.0)
+    assert not ring.members[1].change.complete
+    passes = ring.cluster.passes
+    ring.cluster.passes = lambda sender, receiver, frame: 3 not in (sender, receiver) and passes(sender, receiver, frame)
+    ring.run_until(lambda: ring.members[1].change.complete)
+    assert sorted(ring.cluster[1].ring.members) == [1, 2]
