@@ -56,6 +56,8 @@ class CryptoKeyChange:
         self._clock = clock
         self._random = random
         self._check_at = inf
+        self._keep_until = 0.0
+        """When this node stops waiting for upstream nodes to switch."""
         self._ring = ring
         self._knet = knet
         self._log = log
@@ -126,9 +128,10 @@ class CryptoKeyChange:
         if self._knet.key < number or own != self._announced:
             return
         if own.phase == USE:
+            self._keep_until = self._clock() + self._ring.config.token
             self._announce(CryptoPhase(FORGET, own.mark))
             return
-        if UPSTREAM_USE in self._announcements.values():
+        if UPSTREAM_USE in self._announcements.values() and self._clock() < self._keep_until:
             return  # That node may have missed a message, and can request it only with the old key.
         self._announced = None
         self._late = []

@@ -267,9 +267,9 @@ def ring_with_a_lagging_upstream_node():
 def test_the_old_key_is_accepted_until_an_upstream_node_has_switched():
     ring = ring_with_a_lagging_upstream_node()
     installed = len(ring.cluster[1].configurations)
-    ring.run(10.0)
+    ring.run(0.5)
     ring.cluster[3].send(b"still with the old key")
-    ring.run(1.0)
+    ring.run(0.4)
     assert ring.cluster[1].messages[-1] == (3, b"still with the old key")
     del ring.links.nodes[3].use_key
     ring.cluster[3].send(encode(CryptoPhase(FORGET)))
@@ -277,11 +277,11 @@ def test_the_old_key_is_accepted_until_an_upstream_node_has_switched():
     assert len(ring.cluster[1].configurations) == installed
 
 
-def test_the_old_key_is_dropped_if_that_node_fails_instead():
+@pytest.mark.parametrize("failed", [None, 3])
+def test_the_old_key_is_dropped_in_time_if_that_node_never_switches(failed):
     ring = ring_with_a_lagging_upstream_node()
-    ring.run(1.0)
+    ring.run(0.5)
     assert not ring.members[1].change.complete
     passes = ring.cluster.passes
-    ring.cluster.passes = lambda sender, receiver, frame: 3 not in (sender, receiver) and passes(sender, receiver, frame)
-    ring.run_until(lambda: ring.members[1].change.complete)
-    assert sorted(ring.cluster[1].ring.members) == [1, 2]
+    ring.cluster.passes = lambda sender, receiver, frame: failed not in (sender, receiver) and passes(sender, receiver, frame)
+    ring.run_until(lambda: ring.members[1].change.complete, 2 * ring.cluster[1].ring.config.token)
