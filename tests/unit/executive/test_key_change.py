@@ -257,7 +257,8 @@ def ring_with_a_lagging_upstream_node():
     for node in (2, 3):
         ring.links.nodes[node].add_key(encryption("new").crypto(os.urandom))
         ring.cluster[node].send(encode(CryptoPhase(USE)))
-    ring.links.nodes[3].use_key = lambda _number, _now: None
+    passes = ring.cluster.passes  # Node 3's knet is bypassed, since it would switch on the first packet with the new key.
+    ring.cluster.passes = lambda sender, receiver, frame: receiver == 3 or passes(sender, receiver, frame)
     ring.run(0.1)
     ring.links.nodes[2].use_key(1, ring.links.now)
     ring.cluster[2].send(encode(CryptoPhase(FORGET)))
@@ -271,7 +272,7 @@ def test_the_old_key_is_accepted_until_an_upstream_node_has_switched():
     ring.cluster[3].send(b"still with the old key")
     ring.run(0.4)
     assert ring.cluster[1].messages[-1] == (3, b"still with the old key")
-    del ring.links.nodes[3].use_key
+    ring.links.nodes[3].use_key(1, ring.links.now)
     ring.cluster[3].send(encode(CryptoPhase(FORGET)))
     ring.run_until(lambda: ring.speaks("new"))
     assert len(ring.cluster[1].configurations) == installed
