@@ -14,6 +14,7 @@ from functools import partial
 from typing import Final, TypeVar
 
 from corosyncd import process_pool
+from corosyncd.interrupts import reraise_lost_interrupts
 
 K = TypeVar("K")
 R = TypeVar("R")
@@ -33,6 +34,7 @@ def interrupt_once() -> None:
             signal.signal(number, lambda *_: None)
         raise KeyboardInterrupt
 
+    reraise_lost_interrupts()
     for number in numbers:
         signal.signal(number, interrupt)
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from time import perf_counter
 
 from corosyncd.extras import needs
+from corosyncd.interrupts import reraise_lost_interrupts
 
 with needs("daemon"):
     from corosyncsim import timeline
@@ -59,6 +60,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         parser.error("--encrypted and knet defects require --links")
     if options.links and options.node_lists:
         parser.error("--node-lists cannot be combined with --links")
+    reraise_lost_interrupts()
     try:
         return _replay(options) if options.command == "replay" else _run(options)
     except BrokenPipeError:

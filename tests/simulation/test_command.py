@@ -137,10 +137,14 @@ def test_an_interruption_ends_all_and_leaves_what_was_done(jobs: str) -> None:
         # Tests that run in the background of a shell ignore it, and children inherit that.
         preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
     )
-    assert running.stdout is not None
-    assert running.stdout.readline().startswith("seed ")  # it is in the middle of it
-    os.killpg(running.pid, signal.SIGINT)  # as a terminal does
-    printed, complaints = running.communicate(timeout=30)
+    try:
+        assert running.stdout.readline().startswith("seed ")  # it is in the middle of it
+        os.killpg(running.pid, signal.SIGINT)  # as a terminal does
+        printed, complaints = running.communicate(timeout=30)
+    finally:
+        if running.poll() is None:
+            os.killpg(running.pid, signal.SIGKILL)
+            running.communicate()
     assert complaints == ""
     assert running.returncode == EXIT_INTERRUPTED
     assert "interrupted after" in printed
