@@ -272,8 +272,11 @@ def test_the_old_key_is_accepted_until_an_upstream_node_has_switched():
     ring.cluster[3].send(b"still with the old key")
     ring.run(0.4)
     assert ring.cluster[1].messages[-1] == (3, b"still with the old key")
+    assert not ring.members[1].change.complete
     ring.links.nodes[3].use_key(1, ring.links.now)
     ring.cluster[3].send(encode(CryptoPhase(FORGET)))
+    ring.run(0.1)
+    assert ring.members[1].change.complete
     ring.run_until(lambda: ring.speaks("new"))
     assert len(ring.cluster[1].configurations) == installed
 
