@@ -131,7 +131,7 @@ class Timeline:
             self._later(0.05, partial(self._start, number))
         elif node.process is None:
             self._down.discard(number)
-            node.start(urgent=True)
+            node.start()
             self.started[number] = self.now
             self.note(f"node {number} starts (pid {node.process.pid if node.process else 0})")
 

@@ -32,7 +32,7 @@ class SlowToExit:
         self.process = self._exits_at = None
         return 0
 
-    def start(self, *, urgent):
+    def start(self):
         self.process = self
 
 
