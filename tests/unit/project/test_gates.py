@@ -38,7 +38,7 @@ def python_commands(script):
         line = line.partition(" #")[0].strip()
         if line.startswith("make "):
             environment = {"PATH": os.environ["PATH"]}  # The variables of an outer make would change the recipes.
-            command = [*shlex.split(line.removesuffix("&")), "--dry-run"]
+            command = [*shlex.split(line.removesuffix("&")), "--dry-run", "--no-builtin-rules"]
             commands += python_commands(subprocess.check_output(command, cwd=ROOT, env=environment, text=True))
         elif line.startswith(".ci/"):
             commands += python_commands((ROOT / line.split()[0]).read_text())
