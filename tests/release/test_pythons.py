@@ -18,7 +18,8 @@ def install(python, folder, *requirements):
 
 
 def run_tests(python, *paths, markers="not exhaustive"):
-    command = '"$PYTHON" -m pytest --tb short --disable-warnings --numprocesses 3 --dist loadfile -m "$MARKERS" $PATHS'
+    brief = "--tb short --disable-warnings --show-capture no"  # Only the end of the output is reported.
+    command = f'"$PYTHON" -m pytest {brief} --numprocesses 3 --dist loadfile -m "$MARKERS" $PATHS'
     shell(command, PYTHON=python, MARKERS=markers, PATHS=" ".join(paths))
 
 
