@@ -63,6 +63,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     reraise_lost_interrupts()
     try:
         return _replay(options) if options.command == "replay" else _run(options)
+    except KeyboardInterrupt:
+        return EXIT_INTERRUPTED
     except BrokenPipeError:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Otherwise the flush at exit fails too.
         return EXIT_READER_GONE
@@ -171,7 +173,10 @@ def _run(options: argparse.Namespace) -> int:
     elapsed = perf_counter() - began
     reports = [run.result for run in runs if run.result is not None]
     if not (options.no_shrink or options.node_lists or interrupted):
-        _print_shrunk(options, reports)
+        try:
+            _print_shrunk(options, reports)
+        except KeyboardInterrupt:
+            interrupted = True
     for line in summary(reports, Spent(sum(run.cpu_time for run in runs), elapsed, options.jobs), digest=options.digest):
         print(line)
     failed = [str(run.item) for run in runs if run.result is None]

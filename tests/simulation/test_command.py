@@ -197,3 +197,18 @@ def test_former_defect_names_lead_to_current_ones():
 def test_the_backlog_of_a_slow_node_counts_as_part_of_that_fault():
     options = ["--level=cluster", "--links=1-2", "--encrypted", "--nodes=2-5", "--minutes=0.5", "--no-shrink"]
     assert main(["run", "--seeds=20285", *options]) == 0
+
+
+def interrupt(*_arguments, **_options):
+    raise KeyboardInterrupt
+
+
+def test_an_interruption_while_shrinking_keeps_the_summary(monkeypatch, capsys):
+    monkeypatch.setattr("corosyncsim.__main__.shrink", interrupt)
+    assert main(["run", "--seeds", "2", "--nodes", "3", "--minutes", "0.05", "--defect", "deliver a message twice"]) == 130
+    assert "events/s" in capsys.readouterr().out
+
+
+def test_an_interrupted_replay_exits_with_130(monkeypatch):
+    monkeypatch.setattr("corosyncsim.__main__.execute", interrupt)
+    assert main(["replay", "1"]) == 130
