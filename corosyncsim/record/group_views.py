@@ -8,7 +8,7 @@ leaves is not excused.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -175,6 +175,7 @@ def _items(sequence: Sequence[Step]) -> Iterator[tuple[int, RingId, _Item | None
 
 _Predecessors = Mapping[tuple[RingId, _Item], set[_Item]]
 _Had = Mapping[tuple[int, RingId], set[_Item]]
+_Spoke = Collection[tuple[RingId | None, Address]]
 
 
 def _predecessors(steps: Sequence[Sequence[Step]]) -> tuple[_Predecessors, _Had]:
@@ -192,9 +193,7 @@ def _predecessors(steps: Sequence[Sequence[Step]]) -> tuple[_Predecessors, _Had]
     return predecessors, had
 
 
-def _holes(
-    number: int, sequence: Sequence[Step], predecessors: _Predecessors, had: _Had, spoke: Container[tuple[RingId | None, Address]]
-) -> dict[RingId, int]:
+def _holes(number: int, sequence: Sequence[Step], predecessors: _Predecessors, had: _Had, spoke: _Spoke) -> dict[RingId, int]:
     """Return, by ring, the index of the first step after a hole.
 
     Items that precede a client's join are not holes. Nor are the first messages of a sender that came from another ring, because
@@ -211,6 +210,7 @@ def _holes(
             # nothing on the previous ring also counts as new.
             silent = {each for each in new_senders & step.members if (previous, each) not in spoke}
             new_senders = step.members - step.companions | silent if step.by_ring else step.members
+            new_senders |= _departed_senders(step, sequence, spoke)
         elif item is not None and joined and ring_id not in found:
             missing = predecessors.get((ring_id, item), set()) - had[number, ring_id]
             if any(isinstance(each, ViewKey) or each[0] not in new_senders for each in missing):
@@ -219,6 +219,14 @@ def _holes(
             new_senders -= {step.sender}
         joined, previous = True, ring_id
     return found
+
+
+def _departed_senders(view: View, sequence: Sequence[Step], spoke: _Spoke) -> set[Address]:
+    """Return the senders on the ring's new nodes that are in none of its views. On Corosync, a leave can overtake messages."""
+    ring_id = view.key.ring_id
+    members = {each for step in sequence if isinstance(step, View) and step.key.ring_id == ring_id for each in step.members}
+    old_nodes = {each.node_id for each in view.companions}
+    return {each for ring, each in spoke if ring == ring_id and each.node_id not in old_nodes} - members
 
 
 def _cut(sequence: Sequence[Step], holes: Mapping[RingId, int], ended: bool) -> list[list[Step]]:

@@ -137,6 +137,24 @@ def test_a_program_that_joins_behind_a_hole_of_its_node_is_no_companion_from_bef
     assert builder.found() == set()
 
 
+@pytest.mark.parametrize(("missed", "is_hole"), [(20, False), (21, True)])
+def test_new_members_may_miss_only_the_first_messages_of_a_sender_that_has_left(missed, is_hole):
+    builder = HistoryBuilder()
+    builder.all_join()
+    builder.change([3], left=[1, 2], of_a_round=True)
+    builder.ring(R3, 3)
+    builder.change([1], left=[2, 3], of_a_round=True)
+    builder.ring(R2, 1, nodes=[2])
+    builder.change([1], joined=[3], of_a_round=True)
+    builder.change([3], joined=[1], of_a_round=True)
+    builder.ring(RingId(1, 20), 1, 3, nodes=[2])
+    for number in (20, 21, 22):
+        builder.say(2, number, *([1] if number == missed else [1, 3]))
+    builder.ring(RingId(1, 24), 1, 3, nodes=[2])
+    assert 17 in builder.found(), "a message from outside the group is still reported"
+    assert (6 in builder.found()) == is_hole
+
+
 def test_new_members_may_miss_messages_begun_before_merge() -> None:
     builder = ordinary()
     builder.change((1, 2), left=[3], of_a_round=True)
