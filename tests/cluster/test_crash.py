@@ -2,6 +2,7 @@
 
 import os
 import signal
+from pathlib import Path
 
 import pytest
 
@@ -83,10 +84,22 @@ def test_error_in_engine_restarts_it(start, broken):
     assert not node.logged("carried on")
 
 
+def inject_when_idle(node, role):
+    """Python would discard an error that is raised in a fork hook or a finalizer."""
+    pid = node.pid_of(role)
+    wait_until(lambda: "State:\tS" in Path(f"/proc/{pid}/status").read_text(), f"the {role} process to block", node.log)
+    os.kill(pid, signal.SIGRTMIN)
+
+
 @pytest.mark.extensive
-def test_error_in_helper_or_fork_server(start):
+def test_error_in_helper(start):
     node = start(FORMAT, "fail()")
-    os.kill(node.pid_of("ring id"), signal.SIGRTMIN)
+    inject_when_idle(node, "ring id")
     node.wait_logged("The helper process 'ring id' was killed and has been restarted")
-    os.kill(node.pid_of("fork server"), signal.SIGRTMIN)
+
+
+@pytest.mark.extensive
+def test_error_in_fork_server(start):
+    node = start(FORMAT, "fail()")
+    inject_when_idle(node, "fork server")
     assert node.wait_end() == 15
