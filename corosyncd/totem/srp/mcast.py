@@ -76,10 +76,17 @@ def mcast_operational(state: RingState, frame: bytes, swapped: bool, now: float)
     elif node not in queue.senders:
         _drop_originator(state, node, seq, frame, now)
     elif not queue.insert(seq, frame):
-        state.statistics.drop(Reason.DUPLICATE_OR_OUTSIDE_WINDOW)
-        state.diagnostics.repeated(node, now)
-        if precedes(state.ordering.last_seq, seq) and queue.frames.get(seq, frame)[HEADER.size :] != frame[HEADER.size :]:
-            reform_after_forgery(state, frame, now)
+        _drop_duplicate(state, node, seq, frame, now)
+
+
+def _drop_duplicate(state: RingState, node: int, seq: int, frame: bytes, now: float) -> None:
+    state.statistics.drop(Reason.DUPLICATE_OR_OUTSIDE_WINDOW)
+    kept = state.queue.frames.get(seq)
+    if kept is not None and not precedes(state.ordering.last_seq, seq):
+        return  # Another member may have requested it, and retransmits go to every member.
+    state.diagnostics.repeated(node, now)
+    if kept is not None and kept[HEADER.size :] != frame[HEADER.size :]:
+        reform_after_forgery(state, frame, now)
 
 
 def _drop_originator(state: RingState, node: int, seq: int, frame: bytes, now: float) -> None:
