@@ -146,7 +146,8 @@ def incarnations(programs: Sequence[Program]) -> list[list[list[Step]]]:
     steps = [list(_Incarnation().steps(program)) for program in programs]
     predecessors, had = _predecessors(steps)
     spoke = {(ring_id, item[0]) for (_, ring_id), items in had.items() for item in items if not isinstance(item, ViewKey)}
-    holes = [_holes(number, sequence, predecessors, had, spoke) for number, sequence in enumerate(steps)]
+    departed = _departed_senders(steps, spoke)
+    holes = [_holes(number, sequence, predecessors, had, spoke, departed) for number, sequence in enumerate(steps)]
     _share_holes([program.address.node_id for program in programs], steps, holes)
     return [_cut(sequence, behind, program.ended) for program, sequence, behind in zip(programs, steps, holes, strict=True)]
 
@@ -193,7 +194,9 @@ def _predecessors(steps: Sequence[Sequence[Step]]) -> tuple[_Predecessors, _Had]
     return predecessors, had
 
 
-def _holes(number: int, sequence: Sequence[Step], predecessors: _Predecessors, had: _Had, spoke: _Spoke) -> dict[RingId, int]:
+def _holes(
+    number: int, sequence: Sequence[Step], predecessors: _Predecessors, had: _Had, spoke: _Spoke, departed: _Spoke
+) -> dict[RingId, int]:
     """Return, by ring, the index of the first step after a hole.
 
     Items that precede a client's join are not holes. Nor are the first messages of a sender that came from another ring, because
@@ -210,7 +213,8 @@ def _holes(number: int, sequence: Sequence[Step], predecessors: _Predecessors, h
             # nothing on the previous ring also counts as new.
             silent = {each for each in new_senders & step.members if (previous, each) not in spoke}
             new_senders = step.members - step.companions | silent if step.by_ring else step.members
-            new_senders |= _departed_senders(step, sequence, spoke)
+            old_nodes = {each.node_id for each in step.companions}
+            new_senders |= {each for ring, each in departed if ring == ring_id and each.node_id not in old_nodes}
         elif item is not None and joined and ring_id not in found:
             missing = predecessors.get((ring_id, item), set()) - had[number, ring_id]
             if any(isinstance(each, ViewKey) or each[0] not in new_senders for each in missing):
@@ -221,12 +225,10 @@ def _holes(number: int, sequence: Sequence[Step], predecessors: _Predecessors, h
     return found
 
 
-def _departed_senders(view: View, sequence: Sequence[Step], spoke: _Spoke) -> set[Address]:
-    """Return the senders on the ring's new nodes that are in none of its views. On Corosync, a leave can overtake messages."""
-    ring_id = view.key.ring_id
-    members = {each for step in sequence if isinstance(step, View) and step.key.ring_id == ring_id for each in step.members}
-    old_nodes = {each.node_id for each in view.companions}
-    return {each for ring, each in spoke if ring == ring_id and each.node_id not in old_nodes} - members
+def _departed_senders(steps: Sequence[Sequence[Step]], spoke: _Spoke) -> _Spoke:
+    """Return the senders that are in no client's view of the ring. On Corosync, a leave can overtake messages."""
+    views = (step for sequence in steps for step in sequence if isinstance(step, View))
+    return set(spoke) - {(view.key.ring_id, member) for view in views for member in view.members}
 
 
 def _cut(sequence: Sequence[Step], holes: Mapping[RingId, int], ended: bool) -> list[list[Step]]:

@@ -11,7 +11,7 @@ from corosyncsim.checkers import check_history, group_changes, quorum
 from corosyncsim.checkers.overlap import longest_overlap
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.record import groups
-from corosyncsim.record.group_views import Address, Changed, DeliveredMessage, Program, RingChange
+from corosyncsim.record.group_views import Address, Changed, DeliveredMessage, Program, RingChange, incarnations
 from corosyncsim.record.history import Quiet
 
 R1, R2, R3 = RingId(1, 8), RingId(1, 12), RingId(3, 12)
@@ -153,6 +153,17 @@ def test_new_members_may_miss_only_the_first_messages_of_a_sender_that_has_left(
     builder.ring(RingId(1, 24), 1, 3, nodes=[2])
     assert 17 in builder.found(), "a message from outside the group is still reported"
     assert (6 in builder.found()) == is_hole
+
+
+def test_a_sender_whose_join_a_client_missed_has_not_departed():
+    old, late = Address(1, 10), Address(2, 20)
+    nodes, nobody = frozenset({1, 2, 3}), frozenset()
+    members = frozenset({old, Address(3, 30)})
+    start = [RingChange(0, R2, nodes), Changed(0, members, nobody, members)]
+    missed = [Changed(1, members | {late}, nobody, frozenset({late})), DeliveredMessage(2, late, 1, 10)]
+    end = [DeliveredMessage(3, old, 1, 10), RingChange(4, RingId(1, 24), nodes)]
+    split = incarnations([Program(old, start + missed + end), Program(Address(3, 30), start + end)])
+    assert [len(each) for each in split] == [1, 2]
 
 
 def test_new_members_may_miss_messages_begun_before_merge() -> None:
