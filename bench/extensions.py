@@ -18,6 +18,7 @@ from corosyncsim.network import Bottleneck, Conditions
 from corosyncsim.plan.faults import Load, Plan
 from corosyncsim.plan.listing import OWN_ID, Listing, Mistake
 from corosyncsim.plan.options import KnetOptions
+from corosyncsim.sickness import VotingRing
 
 LIMIT: Final = 60.0
 """Seconds for which a scenario is observed."""
@@ -111,6 +112,8 @@ def wrong_node_id(settings: Settings) -> float:
 def missing_frame(settings: Settings) -> float:
     """Seconds to send 12 MB after a frame that is too large to reach a third node (udpu, 2 ms of delay)"""
     cluster = _ring(settings, knet=None, delay=0.002)
+    for node in cluster.nodes:
+        VotingRing(cluster).ring(node).set_majority(dict.fromkeys(cluster.nodes, 1), 2, cluster.kernel.now)
     for sender in (1, 2):
         cluster.network.limit_size(sender, 3, 1400)
     _transfer(cluster, 1390)

@@ -348,6 +348,28 @@ def test_a_node_with_a_wrong_mtu_is_evicted_only_once(fault):
     assert rings(ring) == [(1, 2, 3), (1, 2)]
 
 
+@pytest.mark.parametrize("fault", [blackhole, outbound_blackhole])
+@pytest.mark.parametrize(
+    ("nodes", "failed", "returning"), [(2, [], []), (3, [1], []), (4, [1], []), (3, [1], [1]), (4, [1], [1])], ids=str
+)
+def test_a_node_with_a_wrong_mtu_stays_if_its_vote_is_needed(nodes, failed, returning, fault):
+    ring = VotingRing.form(nodes)
+    ring.cluster.network.conditions = replace(ring.cluster.network.conditions, delay=0.005)
+    for node in failed:
+        reboot(ring.cluster, node, True)
+    ring.cluster.run(ROUND + PROMPTLY)
+    survivors = members(ring, 2)
+    fault(ring.cluster, nodes, True)
+    sent = [ring.send(node, 1200, Queue.SAFE) for node in survivors]
+    ring.cluster.run(2 * ROUND)
+    for node in returning:
+        reboot(ring.cluster, node, False)
+    ring.cluster.run(2 * ROUND)
+    fault(ring.cluster, nodes, False)
+    assert ring.cluster.run_until(lambda: all(delivered() for delivered in sent), ROUND)
+    assert all(set(installed) >= set(survivors) for node in survivors for installed in rings(ring, node))
+
+
 def broken_pair(**options):
     ring = VotingRing.form(3, **options)
     unreachable_peer(ring.cluster, 3, True)

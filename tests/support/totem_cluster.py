@@ -275,6 +275,13 @@ def formed(count: int, settings: dict[str, int] | None = None) -> Cluster:
     return cluster
 
 
+def voting(cluster: Cluster) -> Cluster:
+    """Give every node one vote, so that the quarantine applies."""
+    for node in cluster.nodes.values():
+        node.ring.set_majority(dict.fromkeys(cluster.nodes, 1), len(cluster.nodes) // 2 + 1, cluster.now)
+    return cluster
+
+
 def last_token(cluster: Cluster, receiver: int) -> OrfToken:
     """Return the latest token sent to a node."""
     sent = [item for node in cluster.nodes.values() for item in node.sent if item[1] == receiver]

@@ -1,6 +1,7 @@
 """Detects a ring whose token rotates while nothing is delivered, and decides to re-form it without the member at fault.
 
-See docs/internals/membership.md, "Stalled rings".
+A member is dropped only if the quarantine can hold it. Otherwise it would rejoin and stall the ring again, and each eviction
+could cost the others their quorum. See docs/internals/membership.md, "Stalled rings".
 """
 
 from __future__ import annotations
@@ -110,16 +111,20 @@ class StallDetector:
             return None
         if not lacks:
             holder = token.aru_addr if token.aru != token.seq and token.aru_addr in visit.members else 0
-            decision = self._without(view, () if holder in (0, view.node_id) else (holder,), now)
+            blamed = () if holder in (0, view.node_id) else (holder,)
+            if blamed and not self._can_drop(view, visit, blamed):
+                return None
+            decision = self._without(view, blamed, now)
             self._diagnostics.blocked(holder, self._standstill_from, seconds, now)
             return decision
         if missing in visit.asked and missing not in token.rtr:
             # The frame was retransmitted during this rotation and no other node has re-formed the ring, so this node is not
             # receiving. Unless it blocks other senders, it may keep trying for fail_recv_const visits.
             blocks = token.backlog and now - self._blocked_since >= ALONE_FACTOR * config.token
-            return Regather(GatherReason.FAILED_TO_RECEIVE) if blocks else None
+            leaves = blocks and self._can_drop(view, visit, (view.node_id,))
+            return Regather(GatherReason.FAILED_TO_RECEIVE) if leaves else None
         # The frames of the nodes that are ahead have not reached a majority in either the old or the new ring.
-        decision = self._without(view, visit.ahead if self._quarantine.can_exclude(visit.ahead, visit.members) else (), now)
+        decision = self._without(view, visit.ahead if self._can_drop(view, visit, visit.ahead) else (), now)
         self._diagnostics.missing_everywhere(missing.seq, token.seq, self._standstill_from, seconds, now)
         return decision
 
@@ -133,9 +138,15 @@ class StallDetector:
             return None
         if not visit.waits_for_all or visit.leaving.aru == visit.aru or laggard not in visit.members:
             return None
+        if not self._can_drop(view, visit, (laggard,)):
+            return None
         decision = self._without(view, (laggard,), now)
         self._diagnostics.blocked(laggard, laggard, seconds, now)
         return decision
+
+    def _can_drop(self, view: View, visit: Visit, nodes: tuple[int, ...]) -> bool:
+        """Nodes that are still joining do not count: they ignore this ring's accusations, and would be dropped too."""
+        return self._quarantine.can_exclude(nodes, visit.members.intersection(view.members))
 
     def _without(self, view: View, members: tuple[int, ...], now: float) -> Regather:
         self._accuse(view, members, now)

@@ -8,7 +8,7 @@ from corosyncd.totem import wire
 from corosyncd.totem.guards.early_gather import all_counted, count_member
 from corosyncd.totem.ring import State
 from corosyncd.totem.wire import CommitToken, FrameType
-from tests.support.totem_cluster import Cluster, formed
+from tests.support.totem_cluster import Cluster, formed, voting
 from tests.support.totem_frames import classify
 
 pytestmark = pytest.mark.extensive
@@ -348,14 +348,14 @@ def deafen(cluster, node, sender):
 
 
 def test_a_deaf_member_that_leaves_a_stalled_ring_gives_up_with_the_others():
-    cluster = formed(3, {"token": 500, "token_coefficient": 0, "consensus": 3000, "fail_recv_const": 1_000_000})
+    cluster = voting(formed(3, {"token": 500, "token_coefficient": 0, "consensus": 3000, "fail_recv_const": 1_000_000}))
     deafen(cluster, 3, 2)
     assert overlap(cluster, 3) < 0.6
 
 
 @pytest.mark.parametrize("accuser", [1, 2])
 def test_blamed_deaf_member_gives_up_first(accuser):
-    cluster = formed(3, {"token": 500, "token_coefficient": 0, "fail_recv_const": 1_000_000})
+    cluster = voting(formed(3, {"token": 500, "token_coefficient": 0, "fail_recv_const": 1_000_000}))
     # It never leaves by itself, like Corosync.
     cluster[3].ring.set_parameters(replace(cluster.parameters, miss_count_const=1_000_000))
     deafen(cluster, 3, accuser)

@@ -8,7 +8,7 @@ import pytest
 
 from corosyncd.totem.ring import State
 from corosyncd.totem.wire import ENCAPSULATED, ORDINARY, FrameType, Reason, RetransmitRequest, decode_orf_token
-from tests.support.totem_cluster import Cluster, formed, inject, last_token
+from tests.support.totem_cluster import Cluster, formed, inject, last_token, voting
 from tests.support.totem_frames import Mcast, Packed, classify, encode, encode_packed
 
 pytestmark = pytest.mark.extensive
@@ -57,13 +57,13 @@ def test_a_retransmit_list_full_of_invalid_entries_does_not_prevent_retransmissi
 
 
 def test_deaf_blocking_member_leaves_after_token_timeout() -> None:
-    cluster = formed(3, SETTINGS)
+    cluster = voting(formed(3, SETTINGS))
     cluster.passes = lambda sender, receiver, frame: receiver != 3 or b"large" not in frame
     cluster[1].send(b"large")
     cluster[2].send(*[bytes(1380)] * 9000)
     cluster.run_until(lambda: len(cluster[1].messages) == 9001, 2 * TOKEN)
     assert told(cluster, "FAILED TO RECEIVE: node 3")
-    assert not told(cluster, "stalled")
+    assert not told(cluster, "The ring is stalled")
 
 
 def test_a_pause_of_this_process_is_no_standstill_of_the_ring() -> None:
@@ -81,7 +81,7 @@ def test_a_pause_of_this_process_is_no_standstill_of_the_ring() -> None:
 
 @pytest.mark.parametrize("others", [[], [b"small"]])
 def test_a_member_that_blocks_nobody_may_lack_frames_for_fail_recv_const_visits(others: list[bytes]) -> None:
-    cluster = formed(3, SETTINGS | {"fail_recv_const": 1_000_000})
+    cluster = voting(formed(3, SETTINGS | {"fail_recv_const": 1_000_000}))
     cluster.passes = lambda sender, receiver, frame: receiver != 3 or b"large" not in frame
     ring = cluster[1].ring.ring_id
     cluster[1].send(b"large")
@@ -92,10 +92,15 @@ def test_a_member_that_blocks_nobody_may_lack_frames_for_fail_recv_const_visits(
 
 
 def test_a_member_that_keeps_all_others_from_sending_is_left_out() -> None:
-    cluster = formed(3, SETTINGS | {"fail_recv_const": 1_000_000})
+    cluster = voting(formed(3, SETTINGS | {"fail_recv_const": 1_000_000}))
     patient = replace(cluster.parameters, token=1000.0)
     cluster[3].ring.set_parameters(patient)  # as an upstream node, it does not look at the time
-    cluster.passes = lambda sender, receiver, frame: receiver != 3 or b"large" not in frame
+
+    def passes(sender, receiver, frame):
+        may_be_a_quarantine_notice = classify(frame)[0] is FrameType.TOKEN_HOLD_CANCEL
+        return receiver != 3 or not (b"large" in frame or may_be_a_quarantine_notice)
+
+    cluster.passes = passes
     cluster[1].send(b"large")
     cluster[2].send(*[bytes(1380)] * 9000)
     cluster.run_until(lambda: bool(told(cluster, "stalled with messages pending")), 3 * TOKEN)

@@ -22,6 +22,11 @@ def visits_until_gather(member, rotation=ROTATION, **changes):
     return None
 
 
+def voting(member, needed=2):
+    member.ring.set_majority({1: 1, 2: 1, 3: 1}, needed, member.now)
+    return member
+
+
 def failed(member):
     return member.sent(MembJoin)[-1].failed
 
@@ -62,22 +67,22 @@ def test_without_stall_recovery_the_ring_stays():
 
 
 def test_a_member_that_misses_its_retransmits_stays_while_nobody_waits_to_send():
-    member = Member()
+    member = voting(Member())
     assert visits_until_gather(member, seq=member.base + 1, rtr=()) is None
 
 
 @pytest.mark.parametrize("sending_visits", [1, 30])
 def test_deadline_of_member_that_misses_retransmits(sending_visits):
-    member = Member()
+    member = voting(Member())
     assert all(member.visit(ROTATION, seq=member.token.seq + 1, rtr=(), backlog=5) for _ in range(sending_visits))
     assert visits_until_gather(member, rtr=(), backlog=5) == 21
     assert failed(member) == (2,)
     assert not member.logged("ring_not_delivering")
 
 
-def blocked_by(holder, node=2):
+def blocked_by(holder, node=2, needed=2, **settings):
     """A member that cannot send, with the fields of the tokens that keep it so."""
-    member = Member(node, seqno_unchanged_const=1000)
+    member = voting(Member(node, seqno_unchanged_const=1000, **settings), needed)
     token = {"aru": member.base - 1, "aru_addr": holder, "fcc": FULL_WINDOW}
     member.send(b"waiting")
     member.visit(**token)
@@ -93,6 +98,24 @@ def test_deadline_of_blocked_sender(holder, named, not_receiving, excluded):
     assert visits_until_gather(member, 0.08, **token) == 20
     assert member.logged("ring_stalled") == [{"node": named, "not_receiving": not_receiving, "seconds": pytest.approx(1.52)}]
     assert failed(member) == excluded
+
+
+WITHOUT_QUARANTINE = pytest.mark.parametrize(
+    ("needed", "quarantine"), [(3, 1), (0, 1), (2, 0)], ids=["vote needed", "no majority", "turned off"]
+)
+
+
+@WITHOUT_QUARANTINE
+def test_a_member_that_cannot_be_quarantined_does_not_leave_early(needed, quarantine):
+    member = voting(Member(quarantine=quarantine), needed)
+    assert visits_until_gather(member, seq=member.base + 1, rtr=(), backlog=5) is None
+
+
+@WITHOUT_QUARANTINE
+def test_a_member_that_cannot_be_quarantined_is_not_excluded(needed, quarantine):
+    member, token = blocked_by(3, needed=needed, quarantine=quarantine)
+    assert visits_until_gather(member, 0.08, **token) is None
+    assert not member.logged("ring_stalled")
 
 
 def test_the_next_ring_waits_until_the_blamed_member_has_separated():
