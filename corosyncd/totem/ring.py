@@ -226,6 +226,7 @@ class Ring:
         state.delivery.synchronization_complete()
         if not state.delivery.installing:  # Otherwise this was the previous ring's round.
             state.guards.merge_wait.round_ended()
+            state.guards.quarantine.synchronized(state.membership.members)
         if state.ordering.held and state.packer.backlog() and not self._silent:
             operational.cancel_hold(state)
 

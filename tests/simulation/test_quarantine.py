@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from itertools import permutations
+from itertools import permutations, product
 
 import pytest
 
@@ -368,6 +368,37 @@ def test_a_node_with_a_wrong_mtu_stays_if_its_vote_is_needed(nodes, failed, retu
     fault(ring.cluster, nodes, False)
     assert ring.cluster.run_until(lambda: all(delivered() for delivered in sent), ROUND)
     assert all(set(installed) >= set(survivors) for node in survivors for installed in rings(ring, node))
+
+
+@pytest.mark.parametrize(
+    "faults", [[blackhole], [outbound_blackhole], [blackhole, outbound_blackhole]], ids=["in", "out", "both"]
+)
+def test_a_member_that_has_just_restarted_does_not_make_a_vote_spare(faults):
+    ring = VotingRing.form(3)
+    ring.cluster.network.conditions = replace(ring.cluster.network.conditions, delay=0.005)
+    for fault in faults:
+        fault(ring.cluster, 3, True)
+    for node in (2, 3):
+        ring.send(node, 1200, Queue.SAFE)
+    ring.cluster.run(0.5)
+    inject(ring, reboot, [1], 1.0, 4 * ROUND)
+    assert (rings(ring, 2), rings(ring, 3), held(ring, 2)) == ([(1, 2, 3)], [(1, 2, 3)], [])
+    forming = ring.ring(2).ring_id
+    ring.cluster.run(ROUND)
+    assert ring.ring(2).ring_id == forming, "each attempt restarts the count towards fail_recv_const"
+
+
+def test_a_minority_that_cannot_recover_reaches_fail_recv_const():
+    ring = VotingRing.form(7, SHORT_TIMERS | {"fail_recv_const": 100})
+    network = ring.cluster.network
+    network.conditions = replace(network.conditions, delay=0.01)
+    outbound_blackhole(ring.cluster, 7, True)
+    ring.send(7, 1200)
+    ring.cluster.run(0.5)
+    for one, other in product((1, 2, 3, 4), (5, 6, 7)):
+        network.cut(one, other)
+        network.cut(other, one)
+    assert ring.cluster.run_until(lambda: all(1 not in members(ring, node) for node in (5, 6, 7)), 10 * ROUND)
 
 
 def broken_pair(**options):

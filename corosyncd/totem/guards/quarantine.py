@@ -138,6 +138,8 @@ class Quarantine:
         """When ``Health.tick`` must next run."""
         self._logger = logger
         self._rings = 0
+        self._established: frozenset[int] = frozenset()
+        """The members of the last synchronised ring that have neither left nor restarted."""
 
     def holds(self, node: int) -> bool:
         """Return whether the node is held out of the ring."""
@@ -148,8 +150,19 @@ class Quarantine:
         return {node for node, record in self.records.items() if record.held}
 
     def can_exclude(self, nodes: Iterable[int], members: Iterable[int]) -> bool:
-        """Return whether the health check applies, and the members have a majority without these nodes."""
-        return self.enforcing and self.majority.held_by(set(members).difference(nodes))
+        """Return whether the health check applies, and the established members have a majority without these nodes.
+
+        A node that is still joining does not count. It ignores this ring's accusations, and would be dropped too.
+        """
+        return self.enforcing and self.majority.held_by(self._established.intersection(members).difference(nodes))
+
+    def synchronized(self, members: Iterable[int]) -> None:
+        """Record that these members have completed a sync round."""
+        self._established = frozenset(members)
+
+    def recovering(self, transitional: Iterable[int]) -> None:
+        """Record which members of the next ring come from this node's ring."""
+        self._established = self._established.intersection(transitional)
 
     # Recording of faults
 

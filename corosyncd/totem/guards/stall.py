@@ -57,6 +57,8 @@ class Visit(NamedTuple):
     standstill: int
     aru_count: int
     asked: tuple[RetransmitRequest, ...]
+    transitional: tuple[int, ...]
+    """The members that come from this node's installed ring: all of them, except in a recovery."""
     ahead: tuple[int, ...]
     """In a recovery, the members that have old frames which this node lacks."""
     waits_for_all: bool
@@ -112,7 +114,7 @@ class StallDetector:
         if not lacks:
             holder = token.aru_addr if token.aru != token.seq and token.aru_addr in visit.members else 0
             blamed = () if holder in (0, view.node_id) else (holder,)
-            if blamed and not self._can_drop(view, visit, blamed):
+            if blamed and not (self._spares_a_member(visit) and self._quarantine.can_exclude(blamed, visit.members)):
                 return None
             decision = self._without(view, blamed, now)
             self._diagnostics.blocked(holder, self._standstill_from, seconds, now)
@@ -121,10 +123,12 @@ class StallDetector:
             # The frame was retransmitted during this rotation and no other node has re-formed the ring, so this node is not
             # receiving. Unless it blocks other senders, it may keep trying for fail_recv_const visits.
             blocks = token.backlog and now - self._blocked_since >= ALONE_FACTOR * config.token
-            leaves = blocks and self._can_drop(view, visit, (view.node_id,))
+            leaves = blocks and self._quarantine.can_exclude((view.node_id,), visit.members)
             return Regather(GatherReason.FAILED_TO_RECEIVE) if leaves else None
+        if not self._spares_a_member(visit):
+            return None  # The next recovery would stall too, and would restart the count towards fail_recv_const.
         # The frames of the nodes that are ahead have not reached a majority in either the old or the new ring.
-        decision = self._without(view, visit.ahead if self._can_drop(view, visit, visit.ahead) else (), now)
+        decision = self._without(view, visit.ahead if self._quarantine.can_exclude(visit.ahead, visit.members) else (), now)
         self._diagnostics.missing_everywhere(missing.seq, token.seq, self._standstill_from, seconds, now)
         return decision
 
@@ -138,15 +142,15 @@ class StallDetector:
             return None
         if not visit.waits_for_all or visit.leaving.aru == visit.aru or laggard not in visit.members:
             return None
-        if not self._can_drop(view, visit, (laggard,)):
+        if not self._quarantine.can_exclude((laggard,), visit.members):
             return None
         decision = self._without(view, (laggard,), now)
         self._diagnostics.blocked(laggard, laggard, seconds, now)
         return decision
 
-    def _can_drop(self, view: View, visit: Visit, nodes: tuple[int, ...]) -> bool:
-        """Nodes that are still joining do not count: they ignore this ring's accusations, and would be dropped too."""
-        return self._quarantine.can_exclude(nodes, visit.members.intersection(view.members))
+    def _spares_a_member(self, visit: Visit) -> bool:
+        """If not, nobody acts first against a faulty sender, which would then blame a healthy node that is joining."""
+        return any(self._quarantine.can_exclude((member,), visit.members) for member in visit.transitional)
 
     def _without(self, view: View, members: tuple[int, ...], now: float) -> Regather:
         self._accuse(view, members, now)

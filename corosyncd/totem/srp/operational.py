@@ -132,10 +132,17 @@ def _check_progress(state: RingState, arrived: OrfToken, leaving: OrfToken, queu
         ordering.excuse_standstill()
     if not ordering.standstill and not ordering.aru_count:
         return True
-    ahead = () if recovery is None else recovery.ahead
-    waits = recovery is None and (state.packer.in_use is Queue.SYNC or state.delivery.awaits_stability(queue))
     visit = Visit(
-        arrived, leaving, queue.members, queue.aru, ordering.standstill, ordering.aru_count, ordering.asked, ahead, waits
+        arrived,
+        leaving,
+        queue.members,
+        queue.aru,
+        ordering.standstill,
+        ordering.aru_count,
+        ordering.asked,
+        transitional=state.membership.members if recovery is None else recovery.transitional,
+        ahead=() if recovery is None else recovery.ahead,
+        waits_for_all=recovery is None and (state.packer.in_use is Queue.SYNC or state.delivery.awaits_stability(queue)),
     )
     return not regather(state, state.guards.check_stall(state.view(), visit, now), now)
 

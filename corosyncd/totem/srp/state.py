@@ -108,6 +108,7 @@ class RingState:
         """Begin to exchange the old frames that the complete commit token shows to be missing."""
         self.memb_state = State.RECOVERY
         self.recovery = Recovery(self.node_id, token, self.queue, self.membership.members, self.config.first_sequence)
+        self.guards.quarantine.recovering(self.recovery.transitional)
         self.ordering.recover()
         self.statistics.recovery_entered += 1
 

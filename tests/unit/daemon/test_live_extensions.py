@@ -12,7 +12,7 @@ from corosyncd.totem.wire import FrameType, encode_memb_join, memb_join
 from tests.support import knet_network
 from tests.support.executive_cluster import idle_node, let_time_pass
 from tests.support.live_settings import observes
-from tests.support.totem_cluster import addresses, formed, inject, last_token
+from tests.support.totem_cluster import addresses, formed, inject, last_token, voting
 from tests.unit.daemon.test_live_settings import File, link, reload_knet, sent, time_to_go_down
 
 pytestmark = pytest.mark.extensive
@@ -57,7 +57,7 @@ def refuses_an_unlisted_node(cluster):
 
 
 def recovers_from_a_false_sequence_number(cluster):
-    cluster.run(0.3)
+    voting(cluster).run(0.3)
     token = last_token(cluster, 1)
     inject(cluster, 1, token._replace(nodeid=2, seq=token.seq + 1, token_seq=token.token_seq + 100))
     cluster.run(0.01)
@@ -108,7 +108,8 @@ def test_ring(tmp_path, setting, values):
 @pytest.mark.parametrize("setting", sorted(set(EXTENSIONS) - {"early_gather_wait"}))
 def test_all_off_unless_overridden(tmp_path, setting, overridden):
     cluster = formed(3, TIMERS)
-    reload(cluster, File(tmp_path), extensions="no", **{setting: "yes"} if overridden else {})
+    prerequisites = {"quarantine": "yes"} if setting == "stall_recovery" else {}
+    reload(cluster, File(tmp_path), extensions="no", **prerequisites, **{setting: "yes"} if overridden else {})
     assert EFFECTS[setting](cluster) == overridden
 
 

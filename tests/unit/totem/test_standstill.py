@@ -30,7 +30,7 @@ def delivered_everywhere(cluster: Cluster, message: bytes) -> bool:
 @pytest.mark.parametrize("busy", [False, True])
 @pytest.mark.parametrize("step", [1, 100, 16000])
 def test_a_token_with_a_false_seq_costs_no_more_than_two_token_timeouts(step: int, busy: bool) -> None:
-    cluster = formed(3, SETTINGS)
+    cluster = voting(formed(3, SETTINGS))
     if busy:
         cluster[2].send(*[bytes(1000)] * 3000)
         cluster.run(0.002)
@@ -67,7 +67,7 @@ def test_deaf_blocking_member_leaves_after_token_timeout() -> None:
 
 
 def test_a_pause_of_this_process_is_no_standstill_of_the_ring() -> None:
-    cluster = formed(3, SETTINGS)
+    cluster = voting(formed(3, SETTINGS))
     token = last_token(cluster, 1)
     inject(cluster, 1, token._replace(seq=token.seq + 1, token_seq=token.token_seq + 100))
     cluster.run(0.9 * TOKEN)

@@ -33,7 +33,7 @@ def failed(member):
 
 @pytest.mark.parametrize("idle_before", [False, True])
 def test_frames_that_nobody_has_re_form_the_ring_after_a_token_timeout(idle_before):
-    member = Member()
+    member = voting(Member())
     if idle_before:
         assert visits_until_gather(member) is None
     member.visit(ROTATION, seq=member.base + 3, nodeid=3)
@@ -45,7 +45,7 @@ def test_frames_that_nobody_has_re_form_the_ring_after_a_token_timeout(idle_befo
 
 @pytest.mark.parametrize(("miss_count_const", "visits"), [(5, 11), (8, 14)])
 def test_a_slow_token_must_also_make_five_visits_more_than_miss_count_const(miss_count_const, visits):
-    member = Member(miss_count_const=miss_count_const)
+    member = voting(Member(miss_count_const=miss_count_const))
     assert visits_until_gather(member, 0.5, seq=member.base + 1) == visits
 
 
@@ -57,12 +57,12 @@ def test_with_a_corosync_member_the_ring_stays(monkeypatch):
         return mark(guards, config, token._replace(retrans_flg=min(token.retrans_flg, 2)))
 
     monkeypatch.setattr(Guards, "mark", uncounted)
-    member = Member()
+    member = voting(Member())
     assert visits_until_gather(member, seq=member.base + 1) is None
 
 
 def test_without_stall_recovery_the_ring_stays():
-    member = Member(stall_recovery=0)
+    member = voting(Member(stall_recovery=0))
     assert visits_until_gather(member, seq=member.base + 1) is None
 
 
@@ -118,6 +118,12 @@ def test_a_member_that_cannot_be_quarantined_is_not_excluded(needed, quarantine)
     assert not member.logged("ring_stalled")
 
 
+@WITHOUT_QUARANTINE
+def test_a_ring_that_can_drop_nobody_is_not_re_formed_for_lost_frames(needed, quarantine):
+    member = voting(Member(quarantine=quarantine), needed)
+    assert visits_until_gather(member, seq=member.base + 1) is None
+
+
 def test_the_next_ring_waits_until_the_blamed_member_has_separated():
     member, token = blocked_by(3, node=1)
     visits_until_gather(member, **token)
@@ -132,7 +138,7 @@ def test_the_next_ring_waits_until_the_blamed_member_has_separated():
 
 
 def test_a_pause_restarts_the_time_of_a_standstill():
-    member = Member()
+    member = voting(Member())
     for _ in range(15):
         member.visit(ROTATION, seq=member.base + 1)
     member.ring.resume_after_pause(0.3, member.now, lambda: None)
