@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import NamedTuple
 
 from corosyncd.totem.events import RingId
@@ -148,6 +149,10 @@ def incarnations(programs: Sequence[Program]) -> list[list[list[Step]]]:
     spoke = {(ring_id, item[0]) for (_, ring_id), items in had.items() for item in items if not isinstance(item, ViewKey)}
     departed = _departed_senders(steps, spoke)
     holes = [_holes(number, sequence, predecessors, had, spoke, departed) for number, sequence in enumerate(steps)]
+    successors = _successors(predecessors)
+    for number, sequence in enumerate(steps):
+        for ring_id, index in _forks(number, sequence, successors, had):
+            holes[number][ring_id] = min(index, holes[number].get(ring_id, index))
     _share_holes([program.address.node_id for program in programs], steps, holes)
     return [_cut(sequence, behind, program.ended) for program, sequence, behind in zip(programs, steps, holes, strict=True)]
 
@@ -174,12 +179,12 @@ def _items(sequence: Sequence[Step]) -> Iterator[tuple[int, RingId, _Item | None
             yield index, ring_id, (step.sender, step.number)
 
 
-_Predecessors = Mapping[tuple[RingId, _Item], set[_Item]]
+_Neighbors = Mapping[tuple[RingId, _Item], set[_Item]]
 _Had = Mapping[tuple[int, RingId], set[_Item]]
 _Spoke = Collection[tuple[RingId | None, Address]]
 
 
-def _predecessors(steps: Sequence[Sequence[Step]]) -> tuple[_Predecessors, _Had]:
+def _predecessors(steps: Sequence[Sequence[Step]]) -> tuple[_Neighbors, _Had]:
     """Return the immediate predecessors of each item across all clients, and the items that each client saw on each ring."""
     predecessors: dict[tuple[RingId, _Item], set[_Item]] = {}
     had: dict[tuple[int, RingId], set[_Item]] = {}
@@ -195,7 +200,7 @@ def _predecessors(steps: Sequence[Sequence[Step]]) -> tuple[_Predecessors, _Had]
 
 
 def _holes(
-    number: int, sequence: Sequence[Step], predecessors: _Predecessors, had: _Had, spoke: _Spoke, departed: _Spoke
+    number: int, sequence: Sequence[Step], predecessors: _Neighbors, had: _Had, spoke: _Spoke, departed: _Spoke
 ) -> dict[RingId, int]:
     """Return, by ring, the index of the first step after a hole.
 
@@ -223,6 +228,33 @@ def _holes(
             new_senders -= {step.sender}
         joined, previous = True, ring_id
     return found
+
+
+def _successors(predecessors: _Neighbors) -> _Neighbors:
+    successors: dict[tuple[RingId, _Item], set[_Item]] = {}
+    for (ring_id, item), earlier in predecessors.items():
+        for each in earlier:
+            successors.setdefault((ring_id, each), set()).add(item)
+    return successors
+
+
+def _forks(number: int, sequence: Sequence[Step], successors: _Neighbors, had: _Had) -> Iterator[tuple[RingId, int]]:
+    """Yield the ring and index of each step at which the other side of a partition received a different message.
+
+    Either side may have a hole there. That matters only before a change of the group: a ring's last view counts as transitional.
+    """
+    for (_, ring_id, previous), (index, _, item) in pairwise(_items(sequence)):
+        if previous is None or item is None:
+            continue
+        for other in successors[ring_id, previous] - had[number, ring_id]:
+            if isinstance(other, ViewKey):
+                continue
+            if any(ring == ring_id and {item, other} <= items for (_, ring), items in had.items()):
+                continue  # Their order is known, so _holes decides.
+            views = [step for step in sequence[index:] if isinstance(step, View)]
+            companions = next((view.companions for view in views if view.by_ring), frozenset())
+            if views and not views[0].by_ring and other[0].node_id not in {each.node_id for each in companions}:
+                yield ring_id, index
 
 
 def _departed_senders(steps: Sequence[Sequence[Step]], spoke: _Spoke) -> _Spoke:

@@ -121,6 +121,24 @@ def test_holes_of_a_program_that_had_lost_the_others_are_allowed() -> None:
     assert builder.found() == set()
 
 
+@pytest.mark.parametrize("partitioned", [True, False])
+def test_only_a_partition_explains_different_messages_before_a_change_of_the_group(partitioned):
+    builder = HistoryBuilder(4)
+    builder.all_join()
+    builder.say(1, 10, 1, 2, 3, 4)
+    builder.say(3, 30, 1, 2, 3, 4)
+    for stays, leaves, others, ring in ((1, 2, [3, 4], R2), (3, 4, [1, 2], R3)):
+        builder.say(stays, 10 * stays + 1, stays, leaves)
+        builder[leaves].ended = True
+        builder.change([stays], left=[leaves])
+        builder.change([stays], left=others if partitioned else others[1:], of_a_round=True)
+        builder.ring(ring if partitioned else R2, stays, nodes=[] if partitioned else others[:1])
+    if partitioned:
+        assert builder.found() == set()
+    else:
+        assert 11 in builder.found()
+
+
 def test_a_program_that_joins_behind_a_hole_of_its_node_is_no_companion_from_before() -> None:
     builder = HistoryBuilder()
     builder.all_join()
