@@ -63,10 +63,14 @@ class PathMtu:
         return self._overhead.largest_payload(self.mtu - self._headers)
 
     def verify(self, round_trip: float, now: float) -> None:
-        """Probe the effective MTU now, with a short timeout, because large frames are being lost."""
-        if not self._fixed and not self._verify_timeout and self._size >= LARGEST_PACKET - PRECISE and self._found == self.mtu:
+        """Probe the effective MTU now, with a short timeout, because large frames are being lost.
+
+        This interrupts a search. The search resumes afterwards only if it has already changed the MTU.
+        """
+        if not self._fixed and not self._verify_timeout and self.mtu > SMALLEST_PATH + self._headers:
             self._verify_timeout = VERIFY_TIMEOUT + 4 * round_trip
-            self._lost = self.mtu + 1
+            if self._found == self.mtu:
+                self._lost = self.mtu + 1
             self._try(self.mtu)
             self.due = now
 
