@@ -13,7 +13,7 @@ from corosyncd.totem.ring import PAUSE_FRACTION, Ring
 from corosyncsim.kernel import Kernel
 from corosyncsim.model import ageing
 from corosyncsim.model.inspector import Inspector
-from corosyncsim.model.knet import NETMTU, KnetLinks, config, corrupt_encrypted, corrupt_plaintext, encryption, salts
+from corosyncsim.model.knet import HEADERS, NETMTU, KnetLinks, config, corrupt_encrypted, corrupt_plaintext, encryption, salts
 from corosyncsim.model.load import Programs
 from corosyncsim.model.node import MakeCore, MakeRingUser, Power, SimulatedNode
 from corosyncsim.model.odd_nodes import OddNodes, listing_at_start
@@ -44,7 +44,7 @@ class Cluster:
     ) -> None:
         self.plan = plan
         settings = {**({} if plan.knet is None else {"netmtu": NETMTU}), **plan.timeouts}
-        self.parameters: TotemConfig = derive(settings, len(plan.node_ids))
+        self.parameters: TotemConfig = derive(settings, len(plan.node_ids), HEADERS if plan.knet is None else 0)
         if plan.aged:
             self.parameters = replace(self.parameters, first_sequence=ageing.first_sequence(plan.seed))
         self.kernel = Kernel(plan.seed)

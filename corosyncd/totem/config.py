@@ -132,8 +132,11 @@ def extension_flags(settings: Mapping[str, int]) -> dict[str, int]:
     return flags | {"early_gather_wait": wait, "fast_failover": flags["fast_failover"] and wait}
 
 
-def derive(settings: Mapping[str, int], node_count: int) -> TotemConfig:
+def derive(settings: Mapping[str, int], node_count: int, packet_headers: int = 0) -> TotemConfig:
     """Derive the ring parameters from the totem section, for a node list with ``node_count`` nodes on link 0.
+
+    ``packet_headers`` is the size of the IP and UDP headers if each frame travels in one datagram. Corosync leaves no room for
+    them, so its full recovery frames take two IP fragments, and lost fragments can exhaust a host's reassembly memory.
 
     Raises ValueError with upstream's message (without the ``parse error in config:`` prefix) for a value out of range.
     """
@@ -145,6 +148,7 @@ def derive(settings: Mapping[str, int], node_count: int) -> TotemConfig:
     values["hold"] = settings.get("hold", 0) or int(values["token_retransmit"] * 0.8 - 10)
     values["consensus"] = settings.get("consensus", 0) or int(1.2 * token)
     _check(values, bool(retransmit))
+    values["netmtu"] -= packet_headers
     return replace(_parameters(values | _usable(values)), adaptive_retransmit=bool(values["loss_adaptation"]) and not retransmit)
 
 

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 NAMES = {"knet": "Kronosnet", "udpu": "UDP/IP Unicast", "udp": "UDP/IP Multicast"}
 """The transports' names in upstream's log."""
+IPV4_HEADERS = 20 + 8
+IPV6_HEADERS = 40 + 8
 
 
 class TransportControl(Protocol):
@@ -70,6 +72,14 @@ def open_transport(outcome: Outcome, *, link_delay: float | None = None) -> Tran
         control = UdpControl.open(outcome)
     set_socket_options(control.transport, dict(outcome.keys))
     return control
+
+
+def packet_headers(outcome: Outcome) -> int:
+    """Return the bytes of ``totem.netmtu`` that the IP and UDP headers take. knet fits its own packets to the path."""
+    if outcome.settings["transport"] == "knet":
+        return 0
+    assert outcome.local is not None
+    return IPV6_HEADERS if any(":" in address for address in outcome.local.links.values()) else IPV4_HEADERS
 
 
 def announce_links(outcome: Outcome, log: Logger) -> None:

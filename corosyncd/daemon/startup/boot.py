@@ -36,7 +36,7 @@ from corosyncd.daemon.runtime.node import EXIT_FAILED, NodeRuntime, Parts
 from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.daemon.runtime.rereader import Rereader
 from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, process_keys, quarantine_keys, ring_keys, transport_keys
-from corosyncd.daemon.runtime.transports import NAMES, TransportControl, announce_links, open_transport
+from corosyncd.daemon.runtime.transports import NAMES, TransportControl, announce_links, open_transport, packet_headers
 from corosyncd.daemon.startup import background, former_member, start_steps
 from corosyncd.daemon.system import outdated_unit, pacemaker, process
 from corosyncd.daemon.system.event_loop import new_event_loop
@@ -206,7 +206,7 @@ class Boot:
                 self._on_exit(close_listener, listeners[spec.name])
         start_steps.check_shared_memory(specs, settings)
         addresses = self._outcome.addresses
-        parameters = derive(settings["totem"], settings["node_count"])
+        parameters = derive(settings["totem"], settings["node_count"], packet_headers(self._outcome))
         # Without an exit notice, the other nodes may still count the crashed daemon as a member.
         still_a_member = lock.unclean and not parameters.fast_failover
         link_delay = pacemaker.link_delay(parameters, settings["instance"]) if still_a_member else None
