@@ -24,6 +24,7 @@ CLEAN_MESSAGES: Final = 50
 SETTLE: Final = 3.0
 """Seconds for path MTU discovery to finish."""
 JUMBO: Final = "9000"
+TOO_LARGE: Final = 'iifname "eth0" ip length > 1500 drop'
 
 
 def _lab(packages: Path, sched_rr: str, *, upstream: bool, links: int) -> Lab:
@@ -80,6 +81,9 @@ def shrunken_mtu(packages: Path, sched_rr: str, *, upstream: bool) -> str:
             node.run("ip", "link", "set", "eth0", "mtu", JUMBO, "gso_max_segs", "1")
             execute("ip", "-n", network.switch, "link", "set", network.cable(node.number), "mtu", JUMBO)
         with _clients(lab) as (sender, receiver):
-            execute("ip", "-n", network.switch, "link", "set", network.cable(3), "mtu", "1500")
+            # Drop at the receivers: a narrowed veth may report the drop to the sender, as no switch does.
+            lab[3].faults.rule(TOO_LARGE)
+            for number in (1, 2):
+                lab[number].faults.rule_for(3, rule=TOO_LARGE)
             seconds = _transfer(sender, receiver, 20_000, LONGEST_STALL)
             return f"> {LONGEST_STALL:.0f}" if seconds is None else f"{seconds:.1f}"
