@@ -20,10 +20,10 @@ HOT = {
     "corosyncd/totem": "config effects ring sequence statistics wire",
     "corosyncd/totem/srp": "commit gather mcast membership operational ordering recovery state timers token",
     "corosyncd/totem/messages": "assembly delivery packing runs sort_queue",
-    "corosyncd/totem/traffic": "congestion control loss pacing",
+    "corosyncd/totem/traffic": "congestion control loss pacing spacing",
     "corosyncd/totem/guards": "early_gather exclusion guards join_flood list_mismatch merge_wait node_list stall view",
     # Packet handling, encryption and sockets.
-    "corosyncd/knet": "compression crypto defragmenter host keyring knet link monitor packets path_mtu quality survey",
+    "corosyncd/knet": "compression crypto defragmenter host keyring knet link monitor packets path_mtu quality spacer survey",
     "corosyncd/transport": "datagrams knet udp udpu",
     # The executive and the engine links.
     "corosyncd/executive": "config_map_owner control_messages driver engine_state executive flow_control router state "

@@ -31,6 +31,7 @@ from corosyncd.knet.packets import (
     read_common,
     read_data,
 )
+from corosyncd.knet.spacer import WAITING_LIMIT, Spacer
 
 COUNTER_PING: Final = 8191
 """Messages between extra pings, which carry the sequence number to peers that receive none of those messages."""
@@ -75,6 +76,9 @@ class Knet(LinkMonitor):
         self.compressed = CompressionCounters()
         self.decompressed = CompressionCounters()
         self._copy_ticks = 0
+        self._spacing: tuple[float, float] | None = None
+        """The start and the duration of the next frame's transmission, if it is to be spaced."""
+        self._spacer: Spacer | None = None
         self.configure(config, now)
 
     def configure(self, config: KnetConfig, now: float) -> None:
@@ -140,6 +144,29 @@ class Knet(LinkMonitor):
 
     def send(self, frames: list[bytes], target: int = 0, token: bytes | None = None) -> None:
         """Send ``frames`` to every reachable peer, then ``token`` to ``target``."""
+        if self._spacing is not None and frames:
+            first = len(self.datagrams)
+            self._send(frames[:1], 0, None)
+            self._spacer, self._spacing = Spacer(self.datagrams[first:], *self._spacing), None
+            del self.datagrams[first:]
+            self._update_limits()
+            frames = frames[1:]
+        if self._spacer is None:
+            self._send(frames, target, token)
+        elif frames or token is not None:
+            self._spacer.waiting.append((frames, target, token))
+            if len(self._spacer.waiting) >= WAITING_LIMIT:
+                self.end_spacing()
+
+    def end_spacing(self) -> None:
+        """Send the rest of a spaced frame, and everything that waits behind it."""
+        spacer, self._spacer = self._spacer, None
+        if spacer is not None:
+            self.datagrams += spacer.release(inf)
+            for frames, target, token in spacer.waiting:
+                self._send(frames, target, token)
+
+    def _send(self, frames: list[bytes], target: int, token: bytes | None) -> None:
         reachable = [host for host in self.hosts.values() if host.active_links]
         if not reachable:
             return
@@ -284,11 +311,29 @@ class Knet(LinkMonitor):
         target = frame[TARGET : TARGET + 4]
         return _TO_ALL.startswith(target) or target == self._own_target
 
-    def packet_loss(self, persistent: bool, now: float) -> None:
-        """Check the links and, if the loss is persistent, send the fragments of large messages twice for a while."""
+    def packet_loss(self, persistent: bool, now: float, spacing: float = 0.0) -> None:
+        """Check the links and, if the loss is persistent, send the fragments of large messages twice for a while.
+
+        The packets of the next frame are spread over ``spacing`` seconds.
+        """
+        if spacing and self._spacer is None:
+            self._spacing = (now, spacing)
         if persistent:
             self._copy_ticks = COPY_TICKS
-        super().packet_loss(persistent, now)
+        self._check_links(persistent, now)
+
+    def handle_timer(self, now: float) -> None:
+        """Send the spaced packets, pings and probes that are due."""
+        if self._spacer is not None:
+            self.datagrams += self._spacer.release(now)
+            if self._spacer.done:
+                self.end_spacing()
+        super().handle_timer(now)
+
+    def _update_limits(self) -> None:
+        super()._update_limits()
+        if self._spacer is not None:
+            self.next_timer = min(self.next_timer, self._spacer.due)
 
     def _tick(self, now: float) -> None:
         self._copy_ticks = max(self._copy_ticks - 1, 0)

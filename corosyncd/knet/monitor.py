@@ -211,7 +211,7 @@ class LinkMonitor:
                     link.ping(now)
                     self._ping(link, now, timed=True)
 
-    def packet_loss(self, persistent: bool, now: float) -> None:
+    def _check_links(self, persistent: bool, now: float) -> None:
         """React to loss on the ring: look for a better link and, if the loss is persistent, verify the path MTU."""
         self._survey.loss_seen(now)
         if persistent:

@@ -92,9 +92,9 @@ class EffectQueue:
         self._close_deliveries()
         self._outputs.append(configuration)
 
-    def packet_loss(self, persistent: bool) -> None:
+    def packet_loss(self, persistent: bool, spacing: float = 0.0) -> None:
         """Queue a packet loss hint for the transport, ahead of subsequent frames."""
-        self._outputs.append(PacketLoss(persistent))
+        self._outputs.append(PacketLoss(persistent, spacing))
 
     def store(self, sequence: int) -> None:
         """Queue a ring sequence number to be persisted before any subsequent frame is sent."""

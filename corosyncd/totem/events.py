@@ -127,6 +127,8 @@ class PacketLoss(NamedTuple):
     """A hint for the transport that packets are being lost; ``persistent`` if their retransmits are lost too."""
 
     persistent: bool
+    spacing: float = 0.0
+    """Seconds over which to spread the packets of the next frame."""
 
 
 class StoreRingSequence(NamedTuple):

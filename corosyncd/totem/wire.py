@@ -145,12 +145,19 @@ SIGNATURES: Final[dict[bytes, tuple[FrameType, bool]]] = {
 
 
 _ORIGINATOR: Final = tuple(MCAST.partial("system_from", swapped=swapped) for swapped in (False, True))
+_SEQ: Final = tuple(MCAST.partial("seq", swapped=swapped) for swapped in (False, True))
 
 
 def originator(frame: bytes) -> int:
     """Return the id of the node that originated an mcast."""
     node: int = _ORIGINATOR[SIGNATURES[frame[:4]][1]].unpack_from(frame)[0]
     return node
+
+
+def sequence_of(frame: bytes) -> int:
+    """Return an mcast's sequence number."""
+    seq: int = _SEQ[SIGNATURES[frame[:4]][1]].unpack_from(frame)[0]
+    return seq
 
 
 def is_safe(frame: bytes) -> bool:

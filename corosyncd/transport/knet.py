@@ -211,9 +211,9 @@ class KnetTransport:
         self.knet.handle_timer(now)
         self._flush()
 
-    def packet_loss(self, persistent: bool, now: float) -> None:
+    def packet_loss(self, persistent: bool, now: float, spacing: float = 0.0) -> None:
         """Report loss on the ring to knet, and suspend segmentation offload if it is persistent."""
-        self.knet.packet_loss(persistent, now)
+        self.knet.packet_loss(persistent, now, spacing)
         if persistent:
             self.offload.suspend()
 
@@ -397,6 +397,8 @@ class KnetTransport:
 
     def close(self) -> None:
         """Close every socket."""
+        self.knet.end_spacing()  # The leave message may be waiting.
+        self._flush()
         self._readable.close()
         self._errors.close()
         for sock in self._sockets.values():

@@ -45,8 +45,8 @@ class Transport(Protocol):
     def refusals(self) -> int:
         """Drain the error queues; return the number of closed-port reports, for the statistics."""
 
-    def packet_loss(self, persistent: bool, now: float) -> None:
-        """React to packet loss that the ring has detected."""
+    def packet_loss(self, persistent: bool, now: float, spacing: float = 0.0) -> None:
+        """React to packet loss that the ring has detected; see ``PacketLoss``."""
 
     def notices(self) -> list[LogEvent]:
         """Return the log events since the last call."""

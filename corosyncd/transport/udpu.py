@@ -171,7 +171,7 @@ class UdpuTransport:
     def handle_timer(self, now: float) -> None:
         """Do nothing: this transport has no timers."""
 
-    def packet_loss(self, persistent: bool, now: float) -> None:
+    def packet_loss(self, persistent: bool, now: float, spacing: float = 0.0) -> None:
         """Suspend segmentation offload if the ring reports persistent loss."""
         if persistent:
             self.offload.suspend()

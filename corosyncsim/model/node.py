@@ -447,8 +447,8 @@ class SimulatedNode:
                 self._recorder.installed(self.process, output)
                 if output.kind is ConfigurationKind.REGULAR:
                     self.configuration = output
-            case PacketLoss(persistent=persistent) if self.links is not None:
-                self.links.knet.packet_loss(persistent, now)
+            case PacketLoss(persistent, spacing) if self.links is not None:
+                self.links.knet.packet_loss(persistent, now, spacing)
                 self._inspector.knet_changed(self.links.knet)
             case StoreRingSequence(sequence=sequence):
                 self.stored_sequence = sequence

@@ -34,6 +34,7 @@ DEVICE_PID: Final = "/run/corosync-qdevice/corosync-qdevice.pid"
 DELEGATED: Final = frozenset({
     Kind.KILL_PROGRAM, Kind.PAUSE_PROGRAM, Kind.END_PROGRAM, Kind.STREAM, Kind.CUT_DEVICE, Kind.BLACKHOLE_OUTBOUND,
     Kind.MUTE_FRAMES, Kind.STORM, Kind.FORCE_GATHER, Kind.ROTATE_KEY, Kind.WRONG_LIST, Kind.OVERLOAD, Kind.NEWCOMER,
+    Kind.SHALLOW_QUEUE, Kind.POLICER,
 })  # fmt: skip
 """The faults that the campaign applies itself, as most depend on its clients or its configuration."""
 

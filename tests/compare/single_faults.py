@@ -97,6 +97,8 @@ FAULTS: Final = {
     "tokens-lost": Single(Kind.MUTE_FRAMES, detail="token", fenced=True),
     "blackhole-in": Single(Kind.BLACKHOLE, PERSISTENT, 500, fenced=True, size=2000, delay_ms=10),
     "blackhole-out": Single(Kind.BLACKHOLE_OUTBOUND, PERSISTENT, 500, fenced=True, size=2000, delay_ms=10),
+    "shallow-queue": Single(Kind.SHALLOW_QUEUE, 12, 32_768, size=130_000),
+    "policer": Single(Kind.POLICER, 12, 30, size=130_000),
     "loss": Single(Kind.LOSS, 10, 20, size=8000),
     "heavy-loss": Single(Kind.LOSSY_NODE, PERSISTENT, 600, fenced=True),
     "storm": Single(Kind.STORM, 10, 50),

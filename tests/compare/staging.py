@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from corosynclab import Lab, Node, faults
 from corosynclab.faults import ActiveFault
+from corosynclab.waiting import execute
 from corosyncsim.plan import listing
 from corosyncsim.plan.faults import TYPE_NAMES
 from tests.campaign.plan import Fault, Kind
@@ -64,6 +65,10 @@ class Staging:
                 return lab.separate(fault.nodes, [len(lab.nodes)])
             case Kind.BLACKHOLE_OUTBOUND:
                 return _drop_at(peers, node, f"udp length > {fault.detail}")
+            case Kind.SHALLOW_QUEUE:
+                return self._slow_port(node, int(fault.detail))
+            case Kind.POLICER:
+                return node.faults.rule(f'iifname "eth0" limit rate over 4000/second burst {fault.detail} packets drop')
             case Kind.MUTE_FRAMES:
                 header = f"0x70c003{TYPE_NAMES.index(fault.detail):02x}"  # The magic number, the version and the type.
                 return _drop_at(peers, node, f"meta l4proto udp @th,{TOTEM_HEADER_BIT},32 {header}")
@@ -87,6 +92,12 @@ class Staging:
             case Kind.STREAM:
                 print(file=client.stdin, flush=True)
         return ActiveFault()
+
+    def _slow_port(self, node: Node, queue_bytes: int) -> ActiveFault:
+        network = self._lab.network
+        qdisc, port = ("tc", "-n", network.switch, "qdisc"), ("dev", network.cable(node.number), "root")
+        execute(*qdisc, "add", *port, "tbf", "rate", "100mbit", "burst", "6k", "limit", str(queue_bytes))
+        return ActiveFault(lambda: execute(*qdisc, "delete", *port))
 
     def _add_node(self, informed: Sequence[Node]) -> ActiveFault:
         """Start a node that only some members list. It dies in the end, because a stalled ring delivers no reload."""

@@ -255,7 +255,7 @@ class NodeRuntime:
             self._network_monitor.configuration(output, now)
             self._parts.priority.schedule_engines(synchronising=True)
         elif isinstance(output, PacketLoss):
-            self._transport.packet_loss(output.persistent, now)
+            self._transport.packet_loss(output.persistent, now, output.spacing)
         elif isinstance(output, StoreRingSequence):
             try:
                 self._parts.ring_store.store(output.sequence)

@@ -99,6 +99,7 @@ def _send_frames(state: RingState, arrived: OrfToken, queue: SortQueue, now: flo
     if traffic.adapt_to_loss(bool(arrived.rtr or leaving.rtr), frames, ordering.retransmits, now) and not ordering.standstill:
         ordering.restart_idle_count()
         ordering.wake()
+    traffic.space(arrived.rtr, frames, ordering.retransmits, len(queue.members))
     if frames or not ordering.held:
         traffic.sent(ordering.new_bytes, ordering.retransmitted_bytes, now)
     if frames:

@@ -11,7 +11,8 @@ from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.traffic.congestion import SINGLETON_BYTES, SendBudget, SingletonTraffic, even_frame_size
 from corosyncd.totem.traffic.loss import FrameLoss, FrameSizer, RotationTimer
 from corosyncd.totem.traffic.pacing import FULL_BATCH, Pacing
-from corosyncd.totem.wire import originator
+from corosyncd.totem.traffic.spacing import Spacing, longest_spacing
+from corosyncd.totem.wire import RetransmitRequest, originator
 
 
 class Announcement(Enum):
@@ -34,6 +35,7 @@ class Traffic:
         self._budget = SendBudget()
         self._singleton = SingletonTraffic()
         self._loss = FrameLoss()
+        self._spacing = Spacing()
         self._sizer = FrameSizer(config.net_mtu)
         self.copies = 1
         """How often the transport may be sending each retransmit. Fewer are then sent, to keep the load constant."""
@@ -77,6 +79,14 @@ class Traffic:
         if requested:
             self.report_loss(now)
         return requested
+
+    def space(self, requests: tuple[RetransmitRequest, ...], frames: list[bytes], retransmits: int, members: int) -> None:
+        """If a retransmit keeps being lost, move it to the front of ``frames`` and ask the transport to space its packets."""
+        if (requests or self._spacing.seq >= 0) and self._config.loss_adaptation:
+            frame, seconds = self._spacing.visit(requests, frames[:retransmits])
+            if seconds:
+                frames.insert(0, frames.pop(frames.index(frame)))
+                self._effects.packet_loss(True, min(seconds, longest_spacing(self._config, members)))
 
     def sent(self, new_bytes: int, retransmitted_bytes: int, now: float) -> None:
         """Record a visit's bytes. Not called for a token that the representative will hold."""

@@ -1,0 +1,90 @@
+"""Large frames through shallow queues, policers and shrinking paths, on knet with the default timers and votes."""
+
+import pytest
+
+from corosyncsim.network import Bottleneck
+from corosyncsim.run import violations_of
+from corosyncsim.sickness import VotingRing, blackhole
+
+pytestmark = pytest.mark.extensive
+
+
+class Policer(Bottleneck):
+    """A token bucket of ``burst`` packets, without a queue."""
+
+    def __init__(self, per_second, burst):
+        self.per_second, self.burst, self.left, self.filled_at = per_second, burst, burst, 0.0
+
+    def enqueue(self, size, segment_size, now):
+        self.left, self.filled_at = min(self.burst, self.left + (now - self.filled_at) * self.per_second), now
+        size = min(size, int(self.left) * segment_size)
+        self.left -= -(-size // segment_size)
+        return size, now
+
+
+def formed(nodes=3, **settings):
+    return VotingRing.form(nodes, settings, knet=True).cluster
+
+
+def transfer(cluster, size, count=1, senders=(2,)):
+    """The longest time in which a node delivers none of the messages. The ring must not change."""
+    rings, waits = cluster.ring_ids(), []
+    messages = {cluster.nodes[sender].upper.submit(size) for sender in senders for _ in range(count)}
+
+    def fewest():
+        return min(len(messages & node.upper.delivered) for node in cluster.nodes.values())
+
+    for delivered in range(len(messages)):
+        began = cluster.kernel.now
+        assert cluster.run_until(lambda delivered=delivered: fewest() > delivered, 20.0)
+        waits.append(cluster.kernel.now - began)
+    assert cluster.ring_ids() == rings
+    assert violations_of(cluster) == ()
+    return max(waits)
+
+
+@pytest.mark.parametrize(("side", "node"), [("ingress", 1), ("ingress", 3), ("egress", 2)])
+@pytest.mark.parametrize(
+    ("kind", "rate", "packets"),
+    [(Bottleneck, 100e6, 21), (Bottleneck, 1e9, 10), (Bottleneck, 20e6, 8), (Policer, 8000, 30), (Policer, 1500, 10)],
+)
+@pytest.mark.parametrize("count", [1, 8])
+def test_large_messages_pass_a_port_that_drops_the_tail_of_each_burst(side, node, kind, rate, packets, count):
+    cluster = formed()
+    getattr(cluster.network, side)[node] = kind(rate, packets)
+    assert transfer(cluster, 130_000, count) < 2.0
+    assert cluster.network.counters.overflowed
+
+
+@pytest.mark.exhaustive
+def test_spacing_on_every_member_of_a_large_ring_keeps_the_token():
+    cluster = formed(31, token=1800, token_coefficient=0, seqno_unchanged_const=20)
+    for node in cluster.nodes:
+        cluster.network.ingress[node] = Bottleneck(100e6, 21)
+    assert transfer(cluster, 40_000, senders=(2, 12, 22)) < 1.8
+
+
+def test_frame_that_spacing_cannot_help_slows_the_others_only_briefly():
+    cluster = formed(fail_recv_const=100_000)
+    blackhole(cluster, 3, True)
+    client, began = cluster.nodes[2].upper, cluster.kernel.now
+    for size in (60_000, *[100] * 10):
+        message = client.submit(size)
+        assert cluster.run_until(lambda message=message: message in client.delivered, 1.0)
+    assert cluster.kernel.now - began < 1.5
+
+
+def narrow(cluster, mtu):
+    for other in (1, 2):
+        cluster.network.limit_size(other, 3, mtu - 28)
+        cluster.network.limit_size(3, other, mtu - 28)
+
+
+@pytest.mark.parametrize("seconds", range(2, 80, 6))
+def test_packets_shrink_at_any_point_of_a_search_for_the_path_mtu(seconds):
+    cluster = formed()
+    narrow(cluster, 1450)
+    transfer(cluster, 20_000)
+    cluster.run(seconds)
+    narrow(cluster, 900)
+    assert transfer(cluster, 20_000) < 2.0
