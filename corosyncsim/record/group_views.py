@@ -2,8 +2,8 @@
 
 A view begins with a new ring, or with a change of the group's membership. A client may receive a message while lacking an earlier
 one from the same ring only in a transitional configuration, which cpg does not announce. Its events from such a hole up to the
-next ring are not compared, and it is then treated as a new process, as after a failure. A hole in a ring that the client never
-leaves is not excused.
+next ring are omitted, and it is then treated as a new process, as after a failure. A hole in a ring that the client never
+leaves is not excused. ``corosyncsim.checkers.group_deliveries`` checks the omitted events.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ GroupEvent = DeliveredMessage | Changed | RingChange
 
 @dataclass(slots=True)
 class Program:
-    """The history of one client. ``sizes`` maps the number of each message that it was asked to send to its size."""
+    """The history of one client. ``sizes`` maps the number of each message that it was asked to send to its size, in order."""
 
     address: Address
     told: list[GroupEvent] = field(default_factory=list)
@@ -142,9 +142,14 @@ Step = View | DeliveredMessage
 _Item = ViewKey | tuple[Address, int]
 
 
+def steps_of(program: Program) -> list[Step]:
+    """Return all of a client's views and messages, in the order received."""
+    return list(_Incarnation().steps(program))
+
+
 def incarnations(programs: Sequence[Program]) -> list[list[list[Step]]]:
     """Return each client's steps, split into incarnations. A new one starts at the first ring after each hole."""
-    steps = [list(_Incarnation().steps(program)) for program in programs]
+    steps = [steps_of(program) for program in programs]
     predecessors, had = _predecessors(steps)
     spoke = {(ring_id, item[0]) for (_, ring_id), items in had.items() for item in items if not isinstance(item, ViewKey)}
     departed = _departed_senders(steps, spoke)

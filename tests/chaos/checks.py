@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from corosyncd.totem.events import ConfigurationKind
-from corosyncsim.checkers import check_history, group_changes, identity, inclusion, quorum
+from corosyncsim.checkers import check_history, group_changes, group_deliveries, identity, inclusion, quorum
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.checkers.violation import Violation
 from corosyncsim.record import groups
@@ -21,6 +21,7 @@ def of_programs(members: Sequence[Member], quiet: Quiet) -> Iterator[Violation]:
     programs = [member.program for member in members]
     yield from check_history(groups.read(programs, quiet))
     yield from group_changes.check(programs)
+    yield from group_deliveries.check(programs)
 
 
 def undelivered(members: Sequence[Member]) -> tuple[tuple[Process, Message], ...]:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 import pytest
 
 from corosyncd.totem.events import RingId
-from corosyncsim.checkers import check_history, group_changes, quorum
+from corosyncsim.checkers import check_history, group_changes, group_deliveries, quorum
 from corosyncsim.checkers.overlap import longest_overlap
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.record import groups
@@ -67,7 +67,8 @@ class HistoryBuilder:
     def found(self) -> set[int]:
         """The numbers of the properties that do not hold."""
         history = groups.read(self.programs, QUIET)
-        return {violation.number for violation in (*check_history(history), *group_changes.check(self.programs))}
+        violations = *check_history(history), *group_changes.check(self.programs), *group_deliveries.check(self.programs)
+        return {violation.number for violation in violations}
 
 
 def ordinary() -> HistoryBuilder:
