@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.cluster import Cluster
+from corosyncsim.model.node import MakeCore
+from corosyncsim.model.ring_user import RingCore
 from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Fault, Load, Plan
@@ -56,8 +60,19 @@ def suspecting(seed: int) -> Plan:
 
 
 def formed(cluster_plan: Plan) -> Cluster:
-    """Return a cluster that has settled into one ring, with its clients running."""
-    cluster = Cluster(cluster_plan)
+    """Return a cluster that has settled into one ring, with its clients running.
+
+    Each node has a vote, because stall recovery and the quarantine evict nobody from a ring without votes.
+    """
+    votes = dict.fromkeys(cluster_plan.node_ids, 1)
+    needed = len(votes) // 2 + 1
+
+    def voting(make: MakeCore, node_id: int, stored_sequence: int, now: float) -> RingCore:
+        core = make(node_id, stored_sequence, now)
+        core.set_majority(votes, needed, now, fewest=needed, quorate=True)
+        return core
+
+    cluster = Cluster(cluster_plan, adapt=lambda make: partial(voting, make))
     cluster.start()
     cluster.programs.start()
     assert cluster.run_until(lambda: not cluster.still_apart(), 5 * TOKEN)

@@ -4,9 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from corosyncd.totem.guards.stall import StallDetector
 from corosyncsim.plan.options import KnetOptions
 from corosyncsim.run import violations_of
-from tests.simulation.failover_scenarios import NODES, formed, plan
+from tests.simulation.failover_scenarios import NODES, configurations, formed, plan
 
 pytestmark = pytest.mark.extensive
 
@@ -64,6 +65,22 @@ def test_large_messages_pass_heavy_loss_and_the_mtu_is_not_blamed(share):
     assert transfer(cluster, 100_000, 40) < 2.0
     assert violations_of(cluster) == ()
     assert not [note for note in cluster.recorder.history.notes if "MTU" in note.text]
+
+
+@pytest.mark.pure
+def test_false_eviction_by_stall_recovery_is_caught(monkeypatch):
+    def evict_after_four_visits(self, view, visit, now):
+        laggard = tuple({visit.leaving.aru_addr} & visit.members - {view.node_id})
+        evicts = laggard and visit.aru_count >= 4 and self._quarantine.can_exclude(laggard, visit.members)
+        return self._without(view, laggard, now) if evicts else None
+
+    monkeypatch.setattr(StallDetector, "_check_laggard", evict_after_four_visits)
+    cluster = ring()
+    before = len(configurations(cluster, 2))
+    lose(cluster.network, 0.05)
+    with pytest.raises(AssertionError):
+        transfer(cluster, 100_000, 40)
+    assert set(configurations(cluster, 2)[before:]) - {NODES}
 
 
 def test_lost_pings_take_no_link_down():
