@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
+from corosyncsim.checkers import node_lists
 from corosyncsim.injection.node_lists import with_mistakes
 from corosyncsim.plan.faults import draw
+from corosyncsim.record.history import Delivered
 from corosyncsim.run import execute
 from tests.support.series import series
 
@@ -43,3 +47,31 @@ def test_a_ring_that_compares_nothing_with_its_node_list_is_found_out(monkeypatc
     """As upstream: a node with a wrong id stops the others."""
     monkeypatch.setattr("corosyncd.totem.ring.Ring.set_nodes", lambda *_: None)
     assert any("property 24 (node lists)" in violation for seed in range(42, 45) for violation in violations(seed))
+
+
+@pytest.mark.parametrize("seed", series([150, 36, 294, 303, 327, 409], 0, in_ci=2))
+def test_a_majority_of_three_delivers_while_a_removal_lasts(seed: int) -> None:
+    """A generated reload is usually undone within the permitted gap."""
+    plan = with_mistakes(draw(seed, NODES, SECONDS))
+    [reload] = plan.faults
+    report, history = execute(replace(plan, faults=(replace(reload, duration=2 * SECONDS),), duration=3 * SECONDS))
+    assert history.node_lists
+    assert (len(plan.node_ids), len(history.node_lists.removed), report.violations) == (3, 1, ())
+
+
+@pytest.mark.parametrize("own_messages", [False, True], ids=["stalled", "three rings of one"])
+def test_some_majority_of_three_must_deliver_when_one_removes_another(own_messages: bool) -> None:
+    _, history = execute(with_mistakes(draw(150, NODES, SECONDS)))
+    lists = history.node_lists
+    assert lists
+    assert len(lists.agreeing - lists.removed) == 1
+    stalls_at = lists.until - 1.6 * lists.longest_allowed
+    for process, events in history.events.items():
+        events[:] = [
+            event
+            for event in events
+            if not isinstance(event, Delivered)
+            or event.time < stalls_at
+            or (own_messages and event.originator == process.node_id)
+        ]
+    assert [violation.number for violation in node_lists.check(history)] == [24]
