@@ -3,6 +3,8 @@
 import json
 import sys
 from contextlib import ExitStack
+from itertools import cycle
+from random import Random
 
 import pytest
 
@@ -10,7 +12,7 @@ from corosynclab import Lab, wait_until
 from tests.interop.labs import wait_links_up
 from tests.interop.test_pacemaker import pacemaker_on
 from tests.reconfigure import bounds, differential
-from tests.reconfigure.edits import Configuration
+from tests.reconfigure.edits import PERMANENT, Configuration
 from tests.reconfigure.ring import started, write
 from tests.support.series import series
 
@@ -35,6 +37,26 @@ def test_removing_a_running_node_evicts_no_other(upstream):
         wait_until(
             lambda: {ring.observe(node).get("expected_votes") for node in (1, 2, 3)} == {"3"}, "three votes", ring.lab.logs
         )
+
+
+def test_ring_survives_switches_to_a_hash_alone_and_the_mtu_changes_after_them():
+    """The differential test omits these, because Corosync can then drop all of its links."""
+    hash_alone = {"crypto_cipher": "none", "crypto_hash": "sha384"}
+    clear = {"crypto_cipher": "none", "crypto_hash": "none"}
+    steps = [(hash_alone, 1), (hash_alone | {"knet_mtu": 1200}, 1), (hash_alone, 1), (clear, 2), (hash_alone, 3), ({}, 4)]
+    with started((), Configuration()) as ring:
+        before = ring.lab[1].membership()
+        for (totem, key), requester in zip(steps, cycle(PERMANENT)):
+            new = Configuration(totem=Configuration().totem | totem, key=Random(key).randbytes(256))
+            ring.prepare(new)
+            assert ring.reload(new, requester)  # Its traffic fails if a message is lost or a node leaves.
+            expected = {f"totem.{name}": str(value) for name, value in new.totem.items()} | differential.required(new)
+            wait_until(
+                lambda expected=expected: all(expected.items() <= ring.observe(node).items() for node in PERMANENT),
+                f"the settings {totem}",
+                ring.lab.logs,
+            )
+        assert ring.lab[1].membership() == before
 
 
 @pytest.mark.parametrize("bound", series(["smallest", "largest"], 0))
