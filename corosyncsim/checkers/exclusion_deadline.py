@@ -4,7 +4,8 @@
   timeout starts early when a node leaves, joins or restarts. As in Corosync, each member times the last rotation from its own
   visit.
 - The member itself gives up the ring no later, if it hears nothing. A timeout that expires during a pause is due when the node
-  resumes.
+  resumes. If a quarantined node echoes its probe during the gather, it may wait one more consensus timeout for that vote
+  (docs/internals/quarantine.md, rule 4).
 
 This is not a lease: a node that exchanges joins with others may keep its ring for longer. The checker uses only the frames that
 were received and the rings that were installed. Source: docs/internals/membership.md.
@@ -53,6 +54,8 @@ class _Node:
     token_seq: int = -1
     hears_others: bool = False
     """Whether the node has received a join, a foreign frame, or another node's commit token for a later ring."""
+    echoed: bool = False
+    """Whether a non-member has echoed the node's probe since the token was lost."""
     resumed_at: float = -inf
     withdrawn: bool = False
 
@@ -104,6 +107,8 @@ class ExclusionDeadlines:
         elif kind == wiretap.COMMIT:
             later = wiretap.commit_ring_id(frame).sequence > node.ring_id.sequence
             node.hears_others |= later and wiretap.sender(frame) != node_id
+        elif kind == wiretap.HOLD_CANCEL and wiretap.is_echo(frame):
+            node.echoed |= clock >= node.token_due and wiretap.sender(frame) not in node.ring.nodes
         elif kind in (wiretap.MCAST, wiretap.MERGE_DETECT) and wiretap.ring_of(frame) != node.ring_id:
             node.hears_others = True
             node.ring.corosync_gathers_at = min(node.ring.corosync_gathers_at, now)
@@ -147,7 +152,7 @@ class ExclusionDeadlines:
 
     def _check_not_late(self, node_id: int, node: _Node, now: float, clock: float) -> None:
         timers = self._parameters
-        late = clock - max(node.token_due + timers.consensus, node.resumed_at)
+        late = clock - max(node.token_due + timers.consensus, node.resumed_at) - (timers.consensus if node.echoed else 0.0)
         # A lone node forms its ring on receiving its own join, and drops the first one after a pause.
         if not node.hears_others and late > timers.join + timers.send_join + PACING:
             self.violations.append(PROPERTY.broken(node_id, now, f"the ring should have been given up {late:.3f} s earlier"))

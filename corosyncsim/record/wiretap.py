@@ -34,6 +34,7 @@ _MERGE = Struct("<IIQ")
 _RING_ID = Struct("<IQ")
 _ENCAPSULATED: Final = 1
 _EXIT_MARK: Final = 0x45
+_ECHO: Final = _RING_ID.pack(0, 0) + b"\4\1"
 _PREFIX_LIMIT: Final = 48
 
 
@@ -82,6 +83,11 @@ def frame_type(frame: bytes) -> int:
         magic, version, kind, *_ = _HEADER.unpack_from(frame)
         raise BadFrame(f"magic {magic:#x}, version {version}, type {kind}")
     return frame[TYPE_OFFSET]
+
+
+def is_echo(frame: bytes) -> bool:
+    """Return whether a hold cancel is the reply to a probe of the quarantine (docs/internals/quarantine.md)."""
+    return frame.startswith(_ECHO, _HEADER.size)
 
 
 def token(frame: bytes, first: int = 0) -> Token:

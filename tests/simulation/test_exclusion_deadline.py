@@ -1,0 +1,52 @@
+"""Property 29 beside a quarantined node: a member may wait one more consensus timeout for a needed vote, and only for that."""
+
+import pytest
+
+from corosyncd.totem.guards.guards import Guards
+from corosyncd.totem.guards.quarantine import Quarantine
+from corosyncsim.sickness import outage
+from tests.simulation.test_quarantine import ROUND, held, holding, inject, members
+
+pytestmark = pytest.mark.extensive
+
+BEFORE_TOKEN_LOSS, DURING_GATHER = 1.0, 3.0
+
+
+def cut_off(answers_for):
+    """Cut node 1 off with the held node 3, which then falls silent. Return how long it kept its ring, and its violations."""
+    ring = holding(3)
+    # Node 3's last merge detect exempts the current ring from the deadline, so form another.
+    inject(ring, outage, [2], down=2.0)
+    assert (members(ring), held(ring)) == ((1, 2), [3])
+    cluster, began = ring.cluster, ring.cluster.kernel.now
+    outage(cluster, 2, True)
+    cluster.run(answers_for)
+    outage(cluster, 3, True)
+    assert cluster.run_until(lambda: members(ring) == (1,), 3 * ROUND)
+    return cluster.kernel.now - began, [each.expected for each in cluster.recorder.deadlines.violations if each.node_id == 1]
+
+
+@pytest.mark.parametrize(("answers_for", "waits"), [(0.0, False), (BEFORE_TOKEN_LOSS, False), (DURING_GATHER, True)])
+def test_member_waits_only_for_a_held_node_that_answered_during_the_gather(answers_for, waits):
+    seconds, violations = cut_off(answers_for)
+    assert (seconds > ROUND, violations) == (waits, [])
+
+
+@pytest.mark.pure
+@pytest.mark.parametrize("answers_for", [0.0, BEFORE_TOKEN_LOSS])
+def test_waiting_for_a_held_node_that_was_already_silent_is_caught(answers_for, monkeypatch):
+    monkeypatch.setattr(Quarantine, "answering", lambda self, _since: self.held())
+    _, [violation] = cut_off(answers_for)
+    assert "should have been given up" in violation
+
+
+@pytest.mark.pure
+def test_waiting_longer_than_one_more_consensus_timeout_is_caught(monkeypatch):
+    real, deadlines = Guards.consensus_not_before, {}
+
+    def later(self, members, silent, now):
+        return deadlines.setdefault(self, now + 0.3) if self.exclusion.invited else real(self, members, silent, now)
+
+    monkeypatch.setattr(Guards, "consensus_not_before", later)
+    _, [violation] = cut_off(DURING_GATHER)
+    assert "should have been given up" in violation
