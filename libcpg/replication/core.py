@@ -19,6 +19,7 @@ from libcpg.replication.errors import StateLost
 from libcpg.replication.journal import Record, Vote, Writer, write_now
 from libcpg.replication.list_change import check_may_force
 from libcpg.replication.log import StateMachine
+from libcpg.replication.loss import SuspectedLoss
 from libcpg.replication.peers import SendMany, check_settings, one_at_a_time
 from libcpg.replication.read_index import ReadIndex
 from libcpg.replication.status import State, Status
@@ -98,6 +99,7 @@ class Core(Consensus):
         self._lingering = False
         self._reads: ReadIndex | None = None
         """Set while the batch in flight is confirmed without a log entry."""
+        self._suspected_loss: SuspectedLoss | None = None
         self._clock, self._storage = clock, storage
         if storage is not None:
             self._restore(storage, writer or partial(write_now, storage.write), replicas)
@@ -351,7 +353,7 @@ class Core(Consensus):
             self.status = Status(State.READY, leader, leader == self._node, epoch, self._history)
             if differing_results and not self._flags & wire.READY:
                 self._announced_body = b""  # Followers need the entry digest to become ready, and only a REPORT has it.
-            self._flags = wire.READY
+            self._flags, self._suspected_loss = wire.READY, None
         else:
             self._flags &= ~wire.READY
             self.status = self.status._replace(state=self._obstacle(peers), leader=None, is_leader=False)
@@ -359,6 +361,7 @@ class Core(Consensus):
             self.status.differing_results = differing_results
 
     def _obstacle(self, peers: Reports) -> State:
+        suspected, self._suspected_loss = self._suspected_loss, None
         present = {**peers, self._node: self._report()}
         nomination = self._nominate(present)
         if nomination is None or not nomination.creates:
@@ -374,4 +377,7 @@ class Core(Consensus):
             return State.RECOVERING
         if self._replay_differs or self._peers.differing:
             return State.DIVERGED
-        return State.LOST if self._quorums.is_lost(present) else State.WAITING
+        if not self._quorums.is_lost(present):
+            return State.WAITING
+        self._suspected_loss = suspected or SuspectedLoss(self._node, self._quorums, self._interval, self._now)
+        return State.LOST if self._suspected_loss.is_confirmed(present, self._peers.reported_at) else State.WAITING

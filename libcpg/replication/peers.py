@@ -67,7 +67,7 @@ class Peers:
         self._outbox_bytes = 0
         self._heard: dict[int, tuple[int, float]] = {}
         """For each node, the pid that sent its latest report, and when the report arrived."""
-        self._spoke: dict[int, float] = {}
+        self.reported_at: dict[int, float] = {}
         """When each node's latest report actually arrived. Restarting the failure timers does not change these times."""
         self._members: set[tuple[int, int]] = set()
         self._predecessors: set[tuple[int, int]] = set()
@@ -89,7 +89,7 @@ class Peers:
 
     def majority_heard(self, now: float) -> float:
         """Return the latest time since which a majority of the replicas, including this one, has been heard from."""
-        times = sorted([now, *self._spoke.values()], reverse=True)
+        times = sorted([now, *self.reported_at.values()], reverse=True)
         return times[len(self._replicas) // 2] if len(times) > len(self._replicas) // 2 else -math.inf
 
     def is_gone(self, node: int, incarnation: int) -> bool:
@@ -160,7 +160,7 @@ class Peers:
         if now - self._received_at >= self.failure_timeout / 2:
             self.excuse_silence(now)
         self.reports[message.nodeid], self._received_at = report, now
-        self._heard[message.nodeid], self._spoke[message.nodeid] = (message.pid, now), now
+        self._heard[message.nodeid], self.reported_at[message.nodeid] = (message.pid, now), now
         return kind, report
 
     def warn(self, message: Deliver, reason: str) -> None:

@@ -215,13 +215,6 @@ class Simulation:
     def _is_safe(self, process):
         return process.core.has_state and (not process.logs_to_disk or not process.core._journal.held)
 
-    def _lacks_report(self, process):
-        """Whether this replica has yet to hear that a peer has recovered. As the guide says, it may report LOST until then."""
-        reports = process.core._peers.reports
-        return any(
-            not report.history and self.world[node].core.has_state for node, report in reports.items() if node != process.node
-        )
-
     def _call(self, process, kind=None, key=None):
         world, random = self.world, self.random
         kind = kind or random.choice(("get", "get", "set", "set", "cas", "cas", "delete"))
@@ -238,7 +231,7 @@ class Simulation:
                 self.history.append(operation._replace(end=world.now, result=result))
             elif isinstance(outcome, (bytes, OutcomeUnknown)):
                 self.history.append(operation)
-            elif not isinstance(outcome, (NotApplied, StateLost) if self._era or self._lacks_report(process) else NotApplied):
+            elif not isinstance(outcome, (NotApplied, StateLost) if self._era else NotApplied):
                 world.violations.append(repr(outcome))
             self.counts["confirmed" if isinstance(outcome, bytes) else type(outcome).__name__] += 1
 

@@ -132,6 +132,53 @@ def test_delayed_ballot_is_refused_after_another_promise():
     assert core._promised == promised
 
 
+def ever_lost(world, node, seconds):
+    return world.run(seconds, lambda: world[node].core.status.state is State.LOST)
+
+
+@pytest.mark.parametrize("late_reports", [0, 2])
+def test_replica_that_has_not_heard_of_a_recovery_waits(late_reports):
+    world = formed()
+    submit(world, 1, b"kept")
+    sent = []
+    world.blocked = lambda sender, receiver, data: (sender, receiver) == (2, 3) and not sent.append(data) and len(sent) > 1
+    world.start(2)
+    assert world.run(1, world.ready)
+    world.start(1)
+    assert world.run(1, lambda: world[3].core.status.state is State.WAITING)
+    outcomes = begin(world, 3, b"next")
+    assert not ever_lost(world, 3, FAILURE_TIMEOUT / 2)
+    world[3].inbox += [Deliver(b"group", 2, world[2].pid, sent[0])] * late_reports
+    assert not ever_lost(world, 3, 2 * FAILURE_TIMEOUT)
+    world.blocked = lambda sender, receiver, data: False
+    assert states(world) == [State.READY] * 3
+    assert outcomes == [b"2"]
+
+
+@pytest.mark.parametrize("leader_restarts", [False, True])
+def test_state_is_not_lost_while_a_replica_can_still_fetch_it(leader_restarts):
+    world = formed()
+    submit(world, 1, b"kept")
+    world.blocked = lambda sender, receiver, data: kind_of(data) == Kind.CHUNK
+    world.start(2)
+    assert world.run(1, lambda: world[2].core._transfer)
+    world.start(3)
+    assert not ever_lost(world, 3, 2 * FAILURE_TIMEOUT)
+    if leader_restarts:
+        world.start(1)
+    world.blocked = lambda sender, receiver, data: False
+    assert states(world) == [State.LOST if leader_restarts else State.READY] * 3
+
+
+def test_real_loss_is_reported_without_waiting_for_a_replica_that_could_not_help():
+    world = formed(5)
+    world.pause(5, 10)
+    for node in (1, 2, 3):
+        world.start(node)
+    assert ever_lost(world, 4, FAILURE_TIMEOUT * 2 / 3)
+    assert not world.run(3, lambda: world[4].core.status.state is not State.LOST)
+
+
 def test_lost_state_is_reported_until_recovery_is_forced():
     world = formed()
     submit(world, 3, b"survivor")
