@@ -22,7 +22,7 @@ from typing import NamedTuple
 from corosyncd.totem.events import RingId
 from corosyncsim.checkers import atomicity, causality, duplication, holes, integrity, total_order
 from corosyncsim.checkers.violation import Violation
-from corosyncsim.record.group_views import Address, Program, Step, View, ViewKey, steps_of
+from corosyncsim.record.group_views import Address, Program, Step, View, ViewKey, first_rings, steps_of
 
 
 class _Message(NamedTuple):
@@ -64,7 +64,7 @@ def check(programs: Sequence[Program]) -> Iterator[Violation]:
     Linear in the number of deliveries times the number of clients on a ring.
     """
     steps = {program.address: steps_of(program) for program in programs}
-    joined_on = {address: each[0].key.ring_id for address, each in steps.items() if each and isinstance(each[0], View)}
+    joined_on = first_rings(steps.items())
     sent = {
         _Message(program.address, number): _Sent(position, size)
         for program in programs

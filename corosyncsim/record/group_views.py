@@ -8,9 +8,9 @@ leaves is not excused. ``corosyncsim.checkers.group_deliveries`` checks the omit
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import pairwise
+from itertools import islice, pairwise
 from typing import NamedTuple
 
 from corosyncd.totem.events import RingId
@@ -147,30 +147,42 @@ def steps_of(program: Program) -> list[Step]:
     return list(_Incarnation().steps(program))
 
 
+def first_rings(steps: Iterable[tuple[Address, Sequence[Step]]]) -> dict[Address, RingId]:
+    """Return the ring on which each client joined."""
+    return {address: each[0].key.ring_id for address, each in steps if each and isinstance(each[0], View)}
+
+
 def incarnations(programs: Sequence[Program]) -> list[list[list[Step]]]:
     """Return each client's steps, split into incarnations. A new one starts at the first ring after each hole."""
     steps = [steps_of(program) for program in programs]
     predecessors, had = _predecessors(steps)
     spoke = {(ring_id, item[0]) for (_, ring_id), items in had.items() for item in items if not isinstance(item, ViewKey)}
     departed = _departed_senders(steps, spoke)
-    holes = [_holes(number, sequence, predecessors, had, spoke, departed) for number, sequence in enumerate(steps)]
+    joined_on = first_rings(zip((program.address for program in programs), steps, strict=True))
+    holes = [_holes(number, sequence, predecessors, had, spoke, departed, joined_on) for number, sequence in enumerate(steps)]
     successors = _successors(predecessors)
     for number, sequence in enumerate(steps):
         for ring_id, index in _forks(number, sequence, successors, had):
             holes[number][ring_id] = min(index, holes[number].get(ring_id, index))
-    _share_holes([program.address.node_id for program in programs], steps, holes)
+    _share_holes(steps, holes)
     return [_cut(sequence, behind, program.ended) for program, sequence, behind in zip(programs, steps, holes, strict=True)]
 
 
-def _share_holes(nodes: Sequence[int], steps: Sequence[Sequence[Step]], holes: Sequence[dict[RingId, int]]) -> None:
-    """Extend each gap in a client's deliveries to clients that joined later on the same node, even though they missed nothing."""
-    for node_id, sequence, behind in list(zip(nodes, steps, [dict(each) for each in holes], strict=True)):
-        for ring_id, start in behind.items():
-            late = {item for index, ring, item in _items(sequence) if ring == ring_id and index >= start and item is not None}
-            for other, (place, told) in enumerate(zip(nodes, steps, strict=True)):
-                first = next(((index, item) for index, ring, item in _items(told) if ring == ring_id), None)
-                if place == node_id and ring_id not in holes[other] and first is not None and first[1] in late:
-                    holes[other][ring_id] = first[0]
+def _share_holes(steps: Sequence[Sequence[Step]], holes: Sequence[dict[RingId, int]]) -> None:
+    """Extend each gap in a client's deliveries to the clients whose joins it received later, even though they missed nothing.
+
+    After a hole, a node delivers only from the nodes that share it.
+    """
+    late = {
+        (ring_id, item)
+        for sequence, behind in zip(steps, holes, strict=True)
+        for index, ring_id, item in _items(sequence)
+        if isinstance(item, ViewKey) and index >= behind.get(ring_id, len(sequence))
+    }
+    for sequence, behind in zip(steps, holes, strict=True):
+        for index, ring_id, join in islice(_items(sequence), 1):
+            if (ring_id, join) in late:
+                behind[ring_id] = index
 
 
 def _items(sequence: Sequence[Step]) -> Iterator[tuple[int, RingId, _Item | None]]:
@@ -205,7 +217,13 @@ def _predecessors(steps: Sequence[Sequence[Step]]) -> tuple[_Neighbors, _Had]:
 
 
 def _holes(
-    number: int, sequence: Sequence[Step], predecessors: _Neighbors, had: _Had, spoke: _Spoke, departed: _Spoke
+    number: int,
+    sequence: Sequence[Step],
+    predecessors: _Neighbors,
+    had: _Had,
+    spoke: _Spoke,
+    departed: _Spoke,
+    joined_on: Mapping[Address, RingId],
 ) -> dict[RingId, int]:
     """Return, by ring, the index of the first step after a hole.
 
@@ -223,6 +241,8 @@ def _holes(
             # nothing on the previous ring also counts as new.
             silent = {each for each in new_senders & step.members if (previous, each) not in spoke}
             new_senders = step.members - step.companions | silent if step.by_ring else step.members
+            if not step.by_ring:  # A member that joined on this ring cannot have begun a message on another.
+                new_senders = frozenset(each for each in new_senders if joined_on.get(each) != ring_id)
             old_nodes = {each.node_id for each in step.companions}
             new_senders |= {each for ring, each in departed if ring == ring_id and each.node_id not in old_nodes}
         elif item is not None and joined and ring_id not in found:

@@ -5,10 +5,10 @@ from types import SimpleNamespace
 import pytest
 
 from corosyncd.totem.events import RingId
-from corosyncsim.record.group_views import Address, DeliveredMessage
+from corosyncsim.record.group_views import Address, DeliveredMessage, Program
 from tests.chaos import known_upstream_bugs
 from tests.chaos.checks import of_programs
-from tests.simulation.test_group_histories import QUIET, HistoryBuilder
+from tests.simulation.test_group_histories import QUIET, R1, HistoryBuilder
 
 ALL = (1, 2, 3, 4, 5, 6)
 
@@ -58,6 +58,23 @@ def lone_hole():
     return hole(minority=(4,))
 
 
+def join_behind_hole():
+    """Nodes 3 and 4 miss message 11. Node 4 has no client yet that could show it."""
+    builder = HistoryBuilder(3)
+    builder.all_join()
+    builder.say(1, 10, 1, 2, 3)
+    builder.say(1, 11, 1, 2)
+    builder._members[Address(4, 104)] = frozenset(each.address for each in builder.programs)
+    builder.programs.append(Program(Address(4, 104)))
+    builder.change((1, 2, 3, 4), joined=[4])
+    builder.ring(R1, 4, nodes=(1, 2, 3))
+    builder.say(3, 30, 1, 2, 3, 4)
+    builder.say(3, 31, 1, 2, 3, 4)
+    new_ring(builder, 1, 2, left=(3, 4))
+    new_ring(builder, 3, 4, left=(1, 2))
+    return builder
+
+
 def members(builder):
     return [SimpleNamespace(program=each, node=SimpleNamespace(number=each.address.node_id)) for each in builder.programs]
 
@@ -98,13 +115,14 @@ LEGAL = {
     (fork, lose): [(3, 15), (6, 45)],
     # The hole may have begun one message earlier.
     (lone_hole, lose): [(4, 20)],
+    (join_behind_hole, lose): [(3, 10)],
     # The node's last message follows the others' leaves, which a client cannot tell from their exits.
     (lone_hole, swap): [(4, 42)],
 }
 """The clients and messages at which a fault gives another correct transcript."""
 
 
-@pytest.mark.parametrize("transcript", [fork, hole, lone_hole])
+@pytest.mark.parametrize("transcript", [fork, hole, lone_hole, join_behind_hole])
 def test_correct_transcript_passes(transcript):
     assert violations(transcript()) == []
 
@@ -122,7 +140,7 @@ def test_nothing_is_due_on_a_ring_that_was_not_reported():
 
 @pytest.mark.extensive
 @pytest.mark.parametrize("fault", [lose, duplicate, swap, postpone, truncate])
-@pytest.mark.parametrize("transcript", [fork, hole, lone_hole])
+@pytest.mark.parametrize("transcript", [fork, hole, lone_hole, join_behind_hole])
 def test_fault_is_caught_at_every_delivery(transcript, fault):
     deliveries = [
         (client, event.number)
