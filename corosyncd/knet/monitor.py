@@ -234,11 +234,14 @@ class LinkMonitor:
                 self._ping(link, float(self._survey.stamp), timed=True)
 
     def _probe(self, link: Link, now: float) -> None:
+        link.path.excuse(link.seen_at)
         size, plain = link.path.probe(now, link.config.ping_timeout)
         if not link.path.usable:
             self._select_links(self.hosts[link.host])
         head = PMTUD.pack(VERSION, PacketType.PMTUD, self.config.node_id, link.number, size.to_bytes(2, "little"))
         self._put_control(link, "tx_pmtu", head.ljust(plain, b"\0"))
+        if link.path.verifying:
+            self._ping(link, now, timed=True)
 
     def too_large(self, number: int, address: str, largest: int, now: float) -> None:
         """Handle EMSGSIZE for an address. ``largest`` is the reported MTU in bytes, or 0 if unknown."""

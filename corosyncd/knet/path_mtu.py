@@ -30,6 +30,7 @@ class PathMtu:
         self._interval = interval
         self._fixed = fixed
         self._found = 0
+        self._probed_at = now
         self.due: float
         self.restart(overhead, now)
 
@@ -74,6 +75,16 @@ class PathMtu:
             self._try(self.mtu)
             self.due = now
 
+    @property
+    def verifying(self) -> bool:
+        """Whether the current probes were started by ``verify``."""
+        return self._verify_timeout > 0
+
+    def excuse(self, pong_at: float) -> None:
+        """Discount an unanswered probe of ``verify`` if no ping was answered since either, because its size was not the cause."""
+        if self.verifying and self._tries and pong_at < self._probed_at:
+            self._tries -= 1
+
     def probe(self, now: float, timeout: float) -> tuple[int, int]:
         """Return the next probe's IP packet size and its plaintext length.
 
@@ -88,6 +99,7 @@ class PathMtu:
             self._too_large(self._size)
             self._try((self._arrived + self._lost) // 2)
         self._tries += 1
+        self._probed_at = now
         self.due = now + (self._verify_timeout or max(timeout, PROBE_TIMEOUT))
         return self._size, self._overhead.largest_payload(self._size - self._headers) + HEADER_SIZE
 

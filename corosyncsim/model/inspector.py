@@ -62,5 +62,5 @@ class Inspector:
         """Record knet's active mechanisms. Called after packet loss is reported, and whenever the exit notice is re-encrypted."""
         if knet.key:
             self._recorder.reached(Mechanism.KEY_CHANGE)
-        if any(link.path._verify_timeout for link in knet._links):
+        if any(link.path.verifying for link in knet._links):
             self._recorder.reached(Mechanism.MTU_CHECK)
