@@ -162,7 +162,7 @@ class Knet(LinkMonitor):
         """Send the rest of a spaced frame, and everything that waits behind it."""
         spacer, self._spacer = self._spacer, None
         if spacer is not None:
-            self.datagrams += spacer.release(inf)
+            self.datagrams += spacer.release(inf) + spacer.burst
             for frames, target, token in spacer.waiting:
                 self._send(frames, target, token)
 

@@ -16,12 +16,13 @@ class Spacer:
     """The unsent packets of a message, and the sends that must not overtake it.
 
     A token that overtook the message would have it requested again. Receivers also discard an incomplete message once later ones
-    have arrived.
+    have arrived. At the end, the packets are repeated as a burst, so that the time is not wasted if the loss is random.
     """
 
     def __init__(self, datagrams: list[Datagrams], began: float, seconds: float) -> None:
         self.waiting: list[tuple[list[bytes], int, bytes | None]] = []
         """The arguments of ``Knet.send``."""
+        self.burst = datagrams
         self.due = began + STEP
         self._began, self._seconds = began, seconds
         # Alternate between the peers, so that the packets are spaced at this node's port and at each of theirs.

@@ -1,5 +1,7 @@
 """Large frames through shallow queues, policers and shrinking paths, on knet with the default timers and votes."""
 
+from dataclasses import replace
+
 import pytest
 
 from corosyncsim.network import Bottleneck
@@ -22,8 +24,8 @@ class Policer(Bottleneck):
         return size, now
 
 
-def formed(nodes=3, **settings):
-    return VotingRing.form(nodes, settings, knet=True).cluster
+def formed(nodes=3, seed=1, **settings):
+    return VotingRing.form(nodes, settings, knet=True, seed=seed).cluster
 
 
 def transfer(cluster, size, count=1, senders=(2,)):
@@ -54,6 +56,28 @@ def test_large_messages_pass_a_port_that_drops_the_tail_of_each_burst(side, node
     getattr(cluster.network, side)[node] = kind(rate, packets)
     assert transfer(cluster, 130_000, count) < 2.0
     assert cluster.network.counters.overflowed
+
+
+def test_probes_that_a_policer_drops_do_not_shrink_the_packets():
+    cluster = formed()
+    cluster.network.ingress[3] = Policer(300, 10)
+    assert transfer(cluster, 130_000) < 3.0
+
+
+def test_long_ring_skips_the_attempts_that_are_shorter_than_a_rotation():
+    cluster = formed()
+    cluster.network.conditions = replace(cluster.network.conditions, delay=0.06)
+    transfer(cluster, 100)
+    cluster.run(5.0)
+    cluster.network.ingress[3] = Bottleneck(10e6, 10)
+    assert transfer(cluster, 130_000, 4) < 7.0
+
+
+@pytest.mark.parametrize("seed", range(1, 6))
+def test_spacing_does_not_slow_large_messages_under_heavy_random_loss(seed):
+    cluster = formed(seed=seed)
+    cluster.network.conditions = replace(cluster.network.conditions, loss=0.25)
+    assert transfer(cluster, 130_000, senders=(1, 2, 3)) < 1.0
 
 
 @pytest.mark.exhaustive

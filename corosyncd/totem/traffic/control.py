@@ -86,6 +86,8 @@ class Traffic:
             frame, seconds = self._spacing.visit(requests, frames[:retransmits])
             if seconds:
                 frames.insert(0, frames.pop(frames.index(frame)))
+                # A long ring has time for few attempts before it counts as stalled, and another rotation costs it little.
+                seconds = max(seconds, self.rotation.mean)
                 self._effects.packet_loss(True, min(seconds, longest_spacing(self._config, members)))
 
     def sent(self, new_bytes: int, retransmitted_bytes: int, now: float) -> None:

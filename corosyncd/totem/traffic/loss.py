@@ -46,6 +46,11 @@ class RotationTimer:
         self._mean = -1.0
         self._sent_at = -1.0
 
+    @property
+    def mean(self) -> float:
+        """The mean rotation time in seconds; negative before the first sample."""
+        return self._mean
+
     def sent(self, now: float) -> None:
         """Start a measurement: the token has been sent, and no node is expected to hold it."""
         self._sent_at = now

@@ -29,7 +29,7 @@ def test_packets_leave_one_at_a_time_and_the_token_follows():
         steps.append(data(node))
     *earlier, last = filter(None, steps)
     assert [len(step) for step in earlier] == [1] * 83  # 42 fragments for each peer.
-    assert [packet.endswith(b"token") for packet in last] == [False, True]
+    assert [packet.endswith(b"token") for packet in last] == [False] * 85 + [True]  # The last one, and the burst.
     node.send([LARGE])
     assert len(data(node)) == 84
 
@@ -37,7 +37,7 @@ def test_packets_leave_one_at_a_time_and_the_token_follows():
 def test_late_timer_catches_up():
     node, began = spacing(0.1)
     node.handle_timer(began + 0.2)
-    assert len(data(node)) == 85
+    assert len(data(node)) == 2 * 84 + 1
 
 
 def test_waiting_sends_are_limited_and_none_is_dropped():
@@ -45,4 +45,4 @@ def test_waiting_sends_are_limited_and_none_is_dropped():
     for _ in range(WAITING_LIMIT - 1):
         assert data(node) == []
         node.send([], 2, TOKEN)
-    assert len(data(node)) == 84 + WAITING_LIMIT
+    assert len(data(node)) == 2 * 84 + WAITING_LIMIT
