@@ -122,6 +122,24 @@ class Bottleneck:
         return size, departure
 
 
+class LossyPort:
+    """A host's switch port that loses ``share`` of the datagrams: at random, or in outages with a mean of ``burst`` seconds."""
+
+    def __init__(self, kernel: Kernel, share: float, burst: float = 0.0) -> None:
+        self._kernel, self._share, self._burst = kernel, share, burst
+        self._down, self._until = False, kernel.now
+
+    def drops(self) -> bool:
+        """Return whether the next datagram is lost."""
+        random, share = self._kernel.random, self._share
+        if not self._burst or not 0 < share < 1:
+            return random.random() < share
+        while self._until <= self._kernel.now:
+            self._down = not self._down
+            self._until += random.expovariate(1.0) * self._burst * (1.0 if self._down else (1 - share) / share)
+        return self._down
+
+
 @dataclass(slots=True)
 class _Path:
     """One direction between two nodes."""
@@ -171,6 +189,8 @@ class Network:
         """The bottleneck for each host's incoming datagrams."""
         self.host_loss: dict[int, float] = {}
         """The share of each host's datagrams that are lost, in both directions."""
+        self.inbound_loss: dict[int, LossyPort] = {}
+        self.outbound_loss: dict[int, LossyPort] = {}
         self._backpressure = conditions.backpressure
         self._damaged = damaged or _damaged
         self._carries_frames = damaged is None
@@ -274,6 +294,10 @@ class Network:
         if self.host_loss and (share := max(self.host_loss.get(source, 0.0), self.host_loss.get(destination, 0.0))):
             counters.lost += len(frames)
             frames = [frame for frame in frames if random() >= share]
+            counters.lost -= len(frames)
+        for port in filter(None, (self.outbound_loss.get(source), self.inbound_loss.get(destination))):
+            counters.lost += len(frames)
+            frames = [frame for frame in frames if not port.drops()]
             counters.lost -= len(frames)
         for frame in frames:
             if path.size_limits and len(frame) > min(path.size_limits):
