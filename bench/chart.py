@@ -24,10 +24,10 @@ def draw(rows: Iterable[Row], title: str) -> str:
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="13">',
         f"<title>{escape(title)}</title>",
         f'<rect width="{WIDTH}" height="{height}" fill="white"/>',
-        _text(12, 20, "start", title),
-        _text(12, TOP - 10, "start", "Grey: the ranges of the runs overlap", TIE),
-        _text(EQUAL_AT - 8, TOP - 10, "end", "Corosync is better", WORSE),
-        _text(EQUAL_AT + 8, TOP - 10, "start", "corosyncd is better", BETTER),
+        text(12, 20, "start", title),
+        text(12, TOP - 10, "start", "Grey: the ranges of the runs overlap", TIE),
+        text(EQUAL_AT - 8, TOP - 10, "end", "Corosync is better", WORSE),
+        text(EQUAL_AT + 8, TOP - 10, "start", "corosyncd is better", BETTER),
         *(element for index, bar in enumerate(bars) for element in _bar(TOP + LINE * index, *bar)),
         f'<path d="M{EQUAL_AT} {TOP - 22}V{height - 10}" stroke="#222"/>',
         "</svg>\n",
@@ -38,14 +38,15 @@ def draw(rows: Iterable[Row], title: str) -> str:
 def _bar(top: int, advantage: float, label: str, is_tie: bool) -> Iterator[str]:
     factor = max(advantage, 1 / advantage)
     length = round(min(math.log2(factor), 3) * DOUBLING)
-    yield _text(LABELS_END, top + 14, "end", label)
+    yield text(LABELS_END, top + 14, "end", label)
     if advantage >= 1:
         yield f'<rect x="{EQUAL_AT}" y="{top + 2}" width="{length}" height="16" fill="{TIE if is_tie else BETTER}"/>'
-        yield _text(EQUAL_AT + length + 6, top + 14, "start", f"{factor:.1f} ×")
+        yield text(EQUAL_AT + length + 6, top + 14, "start", f"{factor:.1f} ×")
     else:
         yield f'<rect x="{EQUAL_AT - length}" y="{top + 2}" width="{length}" height="16" fill="{TIE if is_tie else WORSE}"/>'
-        yield _text(EQUAL_AT - length - 6, top + 14, "end", f"{factor:.1f} ×")
+        yield text(EQUAL_AT - length - 6, top + 14, "end", f"{factor:.1f} ×")
 
 
-def _text(x: int, y: int, anchor: str, text: str, colour: str = "#222") -> str:
+def text(x: int, y: int, anchor: str, text: str, colour: str = "#222") -> str:
+    """Return a text element."""
     return f'<text x="{x}" y="{y}" text-anchor="{anchor}" fill="{colour}">{escape(text)}</text>'

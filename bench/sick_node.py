@@ -82,6 +82,9 @@ SICKNESSES: Final = {
         "receives no large packets", lambda lab, node: lab[node].faults.drop_large(LARGEST_DATAGRAM), large_messages=True
     ),
     "loss": Sickness("60 % loss in both directions", lambda lab, node: lab.degrade(node, 600)),
+    "loss-25": Sickness("25 % loss in both directions", lambda lab, node: lab.degrade(node, 250)),
+    "loss-40": Sickness("40 % loss in both directions", lambda lab, node: lab.degrade(node, 400)),
+    "loss-90": Sickness("90 % loss in both directions", lambda lab, node: lab.degrade(node, 900)),
     "one-peer": Sickness("one peer unreachable", lambda lab, node: lab.separate([node], [node - 1])),
 }
 
