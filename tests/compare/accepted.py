@@ -72,16 +72,12 @@ def _quarantine(run: Evidence) -> set[Metric]:
 
 
 def _fast_pings(run: Evidence) -> set[Metric]:
-    """Accept that a very lossy node stays for longer, and so stalls the ring and keeps its own quorum for longer."""
+    """Accept that a very lossy node stays for longer, and so keeps its own quorum for longer."""
     lossy = [fault for fault in run.scenario.faults if fault.kind is Kind.LOSSY_NODE and float(fault.detail) >= HEAVY_PERMILLE]
     if len(lossy) < len(run.scenario.faults):
         return set()
-    timeouts, metrics = run.scenario.cluster.eviction_seconds, set()
-    if run.ours[Metric.STALL] <= sum(fault.seconds for fault in lossy) + timeouts:
-        metrics.add(Metric.STALL)
-    if run.dropped() == {fault.nodes[0] for fault in lossy} and run.excess(Metric.TWO_QUORUMS) <= timeouts:
-        metrics.add(Metric.TWO_QUORUMS)
-    return metrics
+    brief = run.excess(Metric.TWO_QUORUMS) <= run.scenario.cluster.eviction_seconds
+    return {Metric.TWO_QUORUMS} if brief and run.dropped() == {fault.nodes[0] for fault in lossy} else set()
 
 
 def _old_libknet(run: Evidence) -> set[Metric]:

@@ -50,7 +50,7 @@ def test_the_manual_lists_the_same_four_differences():
 
 @pytest.mark.parametrize(
     ("case", "name"),
-    [(CRASH, "Fast failover"), (PATH, "The quarantine"), (FLAPS, "libknet"), (LOSS, "Fast pings"), (OVERLAP, "Fast pings")],
+    [(CRASH, "Fast failover"), (PATH, "The quarantine"), (FLAPS, "libknet"), (OVERLAP, "Fast pings")],
 )
 def test_an_accepted_difference_passes_and_is_named(tmp_path, case, name):
     result = judge(tmp_path, case)
@@ -58,7 +58,7 @@ def test_an_accepted_difference_passes_and_is_named(tmp_path, case, name):
     assert sum(f"accepted: {name}" in line for line in result.excused) == len(case["excess"])
 
 
-@pytest.mark.parametrize("case", [CRASH, PATH, FLAPS, LOSS])
+@pytest.mark.parametrize("case", [CRASH, PATH, FLAPS, OVERLAP])
 def test_every_other_metric_still_fails(tmp_path, case):
     others = set(Metric) - {Metric.UNDUE_OVERLAP, Metric.OLD_QUORUM, Metric.THROUGHPUT, *case["excess"]}
     result = judge(tmp_path, case | {"excess": case["excess"] | dict.fromkeys(others, 9)})
@@ -83,7 +83,7 @@ UNACCEPTED = {
     "there is one outage": FLAPS | {"scenario": SINGLE["unplug.three.1"]},
     "a healthy node is the second quorum": OVERLAP | {"views": {2: "9 view 1 1 2", 3: "14 view 0 3"}},
     "two quorums outlast the timeouts": OVERLAP | {"excess": {Metric.TWO_QUORUMS: 9}},
-    "the loss is light": LOSS | {"scenario": SINGLE["loss.three.1"]},
+    "the loss is light": OVERLAP | {"scenario": SINGLE["loss.three.1"]},
 }
 
 
@@ -92,5 +92,5 @@ def test_a_similar_excess_without_the_cause_fails(tmp_path, name):
     assert judge(tmp_path, UNACCEPTED[name]).findings
 
 
-def test_a_stall_that_outlasts_the_packet_loss_is_not_accepted(tmp_path):
-    assert judge(tmp_path, LOSS | {"excess": {Metric.STALL: 40}}).findings
+def test_a_longer_stall_under_heavy_loss_is_not_accepted(tmp_path):
+    assert judge(tmp_path, LOSS).findings
