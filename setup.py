@@ -21,9 +21,10 @@ HOT = {
     "corosyncd/totem/srp": "commit gather mcast membership operational ordering recovery state timers token",
     "corosyncd/totem/messages": "assembly delivery packing runs sort_queue",
     "corosyncd/totem/traffic": "congestion control loss pacing spacing",
-    "corosyncd/totem/guards": "early_gather exclusion guards join_flood list_mismatch merge_wait node_list stall view",
+    "corosyncd/totem/guards": "early_gather exclusion guards join_flood list_mismatch lossy merge_wait node_list stall view",
     # Packet handling, encryption and sockets.
-    "corosyncd/knet": "compression crypto defragmenter host keyring knet link monitor packets path_mtu quality spacer survey",
+    "corosyncd/knet": "compression crypto defragmenter host keyring knet link loss_meter loss_watch monitor packets "
+    "path_mtu quality spacer survey",
     "corosyncd/transport": "datagrams knet udp udpu",
     # The executive and the engine links.
     "corosyncd/executive": "config_map_owner control_messages driver engine_state executive flow_control router state "

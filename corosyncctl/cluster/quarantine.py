@@ -27,6 +27,7 @@ _CAUSES: Final = {
         "Check firewall rules, VLANs and switch ports between these two, and that each has the other in its nodelist.",
     ),
     "silent": ("it transmits but never responds", "Check its firewall for incoming traffic."),
+    "lossy": ("it loses too many packets", "Check its cable, its switch port and the error counters (ip -s link)."),
 }
 """The reason and the remedy for each cause."""
 _OTHER_CAUSE: Final = ("it disrupted the ring ({cause})", "Check its log.")
@@ -62,20 +63,29 @@ class Quarantine(NamedTuple):
         return self.state == "held"
 
     @property
+    def is_carried(self) -> bool:
+        """Whether the node is a member that is losing packets now."""
+        return not self.held and self.cause == "lossy" and not self.faults
+
+    @property
     def is_problem(self) -> bool:
         """Whether the node is held or unstable. A single fault, such as a reboot after fencing, is routine."""
-        return self.held or self.faults >= UNSTABLE_FAULTS
+        return self.held or self.is_carried or self.faults >= UNSTABLE_FAULTS
 
     def headline(self, name: str) -> str:
         """Return the node's state as a clause, such as ``node3 is quarantined``."""
         if self.held:
             return f"{name} is quarantined"
+        if self.is_carried:
+            return f"{name} is losing packets"
         faults = counted(self.faults, "recent fault")
         return f"{name} is unstable ({faults})" if self.is_problem else f"{name} is admitted ({faults})"
 
     def why(self, name: str, name_of: Callable[[int], str]) -> str:
         """Return the node's state and its cause as a sentence."""
         because = reason(self.cause, name_of(self.peer))
+        if self.is_carried:
+            return f"{self.headline(name)}, and will be quarantined if it stalls the ring."
         if not self.held:
             return f"{self.headline(name)}; last cause: {because}."
         faults = f" after {self.faults} recent faults" if self.faults > 1 else ""

@@ -32,6 +32,13 @@ class KnetHost:
         """
         return not self.active_links and now - link.lost_at < eviction + link.config.ping_interval
 
+    def best_link(self) -> Link | None:
+        """Return the connected link that loses the fewest pings or, if none is connected, the one that answered last."""
+        connected = [link for link in self.links.values() if link.connected]
+        if connected:
+            return min(connected, key=lambda link: link.loss.lost)
+        return max(self.links.values(), key=lambda link: link.seen_at, default=None)
+
     def select_active_links(self, mode: LinkMode) -> None:
         """Reselect the active links after a link state change. Losing the last link resets the reassembly state."""
         connected = [link for _number, link in sorted(self.links.items()) if link.connected]

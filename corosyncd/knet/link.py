@@ -9,6 +9,7 @@ from math import inf
 from typing import Final
 
 from corosyncd.knet.config import LinkConfig
+from corosyncd.knet.loss_meter import LossMeter
 from corosyncd.knet.path_mtu import PathMtu
 from corosyncd.knet.quality import LinkQuality
 
@@ -39,6 +40,7 @@ class Link:
         self.config = config
         self.path = path
         self.quality = LinkQuality()
+        self.loss = LossMeter()
         self.connected = False
         self.refused_at = inf
         """When the first ICMP error arrived; infinite if a pong or data has arrived since."""
@@ -148,6 +150,7 @@ class Link:
     def pong(self, sent_at: float, now: float) -> bool:
         """Record the pong for a ping sent at ``sent_at``; return whether it brought the link up."""
         latency = now - sent_at
+        self.loss.pong(sent_at, now)
         self.seen_at = now
         self.refused_at = inf
         if not 0 <= latency <= self.config.ping_timeout:
@@ -163,15 +166,16 @@ class Link:
         """Bring the link up after this many pongs, whatever the configured count; return whether the link came up."""
         return not self.connected and self.pongs >= pongs and self._up()
 
-    def silent(self, now: float) -> bool:
+    def silent(self, now: float, patience: float = 0.0) -> bool:
         """Decay the timeout backoff; return whether the link has timed out, after silence or an ICMP error.
 
         A link that is still counting pongs times out too, or the brief returns of a flapping port would add up.
+        The timeout is at least ``patience`` seconds.
         """
         if self._tolerance > 1 and now - self._tolerance_at >= 1.0:
             self._tolerance -= 1
             self._tolerance_at = now
-        return self.pongs > 0 and (now - self.refused_at >= REFUSED or now - self.seen_at >= self.timeout)
+        return self.pongs > 0 and (now - self.refused_at >= REFUSED or now - self.seen_at >= max(self.timeout, patience))
 
     def down(self, now: float) -> None:
         """Mark the link as disconnected until it receives enough pongs."""

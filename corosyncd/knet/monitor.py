@@ -5,7 +5,7 @@ Source: docs/protocol/knet.md §3 (heartbeat), §4 (path MTU).
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from math import inf
 from typing import Final, NamedTuple
 
@@ -14,6 +14,7 @@ from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.host import KnetHost
 from corosyncd.knet.keyring import Keyring
 from corosyncd.knet.link import Link
+from corosyncd.knet.loss_watch import LossWatch
 from corosyncd.knet.packets import (
     COMMON,
     LINK_AT,
@@ -79,6 +80,7 @@ class LinkMonitor:
         self._payload = 0
         """The largest fragment payload that all connected links can carry."""
         self._survey = Survey()
+        self._watch = LossWatch()
         self._links: list[Link] = []
         self._keyring = Keyring(crypto, self._is_clear_packet)
 
@@ -121,6 +123,10 @@ class LinkMonitor:
         """Return the time shortly before the last link to any of these nodes can time out; infinite if none is connected."""
         return max((link.reliable_until for link in self._links if link.connected and link.host in nodes), default=inf)
 
+    def losses(self, watched: Mapping[int, bool]) -> dict[int, float]:
+        """Measure the loss to these nodes from now on, and return the results so far; see ``LossWatch.report``."""
+        return self._watch.report(self.hosts, watched)
+
     @property
     def _overhead(self) -> Overhead:
         return self._keyring.current.overhead if self._keyring.current else _NO_OVERHEAD
@@ -150,9 +156,7 @@ class LinkMonitor:
             link.count("rx_pong", [packet])
             if seconds < 0:
                 link.quality.unanswered -= int(seconds == self._survey.stamp and link.quality.unanswered > 0)
-            elif link.pong(seconds + nanoseconds / 1e9, now) or (
-                self._reconnects(host, link, now) and link.fast_up(RECONNECT_PINGS)
-            ):
+            elif link.pong(seconds + nanoseconds / 1e9, now) or self._returns_early(host, link, now):
                 self._up(host, link, now)
         elif kind == PacketType.PMTUD and len(packet) >= PMTUD.size:
             link.count("rx_pmtu", [packet])
@@ -165,6 +169,11 @@ class LinkMonitor:
             self._update_limits()
         else:  # Keep it for a later key: without its key, an authenticated but unencrypted heartbeat looks too long.
             self._keyring.keep([packet], address, now)
+
+    def _returns_early(self, host: KnetHost, link: Link, now: float) -> bool:
+        if self._watch.carries(host, link):
+            return link.fast_up(1)
+        return self._reconnects(host, link, now) and link.fast_up(RECONNECT_PINGS)
 
     def _reconnects(self, host: KnetHost, link: Link, now: float) -> bool:
         return self.config.fast_ping and host.reconnects(link, self.config.eviction, now)
@@ -184,11 +193,15 @@ class LinkMonitor:
         time = TIME.pack(int(now), int(now % 1 * 1e9))
         packet = PING.pack(VERSION, PacketType.PING, self.config.node_id, link.number, time, self._sequence, timed)
         self._put_control(link, "tx_ping", packet)
+        if now > 0:  # Other pings do not carry the time.
+            link.loss.ping(now)
 
     def handle_timer(self, now: float) -> None:
         """Send the pings and probes that are due, and take down links that have timed out."""
         if now >= self._tick_at:
             self._tick(now)
+        for link in self._watch.due_pings(now):
+            self._ping(link, now, timed=True)
         for link in self._links:
             if link.connected and now >= link.path.due:
                 self._probe(link, now)
@@ -200,7 +213,7 @@ class LinkMonitor:
             self._compare_links(now)
         for host in self.hosts.values():
             for link in host.links.values():
-                if link.silent(now):
+                if link.silent(now, self.config.eviction if self._watch.carries(host, link) else 0.0):
                     self._down(host, link, now)
                 if self._reconnects(host, link, now):
                     link.pongs = 0
@@ -235,7 +248,9 @@ class LinkMonitor:
 
     def _probe(self, link: Link, now: float) -> None:
         link.path.excuse(link.seen_at)
-        size, plain = link.path.probe(now, link.config.ping_timeout)
+        # Random loss must not pass for a small MTU: more fragments would lose even more frames.
+        extra_tries = link.loss.lost // 2 if self._watch.carries(self.hosts[link.host], link) else 0
+        size, plain = link.path.probe(now, link.config.ping_timeout, extra_tries)
         if not link.path.usable:
             self._select_links(self.hosts[link.host])
         head = PMTUD.pack(VERSION, PacketType.PMTUD, self.config.node_id, link.number, size.to_bytes(2, "little"))
@@ -264,7 +279,11 @@ class LinkMonitor:
         """
         for host in self.hosts.values():
             link = host.links.get(number)
-            if link is None or link.address != address or not link.connected:
+            if link is None or link.address != address:
+                continue
+            if by_host:
+                link.loss.refused()
+            if not link.connected:
                 continue
             link.port_closed = by_host
             connected = [each for each in host.links.values() if each.connected]
@@ -277,7 +296,8 @@ class LinkMonitor:
                 self.refused_hosts.append(host.node_id)
 
     def _up(self, host: KnetHost, link: Link, now: float) -> None:
-        link.path.restart(self._overhead, now)
+        if not self._watch.carries(host, link):
+            link.path.restart(self._overhead, now)
         self._logger.info("link_up", node=link.host, name=self._name(link), link=link.number, address=link.address)
         self._select_links(host)
         self._update_limits()
@@ -318,7 +338,7 @@ class LinkMonitor:
         """Recompute the next deadline, and the fragment size: the largest that all connected links can carry."""
         paths = [link.path for link in self._links if link.connected]
         self._payload = min([path.payload for path in paths], default=self._overhead.largest_payload(SMALLEST_PATH))
-        self.next_timer = min([self._tick_at, *(path.due for path in paths)])
+        self.next_timer = min([self._tick_at, self._watch.due, *(path.due for path in paths)])
 
     # Logging of link events
 

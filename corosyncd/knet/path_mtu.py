@@ -85,12 +85,12 @@ class PathMtu:
         if self.verifying and self._tries and pong_at < self._probed_at:
             self._tries -= 1
 
-    def probe(self, now: float, timeout: float) -> tuple[int, int]:
+    def probe(self, now: float, timeout: float, extra_tries: int = 0) -> tuple[int, int]:
         """Return the next probe's IP packet size and its plaintext length.
 
         The probe counts as lost after ``timeout`` seconds or PROBE_TIMEOUT, whichever is longer.
         """
-        if self._tries == TRIES:
+        if self._tries >= TRIES + extra_tries:
             # The cause may be ordinary loss or a slow peer, so restart the search instead of ruling out this size.
             if self._verify_timeout:
                 self.restart(self._overhead, now)

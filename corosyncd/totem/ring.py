@@ -14,6 +14,7 @@ from corosyncd.log.api import Logger
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import GatherReason, Group, Output, Queue, RingId
 from corosyncd.totem.guards.connectivity import PairStatus
+from corosyncd.totem.guards.lossy import Progress
 from corosyncd.totem.guards.quarantine import Majority, QuarantineStatus
 from corosyncd.totem.sequence import precedes
 from corosyncd.totem.srp import commit, gather, mcast, operational, pause
@@ -134,6 +135,24 @@ class Ring:
     def count_refusals(self, count: int) -> None:
         """Count "port unreachable" errors. ICMP never changes the membership: a firewall or a forger can send it."""
         self._state.statistics.port_refused += count
+
+    def check_losses(self, measure: Callable[[Mapping[int, bool]], Mapping[int, float]], now: float) -> None:
+        """Carry or quarantine lossy nodes. Call this several times per second if the transport measures loss.
+
+        ``measure`` takes the nodes to watch, each with whether the ring carries it. It returns the share of lost round trips for
+        each lossy node, and 1 for any other that is unreachable.
+        """
+        if self._silent:
+            return
+        self._begin(now)
+        state = self._state
+        view, packer, queue = state.view(), state.packer, state.queue
+        synchronized = view.operational and packer.in_use is not Queue.SYNC
+        progress = Progress(synchronized, packer.backlog() > 0, state.ordering.this_seqno, queue.high_seq, queue.high_delivered)
+        watched = state.guards.watched(view, now)
+        gather.regather(state, state.guards.check_losses(view, measure(watched), progress, now), now)
+        state.token.repeat_to(frozenset(node for node in state.guards.lossy.lossy if watched.get(node)), now)
+        self._end()
 
     def handle_timer(self, now: float) -> None:
         """Process looped-back frames, expire timers and resume a paused delivery."""

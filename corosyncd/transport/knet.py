@@ -211,6 +211,10 @@ class KnetTransport:
         self.knet.handle_timer(now)
         self._flush()
 
+    def losses(self, watched: Mapping[int, bool]) -> dict[int, float]:
+        """Measure the loss to the nodes that the ring watches."""
+        return self.knet.losses(watched)
+
     def packet_loss(self, persistent: bool, now: float, spacing: float = 0.0) -> None:
         """Report loss on the ring to knet, and suspend segmentation offload if it is persistent."""
         self.knet.packet_loss(persistent, now, spacing)

@@ -38,7 +38,7 @@ class _Members:
     token_at: dict[int, float] = field(default_factory=dict)
     """When each node that has installed the ring last received a fresh token."""
     responded: set[int] = field(default_factory=set)
-    """The senders of joins, leaves and exit notices."""
+    """The senders of joins, leaves and exit notices, and of health reports from outside the ring."""
     corosync_gathers_at: float = inf
     jumped: float = 0.0
     """Total seconds by which the members' clocks have jumped ahead."""
@@ -109,6 +109,10 @@ class ExclusionDeadlines:
             node.hears_others |= later and wiretap.sender(frame) != node_id
         elif kind == wiretap.HOLD_CANCEL and wiretap.is_echo(frame):
             node.echoed |= clock >= node.token_due and wiretap.sender(frame) not in node.ring.nodes
+        elif kind == wiretap.HOLD_CANCEL and wiretap.is_report(frame):
+            sender = self._nodes.get(wiretap.sender(frame))
+            if sender is None or node_id not in sender.ring.nodes:
+                node.ring.responded.add(wiretap.sender(frame))
         elif kind in (wiretap.MCAST, wiretap.MERGE_DETECT) and wiretap.ring_of(frame) != node.ring_id:
             node.hears_others = True
             node.ring.corosync_gathers_at = min(node.ring.corosync_gathers_at, now)

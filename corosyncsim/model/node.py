@@ -427,6 +427,8 @@ class SimulatedNode:
 
     def handle_transport_timer(self, now: float) -> None:
         if self.links is not None:
+            if isinstance(self.core, Ring):
+                self.core.check_losses(self.links.knet.losses, now)
             self.links.handle_timer(now)
 
     def poll_engines(self, now: float) -> bool:

@@ -35,6 +35,7 @@ _RING_ID = Struct("<IQ")
 _ENCAPSULATED: Final = 1
 _EXIT_MARK: Final = 0x45
 _ECHO: Final = _RING_ID.pack(0, 0) + b"\4\1"
+_REPORT: Final = _RING_ID.pack(0, 0) + b"\3"
 _PREFIX_LIMIT: Final = 48
 
 
@@ -88,6 +89,11 @@ def frame_type(frame: bytes) -> int:
 def is_echo(frame: bytes) -> bool:
     """Return whether a hold cancel is the reply to a probe of the quarantine (docs/internals/quarantine.md)."""
     return frame.startswith(_ECHO, _HEADER.size)
+
+
+def is_report(frame: bytes) -> bool:
+    """Return whether a hold cancel is a quarantined node's health report."""
+    return frame.startswith(_REPORT, _HEADER.size)
 
 
 def token(frame: bytes, first: int = 0) -> Token:

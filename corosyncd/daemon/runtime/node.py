@@ -240,6 +240,7 @@ class NodeRuntime:
         return self._transport.next_timer
 
     def handle_transport_timer(self, now: float) -> None:
+        self._parts.ring.check_losses(self._transport.losses, now)
         self._transport.handle_timer(now)
 
     def poll_engines(self, now: float) -> bool:

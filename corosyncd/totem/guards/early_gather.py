@@ -121,6 +121,10 @@ class EarlyGather:
         self.accused.add(member)
         self.deadline = max(self.deadline, gives_up_at)
 
+    def gave_up(self, member: int) -> None:
+        """Stop waiting for an accused member that has left the ring."""
+        self.accused.discard(member)
+
     def drop_accusations(self) -> None:
         """Stop waiting for the accused members."""
         self.accused.clear()

@@ -135,19 +135,19 @@ class Exclusion:
             for node in late:
                 self._quarantine.fault(node, Cause.UNRESPONSIVE, now)
 
-    def blame(self, view: View, nodes: Sequence[int], now: float) -> Sequence[int]:
+    def blame(self, view: View, nodes: Sequence[int], now: float, cause: Cause = Cause.STALLED) -> Sequence[int]:
         """Quarantine nodes that stall the ring, if their votes can be spared. Return those that are now held."""
         if not self._quarantine.can_exclude(view.failed.union(nodes), view.members):
             return ()
         for node in nodes:
-            self._quarantine.fault(node, Cause.STALLED, now)
+            self._quarantine.fault(node, cause, now)
             self._quarantine.confine(node, now)
         return nodes
 
-    def blame_member(self, view: View, node: int, now: float) -> None:
+    def blame_member(self, view: View, node: int, now: float, cause: Cause = Cause.STALLED) -> None:
         """Blame a node only if it is another member of the installed ring."""
         if node in view.members and node != view.node_id:
-            self.blame(view, (node,), now)
+            self.blame(view, (node,), now, cause)
 
     def mark(self, config: TotemConfig, token: CommitToken) -> CommitToken:
         """Record that this node enters COMMIT, and return the commit token with ``QUARANTINE_COUNT`` applied."""

@@ -16,7 +16,8 @@ from corosyncd.totem.guards import health_wire
 from corosyncd.totem.guards.connectivity import Suspicions
 from corosyncd.totem.guards.early_gather import EarlyGather
 from corosyncd.totem.guards.health_check import LARGEST_PROBE, NOTICE_LIFETIME, TICK, HealthCheck
-from corosyncd.totem.guards.health_wire import FAILING, Cause, Notice, Probe, Report
+from corosyncd.totem.guards.health_wire import FAILING, LONGEST_TIME, Cause, Notice, Probe, Report
+from corosyncd.totem.guards.lossy import LossyNodes
 from corosyncd.totem.guards.node_list import NodeList
 from corosyncd.totem.guards.quarantine import Quarantine, QuarantineStatus, Release
 from corosyncd.totem.guards.size_check import SizeCheck
@@ -26,6 +27,8 @@ from corosyncd.totem.wire import Reason
 
 ANNOUNCERS: Final = 2
 """Number of members (those with the lowest ids) that send the periodic notices. A quarantined node may not hear a single one."""
+URGENT_TICK: Final = 0.025
+"""Seconds between notices, and between reports, while a lossy node is leaving."""
 SMALL_PROBE: Final = 32
 ONE_PACKET: Final = 1200
 """A probe size that knet does not fragment on Ethernet."""
@@ -37,6 +40,7 @@ class Health:
 
     _node_id: int
     _quarantine: Quarantine
+    _lossy: LossyNodes
     _suspicions: Suspicions
     _early_gather: EarlyGather
     _node_list: NodeList
@@ -67,7 +71,7 @@ class Health:
         elif isinstance(frame, Probe):
             self._probe(view, frame, now)
         elif isinstance(frame, Report):
-            self._quarantine.reported(frame, now)
+            self._reported(view, frame, now)
         elif stale:
             self._statistics.drop(Reason.STALE_JOIN)
         elif frame.node == self._node_id:
@@ -88,7 +92,13 @@ class Health:
         for node in held if quarantine.enforcing else ():
             self._send_probe(node, SMALL_PROBE)  # The echo shows whether to wait for the node if its vote is needed.
         due = now + TICK if held or quarantine.released else inf
-        quarantine.wake_at(due if self.check is None else min(due, self.check.due))
+        if self._lossy.leaving(view, now):
+            due = now + URGENT_TICK
+        check = self.check
+        if check is not None and check.notice.cause is Cause.LOSSY and check.ticks * TICK < view.config.consensus:
+            self._report(check, now)
+            due = now + URGENT_TICK
+        quarantine.wake_at(due if check is None else min(due, check.due))
 
     def schedule_size_check(self, at: float) -> None:
         """Forget earlier probes, and begin to probe the candidates at this time."""
@@ -109,6 +119,14 @@ class Health:
             notice = Notice(self._node_id, view.installed_sequence, node, *facts, members)
             self._effects.multicast([health_wire.encode(notice)])
 
+    def _reported(self, view: View, report: Report, now: float) -> None:
+        """The health check tolerates loss, so a node that is held for loss must also have a clean link."""
+        if self._quarantine.holds_for_loss(report.sender):
+            self._early_gather.gave_up(report.sender)
+            if self._lossy.stands_out(view, report.sender) and report.healthy != LONGEST_TIME:
+                report = report._replace(healthy=FAILING)
+        self._quarantine.reported(report, now)
+
     def _notice(self, view: View, notice: Notice, now: float) -> None:
         """Apply a member's notice that another node is held or released, unless it is a candidate for the next ring."""
         node = notice.node
@@ -128,11 +146,14 @@ class Health:
         self._quarantine.release(node, Release.OPERATOR, now)
 
     def statuses(self, now: float) -> list[QuarantineStatus]:
-        """Return this node's quarantine records, plus its own status if it is quarantined."""
+        """Return this node's quarantine records and its lossy members, plus its own status if it is quarantined."""
         found, check = self._quarantine.statuses(now), self.check
+        named = self._lossy.named - self._quarantine.held()
+        found = [status for status in found if status.node not in named]
+        found += [QuarantineStatus(node, False, Cause.LOSSY, 0, 0, 0.0, FAILING, 0.0) for node in sorted(named)]
         if check is not None:
             notice = check.notice
-            healthy = min(check.healthy(now), notice.hold)
+            healthy = min(self._healthy(check, now), notice.hold)
             left = notice.hold - max(healthy, 0.0)
             found.append(
                 QuarantineStatus(self._node_id, True, notice.cause, notice.peer, notice.faults, notice.hold, healthy, left)
@@ -179,7 +200,9 @@ class Health:
             )
         self.check.renew(notice)
         self.noticed_at = now
-        if notice.sender in members and notice.ring_sequence == sequence:
+        # The members wait until a lossy node has left. But an accuser that is lossy itself may not speak for them.
+        leaves = notice.cause is Cause.LOSSY and not self._lossy.stands_out(view, notice.sender)
+        if notice.sender in members and notice.ring_sequence == sequence and not leaves:
             return send_joins  # The members are still gathering, and wait for this node's join.
         return self._give_up_ring(view) if len(members) > 1 else None
 
@@ -226,8 +249,15 @@ class Health:
             elif failing and check.healthy(now) != FAILING:
                 self._report(check, now)
 
+    def _healthy(self, check: HealthCheck, now: float) -> float:
+        """Any member can readmit this node, so it must tell them if it still loses packets to another."""
+        lossy = check.notice.cause is Cause.LOSSY and not self._lossy.heavy.isdisjoint(check.notice.members)
+        return FAILING if lossy and not check.waived else check.healthy(now)
+
     def _report(self, check: HealthCheck, now: float) -> None:
-        self._effects.broadcast(health_wire.encode(Report(self._node_id, now - self._started_at, check.healthy(now))))
+        if check.notice.cause is Cause.LOSSY and not self.parked:
+            return  # The members would conclude that this node has left their ring.
+        self._effects.broadcast(health_wire.encode(Report(self._node_id, now - self._started_at, self._healthy(check, now))))
 
     def _send_probe(self, target: int, size: int) -> None:
         self._effects.unicast(target, health_wire.encode(Probe(self._node_id, False, size)))

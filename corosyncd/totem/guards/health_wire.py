@@ -31,6 +31,8 @@ class Cause(IntEnum):
     """The node and one member cannot reach each other."""
     SILENT = 5
     """The node transmits, but never responds."""
+    LOSSY = 6
+    """The node loses most packets on all of its links."""
 
 
 class Notice(NamedTuple):

@@ -145,6 +145,10 @@ class Quarantine:
         """Return whether the node is held out of the ring."""
         return node in self.records and self.records[node].held
 
+    def holds_for_loss(self, node: int) -> bool:
+        """Return whether the node is held because it loses packets."""
+        return self.holds(node) and self.records[node].cause is Cause.LOSSY
+
     def held(self) -> set[int]:
         """Return the nodes that are held out of the ring."""
         return {node for node, record in self.records.items() if record.held}
@@ -193,6 +197,16 @@ class Quarantine:
             self.release(peer, Release.TRIAL, now)
             del self.records[peer]
         return self.records[node]
+
+    def loses_packets(self, node: int, now: float) -> None:
+        """Quarantine a node because of heavy loss, unless it has just been released and has yet to join."""
+        record = self.records.get(node)
+        if record is None or record.back_since < inf:
+            record = self.fault(node, Cause.LOSSY, now)
+        if record.held or record.fault_at > record.released_at or now > record.released_at + FIRST_HOLD:
+            record.cause, record.peer = Cause.LOSSY, 0
+            self.confine(node, now)
+            record.healthy, record.reported_at = FAILING, now  # Its own reports may not arrive.
 
     def installed(self, members: Collection[int], departed: Mapping[int, bool], supported: bool, now: float) -> None:
         """Update the records for a new ring.

@@ -28,6 +28,8 @@ from corosyncd.totem.wire import OrfToken
 
 LONGEST_DELAY: Final = 0.25
 """Upper limit for the throttle, as a fraction of ``token_retransmit``. A longer delay would cause token retransmits."""
+REPEAT: Final = 0.01
+"""Seconds between the retransmits of a token to a lossy successor. Backing off would only prolong the stall."""
 
 
 class TokenSlot:
@@ -47,6 +49,8 @@ class TokenSlot:
         self._idle = False
         self.delay = 0.0
         """The throttle, in seconds."""
+        self._lossy: frozenset[int] = frozenset()
+        self._repeat_at = STOPPED
 
     def configure(self, config: TotemConfig) -> None:
         """Apply new parameters. Running timers keep their deadlines; those of disabled features are stopped."""
@@ -68,6 +72,7 @@ class TokenSlot:
         self._timeout_at = now + config.token
         self._retransmit_at = now + config.token_retransmit
         self.late_at = STOPPED
+        self._repeat_at = now + REPEAT if self.successor in self._lossy else STOPPED
         if config.token_warning:
             self._warn_at = now + config.token_warning
 
@@ -78,7 +83,7 @@ class TokenSlot:
     def stop(self) -> None:
         """Stop every timer, because the token is lost or its ring has ended."""
         self._timeout_at = self._heartbeat_at = self._warn_at = self._retransmit_at = self.late_at = STOPPED
-        self.visit_at = self.forward_at = STOPPED
+        self.visit_at = self.forward_at = self._repeat_at = STOPPED
         self.deferred = None
 
     # Delays before the visit
@@ -147,6 +152,12 @@ class TokenSlot:
         self.transmit()
         self._retransmit_at = now + self._config.token_retransmit
 
+    def repeat_to(self, lossy: frozenset[int], now: float) -> None:
+        """Set the nodes to which a token is retransmitted every REPEAT seconds."""
+        self._lossy = lossy
+        repeats = self.successor in lossy and self._retransmit_at != STOPPED
+        self._repeat_at = min(self._repeat_at, now + REPEAT) if repeats else STOPPED
+
     def expect(self, seconds: float, now: float) -> None:
         """Set ``late_at``, the time of an early retransmit, unless the regular one comes as soon."""
         self.late_at = now + seconds if seconds < self._config.token_retransmit else STOPPED
@@ -156,7 +167,7 @@ class TokenSlot:
     def nearest(self) -> float:
         """Return the earliest deadline."""
         # mypyc compiles a two-argument min() without boxing the floats.
-        loss = min(min(self._timeout_at, self._heartbeat_at), self._warn_at)
+        loss = min(min(self._timeout_at, self._heartbeat_at), min(self._warn_at, self._repeat_at))
         return min(min(loss, min(self.visit_at, self.forward_at)), min(self._retransmit_at, self.late_at))
 
     def send_due(self, now: float) -> None:
@@ -166,6 +177,10 @@ class TokenSlot:
             self.transmit()
         if self._retransmit_at <= now:
             self._retransmit(now)
+        if self._repeat_at <= now:
+            self._repeat_at = now + REPEAT
+            if self.is_away():
+                self.transmit()
 
     def warn_if_late(self, now: float) -> None:
         """Log once that the token has been away for ``token_warning``."""

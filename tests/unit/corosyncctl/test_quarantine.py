@@ -201,6 +201,12 @@ def test_taking_an_unstable_node_out_is_offered_where_it_works(ctl, snapshot, un
         assert [each in text for each in commands] == [stop, expel, not stop]
 
 
+@pytest.mark.parametrize(("faults", "named"), [(0, True), (1, False)], ids=["carried", "readmitted"])
+def test_status_names_a_lossy_member_only_while_it_loses_packets(ctl, faults, named):
+    text = ctl(changed(view(), 3, quarantine=Quarantine("watched", "lossy", faults=faults)), "status")[1]
+    assert ("n3 is losing packets" in text) is named
+
+
 def test_a_node_that_was_taken_out_is_not_offered_again():
     seen = Case(1, NAMES, having(Quarantine("watched", "departed", faults=3))).vantages[1]
     (found,) = ring.quarantines(seen, [Finding("daemon-killed", Severity.FAIL, "", "", (3,))])

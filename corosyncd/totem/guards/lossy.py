@@ -1,0 +1,212 @@
+"""Decides whether the ring carries a node that loses packets, or quarantines it. See docs/internals/quarantine.md.
+
+While a member is *carried*, knet keeps its last link up and tokens to it are repeated quickly. That alone would only move the
+rate of loss at which the ring stalls. So a ring carries members only if it can also hold one that stalls it anyway.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Mapping, Sequence
+from math import inf
+from typing import Final, NamedTuple
+
+from corosyncd.log.api import Logger
+from corosyncd.totem.config import TotemConfig
+from corosyncd.totem.guards.quarantine import Quarantine
+from corosyncd.totem.guards.view import View
+from corosyncd.totem.sequence import MASK, precedes
+from corosyncd.totem.wire import CommitToken, MembJoin
+
+HEAVY: Final = 0.55
+"""The share of lost round trips from which a node can be blamed."""
+EVIDENT: Final = 0.37
+"""The share from which a member is reported, and a node that the timeouts have just dropped is blamed. It takes two long gaps."""
+HOPELESS: Final = 0.85
+"""The share from which a node is kept out although it has not stalled the ring, as after a restart."""
+MARGIN: Final = 0.33
+"""How much larger a node's share must be than another's, so that equal loss at all nodes blames nobody."""
+OVERDUE: Final = 2.0
+"""The length of a stall, as a multiple of ``token`` plus ``consensus``, after which nobody is carried."""
+SILENT: Final = 1.0
+"""The loss that the transport reports for a node that is unreachable, but not known to be lossy."""
+STALL: Final = 1.0
+"""Seconds that a message must wait for its delay to count as a stall."""
+PERIOD: Final = 300.0
+TOLERATED: Final = 15.0
+"""Seconds of stalls per PERIOD that never cost a member."""
+
+
+class Progress(NamedTuple):
+    """How far this node has come with sending and delivering."""
+
+    synchronized: bool
+    """Whether a ring is installed and has completed its sync round."""
+    backlog: bool
+    sent: int
+    """A counter of this node's frames."""
+    highest: int
+    delivered: int
+
+
+class StallClock:
+    """Times how long a message waits to be sent and delivered, one message after another."""
+
+    def __init__(self) -> None:
+        self._stalls: deque[tuple[float, float]] = deque()
+        """The start and the length of each stall in the last PERIOD."""
+        self._since = inf
+        self._sent = 0
+        self._awaited: int | None = None
+
+    def sample(self, progress: Progress, now: float) -> None:
+        """Continue or end the current wait, or begin one."""
+        if self._since == inf:
+            self._since, self._sent, self._awaited = now, progress.sent, None
+        if not progress.synchronized:
+            self._awaited = None
+        elif self._awaited is None and (not progress.backlog or progress.sent != self._sent):
+            self._awaited = progress.highest
+        caught_up = progress.delivered == progress.highest  # Also true if a new ring has restarted the numbers.
+        if self._awaited is not None and (caught_up or not precedes(progress.delivered, self._awaited)):
+            if now - self._since > STALL:
+                self._stalls.append((self._since, now - self._since))
+            self._since = inf
+        while self._stalls and self._stalls[0][0] < now - PERIOD:
+            self._stalls.popleft()
+
+    def forget(self) -> None:
+        """Discard the stalls that have ended."""
+        self._stalls.clear()
+
+    def current(self, now: float) -> float:
+        """Return the seconds that the current wait has lasted."""
+        return max(now - self._since, 0.0)
+
+    def exceeds(self, timeout: float, tolerated: float, now: float) -> bool:
+        """Return whether a stall has lasted ``timeout`` seconds, or stalls have recurred for as long and total ``tolerated``."""
+        current = self.current(now)
+        recurs = current > STALL and any(now - began >= timeout for began, _ in self._stalls)
+        return current >= timeout or (recurs and current + sum(length for _, length in self._stalls) >= tolerated)
+
+
+def takes_part(config: TotemConfig) -> bool:
+    """Return whether the settings allow both carrying a lossy node and holding it."""
+    return config.quarantine and config.stall_recovery and config.adaptive_retransmit
+
+
+class LossyNodes:
+    """What the transport has measured of the other nodes, and what follows from it."""
+
+    def __init__(self, node_id: int, quarantine: Quarantine, logger: Logger) -> None:
+        self._logger = logger
+        self._node_id = node_id
+        self._quarantine = quarantine
+        self._supporters: set[int] = set()
+        """The nodes whose last ring with this one had only members that take part."""
+        self._dropped: dict[int, float] = {}
+        """The nodes that the timeouts have dropped and that have not returned, and until when that counts as recent."""
+        self._clock = StallClock()
+        self._losses: Mapping[int, float] = {}
+        self.lossy: frozenset[int] = frozenset()
+        self.heavy: frozenset[int] = frozenset()
+        self.named: set[int] = set()
+        """The lossy members that are reported to the operator."""
+
+    def mark(self, config: TotemConfig, token: CommitToken) -> CommitToken:
+        """Count this node in the commit token's first rotation, as one extra hop."""
+        return token._replace(token_seq=(token.token_seq + 1) & MASK) if takes_part(config) else token
+
+    def installed(self, config: TotemConfig, token: CommitToken, lost: Sequence[int], now: float) -> None:
+        """Record whether every member of the ring that ``token`` has formed takes part."""
+        members = token.addresses
+        waited_for = lost if self._clock.current(now) > STALL else ()  # The others' leave or exit notice reached some member.
+        dropped = self._dropped | dict.fromkeys(waited_for, now + config.token + config.consensus)
+        self._dropped = {node: until for node, until in dropped.items() if node not in members}
+        hops = len(members) + members.index(self._node_id)
+        if self._quarantine.supported and token.token_seq & 0xFFFF == hops + len(members):
+            self._supporters.update(members)
+        else:
+            self._supporters.difference_update(members)
+
+    def _applies(self, view: View) -> bool:
+        return self._quarantine.enforcing and takes_part(view.config) and self._supporters.issuperset(view.members)
+
+    def watched(self, view: View, now: float) -> dict[int, bool]:
+        """Return the nodes whose loss the transport is to measure closely, and whether the ring carries each."""
+        if not self._applies(view):
+            return dict.fromkeys(view.candidates(), True) if self._is_joining(view, now) else {}
+        majority, members = self._quarantine.majority, {*view.members, *view.candidates()}
+        troubled = members.intersection(self._losses) or {min(members, key=lambda node: majority.votes.get(node, 0))}
+        # Either side of the loss must be able to hold the other. If neither has done so in time, leave them to the timeouts.
+        decidable = majority.held_by(members - troubled) or majority.held_by(troubled)
+        carried = self.leaving(view, now)
+        if decidable and not self._is_overdue(view, now):
+            carried |= self._supporters.intersection(view.proc)
+        return dict.fromkeys(self._supporters - members, False) | dict.fromkeys(carried, True)
+
+    def _is_overdue(self, view: View, now: float) -> bool:
+        return self._clock.current(now) > OVERDUE * (view.config.token + view.config.consensus)
+
+    def _is_joining(self, view: View, now: float) -> bool:
+        """Return whether this node is entering a ring that may be carrying a member, or this node. It knows no votes yet."""
+        candidates = set(view.candidates())
+        mostly_clean = 2 * len(candidates.difference(self._losses)) > len(candidates)
+        may_carry = len(candidates) > 2 and (mostly_clean or candidates <= self._supporters)
+        forming = self._clock.current(now) > 0 and not self._quarantine.majority.quorate and not self._is_overdue(view, now)
+        return may_carry and forming and takes_part(view.config) and self._supporters.issuperset(view.members)
+
+    def leaving(self, view: View, now: float) -> set[int]:
+        """Return the nodes that are held for loss, and may still have quorum. They need a link, to learn of it."""
+        recent = [*view.members, *(node for node, until in self._dropped.items() if now < until)]
+        return {node for node in recent if self._quarantine.holds_for_loss(node)}
+
+    def measured(self, view: View, losses: Mapping[int, float], progress: Progress, now: float) -> list[int]:
+        """Take the loss of each node that is not clean. Hold heavily lossy outsiders, and return the candidates to hold."""
+        quarantine, config = self._quarantine, view.config
+        self._losses = losses
+        self.lossy = frozenset(node for node, share in losses.items() if share < SILENT)
+        dropped = {node for node, until in self._dropped.items() if now < until}
+        self.heavy = frozenset(node for node in self.lossy if losses[node] >= (EVIDENT if node in dropped else HEAVY))
+        members = set(view.members) - view.failed
+        if members.isdisjoint(self.lossy):
+            self._clock.forget()
+        elif members.intersection(losses) - self.lossy:
+            self._clock = StallClock()  # The ring is waiting for a silent member.
+        self._clock.sample(progress, now)
+        self._name(view, now)
+        if not self.heavy or not self._applies(view):
+            return []
+        culprits = {node for node in self.heavy & self._supporters if self.stands_out(view, node)}
+        if not quarantine.can_exclude(culprits, members):
+            return []
+        for node in sorted(culprits.difference(view.candidates())):
+            if node in self._dropped or quarantine.holds(node) or losses[node] >= HOPELESS:
+                quarantine.loses_packets(node, now)
+        # In a gather, let the consensus timeout act first. Unlike an accusation, it does not wait for the node's reply.
+        timeout = config.token + config.consensus + (config.token / 2 if view.gathering else 0.0)
+        stalled = self._clock.exceeds(timeout, max(TOLERATED, config.token), now)
+        return sorted(culprits.intersection(view.candidates())) if stalled else []
+
+    def _name(self, view: View, now: float) -> None:
+        """Warn of a lossy member. Carrying it hides the link failures that would otherwise show the fault."""
+        lossy = self.lossy.intersection(view.members if self._applies(view) else ())
+        self.named &= lossy
+        for node in sorted(lossy - self.named):
+            if self._losses[node] >= EVIDENT and self.stands_out(view, node):
+                self.named.add(node)
+                self._logger.throttled(now, node).warning("node_lossy", node=node)
+
+    def stands_out(self, view: View, node: int) -> bool:
+        """Return whether a node is lossy, and clearly worse than a majority of the members."""
+        return self._quarantine.majority.held_by([member for member in view.members if self._is_worse(node, member)])
+
+    def _is_worse(self, node: int, other: int) -> bool:
+        return node in self.lossy and (other not in self._losses or self._losses[other] + MARGIN <= self._losses[node])
+
+    def distrusts(self, view: View, join: MembJoin) -> bool:
+        """Return whether a lossy node's join fails a member that this node reaches far better."""
+        sender = join.system_from
+        if sender not in self.lossy or view.node_id in join.failed or not join.nodeid or not self._applies(view):
+            return False
+        return any(node in view.members and node not in view.failed and self._is_worse(sender, node) for node in join.failed)

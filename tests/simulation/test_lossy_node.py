@@ -1,0 +1,192 @@
+"""The ring carries a lossy node, or the node leaves once. With knet, votequorum and the default timers."""
+
+from dataclasses import replace
+
+import pytest
+
+from corosyncd.totem.guards.health_wire import FAILING, Cause, Report, encode
+from corosyncsim.lossy_node import LoadedCluster, Loss
+from corosyncsim.plan.options import Options
+from corosyncsim.run import violations_of
+from corosyncsim.sickness import outage, pause
+
+pytestmark = pytest.mark.extensive
+
+TIMEOUTS = 3.65 + 4.38
+HOLD = 0.7
+"""Seconds by which an idle ring's last token can precede the fault."""
+
+
+def losing(*losses, seconds, nodes=3, **options):
+    loaded = LoadedCluster(nodes, {}, **options)
+    for loss in losses:
+        loaded.lose(loss)
+    loaded.cluster.run(seconds)
+    return loaded
+
+
+def held(loaded, node=2):
+    records = loaded.cluster.nodes[node].core.quarantined(loaded.cluster.kernel.now)
+    return {record.node: record.cause for record in records if record.held}
+
+
+def carried(loaded, node=2):
+    return {host for host, is_carried in loaded.cluster.nodes[node].links.knet._watch._watched.items() if is_carried}
+
+
+@pytest.mark.parametrize(
+    "loss",
+    [Loss(3, 25), Loss(1, 40), Loss(3, 55), Loss(1, 70, "inbound"), Loss(3, 60, "outbound"), Loss(3, 80, burst=0.1)],
+    ids=str,
+)
+def test_ring_carries_a_lossy_node(loss):
+    loaded = losing(loss, seconds=40)
+    impact = loaded.impact([loss.node])
+    assert (impact.harmed, impact.evictions, violations_of(loaded.cluster)) == ((), (), ())
+    assert impact.delivering > 0.9
+
+
+@pytest.mark.parametrize("loss", [Loss(3, 85), Loss(1, 90), Loss(1, 95, "outbound"), Loss(3, 93, "outbound")], ids=str)
+def test_node_that_cannot_be_carried_leaves_once_and_returns_after_the_repair(loss):
+    loaded = losing(loss, seconds=60)
+    impact = loaded.impact([loss.node])
+    (evicted_at,) = impact.evictions
+    assert evicted_at > TIMEOUTS - HOLD
+    assert impact.longest_stall < 1.5 * TIMEOUTS
+    assert (impact.harmed, held(loaded)) == ((), {loss.node: Cause.LOSSY})
+    assert loaded.repair() < 10
+    assert (held(loaded), violations_of(loaded.cluster)) == ({}, ())
+
+
+def test_carried_node_is_named_until_the_repair():
+    loaded = losing(Loss(3, 45), seconds=8)
+    cluster = loaded.cluster
+    assert [record[:5] for record in cluster.nodes[1].core.quarantined(cluster.kernel.now)] == [(3, False, Cause.LOSSY, 0, 0)]
+    assert any("to or from node 3 are being lost" in note.text for note in cluster.recorder.history.notes)
+    loaded.repair()
+    cluster.run(5)
+    assert cluster.nodes[1].core.quarantined(cluster.kernel.now) == []
+
+
+@pytest.mark.parametrize("seed", range(1, 5))
+def test_carried_node_that_gets_worse_leaves_before_the_others_continue(seed):
+    loaded = losing(Loss(3, 45), seconds=5, seed=seed)
+    loaded.lose(Loss(3, 88))
+    nodes = loaded.cluster.nodes
+    assert loaded.cluster.run_until(lambda: nodes[1].core.members == (1, 2), 60)
+    assert nodes[3].core.members == (3,)
+
+
+def test_healthy_node_restarts_beside_a_carried_one():
+    cluster = losing(Loss(3, 60), seconds=8, nodes=5).cluster
+    cluster.nodes[2].crash()
+    cluster.run(3)
+    cluster.nodes[2].start()
+    assert cluster.run_until(lambda: not cluster.still_apart(), 8)
+
+
+def test_carried_node_returns_after_its_own_restart():
+    cluster = losing(Loss(3, 25), seconds=5).cluster
+    cluster.nodes[3].crash()
+    cluster.run(3)
+    cluster.nodes[3].start()
+    assert cluster.run_until(lambda: not cluster.still_apart(), 30)
+
+
+def test_two_lossy_nodes_of_five_cost_no_healthy_one():
+    impact = losing(Loss(3, 85), Loss(4, 85), seconds=40, nodes=5).impact([3, 4])
+    assert (impact.harmed, impact.longest_stall < 2 * 2.2 * 4.95) == ((), True)
+
+
+def test_node_is_held_and_readmitted_although_the_whole_network_loses_packets():
+    loaded = losing(Loss(3, 85), seconds=0)
+    network = loaded.cluster.network
+    network.conditions = replace(network.conditions, loss=0.15)
+    loaded.cluster.run(30)
+    assert (held(loaded), loaded.impact([3]).harmed) == ({3: Cause.LOSSY}, ())
+    assert loaded.repair() < 20
+
+
+@pytest.mark.parametrize("percent", [60, 85, 100])
+def test_burst_of_loss_within_the_timeouts_evicts_nobody(percent):
+    loaded = losing(Loss(3, percent), seconds=6)
+    loaded.repair()
+    loaded.cluster.run(10)
+    assert loaded.impact([]).harmed == ()
+
+
+@pytest.mark.parametrize("percent", [30, 60])
+def test_loss_at_all_nodes_evicts_nobody(percent):
+    loaded = losing(*(Loss(node, percent, "inbound") for node in (1, 2, 3)), seconds=40)
+    assert loaded.impact([]).harmed == ()
+
+
+def test_starved_node_is_not_lossy():
+    loaded = losing(seconds=0)
+    for _ in range(12):
+        for paused, seconds in ((True, 3.0), (False, 0.2)):
+            pause(loaded.cluster, 3, paused)
+            loaded.cluster.run(seconds)
+    assert loaded.impact([]).harmed == ()
+
+
+def test_carried_node_is_not_blamed_for_a_lost_host():
+    loaded = losing(Loss(3, 45), seconds=5, nodes=5)
+    outage(loaded.cluster, 5, True)
+    loaded.cluster.run(20)
+    assert loaded.impact([5]).harmed == ()
+
+
+def test_node_with_a_clean_second_link_stays():
+    loaded = losing(Loss(3, 85), seconds=20, links=2)
+    assert (loaded.impact([]).harmed, held(loaded)) == ((), {})
+
+
+def test_held_node_is_released_when_its_vote_is_needed():
+    loaded = losing(Loss(3, 85), seconds=30)
+    assert held(loaded) == {3: Cause.LOSSY}
+    loaded.cluster.nodes[1].leave()
+    assert loaded.cluster.run_until(lambda: not held(loaded), 1.0)
+
+
+def test_operator_can_readmit_a_node_that_still_loses_packets():
+    loaded = losing(Loss(3, 85), seconds=30)
+    cluster = loaded.cluster
+    loaded.lose(Loss(3, 65, "outbound"))
+    cluster.network.inbound_loss.clear()
+    cluster.run(15)
+    assert held(loaded) == {3: Cause.LOSSY}
+    cluster.nodes[2].core.release(3, cluster.kernel.now)
+    assert cluster.run_until(lambda: not cluster.still_apart(), 25)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "options"),
+    [(2, Options(two_node=True)), (2, Options(device="ffsplit")), (3, Options(votes=(2,))), (3, Options(last_man_standing=10.0))],
+    ids=["two_node", "device", "needed vote", "last_man_standing"],
+)
+def test_ring_that_cannot_hold_the_node_does_not_carry_it(nodes, options):
+    assert carried(losing(Loss(1, 70), seconds=5, nodes=nodes, options=options)) == set()
+
+
+def test_ring_carries_nobody_unless_every_member_takes_part():
+    loaded = losing(seconds=0)
+    assert carried(loaded) == {1, 2, 3}
+    other = loaded.cluster.nodes[1]
+    other.core.set_parameters(replace(other.core.config, stall_recovery=False))
+    other.force_gather()
+    loaded.cluster.run(1)
+    assert carried(loaded) == set()
+
+
+def test_property_29_catches_a_node_that_reports_before_it_has_left():
+    loaded = losing(seconds=0)
+    cluster = loaded.cluster
+    state = cluster.nodes[1].core._state
+    for other in (1, 2):
+        cluster.network.cut(other, 3)
+    state.guards._accuse(state.view(), [3], cluster.kernel.now, Cause.LOSSY)
+    cluster.nodes[1].force_gather()
+    cluster.nodes[3].send([encode(Report(3, 1.0, FAILING))], 0, None)
+    cluster.run(2)
+    assert 29 in {violation.number for violation in violations_of(cluster)}
