@@ -19,7 +19,7 @@ from tests.simulation.quorum_scenarios import outage
 from tests.support.series import series
 
 SEEDS = {
-    "hand messages over before the round is complete": 6,
+    "hand messages over before the round is complete": 7,
     "keep the sync data of an aborted round": 23,
     "forget a leave": 5,
     "swap two messages of a group": 2,
