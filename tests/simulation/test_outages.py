@@ -70,8 +70,8 @@ def test_an_outage_evicts_nobody_from_a_busy_or_large_ring(cluster):
 
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_fast_pings_do_not_keep_a_link_that_loses_most_packets(seed):
-    """No ring can form over it, so the healthy nodes would stall for as long as it stayed up."""
-    cluster = formed(replace(plan(seed=seed), knet=KnetOptions()))
+    """A ring that does not carry lossy nodes cannot form over it, and would stall for as long as it stayed up."""
+    cluster = formed(replace(plan(seed=seed, stall_recovery=0), knet=KnetOptions()))
     cluster.run(12.0)
     before = len(configurations(cluster, 1))
     cluster.network.host_loss[3] = 0.7
