@@ -104,6 +104,12 @@ def narrow(cluster, mtu):
         cluster.network.limit_size(3, other, mtu - 28)
 
 
+def test_smaller_packets_do_not_wait_for_a_whole_token_hold():
+    cluster = formed()
+    narrow(cluster, 900)
+    assert transfer(cluster, 20_000) < cluster.parameters.hold
+
+
 @pytest.mark.parametrize("seconds", range(2, 80, 6))
 def test_packets_shrink_at_any_point_of_a_search_for_the_path_mtu(seconds):
     cluster = formed()

@@ -31,6 +31,10 @@ from corosyncd.totem.wire import (
     ring_id,
 )
 
+BRIEF_HOLDS: Final = 4
+BRIEF_HOLD: Final = 0.1
+"""Seconds for each of the first holds while a member lacks frames. By their end, knet has verified the path MTU."""
+
 
 class _Nothing:
     """An empty frame source, used until the new configuration has been delivered to the application."""
@@ -161,6 +165,10 @@ def _end_visit(state: RingState, token: OrfToken, queue: SortQueue, now: float) 
         if not ordering.held:
             state.traffic.rotation.sent(now)
             _expect_token(state, now)
+    elif token.aru != token.seq and state.config.loss_adaptation:
+        holds = ordering.seq_unchanged - state.config.seqno_unchanged_const
+        if 0 < holds <= BRIEF_HOLDS:
+            state.token.shorten_hold(now + BRIEF_HOLD)
     state.statistics.token_received(ordering.backlog_reported, now)
     if recovery is not None and recovery.complete:
         install(state, recovery, now)

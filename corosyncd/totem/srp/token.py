@@ -13,6 +13,7 @@ A gather that begins for another reason, such as a join, abandons the token imme
 - ``visit_at`` defers the visit for pacing, by at most 2.5 ms.
 - ``forward_at`` defers the forwarding after a visit: by ``hold`` at the representative of an idle ring, and otherwise by the
   executive's throttle. A hold cancel ends the former, and the Token Retransmission timeout cuts it short.
+  The first few holds are brief while a member lacks frames.
 
 Source: Amir et al. 1995, sections 5.2 and 6.2; docs/protocol/totem.md §3.3, §3.9.
 """
@@ -130,6 +131,10 @@ class TokenSlot:
         self.delay = min(max(0.0, seconds), self._config.token_retransmit * LONGEST_DELAY)
         if not self.delay and not self._idle and self.forward_at != STOPPED:
             self.forward_at = 0.0
+
+    def shorten_hold(self, until: float) -> None:
+        """Forward a held token by this time."""
+        self.forward_at = min(self.forward_at, until)
 
     def end_idle_hold(self, now: float) -> None:
         """Send the token only if it is held here, so that each further hold cancel does not cause a retransmit."""
