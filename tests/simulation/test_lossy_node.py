@@ -58,6 +58,12 @@ def test_node_that_cannot_be_carried_leaves_once_and_returns_after_the_repair(lo
     assert (held(loaded), violations_of(loaded.cluster)) == ({}, ())
 
 
+@pytest.mark.parametrize("seed", range(1, 5))
+def test_lossy_node_does_not_name_the_peer_that_it_measures_first(seed):
+    notes = losing(Loss(3, 60), seconds=10, seed=seed).cluster.recorder.history.notes
+    assert {note.text.split("node ")[1][0] for note in notes if "to or from node" in note.text} == {"3"}
+
+
 def test_carried_node_is_named_until_the_repair():
     loaded = losing(Loss(3, 45), seconds=8)
     cluster = loaded.cluster

@@ -26,6 +26,8 @@ HOPELESS: Final = 0.85
 """The share from which a node is kept out although it has not stalled the ring, as after a restart."""
 MARGIN: Final = 0.33
 """How much larger a node's share must be than another's, so that equal loss at all nodes blames nobody."""
+NAMING_DELAY: Final = 4.0
+"""Seconds for which a member must stand out to be reported. A node whose own port is lossy measures one peer before another."""
 OVERDUE: Final = 2.0
 """The length of a stall, as a multiple of ``token`` plus ``consensus``, after which nobody is carried."""
 SILENT: Final = 1.0
@@ -110,6 +112,7 @@ class LossyNodes:
         self._losses: Mapping[int, float] = {}
         self.lossy: frozenset[int] = frozenset()
         self.heavy: frozenset[int] = frozenset()
+        self._worst_since: dict[int, float] = {}
         self.named: set[int] = set()
         """The lossy members that are reported to the operator."""
 
@@ -191,9 +194,10 @@ class LossyNodes:
     def _name(self, view: View, now: float) -> None:
         """Warn of a lossy member. Carrying it hides the link failures that would otherwise show the fault."""
         lossy = self.lossy.intersection(view.members if self._applies(view) else ())
-        self.named &= lossy
-        for node in sorted(lossy - self.named):
-            if self._losses[node] >= EVIDENT and self.stands_out(view, node):
+        self._worst_since = {node: self._worst_since.get(node, now) for node in sorted(lossy) if self.stands_out(view, node)}
+        self.named.intersection_update(self._worst_since)
+        for node, since in self._worst_since.items():
+            if node not in self.named and self._losses[node] >= EVIDENT and now - since >= NAMING_DELAY:
                 self.named.add(node)
                 self._logger.throttled(now, node).warning("node_lossy", node=node)
 
