@@ -165,7 +165,7 @@ def _end_visit(state: RingState, token: OrfToken, queue: SortQueue, now: float) 
         if not ordering.held:
             state.traffic.rotation.sent(now)
             _expect_token(state, now)
-    elif token.aru != token.seq and state.config.loss_adaptation:
+    elif token.aru != token.seq and state.fragmenting and state.config.loss_adaptation:
         holds = ordering.seq_unchanged - state.config.seqno_unchanged_const
         if 0 < holds <= BRIEF_HOLDS:
             state.token.shorten_hold(now + BRIEF_HOLD)

@@ -47,6 +47,7 @@ class RingState:
         self, node_id: int, config: TotemConfig, stored_sequence: int, now: float = 0.0, fragmenting: bool = False
     ) -> None:
         self.node_id: Final = node_id
+        self.fragmenting: Final = fragmenting
         self.config = config
         self.memb_state = State.OPERATIONAL
         # Exceed the stored sequence number, so that this process's joins supersede those of the previous process.

@@ -13,7 +13,7 @@ A gather that begins for another reason, such as a join, abandons the token imme
 - ``visit_at`` defers the visit for pacing, by at most 2.5 ms.
 - ``forward_at`` defers the forwarding after a visit: by ``hold`` at the representative of an idle ring, and otherwise by the
   executive's throttle. A hold cancel ends the former, and the Token Retransmission timeout cuts it short.
-  The first few holds are brief while a member lacks frames.
+  On knet, the first few holds are brief while a member lacks frames.
 
 Source: Amir et al. 1995, sections 5.2 and 6.2; docs/protocol/totem.md §3.3, §3.9.
 """
