@@ -500,6 +500,17 @@ def test_a_node_whose_retransmits_are_lost_does_not_get_its_predecessor_blamed()
     assert members(ring) == (1, 2, 3)
 
 
+@pytest.mark.parametrize("nodes", [3, 5])
+def test_a_node_whose_own_frames_miss_its_predecessor_does_not_get_it_blamed(nodes):
+    ring = VotingRing.form(nodes)
+    network = ring.cluster.network
+    network.conditions = replace(network.conditions, delay=0.005)
+    network.limit_size(3, 2, 500)
+    formed = ring.ring(2).ring_id
+    assert ring.cluster.run_until(ring.send(3, 1200, Queue.SAFE), ROUND)
+    assert (ring.ring(2).ring_id, held(ring)) == (formed, [])
+
+
 @pytest.mark.parametrize("fault", [pause, outage])
 @pytest.mark.parametrize(("down", "up"), [(0.8, 1.2), (0.9, 1.2), (1.0, 1.0)])
 def test_short_interruptions_are_not_packet_loss(fault, down, up):

@@ -6,7 +6,7 @@ could cost the others their quorum. See docs/internals/membership.md, "Stalled r
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from corosyncd.totem.config import TotemConfig
@@ -15,7 +15,7 @@ from corosyncd.totem.events import GatherReason
 from corosyncd.totem.guards.quarantine import Quarantine
 from corosyncd.totem.guards.view import Regather, View
 from corosyncd.totem.sequence import MASK
-from corosyncd.totem.wire import OrfToken, RetransmitRequest, originator
+from corosyncd.totem.wire import OrfToken, RetransmitRequest
 
 STANDSTILL_VISITS: Final = 5
 """Visits without progress, beyond ``miss_count_const``, that count as a stall. Time alone is no proof if the token is slow."""
@@ -27,24 +27,17 @@ and would wrongly blame itself.
 """
 BLOCKED_FACTOR: Final = 1.5
 """Token timeouts before a blocked sender re-forms the ring. A node that lacks frames may be the cause, and should act first."""
-YIELD_VISITS: Final = 8
-"""While the predecessor is stuck, one visit in this many leaves the retransmits to the next node.
-
-Doing so more often would hide persistent loss from ``FrameLoss``.
-"""
+SHARE_VISITS: Final = 8
+"""While the predecessor is stuck, one visit in this many has the next node retransmit too."""
 
 
-def yields_retransmits(node_id: int, config: TotemConfig, token: OrfToken, aru_count: int, held: Mapping[int, bytes]) -> bool:
-    """Return whether to leave the retransmits to the next node, as is done periodically while the predecessor's aru is stuck.
+def shares_retransmits(config: TotemConfig, token: OrfToken, aru_count: int, successor: int) -> bool:
+    """Return whether to leave the requests in the token after serving them.
 
-    This node sees the predecessor's requests first. If its retransmits were always lost, the predecessor would be blamed.
-    This node always retransmits the frames that it originated, since it may have the only copy.
+    This node sees the predecessor's requests first. If only its retransmits were lost, the predecessor would be blamed.
     """
-    stuck = token.aru_addr == token.nodeid and aru_count > config.miss_count_const + 2
-    if not (stuck and config.stall_recovery and aru_count % YIELD_VISITS == 0):
-        return False
-    frames = [held.get(request.seq) for request in token.rtr]
-    return all(frame is None or originator(frame) != node_id for frame in frames)
+    stuck = token.aru_addr == token.nodeid != successor and aru_count > config.miss_count_const + 2
+    return stuck and config.stall_recovery and aru_count % SHARE_VISITS == 0
 
 
 class Visit(NamedTuple):

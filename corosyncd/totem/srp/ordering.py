@@ -11,7 +11,7 @@ from typing import Final, Protocol
 
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import RingId
-from corosyncd.totem.guards.stall import yields_retransmits
+from corosyncd.totem.guards.stall import shares_retransmits
 from corosyncd.totem.messages.packing import UNLIMITED
 from corosyncd.totem.messages.sort_queue import WINDOW, SortQueue
 from corosyncd.totem.sequence import BEFORE_ZERO, MASK, lower, precedes
@@ -156,9 +156,11 @@ class Ordering:
         allowed = self._allowed(token, backlog, release)
         requests, frames = token.rtr, []
         self.retransmitted_bytes = self.new_bytes = 0
-        if requests and not yields_retransmits(self.node_id, self.config, token, self.aru_count, queue.frames):
+        if requests:
             requests, frames = self._retransmit(requests, queue, (allowed + copies - 1) // copies, budget // copies)
             budget -= copies * self.retransmitted_bytes
+            if frames and shares_retransmits(self.config, token, self.aru_count, target):
+                requests = token.rtr
         sent = self.retransmits = len(frames)
         if queue.aru != seq:
             requests = self._request(requests, queue, seq)
