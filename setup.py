@@ -21,7 +21,8 @@ HOT = {
     "corosyncd/totem/srp": "commit gather mcast membership operational ordering recovery state timers token",
     "corosyncd/totem/messages": "assembly delivery packing runs sort_queue",
     "corosyncd/totem/traffic": "congestion control loss pacing spacing",
-    "corosyncd/totem/guards": "early_gather exclusion guards join_flood list_mismatch lossy merge_wait node_list stall view",
+    "corosyncd/totem/guards": "early_gather exclusion guards join_flood list_mismatch lossy merge_wait node_list stall "
+    "stall_clock view",
     # Packet handling, encryption and sockets.
     "corosyncd/knet": "compression crypto defragmenter host keyring knet link loss_meter loss_watch monitor packets "
     "path_mtu quality spacer survey",

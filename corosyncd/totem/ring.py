@@ -14,8 +14,8 @@ from corosyncd.log.api import Logger
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import GatherReason, Group, Output, Queue, RingId
 from corosyncd.totem.guards.connectivity import PairStatus
-from corosyncd.totem.guards.lossy import Progress
 from corosyncd.totem.guards.quarantine import Majority, QuarantineStatus
+from corosyncd.totem.guards.stall_clock import Progress
 from corosyncd.totem.sequence import precedes
 from corosyncd.totem.srp import commit, gather, mcast, operational, pause
 from corosyncd.totem.srp.state import RingState, State
