@@ -1,4 +1,4 @@
-"""Retakes the picture of the live page in the README, as a part of ``make samples``."""
+"""Retakes the picture of the live page in the manual, as a part of ``make samples``."""
 
 import tempfile
 import time

@@ -25,7 +25,7 @@ DOCTOR = "corosyncctl doctor"
 RESTART = "corosyncctl restart node2"
 EXPLAIN = "corosyncctl explain node3 --ssh"
 PAGES = {
-    SETUP: "README.md",
+    SETUP: "docs/start/install.md",
     STATUS: "README.md",
     DOCTOR: "docs/howto/troubleshooting.md",
     RESTART: "docs/howto/restarting.md",
