@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from corosyncd.totem.guards.health_wire import FAILING, Cause, Report, encode
+from corosyncd.totem.wire import encode_memb_join, memb_join
 from corosyncsim.lossy_node import LoadedCluster, Loss
 from corosyncsim.plan.options import Options
 from corosyncsim.run import violations_of
@@ -153,6 +154,20 @@ def test_held_node_is_released_when_its_vote_is_needed():
     assert held(loaded) == {3: Cause.LOSSY}
     loaded.cluster.nodes[1].leave()
     assert loaded.cluster.run_until(lambda: not held(loaded), 1.0)
+
+
+def test_lost_reports_do_not_pass_for_a_node_without_the_health_check(monkeypatch):
+    loaded = losing(Loss(3, 85), seconds=15)
+    cluster = loaded.cluster
+    assert held(loaded) == {3: Cause.LOSSY}
+    loaded.lose(Loss(3, 65))
+    send = cluster.nodes[3].send
+    join = encode_memb_join(memb_join(sender=3, ring_seq=cluster.nodes[3].core.ring_id.sequence, proc=(1, 2, 3)))
+    monkeypatch.setattr(cluster.nodes[3], "send", lambda *_: send([join], 0, None))
+    assert not cluster.run_until(lambda: not held(loaded), 30)
+    cluster.network.inbound_loss.clear()
+    cluster.network.outbound_loss.clear()
+    assert cluster.run_until(lambda: not held(loaded), 40), "on clean links, it does count as such a node"
 
 
 def test_operator_can_readmit_a_node_that_still_loses_packets():

@@ -111,6 +111,7 @@ class LossyNodes:
         """Take the loss of each node that is not clean. Hold heavily lossy outsiders, and return the candidates to hold."""
         quarantine, config = self._quarantine, view.config
         self._losses = losses
+        quarantine.excuse_reports(losses)
         self.lossy = frozenset(node for node, share in losses.items() if share < SILENT)
         dropped = {node for node, until in self._dropped.items() if now < until}
         self.heavy = frozenset(node for node in self.lossy if losses[node] >= (EVIDENT if node in dropped else HEAVY))

@@ -301,6 +301,12 @@ class Quarantine:
             if record.cause not in BLOCKING:
                 self.release(node, Release.UNSUPPORTED, now)
 
+    def excuse_reports(self, nodes: Iterable[int]) -> None:
+        """Record that these nodes' links are not clean, so that missing reports say nothing about their version."""
+        for node in nodes:
+            if self.holds_for_loss(node):
+                self.records[node].asking_since = inf
+
     def reported(self, report: Report, now: float) -> None:
         """Process a node's health report, which every member receives."""
         node, record = report.sender, self.records.get(report.sender)
