@@ -27,8 +27,8 @@ SPARE_DESCRIPTORS = 50
 """File descriptors reserved for the process's own use."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
-_LEFTOVER = re.compile(r"qb-(\d+)-\d+-\d+-.{6}")
-_RING_FILE = re.compile(r"qb-(request|response|event)-[^/]+-(header|data)|qb-control-[^/]+")
+_LEFTOVER = re.compile(r"qb-(\d+)-\d+-(\d+)-.{6}")
+_RING_FILE = re.compile(r"qb-(request|response|event)-[^/]+-(header|data)")
 
 
 class ConnectionFiles:
@@ -40,7 +40,6 @@ class ConnectionFiles:
         self,
         service: str,
         client: ClientProcess,
-        descriptor: int,
         max_message_size: int,
         note: MemoryNote,
         base: str = DEFAULT_DIRECTORY,
@@ -50,7 +49,7 @@ class ConnectionFiles:
         The client is given ownership of the directory last, so that it cannot plant files there in the meantime.
         """
         pid, uid, gid = client
-        self.directory = _make_directory(os.path.join(base, f"qb-{os.getpid()}-{pid}-{descriptor}-XXXXXX"))
+        self.directory = _make_directory(os.path.join(base, f"qb-{os.getpid()}-{pid}-{pid_namespace()}-XXXXXX"))
         rings: list[ClientRing] = []
         prefixes = [f"{self.directory}/qb-{kind}-{service}" for kind in ("request", "response", "event")]
         self._names = [os.path.basename(prefix) + suffix for prefix in prefixes for suffix in ("-data", "-header")]
@@ -94,20 +93,33 @@ class ConnectionFiles:
             os.rmdir(self.directory)
 
 
+def pid_namespace() -> int:
+    """Return the inode of this process's pid namespace, or 0 without /proc.
+
+    It takes the place of libqb's descriptor number in a directory's name, since the pids there mean nothing in another namespace.
+    """
+    try:
+        return os.stat("/proc/self/ns/pid").st_ino
+    except OSError:
+        return 0
+
+
 def sweep(pid_is_dead: Callable[[int], bool], base: str = DEFAULT_DIRECTORY, seconds: float = math.inf) -> list[str]:
     """Remove the connection directories of servers for which ``pid_is_dead`` is true, and return their paths.
 
+    Directories of libqb's servers, such as Pacemaker, and those from other pid namespaces are left alone.
     The rings are first marked as closed, or libqb would make surviving clients retry forever on a full or stopped ring. Only
     files with the expected names are touched, and symbolic links are not followed. Any user can create any number of such files,
     so the sweep stops after ``seconds`` and leaves the rest for next time.
     """
     end = time.monotonic() + seconds
     removed = []
+    namespace = pid_namespace()
     for entry in os.listdir(base):
         if time.monotonic() > end:
             break
         match = _LEFTOVER.fullmatch(entry)
-        if match is None or not pid_is_dead(int(match[1])):
+        if match is None or int(match[2]) != namespace or not pid_is_dead(int(match[1])):
             continue
         path = os.path.join(base, entry)
         try:

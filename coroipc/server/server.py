@@ -155,7 +155,7 @@ class Server:
         max_message_size = min(max_message_size, READ_ONLY_MESSAGE_SIZE_LIMIT if read_only else MAX_MESSAGE_SIZE_LIMIT)
         try:
             self._check_limits(connection, client, read_only)
-            files = ConnectionFiles(self.service, client, connection.fileno(), max_message_size, self._note, self._directory)
+            files = ConnectionFiles(self.service, client, max_message_size, self._note, self._directory)
         except OSError as error:
             _answer(connection, connection_response(-(error.errno or errno.EIO)))
             connection.close()

@@ -24,7 +24,7 @@ from coroipc.ringbuffer import (
     RingCorrupt,
     data_size,
 )
-from coroipc.server.files import sweep
+from coroipc.server.files import pid_namespace, sweep
 from coroipc.server.shared_file import SharedFile
 from libcpg.zero_copy import FILE_PREFIX
 from tests.fuzz.pieces import cut, joined
@@ -37,9 +37,9 @@ CHANGES_EACH: Final = 8
 RING, SHARED, LEFT = range(3)
 """Input types, selected by the first byte."""
 SHARED_FILE: Final = FILE_PREFIX + "abcdef"
-PRECIOUS: Final = "qb-1-2-3-abcdef"
+PRECIOUS: Final = f"qb-1-2-{pid_namespace()}-abcdef"
 """The ring directory of a live process, which a sweep must keep."""
-NAMES: Final = ("qb-4194305-2-3-abcdef", PRECIOUS, f"qb-{'9' * 40}-2-3-abcdef", "qb-²-2-3-abcdef", "qb-0-2-3-abcdef", "precious")
+NAMES: Final = (*(f"qb-{pid}-2-{pid_namespace()}-abcdef" for pid in (4194305, 1, "9" * 40, "²", 0)), "precious")
 
 
 class FilesTarget:

@@ -23,7 +23,7 @@ from coroipc.messages import request, response
 from coroipc.ringbuffer import RingBuffer
 from coroipc.server.client_ring import ClientProcess, MemoryNote
 from coroipc.server.connection import Connection
-from coroipc.server.files import ConnectionFiles, sweep
+from coroipc.server.files import ConnectionFiles, pid_namespace, sweep
 from coroipc.server.listener import close_listener, listen
 from coroipc.server.pending_handshakes import PendingHandshakes
 from coroipc.server.server import Server
@@ -408,7 +408,7 @@ def test_a_connection_that_shared_memory_has_no_room_for_is_refused_in_one_sente
 
 def test_a_sweep_ends_in_time_however_many_names_others_have_put_there(tmp_path: Path) -> None:
     for number in range(20):
-        (tmp_path / f"qb-4194305-1-{number}-abcdef").mkdir()
+        (tmp_path / f"qb-4194305-{number}-{pid_namespace()}-abcdef").mkdir()
     asked: list[int] = []
 
     def dead(pid: int) -> bool:
@@ -512,22 +512,30 @@ def test_a_sweep_removes_what_a_killed_server_left_and_nothing_else() -> None:
     with running_server() as server:
         _leave_files(server)
         (left,) = server.ring_directories()
-        other = Path(server.directory, "qb-1-2-3-abcdef")
+        other = Path(server.directory, f"qb-1-2-{pid_namespace()}-abcdef")
         other.mkdir()
         (other / "qb-request-tst-header").touch()
-        precious = Path(server.directory, "qb-99999-2-3-abcdef")
+        precious = Path(server.directory, f"qb-99999-2-{pid_namespace()}-abcdef")
         precious.mkdir()
         (precious / "precious").touch()
-        Path(server.directory, "qb-99998-2-3-abcdef").symlink_to(other)
+        Path(server.directory, f"qb-99998-2-{pid_namespace()}-abcdef").symlink_to(other)
         dead = {server.pid, 99999, 99998}
         assert sweep(lambda pid: pid in dead, server.directory) == [os.path.join(server.directory, left)]
         assert (other / "qb-request-tst-header").exists()
         assert (precious / "precious").exists()
 
 
+@pytest.mark.parametrize("third", [18, pid_namespace() + 1], ids=["libqb", "another pid namespace"])
+def test_a_sweep_spares_servers_that_it_may_not_see(tmp_path: Path, third: int) -> None:
+    header = tmp_path / f"qb-7-8-{third}-abcdef/qb-request-cpg-header"
+    header.parent.mkdir()
+    header.write_bytes(b"in use")
+    assert (sweep(lambda _: True, str(tmp_path)), header.read_bytes()) == ([], b"in use")
+
+
 def test_files_in_a_directory_that_took_the_place_of_a_connections_own_stay(tmp_path: Path) -> None:
     """The client owns its directory, and can rename it and another."""
-    files = ConnectionFiles("tst", ClientProcess(os.getpid(), os.getuid(), os.getgid()), 5, 1000, MemoryNote(), str(tmp_path))
+    files = ConnectionFiles("tst", ClientProcess(os.getpid(), os.getuid(), os.getgid()), 1000, MemoryNote(), str(tmp_path))
     directory = Path(files.directory)
     names = os.listdir(directory)
     directory.rename(tmp_path / "moved")
