@@ -15,7 +15,6 @@ from corosyncctl.change.files import digest, read_text
 from corosyncctl.change.protocol import PROXMOX_FILE
 from corosyncctl.change.state import State
 from corosyncctl.cluster import programs, restart_record, versions
-from corosyncctl.cluster.flight_record import boot_id
 from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, DryRun, predict
 from corosyncctl.cluster.snapshot import Hung, Snapshot, take, take_probed, time_limit
@@ -25,6 +24,7 @@ from corosyncd.config import source
 from corosyncd.config.load import USERS_DIRECTORY, load
 from corosyncd.config.packaged_example import is_packaged_example
 from corosyncd.knet.key import KEY_FILE
+from corosyncd.log.boot_id import boot_id
 from libcmap import Cmap
 
 

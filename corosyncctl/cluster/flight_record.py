@@ -47,11 +47,6 @@ def state_directory() -> str:
         return _configured() or DEFAULT_FOLDER
 
 
-def boot_id() -> str:
-    """Return the kernel's boot id, which changes with every boot; see proc(5)."""
-    return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-
-
 def files_in(folder: str) -> list[Path]:
     """Return the files of a flight record, in the order of writing. Raises OSError."""
     last = NAMES[newest(Path(folder))]

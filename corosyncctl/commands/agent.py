@@ -28,7 +28,6 @@ from corosyncctl.change.files import digest, read_text, replace_file
 from corosyncctl.change.lock import fenced, lock_folder
 from corosyncctl.change.protocol import PROTOCOL, Envelope, Message, Proof
 from corosyncctl.cluster import programs, versions
-from corosyncctl.cluster.flight_record import boot_id
 from corosyncctl.cluster.in_force import quorum_contradiction
 from corosyncctl.cluster.prediction import weights
 from corosyncctl.cluster.reload import reload_cluster
@@ -42,6 +41,7 @@ from corosyncd.config import source
 from corosyncd.config.addresses import is_elsewhere
 from corosyncd.config.load import USERS_DIRECTORY, load
 from corosyncd.config.problems import Outcome
+from corosyncd.log.boot_id import boot_id
 from libcmap import Cmap, ValueType
 
 LARGEST_REQUEST: Final = 64 << 20

@@ -118,8 +118,8 @@ def _is_run_by_systemd(cfg: Cfg) -> bool:
     try:
         # corosyncd's sockets need not belong to its main process.
         return Path(f"/proc/{listener}/cgroup").read_text() == Path(f"/proc/{main}/cgroup").read_text()
-    except OSError:
-        return False
+    except OSError:  # The processes are hidden. Without a stop job, sbd would keep its watchdog armed.
+        return not _is_named_instance()
 
 
 def _stop_unit() -> str:

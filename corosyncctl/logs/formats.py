@@ -9,7 +9,6 @@ import json
 import re
 import time
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from corosyncctl.cluster.flight_record import Entry, read_entry
@@ -17,6 +16,7 @@ from corosyncctl.logs import remarks
 from corosyncctl.logs.lazy_pattern import LazyPattern
 from corosyncctl.logs.skipped import Reason
 from corosyncctl.logs.times import split_time
+from corosyncd.log.boot_id import boot_id
 from corosyncd.log.levels import BY_WORD, FACILITIES, WORDS
 
 OTHER: Final = "other"
@@ -50,7 +50,6 @@ _OTHER_IN_JSON: Final = LazyPattern(rf'"SYSLOG_IDENTIFIER" ?: ?"(?!corosync|{rem
 _LONGEST_REMARK: Final = 1000
 _COLOUR: Final = LazyPattern(r"\x1b\[[\d;:]{0,32}m")
 _OURS: Final = LazyPattern(rf"\b{_PROGRAM}(?:\[\d+\]| +(?:{_LEVEL}) )|\[(?:TOTEM|QUORUM|KNET|MAIN|SERV|VOTEQ|CPG|CFG) *\]")
-_BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
 class Line(NamedTuple):
@@ -95,7 +94,7 @@ class Parser:
         return found if isinstance(found, Line) or _OURS.search(line) else Reason.OTHER_PROGRAM
 
     def _enter(self, boot: str) -> None:
-        current = _BOOT_ID.exists() and boot == _BOOT_ID.read_text().strip()
+        current = boot and boot == boot_id()
         self._boot, self._booted = boot, datetime.now(UTC) - timedelta(seconds=time.monotonic()) if current else None
 
     def _text(self, line: str) -> Line | Reason:

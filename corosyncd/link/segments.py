@@ -187,7 +187,11 @@ def sweep(directory: Path = _POSIX_DIRECTORY, seconds: float = math.inf) -> None
         if match is not None and is_dead(int(match[1])):
             with suppress(OSError):
                 path.unlink()
-    for line in _SYSTEM_V_TABLE.read_text().splitlines()[1:]:
+    try:
+        table = _SYSTEM_V_TABLE.read_text()
+    except OSError:  # /proc has only processes, or the kernel has no System V IPC.
+        return
+    for line in table.splitlines()[1:]:
         fields = line.split()
         key, creator = int(fields[0]), int(fields[4])
         # Check whether the creator is dead, since engines that are still exiting may have the segment mapped. A creator in

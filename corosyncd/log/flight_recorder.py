@@ -14,6 +14,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
+from corosyncd.log.boot_id import boot_id
 from corosyncd.log.flight_files import FILES, is_full, newest
 from corosyncd.log.levels import WORDS
 from corosyncd.log.records import Record
@@ -22,7 +23,6 @@ QUEUE_LIMIT: Final = 1000
 """Maximum number of records waiting to be written. Further records are dropped and counted."""
 CLOSE_SECONDS: Final = 1.0
 """Seconds that the log process waits for the disk when it exits."""
-_BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 class FlightRecorder:
@@ -35,7 +35,7 @@ class FlightRecorder:
         self._lost = 0
         self.failure = ""
         """Why the last write failed; empty if it succeeded."""
-        self._boot = _BOOT_ID.read_text().strip() if _BOOT_ID.exists() else ""
+        self._boot = boot_id()
         self._thread = threading.Thread(target=self._write, name="flight recorder", daemon=True)
         self._thread.start()
 

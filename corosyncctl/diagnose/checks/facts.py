@@ -10,6 +10,7 @@ import os
 import socket
 import time
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -250,8 +251,8 @@ def _bonds(interfaces: Iterable[str]) -> Iterator[Bond]:
             continue
         seen.add(name)
         waiting += [path.name.removeprefix("lower_") for path in Path("/sys/class/net", name).glob("lower_*")]
-        description = Path("/proc/net/bonding", name)
-        if description.exists():
+        description = Path("/proc/self/net/bonding", name)
+        with suppress(OSError):
             yield read_bond(name, description.read_text())
 
 

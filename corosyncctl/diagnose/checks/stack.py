@@ -24,6 +24,8 @@ def sbd(facts: Facts) -> Result:
         return Result(Severity.PASS, "sbd is neither running nor enabled")
     if not values:
         return Result(Severity.SKIP, facts.unknown)
+    if own.diskless and own.timeout is None and facts.snapshot and facts.process is None:
+        return Result(Severity.SKIP, "sbd's processes and disks are hidden from this user")
     keys = keys_from({key: value for key, value in values.items() if isinstance(value, int | str)})
     verdict = judge({0: Node("this node", facts.snapshot is not None, facts.snapshot, keys, facts.dependents)}, [Continue()])
     if found := [text.partition(". ") for text in (*(each.text for each in verdict.objections), *verdict.warnings)]:

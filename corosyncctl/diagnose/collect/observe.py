@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import socket
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
@@ -71,13 +72,22 @@ def thoroughly(config: str = "") -> Case:
     case = _with_restart(_probed(of_snapshot(snapshot, []), snapshot), config or snapshot.config_file)
     case = _with_surroundings(case, snapshot)
     if snapshot.corosyncd:
-        events = recorded(state_directory())
+        events = _record(state_directory())
     else:  # The daemon is Corosync, so any flight record is left over from an earlier corosyncd.
         with Cmap() as cmap:
             events = _log(partial(setting, cmap))
     loaded = load(source.specified(config) or snapshot.config_file, hint=str(case.here), host=host_facts(snapshot))
     files = files_of(loaded, snapshot)
     return replace(case, records={case.here: events} if events else {}, files={case.here: files} if files else {}, loaded=loaded)
+
+
+def _record(folder: str) -> list[Event]:
+    """Return the whole flight record, or nothing if it cannot be read. The daemon's state is worth reporting without it."""
+    try:
+        return recorded(folder)
+    except (OSError, Failed) as error:
+        print(printable(f"corosyncctl: the flight record was not read: {error}"), file=sys.stderr)
+        return []
 
 
 def _with_restart(case: Case, config: str) -> Case:
@@ -134,7 +144,7 @@ def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -
     here = loaded.local.node_id if loaded.local else 0
     names = {node.node_id: printable(node.name) or f"node {node.node_id}" for node in loaded.nodes}
     names.setdefault(here, socket.gethostname())
-    events = (recorded if thorough else recent)(loaded.settings.get("state_dir") or DEFAULT_FOLDER)
+    events = (_record if thorough else recent)(loaded.settings.get("state_dir") or DEFAULT_FOLDER)
     if thorough and supersedes(logged := _log({key: value.python() for key, value in loaded.keys}.get), events):
         events = logged
     files = files_of(loaded, None)

@@ -10,7 +10,6 @@ from functools import cached_property
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from corosyncctl.cluster.flight_record import boot_id
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot
 from corosyncctl.diagnose.history.event import Event
 from corosyncctl.diagnose.history.identity import short
@@ -18,6 +17,7 @@ from corosyncctl.diagnose.history.incident import Incidents
 from corosyncctl.diagnose.history.records import Records, of_the_daemon, prepared
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.tool import Failed
+from corosyncd.log.boot_id import boot_id
 
 if TYPE_CHECKING:
     from corosyncd.config.problems import Outcome

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 from coroipc.server.files import DEFAULT_DIRECTORY as SHARED_MEMORY
@@ -16,6 +17,7 @@ from corosyncd.daemon.children.engine_specs import EngineSpec
 from corosyncd.daemon.system.watchdog_marker import WatchdogMarker
 from corosyncd.icmap.values import text_of
 from corosyncd.knet.key import KEY_FILE
+from corosyncd.log.boot_id import BOOT_ID_FILE
 from corosyncd.log.settings import Settings
 
 _FOR_CLIENTS: Final = Capability.CHOWN | Capability.DAC_OVERRIDE | Capability.FOWNER
@@ -49,6 +51,10 @@ class Policies:
             # Without CAP_SYS_NICE, the executive can change an engine's priority only if it has all the engine's capabilities.
             if not is_held(Capability.SYS_NICE):
                 kept |= _FOR_CLIENTS
+        with suppress(OSError):
+            # hidepid hides a process that has more capabilities, and a hidden engine that is starved of CPU time would seem hung.
+            if b"hidepid=" in Path("/proc/self/mounts").read_bytes():
+                kept |= _FOR_CLIENTS | Capability.SYS_BOOT
         return self._if_enabled(Policy(kept, sandbox=False))
 
     def fork_server(self) -> Policy | None:
@@ -77,7 +83,7 @@ class Policies:
         """Return the policy of the log process, whose files may belong to another user."""
         policy = self._sandbox(Capability.DAC_OVERRIDE)._replace(
             calls=["syslog"],
-            readable=[*_TIME_ZONES, "/proc/sys/kernel/random/boot_id"],
+            readable=[*_TIME_ZONES, BOOT_ID_FILE],
             directories=[self._settings["state_dir"]],
             files=settings.files,
         )

@@ -10,7 +10,7 @@ from corosyncd.totem.config import TotemConfig
 
 RESTART_TIME: Final = 2.0
 """Seconds allowed for restarting a crashed daemon and for merging the rings."""
-UNIX_SOCKETS: Final = Path("/proc/net/unix")
+UNIX_SOCKETS: Final = Path("/proc/self/net/unix")
 _SERVICES: Final = ("pacemakerd", "lrmd")
 """The sockets of the Pacemaker daemons that outlive a crash of the cluster engine."""
 _PATH_COLUMN: Final = 7

@@ -15,10 +15,11 @@ from typing import Final
 from corosyncd.daemon.system.process import STOP_SIGNALS
 from corosyncd.daemon.system.start_error import StartError
 from corosyncd.log.api import Logger
+from corosyncd.log.boot_id import boot_id
 
 TIMEOUTS_TO_WAIT: Final = 2.5
 """Number of watchdog timeouts to wait for a reset. Two-stage devices reset the host only after the timeout has expired twice."""
-_BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
+_UNKNOWN_BOOT: Final = "unknown"
 
 
 class WatchdogMarker:
@@ -30,7 +31,7 @@ class WatchdogMarker:
     def write(self, timeout_seconds: int) -> None:
         """Record that the watchdog is armed. Raises OSError."""
         # The content has a fixed length, so that one write replaces all of it.
-        content = f"{timeout_seconds:10} {_BOOT_ID.read_text()}"
+        content = f"{timeout_seconds:10} {boot_id() or _UNKNOWN_BOOT:36}\n"
         with open(os.open(self.path, os.O_WRONLY | os.O_CREAT, 0o644), "w") as file:
             file.write(content)
 
@@ -48,11 +49,12 @@ class WatchdogMarker:
     def wait_for_reset(self, log: Logger) -> None:
         """Block until a pending reset is overdue. Stop signals must be blocked; one that arrives raises StartError."""
         try:
-            timeout, boot_id = self.path.read_text().split()
+            timeout, armed_in = self.path.read_text().split()
             seconds = TIMEOUTS_TO_WAIT * int(timeout)
         except (OSError, ValueError):
             return
-        if boot_id == _BOOT_ID.read_text().strip() and seconds > 0:
+        has_rebooted = armed_in != _UNKNOWN_BOOT and boot_id() not in (armed_in, "")
+        if not has_rebooted and seconds > 0:
             log.crit("watchdog_reset_pending", seconds=seconds)
             if signal.sigtimedwait(STOP_SIGNALS, seconds) is not None:
                 raise StartError("stopped while waiting for the watchdog to reset this host", 1)

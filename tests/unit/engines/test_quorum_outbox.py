@@ -103,3 +103,10 @@ def test_a_disconnect_ends_the_wait():
     dlm.form(1, 2)
     dlm.engine.client_gone(dlm.client)
     assert not dlm.host.timers
+
+
+def test_client_with_a_hidden_name_may_be_dlm_controld():
+    tracker = Tracker("")
+    tracker.client.is_hidden = True
+    tracker.form(1, 2)
+    assert tracker.received() == [LIST]
