@@ -93,7 +93,7 @@ def facts_of(states: Mapping[TargetHost, State]) -> Nodes:
         voting = state.voting if state.dependents else {**(similar.voting or {}), **(state.voting or {})}
         keys = keys_from(voting) if voting else all_keys_of(state.files)
         dependents = state.dependents or similar.dependents or Dependents()
-        nodes[host.id] = Node(host.name, state.daemon != "stopped", state.snapshot, keys, dependents)
+        nodes[host.id] = Node(host.name, state.daemon != "stopped", state.snapshot, keys, dependents, state.daemon == "hung")
     return nodes
 
 

@@ -179,6 +179,7 @@ class Node(NamedTuple):
     keys: Keys
     """The quorum settings and timers in force or, on a stopped node, in its file."""
     dependents: Dependents
+    hung: bool = False
 
     @property
     def has_foreign_cib(self) -> bool:

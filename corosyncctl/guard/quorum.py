@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from contextlib import suppress
+from dataclasses import replace
 
 from corosyncctl.cluster.prediction import COMPRESSION_KEY, Keys, Partition, links_of
 from corosyncctl.cluster.snapshot import VOTING, Snapshot
@@ -54,9 +55,13 @@ def _partitions(nodes: Nodes) -> Iterator[tuple[Snapshot, Partition]]:
 
 def _check_stop(nodes: Nodes, step: Stop, verdict: Verdict) -> None:
     staying = {number: node for number, node in nodes.items() if number not in step.nodes}
+    if hung := [node.name for node in staying.values() if node.hung]:
+        verdict.refuse(f"the daemon on {listed(hung)} does not respond; see corosyncctl explain --ssh")
     # If only the stopping node was asked, its view stands for those of the others.
     for view, partition in _partitions(staying if any(node.view for node in staying.values()) else nodes):
-        if loss := _loss(view, partition, step):
+        # A daemon that has just died stays a member until the timeouts expire.
+        dead = [number for number, node in staying.items() if not node.running and number in partition.votes.members]
+        if loss := _loss(view, partition, replace(step, nodes=[*step.nodes, *dead], how=How.KILL) if dead else step):
             armed = [node.name for node in staying.values() if _resets_without_quorum(node)]
             reset = f" A watchdog could then reset {listed(armed)}." if armed else ""
             verdict.refuse(f"{loss[0]}.{reset} {loss[1]}", forceable=not armed, harm=Harm.QUORUM)

@@ -363,3 +363,14 @@ def test_a_daemon_that_stops_responding_is_not_taken_for_one_that_was_stopped(cl
     cluster.reported[2] = {"state": cluster.inspect(2, {}) | {"daemon": daemon, "snapshot": None}}
     assert (main(line), cluster.stops, cluster.written) == (1, [], {})
     assert "the daemon on n2 no longer responds" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("daemon", "reason"), [("hung", "n3 does not respond"), ("stopped", "n1 would lose quorum")])
+def test_the_vote_of_a_daemon_that_fails_before_the_stop_is_not_counted(cluster, capsys, daemon, reason):
+    def fail(*_):
+        cluster.reported[3] = {"state": cluster.inspect(3, {}) | {"daemon": daemon, "snapshot": None}}
+        return {"how": "accepted"}
+
+    cluster.services, cluster.stack_test = {1: [], 2: [], 3: []}, fail
+    assert (main(["restart", "n2"]), cluster.members, cluster.records) == (1, {1, 2, 3}, {})
+    assert reason in capsys.readouterr().err
