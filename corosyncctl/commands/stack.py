@@ -119,8 +119,8 @@ def _start(options: argparse.Namespace) -> int:
             views = (cluster.stacks[host].state.snapshot for host in hosts)
             if view := next((view for view in views if view and not view.quorate), None):
                 print(printable(f"There is no quorum yet without {listed(node.name for node in view.missing)}."))
-    if plan.voters:
-        print(printable(f"Pacemaker is masked on {_names(plan.voters)}, and stays stopped there."))
+    for notice in plan.notices:
+        print(printable(notice))
     if plan.omissions:  # This is no reason to refuse: the other nodes may need the daemon's vote.
         outcome = "Nothing was changed." if options.dry_run else "Everything else was started."
         raise Failed(".\n".join((*plan.omissions, outcome)))

@@ -19,8 +19,8 @@ class StartPlan:
         """What to start after the daemon."""
         self.omissions: list[str] = []
         """For each host that should run Pacemaker and will not, the reason and the remedy."""
-        self.voters: list[TargetHost] = []
-        """The hosts that the administrator keeps out of Pacemaker."""
+        self.notices: list[str] = []
+        """A sentence for each host that the administrator keeps out of Pacemaker."""
         without = [host for host in hosts if PACEMAKER not in stacks[host].services]
         is_running = any(PACEMAKER in stack.services for stack in stacks.values())
         is_starting = any(PACEMAKER in names for names in self.services.values())
@@ -34,12 +34,9 @@ class StartPlan:
 
     def _add_pacemaker(self, host: TargetHost, stack: Stack, *, has_peer: bool) -> None:
         if stack.pacemaker_masked:
-            self.voters.append(host)
+            self.notices.append(f"Pacemaker is masked on {host.name}, and stays stopped there.")
         elif not stack.pacemaker_installed:
-            self.omissions.append(
-                f"Pacemaker is not installed on {host.name}. Install it and run corosyncctl start {host.name}. If that node "
-                "is only meant to vote, run systemctl mask pacemaker there"
-            )
+            self.notices.append(f"Pacemaker is not installed on {host.name}, so that node only votes.")
         elif stack.unfinished:
             self.omissions.append(
                 f"Pacemaker stays stopped on {host.name}, as the interrupted restart found it. To start it, run corosyncctl "

@@ -55,12 +55,12 @@ def test_an_installed_pacemaker_that_no_node_uses_stays_stopped(cluster):
     assert (main(["start", "--all"]), any(cluster.services.values())) == (0, False)
 
 
-@pytest.mark.parametrize(("masked", "status", "text"), [(False, 1, "not installed on n3"), (True, 0, "masked on n3")])
-def test_a_node_without_pacemaker_is_reported_and_still_votes(cluster, capsys, masked, status, text):
+@pytest.mark.parametrize(("masked", "text"), [(False, "not installed on n3"), (True, "masked on n3")])
+def test_a_node_without_pacemaker_is_reported_and_still_votes(cluster, capsys, masked, text):
     stop_all(cluster)
     cluster.reported[3] |= {"pacemaker_installed": False, "pacemaker_masked": masked}
-    assert (main(["start", "--all", "--dry-run"]), cluster.changes()) == (status, [])
-    assert (main(["start", "--all"]), cluster.members, cluster.services) == (status, {1, 2, 3}, ONLINE | {3: []})
+    assert (main(["start", "--all", "--dry-run"]), cluster.changes()) == (0, [])
+    assert (main(["start", "--all"]), cluster.members, cluster.services) == (0, {1, 2, 3}, ONLINE | {3: []})
     assert text in "".join(capsys.readouterr())
 
 
