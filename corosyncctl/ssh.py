@@ -22,6 +22,7 @@ from contextlib import suppress
 from typing import IO, Final, NamedTuple
 
 from coroipc.syscalls import memfd_create
+from corosyncctl.cluster.programs import output_of
 from corosyncctl.tool import printable
 
 TIMEOUT_SECONDS: Final = 20.0
@@ -187,11 +188,12 @@ class _Call:
 
 
 class Ssh:
-    """The ssh client of one command. It remembers each host's working destination, and whether sudo works there."""
+    """The ssh client of one command. It remembers each host's working destination or failed login, and whether sudo works there."""
 
     def __init__(self) -> None:
         """Initialise the client without contacting any host."""
         self._destinations: dict[TargetHost, tuple[str, ...]] = {}
+        self._failed: dict[TargetHost, _Attempt] = {}
         self._without_sudo: dict[TargetHost, str] = {}
 
     def run(
@@ -262,18 +264,36 @@ class Ssh:
         return attempt._replace(reply=attempt.reply._replace(error=f"{attempt.reply.error}; {advice}"))
 
     def _logged_in(self, call: _Call, host: TargetHost, words: Sequence[str], request: bytes) -> _Attempt:
-        """Try each destination until a login succeeds. If none does, return the most informative failure."""
+        """Try each destination until a login succeeds. If none does, return the most informative failure.
+
+        A refused login is never repeated, because sshd and fail2ban lock out a source that does so.
+        """
+        if host in self._failed:
+            return self._failed[host]
         failures = []
+        denied: list[Sequence[str]] = []
         for destination in [self._destinations[host]] if host in self._destinations else _destinations(host):
+            if any(_credentials(destination) == _credentials(earlier) for earlier in denied):
+                continue
             attempt = _attempt(call, destination, words, request, sudo=host not in self._without_sudo)
             if not attempt.diagnostics:
                 if not attempt.reply.unreachable:
                     self._destinations[host] = destination
                 return attempt
             failures.append(attempt)
+            if _DENIED.search(attempt.diagnostics):
+                denied.append(destination)
             if _CHANGED_KEY.search(attempt.diagnostics) or "timed out" in attempt.diagnostics:
                 break
-        return min(failures, key=lambda each: (bool(_UNRESOLVED.search(each.diagnostics)), each.reply.unreachable))
+        failure = min(failures, key=lambda each: (bool(_UNRESOLVED.search(each.diagnostics)), each.reply.unreachable))
+        if host not in self._destinations or not failure.reply.unreachable:  # A host that has replied before may be back soon.
+            self._failed[host] = failure
+        return failure
+
+
+def _credentials(destination: Sequence[str]) -> list[str]:
+    """Return how ssh_config(5) has ssh log in at a destination. This makes no connection."""
+    return re.findall(r"(?m)^(?:user|port|identit\w+|certificatefile) .*", output_of(["ssh", "-G", *destination]) or "")
 
 
 def _destinations(host: TargetHost) -> Iterator[tuple[str, ...]]:

@@ -29,12 +29,13 @@ _EVENTS: Final = ("corosyncctl", "events", "--json")
 
 def everywhere(config: str) -> Case:
     """Collect the full local observations, and add every node's daemon state, files and flight record. Raises CorosyncError."""
+    agents = Agents(config)
     with ThreadPoolExecutor(1) as pool:
-        states = pool.submit(survey, config, probe=True)
+        states = pool.submit(survey, config, probe=True, agents=agents)
         case = thoroughly(config)
     with suppress(Failed):  # The list of hosts is unavailable; the finding about the local file gives the reason.
         case = with_states(case, states.result())
-    return replace(case, asked=True, records=case.records | records_of(case))
+    return replace(case, asked=True, records=case.records | records_of(case, agents.ssh))
 
 
 def other_hosts(case: Case) -> list[TargetHost]:
@@ -42,9 +43,9 @@ def other_hosts(case: Case) -> list[TargetHost]:
     return [TargetHost(name, node, case.addresses.get(node, "")) for node, name in case.names.items() if node != case.here]
 
 
-def records_of(case: Case) -> dict[int, list[Event]]:
+def records_of(case: Case, ssh: Ssh) -> dict[int, list[Event]]:
     """Fetch the flight record of every other node, or its log if Corosync has run there more recently than corosyncd."""
-    ssh, found = Ssh(), {}
+    found = {}
     replies = ssh.run({host: _EVENTS for host in other_hosts(case) if host.id not in case.strangers})
     upstream = {node for node, view in case.views.items() if not view.corosyncd}
     records = {host: [] if host.id in upstream else list(parse(reply.output.split("\n"))) for host, reply in replies.items()}
@@ -64,9 +65,9 @@ def records_of(case: Case) -> dict[int, list[Event]]:
     return found
 
 
-def survey(config: str, *, probe: bool = False) -> dict[TargetHost, State | str]:
+def survey(config: str, *, probe: bool = False, agents: Agents | None = None) -> dict[TargetHost, State | str]:
     """Return the state of every node, or why it is not known. Raises Failed."""
-    agents = Agents(config)
+    agents = agents or Agents(config)
     local = agents.local_state()
     if local.snapshot is None:
         return agents.states(local.hosts(), probe=probe, installed=True)

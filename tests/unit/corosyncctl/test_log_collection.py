@@ -44,7 +44,7 @@ def logged(text, moment=NOW):
 
 def fetched():
     case = Case(1, {1: "node1", 2: "node2"}, None)
-    return remote.records_of(case)[2]
+    return remote.records_of(case, remote.Ssh())[2]
 
 
 def test_the_configured_file_and_its_predecessor_are_read_past_a_flood(peer, tmp_path):

@@ -118,3 +118,24 @@ def test_interactive_settings_are_overridden_and_the_others_kept(tmp_path):
     lines = subprocess.check_output(["ssh", "-G", "-F", tmp_path / "config", *options, "a", "true"], text=True).splitlines()
     assert {"user admin", "port 2222", "proxyjump b", "requesttty false", "permitlocalcommand no"} <= set(lines)
     assert not [line for line in lines if line.startswith(("remotecommand", "localforward", "sessiontype none"))]
+
+
+@pytest.mark.parametrize("said", ["Permission denied (publickey).", "Connection timed out"])
+def test_a_host_that_has_failed_is_asked_only_once(install, tmp_path, said):
+    install("ssh", f'case $options in -G*) exec echo user root;; esac; echo >>{tmp_path}/logins; echo "{said}" >&2; exit 255')
+    client = Ssh()
+    assert client.run({HOST: ["true"]}) == client.run({HOST: ["true"]}) == client.open({HOST: ["cat"]}, b"ready", 10)
+    assert (tmp_path / "logins").read_text() == "\n"
+
+
+def test_other_credentials_for_the_address_are_tried_after_a_refusal(install):
+    login = '[ "$host" = 192.0.2.1 ] && exec sh -c "$line"; echo "Permission denied (publickey)." >&2; exit 255'
+    install("ssh", f'case $options in -G*) exec echo "identityfile $host";; esac; {login}')
+    assert run("echo", "in") == Reply("in", "")
+
+
+def test_a_host_that_has_replied_is_asked_again_after_an_outage(install):
+    client = Ssh()
+    for is_up in (True, False, True):
+        install("ssh", 'sh -c "$line"' if is_up else 'echo "Connection refused" >&2; exit 255')
+        assert client.run({HOST: ["true"]})[HOST].unreachable is not is_up
