@@ -188,7 +188,7 @@ class _Call:
 
 
 class Ssh:
-    """The ssh client of one command. It remembers each host's working destination or failed login, and whether sudo works there."""
+    """The ssh client of one command. It remembers how the login to each host went, and whether sudo works there."""
 
     def __init__(self) -> None:
         """Initialise the client without contacting any host."""

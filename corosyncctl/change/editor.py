@@ -173,7 +173,7 @@ def editor(name: str, text: str) -> Editor:
 def _parse(name: str, text: str, is_conf: bool) -> list[_Section]:
     problems = Problems()
     root = source.parse(name, text.encode(errors="surrogateescape"), problems, is_conf=is_conf)
-    if problems.errors:  # Report only the line number, because the parser's message could quote totem.key.
+    if problems.errors:
         raise Failed(f"{name} is not a valid configuration (line {problems.errors[0].line}); run corosyncctl config check there")
     return list(_walk(_Section((), root, ())))
 

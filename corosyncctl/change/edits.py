@@ -17,6 +17,7 @@ from corosyncd.config import source
 from corosyncd.config.differences import comparable
 from corosyncd.config.document import read_document
 from corosyncd.config.problems import Problems
+from corosyncd.config.redaction import redacted
 
 NODES: Final = ("nodelist", "node")
 TOTEM: Final = ("totem",)
@@ -25,10 +26,6 @@ DEVICE: Final = ("quorum", "device")
 NET: Final = ("quorum", "device", "net")
 INTERFACES: Final = ("totem", "interface")
 _SHARED: Final = re.compile(r"(?!totem\.(keyfile|nodeid|config_version|interface\.\d+\.bindnetaddr)$)(totem|nodelist|quorum)\.")
-REDACTED: Final = "(redacted)"
-_INLINE_KEY: Final = re.compile(
-    r"""((?:^|[\s{,#])["']?key["']?[ \t]*:[ \t]*)(?:[|>].*(?:\n[ \t]+[^\s:]+$)*|\S.*)""", re.MULTILINE
-)
 
 
 def name_of(node: Mapping[str, str]) -> str:
@@ -123,7 +120,7 @@ def version_of(name: str, text: str) -> int:
 
 def _number(text: str) -> int:
     if not text.isdecimal():
-        raise Failed(f"expected a number in the configuration, got {text!r}")
+        raise Failed(f"expected a number in the configuration, got {redacted(text)!r}")
     return int(text)
 
 
@@ -158,15 +155,3 @@ def copy_for(node: str, name: str, text: str, target: str) -> str:
     if file.get(("system",), "local_node") is not None:
         file.put(("system",), "local_node", node)
     return file.text
-
-
-def secrets_in(name: str, text: str) -> list[str]:
-    """Return the words of totem.key, which in YAML may span several lines."""
-    return [word for word in settings_of(name, text).get("totem.key", "").split() if len(word) > 3]
-
-
-def redacted(name: str, text: str) -> str:
-    """Return a file without the value of totem.key, even if it is commented out or the file cannot be parsed."""
-    for secret in secrets_in(name, text):
-        text = text.replace(secret, REDACTED)
-    return _INLINE_KEY.sub(rf"\1{REDACTED}", text)

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from corosyncctl import terminal
-from corosyncctl.change.edits import redacted, settings_of, shared_settings
+from corosyncctl.change.edits import settings_of, shared_settings
 from corosyncctl.change.file_keys import keys_of
 from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.change.operations import Checked
@@ -16,6 +16,7 @@ from corosyncctl.change.state import facts_of
 from corosyncctl.guard.quorum import end_state
 from corosyncctl.tool import listed, printable
 from corosyncd.config.load import USERS_DIRECTORY
+from corosyncd.config.redaction import redacted
 
 _COMMENT: Final = re.compile(r"(?:^|[ \t])#[# \t]*(\S[^\r\n]*?)[ \t\r]*$", re.MULTILINE)
 
@@ -28,7 +29,7 @@ def show_diffs(states: Mapping[TargetHost, State], files: Mapping[TargetHost, Ma
             current = states[host].files
             if text != current.get(path):
                 old = current.get(path, next(iter(current.values()), ""))
-                before, after = (redacted(path, each).splitlines() for each in (old, text))
+                before, after = (redacted(each).splitlines() for each in (old, text))
                 lines = list(difflib.unified_diff(before, after, n=1, lineterm=""))
                 changed = tuple(line for line in lines[2:] if line[0] in "+-")
                 diffs.setdefault((path, changed), (lines[2:], []))[1].append(host.name)
@@ -91,7 +92,7 @@ def _content(files: Mapping[str, str]) -> set[tuple[str, str]]:
     found = set()
     for path, text in files.items():
         shared = shared_settings(path, text, version=True)
-        found |= {("#", comment) for comment in _COMMENT.findall(redacted(path, text))}
+        found |= {("#", comment) for comment in _COMMENT.findall(redacted(text))}
         found |= {(key, "" if key in shared else value) for key, value in settings_of(path, text).items()}
     return {item for item in found if item[0] not in ("totem.config_version", "system.local_node")}
 

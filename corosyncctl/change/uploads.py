@@ -7,10 +7,10 @@ import hashlib
 import os
 from collections.abc import Mapping
 
-from corosyncctl.change.edits import redacted
 from corosyncctl.change.hosts import State
 from corosyncctl.change.operations import Upload
 from corosyncd.config.load import USERS_DIRECTORY
+from corosyncd.config.redaction import redacted
 
 
 def uploads(state: State, planned: Mapping[str, str], key: bytes | None, users: Mapping[str, str]) -> dict[str, Upload]:
@@ -23,7 +23,7 @@ def uploads(state: State, planned: Mapping[str, str], key: bytes | None, users: 
         files[state.key_file] = _upload(key, state.key_digest, 0o400)
     for path, text in planned.items():
         if text != (old := state.files.get(path)):
-            is_secret = old is None and redacted(path, text) != text
+            is_secret = old is None and redacted(text) != text
             files[path] = _upload(text.encode(errors="surrogateescape"), _digest(old), 0o600 if is_secret else None)
     return files
 

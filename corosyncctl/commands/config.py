@@ -14,8 +14,8 @@ from corosyncctl.change.options import add_common_arguments
 from corosyncctl.cluster.in_force import in_force, quorum_contradiction
 from corosyncctl.commands import new_cluster
 from corosyncctl.tool import counted, printable
-from corosyncd.config import source
-from corosyncd.config.differences import comparable, differences
+from corosyncd.config import redaction, source
+from corosyncd.config.differences import Difference, comparable, differences
 from corosyncd.config.document import read_document
 from corosyncd.config.load import load
 from corosyncd.config.problems import Problem, Problems
@@ -131,7 +131,10 @@ def _diff(options: argparse.Namespace) -> int:
             _print_problems(problems.finished()[0], to=sys.stderr)
             return BAD
         configurations.append(comparable(read_document(tree, problems)))
-    rows = differences(*configurations)
+    rows = [
+        Difference(redaction.redacted(key), tuple(redaction.shown(key, value) for value in values))
+        for key, values in differences(*configurations)
+    ]
     shown = [("differs",) * len(files) if row.key in SECRETS else row.values for row in rows]
     if options.json:
         keys = {row.key: list(values) for row, values in zip(rows, shown, strict=True)}

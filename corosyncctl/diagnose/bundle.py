@@ -14,7 +14,6 @@ from datetime import datetime
 from typing import IO, Final
 
 from coroipc.errors import CorosyncError
-from corosyncctl.change.edits import REDACTED, redacted, secrets_in
 from corosyncctl.change.files import read_text
 from corosyncctl.cluster.handshakes import Handshake
 from corosyncctl.cluster.programs import output_of
@@ -29,6 +28,7 @@ from corosyncctl.logs.files import lines_of
 from corosyncctl.logs.reader import Reader
 from corosyncctl.tool import Failed, printable
 from corosyncd.config import source
+from corosyncd.config.redaction import Secrets, redacted
 from libcmap import Cmap, Map
 
 LOG_BYTES: Final = 2 << 20
@@ -101,15 +101,14 @@ def collect(config: str) -> dict[str, str]:
     for name, command in _COMMANDS.items():
         if (output := output_of(command, _COMMAND_SECONDS, check=False)) is not None:
             files[name] = output[-LOG_BYTES:]
-    secrets = str(found.running.get("totem.key", "")).split()
+    configurations = [f"key: {found.running.get('totem.key', '')}"]
     for path in filter(None, source.choose(config)):
         with suppress(OSError, Failed):
             if (text := read_text(path)) is not None:
-                files[os.path.basename(path)] = redacted(path, text)
-                secrets += secrets_in(path, text)
-    for secret in secrets:
-        files = {name: text.replace(secret, REDACTED) for name, text in files.items()}
-    return files
+                files[os.path.basename(path)] = redacted(text)
+                configurations.append(text)
+    secrets = Secrets(configurations, shortest=16)  # The logs may quote a part of the key.
+    return {name: secrets.removed_from(text) for name, text in files.items()}
 
 
 def _exported(events: list[Event]) -> str:

@@ -11,6 +11,7 @@ from xml.etree.ElementTree import Element
 
 from corosyncctl.cluster.programs import PACEMAKER_CIB, has_pacemaker_cluster, output_of
 from corosyncctl.guard.facts import Failure, Pacemaker, PacemakerNode, Role
+from corosyncctl.logs.credentials import cut
 from corosyncctl.tool import Failed
 
 TOOL_SECONDS: Final = 20.0
@@ -188,7 +189,7 @@ def _failure(failure: Element, role_names: Mapping[str, str]) -> Failure:
 
 def _result(failure: Element) -> str:
     if (reason := failure.get("exitreason", "")) not in ("", "none"):
-        return reason
+        return cut(reason)
     if (execution := failure.get("status", "complete")).lower() not in ("complete", "done"):
         return execution  # After a timeout, for example, the exit status is not the agent's.
     return failure.get("exitstatus", "")

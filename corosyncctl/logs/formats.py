@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from corosyncctl.cluster.flight_record import Entry, read_entry
 from corosyncctl.logs import remarks
+from corosyncctl.logs.credentials import cut_remark
 from corosyncctl.logs.lazy_pattern import LazyPattern
 from corosyncctl.logs.skipped import Reason
 from corosyncctl.logs.times import split_time
@@ -126,6 +127,10 @@ def _other(moment: datetime, host: str, program: str, text: str, boot: str = "")
     """Return another program's line. It has an event name only if it is a remark."""
     text = " ".join(text[:_LONGEST_REMARK].split())
     name, fields = remarks.recognise(program, text) or ("", {})
+    if name:
+        text = cut_remark(text)
+    if "reason" in fields:
+        fields["reason"] = cut_remark(fields["reason"])
     return Line(Entry(moment, program, "notice", text, boot, name, fields), host, channel=OTHER)
 
 

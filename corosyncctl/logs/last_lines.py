@@ -8,6 +8,7 @@ from datetime import timedelta
 from operator import itemgetter
 from typing import Final
 
+from corosyncctl.logs.credentials import cut
 from corosyncctl.logs.formats import Line, journal_entry
 from corosyncctl.logs.lazy_pattern import LazyPattern
 from corosyncctl.logs.remarks import LAST_LINE, LAST_LINES_QUOTED, is_unrelated
@@ -28,10 +29,6 @@ _SHUTDOWN: Final = LazyPattern(
 """What shows a shutdown only at the very end of a log. A user's systemd logs none of these at a logout."""
 _SHUTDOWN_OR_LOGOUT: Final = LazyPattern(r"systemd: (?:Reached target .*Shutdown|Stopped target )")
 _LOGOUT: Final = LazyPattern(r"systemd: .*(?:Exit the Session|User Manager for)")
-_SECRET: Final = LazyPattern(
-    r"(?i)((?:passw|passphrase|secret|token|key\b|bearer|authorization|credential)\w*+"
-    r"|(?:pass|pwd|psk|COMMAND)=|CMD(?:END)? \(|invalid user|://(?=\S*@)| --?(?=[a-z])).+"
-)
 
 
 class LastLines:
@@ -104,5 +101,5 @@ def _between(earlier: Line, later: Line) -> timedelta:
 
 def _as_remark(line: Line, name: str, **fields: bool) -> Line:
     """Any program may have written the line, so it is cut where a credential or a command line could follow."""
-    text = _SECRET.sub(r"\1 [omitted]", line.entry.text)
+    text = cut(line.entry.text)
     return line._replace(entry=line.entry._replace(text=text, event=name, fields=fields))

@@ -32,6 +32,6 @@ def names_in(path: str, data: bytes) -> NodeNames:
         names = [printable(node[key]) for key in sorted(node) if key == "name" or key.endswith("_addr")]
         if names and node.get("nodeid", "").isdecimal() and len(node["nodeid"]) <= 10:
             found[int(node["nodeid"])] = names
-    if problems.errors and not found:  # The parser's message could quote totem.key.
+    if problems.errors and not found:
         raise Failed(f"{path} is not a valid configuration (line {problems.errors[0].line})")
     return found

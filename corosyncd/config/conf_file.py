@@ -47,6 +47,7 @@ class _Section:
 
 def parse(path: str, data: bytes, problems: Problems) -> Mapping:
     """Parse a file's contents into a tree, reporting errors to ``problems``."""
+    problems.add_source(data)
     root = _Section(Scalar("", Place(path, 1, 1)), "")
     stack = [root]
     if any(islice(_ENTRY.finditer(data), MAXIMUM_ENTRIES, None)):
@@ -99,9 +100,7 @@ def _read_line(line: str, start: Place, offset: int, stack: list[_Section], prob
         if not name.text:
             problems.error(start, section.path, "the section has no name; write it before '{', as in 'totem {'")
         elif rest.text:
-            message = (
-                f"nothing may follow '{{', which opens a section; put {rest.text[:80]!r} on the next line, or remove the '{{'"
-            )
+            message = "nothing may follow '{', which opens a section; put the rest on the next line, or remove the '{'"
             problems.error(rest.place, section.path, message)
             if rest.text.endswith("}") or ":" in line[: line.index("{")]:
                 return
@@ -123,7 +122,7 @@ def _read_line(line: str, start: Place, offset: int, stack: list[_Section], prob
             problems.error(start, "", "no section is open that this '}' could close; remove it, or look for a missing '{' above")
     else:
         word = Scalar(line.strip(_BLANKS)[:80], start, plain=False)
-        message = f"{word.text!r} has no value; write 'key: value', or '{{' after a section name"
+        message = "the line has no value; write 'key: value', or '{' after a section name"
         problems.error(start, section.path, message)
         if len(stack) == 1:
             stack.append(_Section(word, word.text, without_brace=True))

@@ -8,6 +8,7 @@ from __future__ import annotations
 import grp
 import os
 import pwd
+import re
 import socket
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -21,15 +22,17 @@ from corosyncd.config.nodelist import ip_version, nodes_on_link_0, port_of_link,
 from corosyncd.config.packaged_example import is_packaged_example
 from corosyncd.config.problems import STATUS_TOTEM, Outcome, Place, Problems, RingNode
 from corosyncd.config.reader import quoted
+from corosyncd.config.redaction import KEY_LENGTH, shown
 from corosyncd.config.resolver import Resolver, SystemResolver
 from corosyncd.config.settings import DaemonSettings, KnetSettings, MulticastSettings, default_state_directory
-from corosyncd.icmap import runtime_keys
+from corosyncd.icmap import runtime_keys, values
 from corosyncd.knet.key import erase
 from corosyncd.totem.config import derive
 
 DEFAULT_RUN_DIRECTORY = "/run"
 DEFAULT_LOG_DIRECTORY = "/var/log/corosync"
 USERS_DIRECTORY = "uidgid.d"
+_MAY_HOLD_KEY = r"^totem\.(?!cluster_name:)|\bkey\b|^totem\.cluster_name: \S+\s"
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +97,7 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
     settings = _settings(document, state_directory, nodes, port, multicast)
     if not problems.errors:
         ineffective.check(document, settings)
-    document.values.pop("totem.key", None)  # Keep the key out of the map, which clients can read.
+    _withhold_key(document)
     errors, warnings = problems.finished()
     if errors:
         erase(key)
@@ -111,6 +114,17 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
     )
 
 
+def _withhold_key(document: Document) -> None:
+    """Keep the key out of the map, which clients can read, even if a typo has given it another name or section."""
+    document.values.pop("totem.key", None)
+    for name in list(document.values):
+        value = document.text(name)
+        if len(name) >= KEY_LENGTH and name.startswith(("totem.", "key")):
+            del document.values[name]
+        elif len(value) >= KEY_LENGTH and re.search(_MAY_HOLD_KEY, f"{name}: {value}") and not os.path.exists(value):
+            document.values[name] = values.text(shown(name, value))
+
+
 def _compare(document: Document, path: str, other: str) -> None:
     """Report an error if the other default file differs, since edits to the unused one would silently have no effect."""
     problems = Problems()
@@ -118,7 +132,8 @@ def _compare(document: Document, path: str, other: str) -> None:
     found = differences(comparable(document), comparable(second))
     if not found:
         return
-    key, (here, there) = found[0]
+    key = found[0].key
+    here, there = (shown(key, value) for value in found[0].values)
     message = f"{quoted(here)} here, but {quoted(there)} in {other}; remove the unused file, or select one with -c"
     document.problems.error(Place(path), key, message, found=here, allowed=there)
 

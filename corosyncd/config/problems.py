@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import NamedTuple, cast
 
+from corosyncd.config.redaction import Secrets
 from corosyncd.config.settings import DaemonSettings, KnetSettings
 from corosyncd.icmap.values import Value
 
@@ -142,6 +143,19 @@ class Problems:
         self.errors: list[Problem] = []
         self.warnings: list[Problem] = []
         self._uncounted = {"errors": 0, "warnings": 0}
+        self._sources: list[bytes] = []
+        self._secrets: Secrets | None = None
+
+    def add_source(self, data: bytes) -> None:
+        """Register a file's content, so that no problem quotes a key in it."""
+        self._sources.append(data)
+        self._secrets = None
+
+    def _problem(self, place: Place, key: str, found: str, allowed: str, message: str, status: int) -> Problem:
+        if self._secrets is None:
+            self._secrets = Secrets((data.decode(errors="surrogateescape") for data in self._sources), shortest=8)
+        clean = self._secrets.removed_from
+        return Problem(*place, clean(key), clean(found), allowed, clean(message), status)
 
     def error(
         self,
@@ -162,7 +176,7 @@ class Problems:
         wait for.
         """
         if temporary and self.starting:
-            self.awaited.append(Problem(*place, key, found, allowed, temporary, status))
+            self.awaited.append(self._problem(place, key, found, allowed, temporary, status))
         elif upstream_accepts and not self.strict and place.file in self.corosync_confs:
             self.warning(place, key, message, found=found, allowed=allowed)
         elif len(self.errors) < MAXIMUM_PROBLEMS:
@@ -171,14 +185,14 @@ class Problems:
                 character = self.invisible.get((place.file, line), "")
                 if character not in message:
                     message += f" (line {line} contains the invisible character {character})"
-            self.errors.append(Problem(*place, key, found, allowed, message, status))
+            self.errors.append(self._problem(place, key, found, allowed, message, status))
         else:
             self._uncounted["errors"] += 1
 
     def warning(self, place: Place, key: str, message: str, *, found: str = "", allowed: str = "") -> None:
         """Record a warning: the configuration is usable, but may not do what was intended."""
         if len(self.warnings) < MAXIMUM_PROBLEMS:
-            self.warnings.append(Problem(*place, key, found, allowed, message, 0))
+            self.warnings.append(self._problem(place, key, found, allowed, message, 0))
         else:
             self._uncounted["warnings"] += 1
 

@@ -67,6 +67,7 @@ class _Loader(yaml.BaseLoader):
 
 def parse(path: str, data: bytes, problems: Problems) -> Mapping:
     """Parse a file's contents into a tree, reporting errors to ``problems``. Invalid YAML gives an empty mapping."""
+    problems.add_source(data)
     try:
         root = _Builder(path, data.decode("utf-8"), problems).document()
         if isinstance(root, Scalar) and root.plain and not root.text:

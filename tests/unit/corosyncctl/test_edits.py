@@ -160,19 +160,6 @@ def test_a_copy_has_the_format_and_the_identity_of_its_node():
     assert "local_node: b" in text
 
 
-@pytest.mark.parametrize(
-    ("name", "text"),
-    [
-        ("a.conf", "totem {\n  key: hunter2-hunter2\n}\n"),
-        ("a.conf", "totem {\n  #key: hunter2-hunter2\n"),
-        ("a.yaml", "totem: {version: 2, key: hunter2-hunter2}\n"),
-        ("a.yaml", "totem:\n  key: >\n    hunter2\n    hunter2\n broken: ["),
-    ],
-)
-def test_an_inline_key_is_redacted(name, text):
-    assert "hunter2" not in edits.redacted(name, text)
-
-
 @pytest.mark.parametrize(("name", "text"), [("a.conf", "nodelist {\n"), ("a.yaml", "a: [")])
 def test_a_broken_file_is_not_edited(name, text):
     with pytest.raises(Failed, match=name):

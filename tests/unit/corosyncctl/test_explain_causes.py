@@ -343,3 +343,15 @@ def test_last_lines_omit_arguments(explain, text):
 def test_stop_after_a_fence_is_told_as_its_sequel(explain):
     told = summary(explain(quiet().condemn("node is unclean").fence().wait(3).stop().files()))
     assert 'it was fenced by Pacemaker at 09:00:02 ("node is unclean"), and its daemon was then shut down' in told
+
+
+@pytest.mark.parametrize("form", [[], ["--json"]])
+@pytest.mark.parametrize("reason", ["no login with password=hunter2", "mysql -phunter2 (exit 1)", "https://me:hunter2@db/"])
+def test_exit_reason_is_cut_at_a_credential(explain, reason, form):
+    logs = Journals().idle(60)
+    logs.say(
+        [1], "pacemaker-schedulerd[4]", f"warning: Unexpected result (error: {reason}) was recorded for stop of secrets on fir"
+    )
+    logs.say([3], "pacemaker-controld[6]", f"notice: Result of stop operation for secrets on fir: error ({reason})")
+    output = explain(logs.condemn("secrets failed there").fence(f"OK ({reason})").split(REST).files(), ".", *form).out
+    assert ("hunter2" in output, "secrets on fir" in output, "secrets failed there" in output) == (False, True, True)

@@ -1,0 +1,95 @@
+"""Keeps an inline key out of messages, diffs and bundles.
+
+A typo can turn the key into another setting's value, a name or a syntax error, so this works on the text, and not on the tree.
+It cuts the text at the names of settings, and suspects what follows ``key`` and whatever else is about as long as a key.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+REDACTED: Final = "(redacted)"
+KEY_LENGTH: Final = 100
+"""A key has at least 127 characters, but a typo can cost it some."""
+_LINE: Final = 512
+_REMEMBERED: Final = 1 << 16
+"""The number of suspect characters that ``Secrets`` recognises. A key has at most 4,096."""
+_STRUCTURE: Final = r"""(?mx)
+    (?P<key> (?<![^\s{,\#]) ["']?key["']? [ \t]*+ [:=] | ^[ \t]*+ key \b )
+    | (?: ^[ \t\#-]*+ | (?<=[ \t{,]) ) ["']? [a-z]{3}[a-z0-9_.]{0,40} ["']? [ \t]*+ (?: : | \{(?=\s) )
+    | ^[ \t]*+ \} (?=\s|\Z)
+    | (?<!\S) \#++ (?=\s|\Z) | ^[ \t]*+ \# (?=\w*+[ ])
+"""
+"""The name ``key``, another name, the end of a section, or the beginning of a comment."""
+_LONG_BY_NATURE: Final = r"/[\w./-]*[._-][\w/]{0,40}|(?:\d{1,10}[\s,]+)+\d{1,10}"
+"""A path, or a list of node ids."""
+_ENCODED: Final = r"(?<![\w+/])(?=[a-zA-Z+/]*+\d)[a-zA-Z0-9+/]{60,}+=*|(?<!\S)(?![#=*/-]{4}|//)\S{120,}"
+
+
+def _suspects(text: str) -> Iterator[tuple[int, int]]:
+    """Yield the spans that may be the key, in order."""
+    start, after = 0, None
+    for mark in (*re.finditer(_STRUCTURE, text), None):
+        end = mark.start() if mark else len(text)
+        is_key = bool(after and after["key"])
+        if mark and is_key and end - start < KEY_LENGTH and "\n" not in text[start:end]:
+            continue  # A passphrase may contain what looks like a name.
+        if after and not is_key and _is_in_comment(after):
+            line_end = start + len(text[start:end].partition("\n")[0])
+            yield from (word.span() for word in re.compile(_ENCODED).finditer(text, start, line_end))
+            start = line_end
+        value = text[start:end].strip()
+        if value and (is_key or _is_too_long(after, value)):
+            start = text.index(value, start)
+            yield start, start + len(value)
+        start, after = mark.end() if mark else end, mark
+
+
+def _is_in_comment(mark: re.Match[str]) -> bool:
+    return "#" in mark.string[max(mark.end() - _LINE, 0) : mark.end()].rpartition("\n")[2]
+
+
+def _is_too_long(after: re.Match[str] | None, value: str) -> bool:
+    is_command = after and "exec_" in after[0]  # One of corosync-qdevice's heuristics.
+    return len(value) >= KEY_LENGTH and not is_command and not re.fullmatch(_LONG_BY_NATURE, value[:4096])
+
+
+def _without(text: str, spans: Iterable[tuple[int, int]]) -> str:
+    parts: list[str] = []
+    done = 0
+    for start, end in spans:
+        if start > done or not parts:
+            parts += [text[done:start], REDACTED]
+        done = end
+    return "".join(parts) + text[done:]
+
+
+def redacted(text: str) -> str:
+    """Return a configuration, or a part of one, without the key, even if that is commented out or the syntax is wrong."""
+    return _without(text, _suspects(text))
+
+
+class Secrets:
+    """The suspect parts of some configurations. A message may quote any piece of them."""
+
+    def __init__(self, configurations: Iterable[str], shortest: int) -> None:
+        """Recognise pieces of at least ``shortest`` characters."""
+        suspects = "\0".join(text[start:end] for text in configurations for start, end in _suspects(text))[:_REMEMBERED]
+        self._size = shortest
+        forms = (suspects, " ".join(suspects.split()))  # YAML folds lines.
+        pieces = (form[at : at + shortest] for form in forms for at in range(len(form) - shortest + 1))
+        self._pieces = {piece for piece in pieces if not piece.isspace()}
+
+    def removed_from(self, text: str) -> str:
+        """Return a text without these secrets."""
+        places = range(len(text)) if self._pieces else ()
+        return _without(text, ((at, at + self._size) for at in places if text[at : at + self._size] in self._pieces))
+
+
+def shown(name: str, value: str) -> str:
+    """Return a setting's value as others may see it. ``name`` is its dotted path."""
+    if name == "totem.key":
+        return value and REDACTED
+    return value if ".exec_" in name else redacted(value)
