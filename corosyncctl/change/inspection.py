@@ -18,6 +18,7 @@ from corosyncctl.cluster import programs, restart_record, versions
 from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, DryRun, predict
 from corosyncctl.cluster.snapshot import Hung, Snapshot, take, take_probed, time_limit
+from corosyncctl.cluster.uptime import uptime
 from corosyncctl.host import dependents
 from corosyncctl.tool import Failed
 from corosyncd.config import source
@@ -82,6 +83,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
         key_file=key_file,
         key_digest=digest(key_file),
         boot=boot_id(),
+        uptime=uptime(),
         refused=pending.refused,
         proxmox=os.path.exists(PROXMOX_FILE),
         needing_corosync_conf=programs.needing_corosync_conf(),

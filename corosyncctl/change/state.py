@@ -59,6 +59,8 @@ class State(Message):
     dependents: Dependents | None = None
     """It is reported on request. This field and the next are not reported before version 1.0.0rc8."""
     restart_unfinished: bool = False
+    uptime: float = 0
+    """The seconds since the host booted. It is not reported before version 1.1.0."""
 
     @property
     def outdated(self) -> bool:

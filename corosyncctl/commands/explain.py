@@ -106,7 +106,7 @@ def explain(options: argparse.Namespace) -> int:
         raise Failed(f"{what and f'there is no file {what}, and '}{_NO_CLUSTER}")
     node = case.node(what) if what and what not in OF_THE_PRESENT else None
     until = _limit(case, options.until) if options.until else None
-    if case.is_live and case.here and not options.report and what != "links":
+    if case.is_live and case.here and what != "links":
         case = with_system_logs(case, node, until)
     reply = _about_quorum(case, until) if what == "quorum" else _about_departures(case, options, node, until)
     if options.json:

@@ -5,13 +5,16 @@ from __future__ import annotations
 import io
 import json
 import os
+import re
 import tarfile
 import time
 import zlib
+from collections import defaultdict
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
-from typing import IO, Final
+from typing import IO, Any, Final
 
 from coroipc.errors import CorosyncError
 from corosyncctl.change.files import read_text
@@ -20,12 +23,15 @@ from corosyncctl.cluster.programs import output_of
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, ObservedLink, Snapshot, time_limit
 from corosyncctl.diagnose.checks import facts, report
 from corosyncctl.diagnose.collect.events import events_in, parse, report_skipped
+from corosyncctl.diagnose.collect.excerpts import excerpt
 from corosyncctl.diagnose.collect.observe import thoroughly
+from corosyncctl.diagnose.collect.system_logs import system_logs
 from corosyncctl.diagnose.history.event import Event
-from corosyncctl.diagnose.model.case import Case, Network, Peer
+from corosyncctl.diagnose.model.case import Case, Files, Network, Peer
 from corosyncctl.logs.archives import BoundedHeader
 from corosyncctl.logs.files import lines_of
-from corosyncctl.logs.reader import Reader
+from corosyncctl.logs.reader import Log, Reader
+from corosyncctl.logs.system_log import SystemLog
 from corosyncctl.tool import Failed, printable
 from corosyncd.config import source
 from corosyncd.config.redaction import Secrets, redacted
@@ -43,6 +49,7 @@ It allows for 16 MiB of log, because bundles from earlier releases contain whole
 """
 _MAP: Final = ("config.", "logging.", "nodelist.", "quorum.", "resources.", "runtime.", "system.", "totem.", "uidgid.")
 """The prefixes of the daemon's own keys. Application keys are omitted, since they may hold anything."""
+_NO_SYSTEM_LOG: Final = "the version that wrote this bundle did not store it"
 _COMMAND_SECONDS: Final = 10.0
 _COMMANDS: Final = {
     "journal.txt": ("journalctl", "--unit=corosync", "--output=short-iso-precise", "--lines=5000", "--no-pager"),
@@ -71,6 +78,7 @@ def collect(config: str) -> dict[str, str]:
     case = thoroughly(config)
     config = source.specified(config) or (case.snapshot.config_file if case.snapshot else "")
     found = facts.gather(config, case)
+    system_log = system_logs(case, None, None).get(case.here, SystemLog())
     observed = {
         "node": case.here,
         "names": dict(case.names),
@@ -81,6 +89,11 @@ def collect(config: str) -> dict[str, str]:
         "device_connected": case.device_connected,
         "multicast": case.multicast,
         "services": case.services,
+        "uptime": case.uptimes.get(case.here, 0),
+        "process": case.process,
+        "restarting": bool(case.restarting),
+        "files": case.files[case.here]._asdict() if case.here in case.files else None,
+        "system_log_problem": system_log.problem,
     }
     links = case.vantages[case.here].links if case.snapshot else []
     heard = [(node.id, link.number) for node, link in links if link.handshake == Handshake.UNANSWERED]
@@ -93,6 +106,7 @@ def collect(config: str) -> dict[str, str]:
             f"{key} = {value!s}\n" for key, value in found.running.items() if key.startswith(_MAP) and key != "totem.key"
         ),
     }
+    files |= {f"system{number}.log": excerpt(part) for number, part in enumerate(system_log.parts, 1)}
     with suppress(CorosyncError, Failed), time_limit(ANSWER_SECONDS if case.snapshot else 0.1), Cmap(Map.STATS) as statistics:
         files["statistics.txt"] = "".join(f"{key} = {value.value!s}\n" for key, value in statistics.items())
     with suppress(OSError, KeyError), open(str(found.written["logging.logfile"]), "rb") as log:
@@ -122,7 +136,7 @@ def _exported(events: list[Event]) -> str:
     return "".join(lines[place] for place in sorted(lines))
 
 
-def case_of(files: dict[str, str], events: list[Event] | None = None) -> Case:
+def case_of(files: dict[str, str], events: list[Event] | None = None, parts: Sequence[Log] = ()) -> Case:
     """Build the diagnosis input from one node's files in a bundle. ``events`` takes the place of events.jsonl."""
     observed = json.loads(files["observed.json"])
     here, (peers, mtus, duplicates) = int(observed["node"]), observed["network"]
@@ -146,7 +160,19 @@ def case_of(files: dict[str, str], events: list[Event] | None = None) -> Case:
         # The names end up in a command for root, so only known ones are taken from a bundle.
         services=tuple(name for name in ("corosync-qdevice", "pacemaker") if name in observed.get("services", ())),
         addresses={int(node): printable(address) for node, address in observed.get("addresses", {}).items()},
+        uptimes={here: float(observed.get("uptime", 0))},
+        process=observed.get("process"),
+        restarting=[here] if observed.get("restarting") else [],
+        files={here: _files(observed["files"])} if observed.get("files") else {},
+        stored_logs={here: SystemLog(parts, printable(observed.get("system_log_problem", _NO_SYSTEM_LOG)))},
     )
+
+
+def _files(stored: dict[str, Any]) -> Files:
+    errors, pending, needs_restart, all_stopped, refused = (
+        list(map(printable, stored[name])) for name in ("errors", "pending", "needs_restart", "all_stopped", "refused")
+    )
+    return Files(errors, pending, needs_restart, stored["key_in_force"], all_stopped=all_stopped, refused=refused)
 
 
 def _with_heard(snapshot: Snapshot, heard: list[list[int]]) -> Snapshot:
@@ -170,6 +196,7 @@ def read_bundle(path: str) -> Case:
     """Return the observations that a bundle recorded. Nothing is extracted to disk. Raises Failed, OSError."""
     folders: dict[str, dict[str, str]] = {}
     records: dict[str, list[Event]] = {}
+    parts: dict[str, dict[str, Log]] = defaultdict(dict)
     try:
         with tarfile.open(path, "r|*", tarinfo=BoundedHeader) as archive:
             for entry in archive:
@@ -181,8 +208,11 @@ def read_bundle(path: str) -> Case:
                     folders.setdefault(folder, {})[name] = file.read().decode(errors="replace")
                 elif entry.isfile() and name == "events.jsonl" and (file := archive.extractfile(entry)):
                     records[folder] = _events_of(file, f"{path}: {folder}/{name}")
+                elif entry.isfile() and re.fullmatch(r"system\d\d?\.log", name) and (file := archive.extractfile(entry)):
+                    reader = Reader(remarks=True)
+                    parts[folder][name] = reader.read(lines_of(file, name, reader.skipped))
         manifest = json.loads(folders.pop("")["manifest.json"])
-        cases = {folder: case_of(files, records[folder]) for folder, files in folders.items()}
+        cases = {folder: case_of(files, records[folder], [*parts[folder].values()]) for folder, files in folders.items()}
         case = cases.pop(f"node-{manifest['node']}")
         others = [other for folder, other in cases.items() if other.here in case.names and folder == f"node-{other.here}"]
         for other in others:
@@ -197,4 +227,15 @@ def read_bundle(path: str) -> Case:
     strangers = {
         node: own.snapshot for node in case.names if (own := cases.get(f"node-{node}")) and own.here != node and own.snapshot
     }
-    return replace(case, strangers=strangers, asked=True, stopped=stopped, boots={other.here: other.boot for other in others})
+    everyone = (case, *others)
+    return replace(
+        case,
+        strangers=strangers,
+        asked=True,
+        stopped=stopped,
+        boots={other.here: other.boot for other in others},
+        uptimes={each.here: each.uptimes[each.here] for each in everyone},
+        restarting=[each.here for each in everyone if each.restarting],
+        files={node: own for each in everyone for node, own in each.files.items()},
+        stored_logs={node: log for each in everyone for node, log in (each.stored_logs or {}).items()},
+    )

@@ -115,7 +115,7 @@ class LogFiles:
             self.notes.append(f"{file.name} names only localhost. If it is from several hosts, put each into its own file.")
         for host, part in _by_writer(file.name, log):
             self._spelling.setdefault(short(host), host.removeprefix("/"))
-            events = [event(*line.entry, file=file.name, number=line.number) for line in _thinned(part)]
+            events = [event(*line.entry, file=file.name, number=line.number) for line in thinned(part)]
             self._add_stream(short(host), Stream(events, log.has_zone, log.has_year, host))
 
     def add_fetched(self, node: int, log: Log) -> None:
@@ -125,7 +125,7 @@ class LogFiles:
             self._nodes[node] = [*self._nodes[node], *log.hosts]
         self.system_logs.add(str(node))
         for part in in_written_order(_without_absurd_years(log).lines):
-            events = [event(*line.entry) for line in _thinned(part)]
+            events = [event(*line.entry) for line in thinned(part)]
             self._add_stream(str(node), Stream(events, log.has_zone, log.has_year))
 
     def _add_stream(self, host: str, stream: Stream) -> None:
@@ -225,7 +225,7 @@ def _by_writer(file: str, log: Log) -> Iterator[tuple[str, list[Line]]]:
             yield fallback if short(part[0].host) in ("", "localhost") else part[0].host, part
 
 
-def _thinned(lines: Sequence[Line]) -> Iterator[Line]:
+def thinned(lines: Sequence[Line]) -> Iterator[Line]:
     """Keep only the ends of each run of routine messages. Retransmit lists form a new run every minute, which dates them."""
     for kind, alike in groupby(lines, _routine_kind):
         run = list(alike)

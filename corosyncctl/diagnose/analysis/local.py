@@ -24,13 +24,21 @@ def crash_loops(case: Case) -> Iterator[Finding]:
     for node, events in case.history.items():
         oldest = len(events) - len(case.within(events, RECENT))
         restarts = (place for place in _restarts(events) if place >= oldest)
-        starts = [events[place] for place in restarts if ending(events, place, node).cause is Cause.DAEMON_FAILED]
+        starts = [events[place] for place in restarts if _follows_crash(case, node, place)]
         if len(starts) >= CRASHES:
             name = case.name(node)
             summary = f"The daemon of {name} has crashed and restarted {len(starts)} times since {starts[0].time:%H:%M:%S}."
             step = f"See the log on {name} for the reason, also for the OOM killer: journalctl -u corosync"
             evidence = tuple((node, each) for each in starts[-3:])
             yield Finding("crash-loop", Severity.FAIL, summary, step, (node,), evidence=evidence, observer=node)
+
+
+def _follows_crash(case: Case, node: int, start: int) -> bool:
+    """Corosync's log file shows no boots, but a run that logged since the host's last boot was not ended by a reset."""
+    events = case.history[node]
+    cause = ending(events, start, node).cause
+    is_since_boot = 0 <= (case.now - events[start - 1].time).total_seconds() < case.uptimes.get(node, 0)
+    return cause is Cause.DAEMON_FAILED or (cause is Cause.ENDED and is_since_boot)
 
 
 def _restarts(events: Sequence[Event]) -> Iterator[int]:

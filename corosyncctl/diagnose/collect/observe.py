@@ -19,6 +19,7 @@ from corosyncctl.cluster.flight_record import ASK_SECONDS, DEFAULT_FOLDER, state
 from corosyncctl.cluster.handshakes import listen
 from corosyncctl.cluster.node_list import setting
 from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, take_probed, time_limit
+from corosyncctl.cluster.uptime import uptime
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect.events import events_in, recent, recorded, supersedes
 from corosyncctl.diagnose.history.event import Event
@@ -78,6 +79,7 @@ def thoroughly(config: str = "") -> Case:
             events = _log(partial(setting, cmap))
     loaded = load(source.specified(config) or snapshot.config_file, hint=str(case.here), host=host_facts(snapshot))
     files = files_of(loaded, snapshot)
+    case = replace(case, uptimes={case.here: uptime()})
     return replace(case, records={case.here: events} if events else {}, files={case.here: files} if files else {}, loaded=loaded)
 
 
@@ -157,6 +159,7 @@ def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -
         hung={here} if hung else set(),
         addresses={node.node_id: next(iter(node.links.values()), "") for node in loaded.nodes},
         files={here: files} if files else {},
+        uptimes={here: uptime()},
         process=_is_locked(pid_file) if loaded.settings else None,
         services=_services(device=any(key == "quorum.device.net.host" for key, _ in loaded.keys)),
     )

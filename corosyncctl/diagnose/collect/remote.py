@@ -91,6 +91,7 @@ def with_states(case: Case, states: Mapping[TargetHost, State | str]) -> Case:
             if not _is_another_node(case, state.snapshot)
         },
         boots={node: state.boot for node, state in others.items()},
+        uptimes={**case.uptimes, **{node: state.uptime for node, state in others.items()}},
         hung=case.hung | {node for node, state in others.items() if state.daemon == Daemon.HUNG.value},
         stopped={node for node, state in others.items() if state.daemon == Daemon.STOPPED.value},
         restarting={*case.restarting, *(node for node, state in known.items() if state.restart_unfinished)},

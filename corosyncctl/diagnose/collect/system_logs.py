@@ -22,6 +22,8 @@ _LONGEST: Final = timedelta(hours=24)
 
 def system_logs(case: Case, node: int | None, until: datetime | None) -> dict[int, SystemLog]:
     """Fetch the logs around the incidents of one node or of all: from this host, and from the others if they were asked."""
+    if case.stored_logs is not None:
+        return dict(case.stored_logs)
     if os.environ.get("COROSYNC_INSTANCE"):  # The host's log is not that of one instance among several.
         return {}
     wanted = _periods(case, node, until or case.now)

@@ -20,6 +20,7 @@ from corosyncctl.tool import Failed
 from corosyncd.log.boot_id import boot_id
 
 if TYPE_CHECKING:
+    from corosyncctl.logs.system_log import SystemLog
     from corosyncd.config.problems import Outcome
 
 RECENT: Final = timedelta(minutes=10)
@@ -139,6 +140,10 @@ class Case:
     """Whether the ring is known to use multicast."""
     services: tuple[str, ...] = ()
     """The services to start along with a daemon. The other hosts are assumed to have the same ones as this host."""
+    uptimes: Mapping[int, float] = field(default_factory=dict)
+    """The seconds since each host booted."""
+    stored_logs: Mapping[int, SystemLog] | None = None
+    """The system logs in a bundle, which take the place of the hosts' own."""
 
     def node(self, name: str) -> int:
         """Return the node with this name or id. Raises Failed."""

@@ -2,16 +2,21 @@
 
 import json
 import subprocess
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
+from corosyncctl.diagnose import bundle
 from corosyncctl.diagnose.collect import observe, remote
 from corosyncctl.diagnose.collect.events import parse
 from corosyncctl.diagnose.model.case import Case
 from corosyncctl.logs import system_log
 from corosyncctl.ssh import Reply, Ssh
+from corosyncctl.tool import Failed
 from tests.support.journals import ALL, REST, Journals
 from tests.unit.corosyncctl.observations import view
 from tests.unit.corosyncctl.test_explain_causes import ABORTED, EXPIRED, summary
@@ -79,6 +84,25 @@ def test_live_and_files_agree(live, explain, cause, is_back):
     output = live(logs.restart(), "3", "--ssh") if is_back else live(logs, "3", "--ssh", members=REST, stopped=[3])
     assert cause in summary(output)
     assert summary(output).startswith(summary(explain({}, ".")))
+
+
+@pytest.mark.parametrize("cause", FENCES)
+def test_live_and_bundle_agree(live, explain, monkeypatch, cause):
+    logs = FENCES[cause]().say(REST, "mail[9]", "private matter").boot(3).restart()
+    output, whole = live(logs, "3", "--ssh"), remote.everywhere("")
+    monkeypatch.setattr(bundle, "_COMMANDS", {})
+    monkeypatch.setattr(bundle, "Cmap", Mock(side_effect=Failed("no daemon")))
+    monkeypatch.setattr(bundle.facts, "gather", lambda *_: SimpleNamespace(running={}, written={}))
+    monkeypatch.setattr(bundle, "report", SimpleNamespace(examine=str, report=str))
+    members = {"manifest.json": '{"node": 1}'}
+    for node in ALL:
+        own = replace(whole, here=node, asked=False, records={node: whole.records[node]})
+        monkeypatch.setattr(bundle, "thoroughly", Mock(return_value=own))
+        members |= {f"node-{node}/{name}": text for name, text in bundle.collect("none.conf").items()}
+        Path(logs.hosts[node], "journal").unlink()
+    bundle.write_bundle("bundle.tar.gz", members)
+    assert explain({}, "3", "bundle.tar.gz").out == output.out
+    assert "private matter" not in "".join(members.values())
 
 
 @pytest.mark.parametrize("file", ["journal", "messages"])

@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 
 from corosyncctl.diagnose.analysis.answer import answer
+from corosyncctl.diagnose.analysis.local import crash_loops
 from corosyncctl.diagnose.collect.events import parse
 from corosyncctl.diagnose.history.records import prepared
 from corosyncctl.diagnose.model.case import Case
@@ -238,3 +239,10 @@ def test_crash_loop_needs_restarts_within_one_boot(boots, is_loop):
     runs = (record((age, START), (age - 1, ALL)) for age in (300, 200, 100))
     events = [replace(each, boot=boot) for boot, run in zip(boots, runs, strict=True) for each in run]
     assert ("crash-loop" in [each.id for each in ask({1: events}, 1)]) == is_loop
+
+
+@pytest.mark.parametrize(("uptime", "is_loop"), [(1000, True), (250, False), (110, False)])
+def test_crash_loop_in_a_log_without_boot_ids_counts_since_the_boot(uptime, is_loop):
+    events = [replace(each, boot="") for age in (300, 200, 100) for each in record((age, START), (age - 1, ALL))]
+    now = events[-1].time + timedelta(seconds=99)
+    assert bool(list(crash_loops(Case(1, {1: "a"}, None, {1: events}, now=now, uptimes={1: uptime})))) == is_loop
