@@ -118,6 +118,10 @@ def of_quorum_loss(case: Case, loss: QuorumLoss | None, past: Past) -> str:
     """Describe a past loss of quorum, and the departures that caused it."""
     if loss is None:
         return "No loss of quorum is recorded."
+    if loss.line.kind == "start":
+        until = f"until {moment(loss.regained)}" if loss.regained else "after that"
+        text = f"{case.name(loss.node)} started at {moment(loss.line.time)}, and its log shows no quorum {until}."
+        return f"{text}\n\n{_timeline(case, past.timeline)}"
     text = chain.lost_quorum(case, loss)
     if loss.regained:
         text += f" It had quorum again at {moment(loss.regained)}{', after a restart' if loss.restart else ''}."
@@ -134,7 +138,7 @@ def _incident(case: Case, past: Past) -> str:
     departed = {each.node for each in past.chosen.departures if each.at}
     lines = []
     for each in found:
-        lines.append(printable(each.summary))
+        lines += map(printable, _answer_first(each))
         if departed.intersection(each.nodes):  # A fence without a departure is only reported, and has no cause to rate.
             lines.append(_certainty(case, each))
     lines += [printable(f"Before that: {each.summary}") for outage in past.related for each in _findings(case, outage)]
@@ -213,9 +217,15 @@ def since(case: Case) -> str:
 
 def in_words(case: Case, finding: Finding) -> str:
     """Format a finding in full, with its certainty, evidence and next step."""
-    lines = [finding.summary + f" [{finding.id}]" * (finding.severity > Severity.PASS), _certainty(case, finding)]
+    answer, *rest = _answer_first(finding)
+    lines = [answer + f" [{finding.id}]" * (finding.severity > Severity.PASS), *rest, _certainty(case, finding)]
     lines += [""] * bool(finding.evidence) + _quoted(case, finding.evidence)
     return "\n".join(lines + ["", f"Next: {finding.next_step}"] * bool(finding.next_step))
+
+
+def _answer_first(finding: Finding) -> list[str]:
+    before, answer, rest = finding.summary.partition(finding.answer or finding.summary)
+    return [before + answer, *filter(None, [rest.strip()])]
 
 
 def _quoted(case: Case, evidence: Evidence) -> list[str]:

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from corosyncctl.diagnose.analysis.absence import EXITS, with_details, with_lead_up
 from corosyncctl.diagnose.history.explanation import Evidence, Explanation
 from corosyncctl.diagnose.history.outages import LEAD_UP, Outage, outages
-from corosyncctl.diagnose.history.quorum_losses import QuorumLoss, quorum_losses
+from corosyncctl.diagnose.history.quorum_losses import QuorumLoss, quorum_losses, starts_without_quorum
 from corosyncctl.diagnose.history.timeline import latest_lines, timeline
 from corosyncctl.diagnose.model.case import Case
 from corosyncctl.logs.times import JITTER
@@ -44,15 +44,22 @@ def past(case: Case, node: int | None = None, until: datetime | None = None) -> 
 def last_quorum_loss(case: Case, until: datetime | None) -> tuple[QuorumLoss | None, Past]:
     """Return the last loss of quorum, preferably this node's, with the incidents that caused it."""
     losses = [each for node, events in case.history.items() for each in quorum_losses(node, events)]
+    starts = (each for node, events in case.history.items() for each in starts_without_quorum(node, events, len(case.names)))
+    losses += [start for start in starts if not any(_continues(start, loss) for loss in losses)]
     losses = [each for each in losses if until is None or each.line.time <= until]
     if not losses:
         return None, NO_PAST
     loss = max(losses, key=lambda each: (each.node == case.here, each.line.time))
     found = _outages(case, None, until and until + JITTER)
     causes = [each for each in found if any(_contributed(departure, loss) for departure in each.departures)]
-    if not causes:
+    if not causes or loss.line.kind == "start":
         return loss, Past(found, None, [], ((loss.node, loss.line),))
     return loss, _described(case, found, causes[-1], causes[-1 - _RELATED : -1])
+
+
+def _continues(start: QuorumLoss, loss: QuorumLoss) -> bool:
+    """Return whether a start falls into an earlier loss, which then tells more about the cause."""
+    return loss.line.time < start.line.time and (loss.regained is None or start.line.time < loss.regained)
 
 
 def _contributed(found: Explanation, loss: QuorumLoss) -> bool:

@@ -6,6 +6,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from datetime import timedelta
 from shlex import quote
 from typing import Final, NamedTuple
 
@@ -17,6 +18,7 @@ from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanat
 from corosyncctl.diagnose.model.case import Case, Daemon, Files
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.diagnose.model.remedy import Promise, Remedy, Step, start
+from corosyncctl.logs.times import JITTER
 from corosyncctl.tool import listed
 
 
@@ -162,6 +164,13 @@ _IN_THE_PAST: Final = {
     Cause.UNKNOWN: Words("node-missing", "the logs do not show why", "", "a shutdown; a failure of the host, daemon or network"),
 }
 """The wording of a departure where it differs from that of a present absence."""
+_PORT_CLOSED: Final = Words(
+    "node-silent",
+    "its daemon stopped responding, and its host reported the port as closed",
+    _LOG,
+    "its daemon crashed or was killed; a firewall on its host rejected the packets",
+)
+_FASTEST_REBOOT: Final = timedelta(seconds=10)
 _LABELS: Final = {
     Cause.STOPPED: "clean stop",
     Cause.KILLED: "expelled",
@@ -209,8 +218,18 @@ def _stopped_after_fence(found: Explanation) -> bool:
 
 
 def _words(case: Case, found: Explanation) -> Words:
+    if _was_port_closed(case, found):
+        return _PORT_CLOSED
     is_present = found.node in case.absent and not found.log_ends
     return WORDS[found.cause] if is_present else _IN_THE_PAST.get(found.cause, WORDS[found.cause])
+
+
+def _was_port_closed(case: Case, found: Explanation) -> bool:
+    """Return whether a silent node's host refused packets, which only a running host does."""
+    if found.cause is not Cause.SILENCE or not found.at:
+        return False
+    lines = case.incidents.named("link_down", (found.silent or found.at) - JITTER, found.at)
+    return any(line.fields["node"] == found.node and "its port is closed" in line.text for _, line in lines)
 
 
 def findings_of(case: Case, explanations: Iterable[Explanation]) -> list[Finding]:
@@ -220,7 +239,8 @@ def findings_of(case: Case, explanations: Iterable[Explanation]) -> list[Finding
         at = each.at if each.cause in _DEPARTURES else None
         daemon = case.daemon(each.node) if each.node in case.absent else None
         alone = each.node if each.fence and (each.fence.is_cause or not each.at) else None
-        groups[each.cause, each.partitions or each.confidence, each.culprits, each.detail, at, daemon, alone].append(each)
+        cause = each.cause, _was_port_closed(case, each)
+        groups[cause, each.partitions or each.confidence, each.culprits, each.detail, at, daemon, alone].append(each)
     return [_finding(case, group) for group in groups.values()]
 
 
@@ -236,8 +256,11 @@ def _finding(case: Case, group: Sequence[Explanation]) -> Finding:
     elif candidates == _RESTARTED and found.cause not in _NEED_SYNC:
         step = f"If the daemon is still down, {step[0].lower()}{step[1:]}"
     evidence = tuple(sorted(dict.fromkeys(line for each in group for line in each.evidence), key=lambda line: line[1].time))
-    finding = Finding(WORDS[found.cause].id, severity, _summary(case, group), step, nodes, evidence=evidence, observer=case.here)
-    return finding._replace(remedy=remedy).uncertain(_command(case, found), *filter(None, candidates.split("; ")))
+    answer, chain_of_events = _summary(case, group)
+    summary = f"{answer} {chain_of_events}".rstrip()
+    finding = Finding(WORDS[found.cause].id, severity, summary, step, nodes, evidence=evidence, observer=case.here)
+    finding = finding._replace(remedy=remedy, answer=answer)
+    return finding.uncertain(_command(case, found), *filter(None, candidates.split("; ")))
 
 
 def _filled(text: str, case: Case, found: Explanation, nodes: Sequence[int], remedy: str = "") -> str:
@@ -252,25 +275,24 @@ def _lost_all_others(case: Case, found: Explanation, nodes: Sequence[int]) -> bo
     return 1 < len(nodes) == len(case.names) - 1 and case.here not in nodes and found.cause in _OWN_SIDE
 
 
-def _summary(case: Case, group: Sequence[Explanation]) -> str:
-    """Return the chain of events, from the first sign of trouble to the fence."""
+def _summary(case: Case, group: Sequence[Explanation]) -> tuple[str, str]:
+    """Return the answer, which is the departure and any fence, and then the chain of events around it."""
     found, name = group[0], case.name(group[0].node)
     sentences = [*chain.first_sign(case, group), *chain.quorum_lost_before(case, group)]
     if found.fence and not found.at:
-        sentences.append(f"{name} {fence_wording.fenced(found.fence)}.")
+        answer = f"{name} {fence_wording.fenced(found.fence)}."
     elif found.fence and found.fence.is_cause:
-        sentences.append(f"{_subject(case, found, name, False)}: it {fence_wording.fenced(found.fence, found.at)}.")
+        answer = f"{_subject(case, found, name, False)}: it {fence_wording.fenced(found.fence, found.at)}."
     elif found.fence and len(group) == 1 and _stopped_after_fence(found):
         fenced = fence_wording.fenced(found.fence, found.at)
-        sentences.append(f"{_subject(case, found, name, False)}: it {fenced}, and its daemon was then shut down.")
+        answer = f"{_subject(case, found, name, False)}: it {fenced}, and its daemon was then shut down."
         sentences += chain.broken_logs(case, group)
     else:
-        sentences.append(_departure(case, group))
+        answer = " ".join((_departure(case, group), *_sequels(case, group)))
         sentences += chain.failed_links(case, found)
         sentences += chain.quorum_lost_after(case, group)
-        sentences += _sequels(case, group)
         sentences += chain.broken_logs(case, group)
-    return " ".join(sentences)
+    return answer, " ".join(sentences)
 
 
 def _departure(case: Case, group: Sequence[Explanation]) -> str:
@@ -340,7 +362,11 @@ def _beyond_the_log(case: Case, found: Explanation, names: str) -> str:
         if "Killed process" in found.sign[1].text:
             return f"Find out what used up the memory of {names}."
         return f"Look for a core dump on {names} (coredumpctl list corosync), or for what sent the signal."
-    if found.cause is Cause.SILENCE and found.log_ends and found.log_ends > found.time:
+    if _was_port_closed(case, found):
+        return ""
+    if found.cause is Cause.SILENCE and found.silent and found.back and found.back - found.silent < _FASTEST_REBOOT:
+        return f"The absence was too short for a reboot. Read the daemon's log on {names}, and check the network."
+    if found.cause in (Cause.SILENCE, Cause.HOST_FAILED) and found.log_ends and found.log_ends > found.time:
         return f"The host of {names} was still logging after it had left. Check its network, and whether its daemon hung."
     if found.cause in (Cause.SILENCE, Cause.HOST_FAILED) and found.log_ends:
         return f"Check the power and network of {names}, and the event log of its management controller or hypervisor."

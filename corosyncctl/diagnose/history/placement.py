@@ -24,6 +24,8 @@ def by_links(found: Explanation, incidents: Incidents, incident: Incident) -> Ex
     members = frozenset[int]().union(*(each.members for each in incident.witnesses))
     outages, reporters = _link_outages(found, incidents, members)
     counts = tuple(sorted((min(pair), max(pair), count) for pair, count in outages.items()))
+    if found.cause is Cause.NETWORK and (pair := _only_pair(outages, reporters, incident)) and found.node in pair:
+        return replace(found, cause=Cause.BROKEN_PAIR, confidence=Confidence.LIKELY, culprits=tuple(sorted(pair)))
     end = _common_end(outages, reporters)
     if end is not None and _rings_blame_another(found, end, reporters):
         return replace(found, cause=Cause.NETWORK, confidence=Confidence.LIKELY, culprits=(end,), links=counts)
@@ -44,6 +46,16 @@ def _link_outages(found: Explanation, incidents: Incidents, members: Partition) 
         if len(pair := frozenset(ends) & members) == 2:
             outages[pair] = max(outages[pair], count)
     return outages, {node for node, _ in logged}
+
+
+def _only_pair(pairs: Collection[_Pair], reporters: set[int], incident: Incident) -> _Pair | None:
+    """Return the one pair that lost a link, if a third member has stayed with one of the two, and is known to have lost none."""
+    if len(pairs) != 1:
+        return None
+    (pair,) = pairs
+    has_third = any(partition & pair and partition - pair for partition in incident.partitions)
+    is_known = pair <= reporters or any(each.node not in pair for each in incident.witnesses)
+    return pair if has_third and is_known else None
 
 
 def _common_end(pairs: Collection[_Pair], reporters: set[int]) -> int | None:

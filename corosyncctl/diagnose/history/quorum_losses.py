@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from itertools import pairwise
 from typing import Final
 
 from corosyncctl.diagnose.history.event import Event, members_changed
@@ -15,6 +16,7 @@ from corosyncctl.logs.times import JITTER
 
 _DEVICE_DECIDES: Final = timedelta(seconds=60)
 """How long after a new ring the loss may be logged, since votequorum waits for the quorum device."""
+_JOINING: Final = timedelta(seconds=60)
 
 
 @dataclass
@@ -54,6 +56,29 @@ def quorum_losses(node: int, events: Sequence[Event]) -> list[QuorumLoss]:
         if found:
             _note_end(found[-1], each)
     return found
+
+
+def starts_without_quorum(node: int, events: Sequence[Event], cluster_size: int) -> Iterator[QuorumLoss]:
+    """Yield the starts after which a daemon stayed without quorum for longer than a join takes, or until the record ends."""
+    starts = [place for place, each in enumerate(events) if each.kind == "start"]
+    for start, end in pairwise((*starts, len(events))):
+        run = events[start:end]
+        if not any(each.ring for each in run) or not any(each.subsystem in ("QUORUM", "VOTEQ") for each in run):
+            continue  # The start failed, or there is no quorum provider.
+        gain = next((each for each in run if each.kind == "quorate"), None) or _first_majority(run, cluster_size)
+        over = gain or next((each for each in (*run[1:], *events[end : end + 1]) if each.kind in ("stop", "start")), None)
+        if over is None or over.time - run[0].time > _JOINING:
+            yield QuorumLoss(node, run[0], frozenset(), regained=gain.time if gain else None)
+
+
+def _first_majority(run: Sequence[Event], cluster_size: int) -> Event | None:
+    """An excerpt may omit the gain of quorum, and show only the joins."""
+    joined = set[int]()
+    for each in run:
+        joined |= members_changed(each)[0]
+        if len(joined) > max(cluster_size // 2, 1):
+            return each
+    return None
 
 
 def _costly_ring(events: Sequence[Event], place: int) -> Event | None:

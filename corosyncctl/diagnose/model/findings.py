@@ -74,6 +74,8 @@ class Finding(NamedTuple):
     """The id of the node that observes the problem."""
     remedy: Remedy | None = None
     """The commands of ``next_step``, if their result can be promised."""
+    answer: str = ""
+    """The beginning of a long summary, which ``explain`` prints on its own line."""
 
     @property
     def doubt(self) -> str:
@@ -93,7 +95,7 @@ class Finding(NamedTuple):
 
     def as_json(self) -> dict[str, Any]:
         """Return the JSON form."""
-        return self._asdict() | {
+        return {name: value for name, value in self._asdict().items() if name != "answer"} | {
             "severity": self.severity.name.lower(),
             "remedy": self.remedy and self.remedy.as_json(),
             "certain": not self.candidates,

@@ -22,7 +22,8 @@ def quiet():
 
 
 def summary(output):
-    return output.out.partition("\n")[0]
+    """Return the answer, and the chain of events on the next line."""
+    return " ".join(re.match(r"(.*)(?:\n(?!This is|The cause is)(.+))?", output.out).groups("")).strip()
 
 
 def advice(output):
@@ -355,3 +356,36 @@ def test_exit_reason_is_cut_at_a_credential(explain, reason, form):
     logs.say([3], "pacemaker-controld[6]", f"notice: Result of stop operation for secrets on fir: error ({reason})")
     output = explain(logs.condemn("secrets failed there").fence(f"OK ({reason})").split(REST).files(), ".", *form).out
     assert ("hunter2" in output, "secrets on fir" in output, "secrets failed there" in output) == (False, True, True)
+
+
+def test_answer_is_alone_on_the_first_line(explain):
+    logs = Journals().idle(60).say([3], "systemd[1]", ABORTED).split(REST)
+    answer, chain, *_ = explain(logs.files()).out.splitlines()
+    assert answer == "fir left at 2025-06-02 09:01:08: its daemon crashed or was killed."
+    assert chain.startswith("The first sign")
+
+
+@pytest.mark.parametrize(("reason", "is_host"), [("its port is closed", False), ("no reply", True)])
+def test_host_that_refuses_packets_is_not_blamed(explain, reason, is_host):
+    logs = Journals().daemon([1], f"link: host: 3 link: 0 is down (fir, 192.0.2.3): {reason}; the node is unreachable", "KNET")
+    output = explain(logs.split(REST).files([1]))
+    assert ("management controller" in advice(output), "its daemon" in summary(output)) == (is_host, not is_host)
+
+
+def test_host_that_is_back_within_seconds_is_not_blamed(explain):
+    assert "too short for a reboot" in advice(explain(Journals().split(REST).join(3).files([1])))
+
+
+@pytest.mark.parametrize("nodes", [(1, 2, 3), (2, 3), (1, 3)])
+@pytest.mark.parametrize(("pairs", "is_pair"), [([(2, 3)], True), ([(2, 3), (1, 3)], False)])
+def test_one_broken_path_names_both_ends(explain, nodes, pairs, is_pair):
+    output = explain(Journals().links_down(*pairs).split(REST, [3]).files(nodes))
+    assert ("cannot reach each other" in summary(output)) == is_pair
+
+
+@pytest.mark.parametrize(("alone", "told"), [(1200, "no quorum until"), (None, "no quorum after that"), (5, "No loss")])
+def test_start_without_quorum(explain, alone, told):
+    logs = Journals().quiet().start(1)
+    if alone:
+        logs.wait(alone).join(1)
+    assert told in summary(explain(logs.files([1]), "quorum", "."))
