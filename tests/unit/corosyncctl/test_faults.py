@@ -146,3 +146,16 @@ def test_a_report_without_a_daemon_has_no_key_and_can_be_explained(tmp_path, mon
     bundle.write_bytes(bundle.read_bytes()[:200])
     assert main(["explain", "--report", str(bundle)]) == 1
     assert "is not a bundle" in capsys.readouterr().err
+
+
+def test_doctor_does_without_an_unreadable_flight_record(tmp_path, monkeypatch, capsys):
+    file = tmp_path / "corosync.yaml"
+    file.write_text(
+        "totem: {version: 2, cluster_name: x, crypto_cipher: none}\n"
+        f"nodelist: {{node: [{{name: n3, nodeid: 3, ring0_addr: 127.0.0.1}}]}}\nsystem: {{state_dir: {tmp_path}}}\n"
+    )
+    (tmp_path / "fdata-events-0.jsonl").mkdir()  # Not even root can read that.
+    monkeypatch.setenv("COROSYNC_INSTANCE", "none-that-runs")
+    main(["doctor", "-c", str(file)])
+    output = capsys.readouterr()
+    assert ("PASS" in output.out, "the flight record was not read" in output.err) == (True, True)

@@ -110,3 +110,5 @@ def test_client_with_a_hidden_name_may_be_dlm_controld():
     tracker.client.is_hidden = True
     tracker.form(1, 2)
     assert tracker.received() == [LIST]
+    tracker.form(1)
+    assert tracker.received() == [DECISION, LIST, DECISION]  # It may also be an application that must stop writing.

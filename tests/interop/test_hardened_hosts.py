@@ -1,0 +1,57 @@
+"""The daemon and the commands on hosts that hide parts of /proc."""
+
+import os
+import signal
+import sys
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+from corosynclab import Lab
+from libcmap import Cmap, Map
+from tests.cluster.test_notification_order import tracker
+from tests.interop.test_confinement import status
+
+pytestmark = pytest.mark.interop
+HIDEPID, SUBSET = "hidepid=2,gid=4400", "subset=pid"
+
+
+def with_proc(options, *command):
+    return ["unshare", "--mount", "sh", "-ec", f'mount -t proc -o {options} proc /proc; exec "$@"', "sh", *command]
+
+
+@contextmanager
+def hardened(options, nodes=1):
+    with Lab(nodes) as lab:
+        command = lab[1].command
+        lab[1].command = lambda *words: with_proc(options, *command(*words))
+        lab.start()
+        yield lab
+
+
+def test_daemon_and_commands_need_only_the_processes():
+    with hardened(SUBSET) as lab:
+        os.kill(lab[1].pid_of("cpg"), signal.SIGKILL)
+        lab[1].wait_logged("Engine cpg is back")
+        for command in ("status", "doctor", "explain"):
+            done = lab[1].run(*with_proc(SUBSET, sys.executable, "-m", "corosyncctl", command), check=False)
+            assert (bool(done.stdout), done.stderr) == (True, "")
+
+
+def test_executive_can_see_whether_its_engines_are_starved():
+    with hardened(HIDEPID) as lab:
+        executive = lab[1].pid_of("executive")
+        assert "hidepid" in Path(f"/proc/{executive}/mounts").read_text()
+        own = int(status(executive)["CapEff"], 16)
+        assert [role for pid, role in lab[1].processes().items() if int(status(pid)["CapPrm"], 16) & ~own] == []
+
+
+def test_hidden_dlm_controld_keeps_its_order():
+    with hardened(HIDEPID, 3) as lab, ExitStack() as stack:
+        _unread, reading = (tracker(stack, lab[1], name, {1, 2, 3}) for name in ("dlm_controld", "other"))
+        lab[3].kill()
+        lab[1].next_membership(reading, {1, 2}, quorate=True)
+        with lab[1].connect(Cmap, Map.STATS) as statistics:
+            sent = sorted(value.value for key, value in statistics.items("stats.ipcs.service3.") if key.endswith(".dispatched"))
+        assert sent[-1] - sent[-2] == 1
