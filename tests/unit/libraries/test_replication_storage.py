@@ -336,7 +336,11 @@ def test_change_survives_a_power_failure_at_any_moment(lagging, seconds):
 # Earlier formats
 
 
-@pytest.mark.parametrize(("release", "token"), [(RC6, 1 << 40), (RC9, 1_843_200_000_017_814_529)], ids=["version 2", "version 3"])
+@pytest.mark.parametrize(
+    ("release", "token"),
+    [(RC6, 1 << 40), (RC9, 1_843_200_000_017_814_529), ("1.0.0", 1_800_000_000_017_398)],
+    ids=["version 2", "version 3", "version 4"],
+)
 def test_directories_of_earlier_releases_resume_whole(tmp_path, release, token):
     """Node 1 was closed, and the others were killed. Those have a snapshot and later entries."""
     shutil.unpack_archive(DATA / f"replication-directories-{release}.tar.gz", tmp_path)
@@ -350,8 +354,9 @@ def test_directories_of_earlier_releases_resume_whole(tmp_path, release, token):
         assert world[1].state.locks.token == token
         assert token < (token := ask(world, 1, str(token)).token)
         restart(world)
-    with pytest.raises(NotSupported, match="format version 4"):
-        previous(release)[2](tmp_path, "group", 1, world.nodes)
+    if release in (RC6, RC9):
+        with pytest.raises(NotSupported, match="format version 4"):
+            previous(release)[2](tmp_path, "group", 1, world.nodes)
 
 
 def test_cleanly_closed_directories_of_version_1_resume(tmp_path):

@@ -1,4 +1,4 @@
-"""Every subcommand, option and choice of any release is still accepted."""
+"""Every subcommand, option and choice of any release is still accepted. Run this file to pin new ones."""
 
 import subprocess
 import sys
@@ -11,15 +11,22 @@ from corosyncctl.commands.arguments import parse
 from corosyncsim.__main__ import _parser
 
 ROOT = Path(__file__).parents[3]
-RELEASED = set((ROOT / "tests/data/released_options.txt").read_text().splitlines())
+PINNED = ROOT / "tests/data/released_options.txt"
+RELEASED = set(PINNED.read_text().splitlines())
 DEFECTS = {line for line in RELEASED if " --defect=" in line}
+
+
+def offered():
+    # Use another process, because the commands change signal masks and the garbage collector before parsing.
+    listed = subprocess.check_output([sys.executable, "tests/support/command_lines.py"], cwd=ROOT, text=True)
+    return set(listed.splitlines())
 
 
 @pytest.mark.extensive
 def test_options():
-    # Use another process, because the commands change signal masks and the garbage collector before parsing.
-    listed = subprocess.check_output([sys.executable, "tests/support/command_lines.py"], cwd=ROOT, text=True)
-    assert sorted(RELEASED - DEFECTS - set(listed.splitlines())) == []
+    lines = offered()
+    assert sorted(RELEASED - DEFECTS - lines) == []
+    assert sorted(lines - RELEASED) == [], "to pin these, run: python tests/unit/project/test_released_options.py"
 
 
 def test_defect_names():
@@ -68,3 +75,7 @@ def test_abbreviations_of_the_diagnosis():
 )
 def test_abbreviations_of_the_simulator(line, name, value):
     assert getattr(_parser().parse_args(line.split()), name) == value
+
+
+if __name__ == "__main__":
+    PINNED.write_text("".join(f"{line}\n" for line in sorted(RELEASED | offered())))
