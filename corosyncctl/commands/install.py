@@ -188,7 +188,7 @@ def items(root: Path, *, openrc: bool) -> Iterator[Item]:
     data = files("corosyncctl") / "data"
 
     def template(name: str) -> str:
-        return (data / name).read_text("utf-8").replace("@bin@", str(prefix / "bin"))
+        return (data / name).read_text("utf-8").replace("@bin@", str(prefix / "bin")).replace("@prefix@", str(prefix))
 
     if openrc:
         yield Item(root / "etc/init.d/corosync", template("openrc"))

@@ -107,7 +107,7 @@ def test_needrestart_defers_the_cluster_stack_and_nothing_else(host):
 
 def test_replaced_system_files_stay_read_only_for_the_engines(host):
     shell(host, f"{SETUP}; groupadd example; ldconfig")
-    paths = "/etc/group /etc/ld.so.cache /usr/lib /etc/corosync /var/lib/corosync"
+    paths = "/etc/group /etc/ld.so.cache /usr/lib /usr/libexec /usr/share /usr/local/bin /etc/corosync /var/lib/corosync"
     writable = f"sh -c 'for path in {paths}; do if test -w $path; then echo $path; fi; done'"
     found = shell(host, f"nsenter --mount --target $(pgrep --oldest --full '^corosyncd: .*cpg') {writable}")
     assert found.split() == ["/etc/corosync", "/var/lib/corosync"]
