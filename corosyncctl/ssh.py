@@ -22,7 +22,6 @@ from contextlib import suppress
 from typing import IO, Final, NamedTuple
 
 from coroipc.syscalls import memfd_create
-from corosyncctl.cluster.programs import output_of
 from corosyncctl.tool import printable
 
 TIMEOUT_SECONDS: Final = 20.0
@@ -291,9 +290,13 @@ class Ssh:
         return failure
 
 
-def _credentials(destination: Sequence[str]) -> list[str]:
+def _credentials(destination: Sequence[str]) -> list[bytes]:
     """Return how ssh_config(5) has ssh log in at a destination. This makes no connection."""
-    return re.findall(r"(?m)^(?:user|port|identit\w+|certificatefile) .*", output_of(["ssh", "-G", *destination]) or "")
+    try:
+        done = subprocess.run(["ssh", "-G", *destination], input=b"", capture_output=True, timeout=TIMEOUT_SECONDS, check=False)
+    except subprocess.TimeoutExpired:
+        return []
+    return re.findall(rb"(?m)^(?:user|port|identit\w+|certificatefile) .*", done.stdout)
 
 
 def _destinations(host: TargetHost) -> Iterator[tuple[str, ...]]:

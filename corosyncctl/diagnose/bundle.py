@@ -23,9 +23,9 @@ from corosyncctl.cluster.programs import output_of
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, ObservedLink, Snapshot, time_limit
 from corosyncctl.diagnose.checks import facts, report
 from corosyncctl.diagnose.collect.events import events_in, parse, report_skipped
-from corosyncctl.diagnose.collect.excerpts import excerpt
 from corosyncctl.diagnose.collect.observe import thoroughly
 from corosyncctl.diagnose.collect.system_logs import system_logs
+from corosyncctl.diagnose.excerpts import excerpt
 from corosyncctl.diagnose.history.event import Event
 from corosyncctl.diagnose.model.case import Case, Files, Network, Peer
 from corosyncctl.logs.archives import BoundedHeader
@@ -115,7 +115,7 @@ def collect(config: str) -> dict[str, str]:
     for name, command in _COMMANDS.items():
         if (output := output_of(command, _COMMAND_SECONDS, check=False)) is not None:
             files[name] = output[-LOG_BYTES:]
-    configurations = [f"key: {found.running.get('totem.key', '')}"]
+    configurations = [f"key: {found.running.get('totem.key', '')!s}"]
     for path in filter(None, source.choose(config)):
         with suppress(OSError, Failed):
             if (text := read_text(path)) is not None:

@@ -9,9 +9,9 @@ from typing import Final
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
+from corosyncctl.cluster.credentials import cut
 from corosyncctl.cluster.programs import PACEMAKER_CIB, has_pacemaker_cluster, output_of
 from corosyncctl.guard.facts import Failure, Pacemaker, PacemakerNode, Role
-from corosyncctl.logs.credentials import cut
 from corosyncctl.tool import Failed
 
 TOOL_SECONDS: Final = 20.0

@@ -11,9 +11,9 @@ import time
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, NamedTuple
 
+from corosyncctl.cluster.credentials import cut_remark
 from corosyncctl.cluster.flight_record import Entry, read_entry
 from corosyncctl.logs import remarks
-from corosyncctl.logs.credentials import cut_remark
 from corosyncctl.logs.lazy_pattern import LazyPattern
 from corosyncctl.logs.skipped import Reason
 from corosyncctl.logs.times import split_time

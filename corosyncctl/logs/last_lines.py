@@ -8,7 +8,7 @@ from datetime import timedelta
 from operator import itemgetter
 from typing import Final
 
-from corosyncctl.logs.credentials import cut
+from corosyncctl.cluster.credentials import cut
 from corosyncctl.logs.formats import Line, journal_entry
 from corosyncctl.logs.lazy_pattern import LazyPattern
 from corosyncctl.logs.remarks import LAST_LINE, LAST_LINES_QUOTED, is_unrelated

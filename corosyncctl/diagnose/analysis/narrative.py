@@ -136,7 +136,7 @@ def _incident(case: Case, past: Past) -> str:
     assert past.chosen
     found = _findings(case, past.chosen)
     departed = {each.node for each in past.chosen.departures if each.at}
-    lines = []
+    lines: list[str] = []
     for each in found:
         lines += map(printable, _answer_first(each))
         if departed.intersection(each.nodes):  # A fence without a departure is only reported, and has no cause to rate.
