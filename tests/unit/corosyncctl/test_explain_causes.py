@@ -130,7 +130,7 @@ def test_lost_quorum_precedes_the_watchdog(explain):
     logs = quiet().stop().idle(600).stop_second().say([1], "pve-ha-lrm[9]", "status change active => lost_agent_lock")
     output = explain(logs.idle(50).say([1], "watchdog-mux[5]", EXPIRED).boot(1).files())
     loss = "oak lost quorum at 2025-06-02 09:10:00, when elm was shut down; fir had left before."
-    assert summary(output).startswith(loss)
+    assert output.out.splitlines()[1] == loss
     assert "fenced by its own watchdog-mux" in summary(output)
     assert "quorum --without" in advice(output)
     assert explain({}, "quorum", ".").out.startswith(loss)

@@ -38,7 +38,8 @@ LOGS = fenced()
 FILES = LOGS.files()
 ANSWER = (
     "fir left at 2025-06-02 09:00:08 and was back at 2025-06-02 09:01:46: the network between fir and the others failed. "
-    'fir lost quorum at 2025-06-02 09:00:08. fir was fenced by Pacemaker at 09:00:10 ("peer is no longer part of the cluster").\n'
+    'fir was fenced by Pacemaker at 09:00:10 ("peer is no longer part of the cluster").\n'
+    "fir lost quorum at 2025-06-02 09:00:08.\n"
     "This is certain.\n"
 )
 
@@ -322,3 +323,12 @@ def test_large_tar_header_is_not_read(explain, monkeypatch, kind, words):
     header = tarfile.TarInfo("name")
     header.type, header.size = kind, 200 << 20
     assert "damaged" in explain({"big.tar": header.tobuf(tarfile.GNU_FORMAT)}, *words, status=1).err
+
+
+def test_bundle_of_1_0_0_is_explained(explain):
+    """``report --ssh`` wrote it after the daemon of node3 was killed."""
+    answer = json.loads(explain({}, "--json", str(Path(__file__).parents[2] / "data/bundle-1.0.0.tar.gz")).out)
+    (found,) = answer["explanations"]
+    assert (answer["records"], answer["quorate"]) == ([1, 2, 3], True)
+    assert (found["name"], found["cause"], found["confidence"]) == ("node3", "daemon failed", "certain")
+    assert "did not store it" in answer["notes"][0]

@@ -1,6 +1,7 @@
 """A live ``explain`` reads the system logs, and gives the same cause as their files. Only the daemons and ssh are faked."""
 
 import json
+import re
 import subprocess
 from dataclasses import replace
 from datetime import timedelta
@@ -83,7 +84,7 @@ def test_live_and_files_agree(live, explain, cause, is_back):
     logs = FENCES[cause]().boot(3)
     output = live(logs.restart(), "3", "--ssh") if is_back else live(logs, "3", "--ssh", members=REST, stopped=[3])
     assert cause in summary(output)
-    assert summary(output).startswith(summary(explain({}, ".")))
+    assert re.sub(r" \[[a-z-]+\]", "", summary(output)).startswith(summary(explain({}, ".")))
 
 
 @pytest.mark.parametrize("cause", FENCES)
