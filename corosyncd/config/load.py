@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from corosyncd.config import ineffective, knet, knet_settings, local_node, partial_start, rules, source, udp
+from corosyncd.config import ineffective, knet, knet_settings, local_node, partial_start, rules, schema, source, udp
 from corosyncd.config.addresses import interface_addresses, is_elsewhere
 from corosyncd.config.differences import comparable, differences
 from corosyncd.config.document import Document, grant, read_document, read_users
@@ -118,6 +118,9 @@ def _withhold_key(document: Document) -> None:
     """Keep the key out of the map, which clients can read, even if a typo has given it another name or section."""
     document.values.pop("totem.key", None)
     for name in list(document.values):
+        section, dot, _ = name.partition(".")
+        if dot and section not in schema.TOP and not document.problems.errors:
+            continue  # An application reads its own section from the map.
         value = document.text(name)
         if len(name) >= KEY_LENGTH and name.startswith(("totem.", "key")):
             del document.values[name]

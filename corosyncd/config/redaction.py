@@ -13,14 +13,15 @@ from typing import Final
 REDACTED: Final = "(redacted)"
 KEY_LENGTH: Final = 100
 """A key has at least 127 characters, but a typo can cost it some."""
+_LONGEST_KEY: Final = 4096
 _LINE: Final = 512
 _REMEMBERED: Final = 1 << 16
-"""The number of suspect characters that ``Secrets`` recognises. A key has at most 4,096."""
+"""The number of suspect characters that ``Secrets`` recognises."""
 _STRUCTURE: Final = r"""(?mx)
-    (?P<key> (?<![^\s{,\#]) ["']?key["']? [ \t]*+ [:=] | ^[ \t]*+ key \b )
+    (?P<key> (?: ^[ \t\#-]*+ | (?<=[\s{,\#]) ) ["']?key["']? [ \t]*+ [:=] | ^[ \t]*+ key \b )
     | (?: ^[ \t\#-]*+ | (?<=[ \t{,]) ) ["']? [a-z]{3}[a-z0-9_.]{0,40} ["']? [ \t]*+ (?: : | \{(?=\s) )
     | ^[ \t]*+ \} (?=\s|\Z)
-    | (?<!\S) \#++ (?=\s|\Z) | ^[ \t]*+ \# (?=\w*+[ ])
+    | (?<!\S) \#++ (?=\s|\Z) | ^[ \t]*+ \#++ (?=\S{0,40}\s|[-=*]{4})
 """
 """The name ``key``, another name, the end of a section, or the beginning of a comment."""
 _LONG_BY_NATURE: Final = r"/[\w./-]*[._-][\w/]{0,40}|(?:\d{1,10}[\s,]+)+\d{1,10}"
@@ -34,8 +35,8 @@ def _suspects(text: str) -> Iterator[tuple[int, int]]:
     for mark in (*re.finditer(_STRUCTURE, text), None):
         end = mark.start() if mark else len(text)
         is_key = bool(after and after["key"])
-        if mark and is_key and end - start < KEY_LENGTH and "\n" not in text[start:end]:
-            continue  # A passphrase may contain what looks like a name.
+        if mark and is_key and not _may_end_key(text[start:end]):
+            continue
         if after and not is_key and _is_in_comment(after):
             line_end = start + len(text[start:end].partition("\n")[0])
             yield from (word.span() for word in re.compile(_ENCODED).finditer(text, start, line_end))
@@ -47,13 +48,18 @@ def _suspects(text: str) -> Iterator[tuple[int, int]]:
         start, after = mark.end() if mark else end, mark
 
 
+def _may_end_key(value: str) -> bool:
+    """A passphrase may contain what looks like a name, so a key ends with its line, or at a comma in YAML's flow style."""
+    return "\n" in value or len(value) > _LONGEST_KEY or (len(value) >= KEY_LENGTH and value.rstrip().endswith(","))
+
+
 def _is_in_comment(mark: re.Match[str]) -> bool:
     return "#" in mark.string[max(mark.end() - _LINE, 0) : mark.end()].rpartition("\n")[2]
 
 
 def _is_too_long(after: re.Match[str] | None, value: str) -> bool:
     is_command = after and "exec_" in after[0]  # One of corosync-qdevice's heuristics.
-    return len(value) >= KEY_LENGTH and not is_command and not re.fullmatch(_LONG_BY_NATURE, value[:4096])
+    return len(value) >= KEY_LENGTH and not is_command and not re.fullmatch(_LONG_BY_NATURE, value[:_LONGEST_KEY])
 
 
 def _without(text: str, spans: Iterable[tuple[int, int]]) -> str:

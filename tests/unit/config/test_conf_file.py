@@ -100,17 +100,17 @@ def test_keys_values_and_sections_know_their_places() -> None:
 @pytest.mark.parametrize(
     ("content", "message"),
     [
-        ("totem\n{\n}\n", "f:1:1: 'totem' has no value; write 'key: value', or '{' after a section name"),
+        ("totem\n{\n}\n", "f:1:1: the line has no value; write 'key: value', or '{' after a section name"),
         ("a {\n", "f:1:1: a: the section a is not closed; add a line with '}' after its last key"),
         ("a {\n}\n}\n", "f:3:1: no section is open that this '}' could close; remove it, or look for a missing '{' above"),
         ("a {\n} b\n", "f:2:1: a: '}' closes a section and must be on its own line"),
         (
             "a { b: 1 }\nc {\n}\n",
-            "f:1:5: nothing may follow '{', which opens a section; put 'b: 1 }' on the",
+            "f:1:5: nothing may follow '{', which opens a section; put the rest on the",
         ),
         (
             "a {\nb: x{y\n}\n",
-            "f:2:6: a: nothing may follow '{', which opens a section; put 'y' on the next",
+            "f:2:6: a: nothing may follow '{', which opens a section; put the rest on the next",
         ),
         ("{\n}\n", "f:1:1: the section has no name; write it before '{', as in 'totem {'"),
         ("a {\nb: " + "x" * 508 + "\n}\n", "f:2:1: the line has 511 bytes, and the limit is 510; shorten it"),

@@ -5,7 +5,7 @@ import string
 
 import pytest
 
-from corosyncctl.__main__ import main
+from corosyncctl.commands.arguments import parse
 from corosyncd.config import source
 from corosyncd.config.load import HostFacts, load
 from corosyncd.config.redaction import redacted
@@ -54,17 +54,18 @@ def leaked(key, output):
     return [key[at : at + PIECE] for at in range(len(key) - PIECE + 1) if key[at : at + PIECE] in output][:1]
 
 
-@pytest.mark.parametrize("seeds", [range(30), pytest.param(range(30, 400), marks=pytest.mark.extensive)], ids=str)
+@pytest.mark.parametrize("batch", [0, *(pytest.param(each, marks=pytest.mark.extensive) for each in range(1, 5))])
 @pytest.mark.parametrize("suffix", FILES)
-def test_damaged_file_does_not_reveal_its_key(tmp_path, capsys, suffix, seeds):
+def test_damaged_file_does_not_reveal_its_key(tmp_path, capsys, suffix, batch):
     good, bad, leaks = tmp_path / f"good.{suffix}", tmp_path / f"bad.{suffix}", []
-    for seed in seeds:
+    diff = parse(["config", "diff", str(good), str(bad)])
+    for seed in range(100 * batch, 100 * (batch + 1)):
         rng = random.Random(seed)
         text, key = configuration(rng, suffix)
         good.write_text(text)
         bad.write_text(text := damaged(rng, text))
         outcome = load(str(bad), host=HOST)
-        main(["config", "diff", str(good), str(bad)])
+        diff.run(diff)
         outputs = {"problems": outcome.errors + outcome.warnings, "map": outcome.keys, "diff": capsys.readouterr()}
         leaks += [(seed, place) for place, output in (outputs | {"file": redacted(text)}).items() if leaked(key, str(output))]
     assert leaks == []
@@ -101,6 +102,7 @@ def test_short_or_commented_key_is_redacted(text):
         "# The key is rotated every year, " + "and so on " * 20,
         "# note: " + "and so on " * 20,
         "#" * 130,
+        "#" + "-" * 130,
         "exec_ping: /usr/bin/ping " + "-q " * 50,
         "logfile: " + "/directory" * 15 + "/corosync.log",
         "auto_tie_breaker_node: " + "100 " * 40,
@@ -110,3 +112,11 @@ def test_short_or_commented_key_is_redacted(text):
 def test_ordinary_long_lines_stay(line):
     text = f"totem {{\n  {line}\n  keyfile: /etc/corosync/authkey\n}}\n"
     assert redacted(text) == text
+
+
+def test_section_of_an_application_keeps_its_key(tmp_path):
+    file = tmp_path / "corosync.conf"
+    file.write_text(
+        FILES["conf"].format("version: 2\n") + f"system {{\nstate_dir: {tmp_path}\n}}\nshop {{\nkey: {'a1' * 70}\n}}\n"
+    )
+    assert dict(load(str(file), host=HOST).keys)["shop.key"].python() == "a1" * 70

@@ -202,7 +202,7 @@ def test_a_bad_value_is_reported_with_its_place_and_what_is_allowed(line: str, a
     key, _, value = line.partition(":")
     assert (problem.line, problem.key, problem.allowed, problem.status) == (4, f"totem.{key}", allowed, 8)
     assert problem.column == (len(key) + 5 if value.strip() else len(key) + 4)
-    assert problem.found == value.strip().strip('"')[:80]
+    assert problem.found == ("(redacted)" if len(value) > 100 else value.strip().strip('"')[:80])
     assert problem.message.startswith(f"expected {allowed}, got ")
 
 
