@@ -34,7 +34,7 @@ from corosyncctl.logs.reader import Log, Reader
 from corosyncctl.logs.system_log import SystemLog
 from corosyncctl.tool import Failed, printable
 from corosyncd.config import source
-from corosyncd.config.redaction import Secrets, redacted
+from corosyncd.config.redaction import Secrets, redacted, shown
 from libcmap import Cmap, Map
 
 LOG_BYTES: Final = 2 << 20
@@ -103,7 +103,9 @@ def collect(config: str) -> dict[str, str]:
         "events.jsonl": _exported(case.records.get(case.here, [])),
         "doctor.txt": report.report(report.examine(found)) + "\n",
         "map.txt": "".join(
-            f"{key} = {value!s}\n" for key, value in found.running.items() if key.startswith(_MAP) and key != "totem.key"
+            f"{key} = {shown(key, str(value))}\n"
+            for key, value in found.running.items()
+            if key.startswith(_MAP) and key != "totem.key"
         ),
     }
     files |= {f"system{number}.log": excerpt(part) for number, part in enumerate(system_log.parts, 1)}

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from corosyncctl.diagnose.log_files import thinned
 from corosyncctl.logs.formats import OTHER
 from corosyncctl.logs.levels import UNKNOWN
 from corosyncctl.logs.reader import Log
 from corosyncctl.logs.remarks import BOOTED
+
+_OMISSION: Final = "excerpt: unrelated lines are omitted"
 
 
 def excerpt(log: Log) -> str:
@@ -17,17 +20,18 @@ def excerpt(log: Log) -> str:
 
 
 def _lines(log: Log) -> Iterator[str]:
-    unfiltered = set(log.unfiltered)
+    is_marked = False
     for line in thinned(log.lines):
         entry = line.entry
         head = f"{entry.time.isoformat()} {line.host}"
+        if entry.fields.get("abrupt") and not is_marked:  # Only a log with unrelated lines can show that a shutdown is missing.
+            is_marked = True
+            yield f"{head} {_OMISSION}"
         if entry.event == BOOTED and entry.subsystem == "journal":
             yield entry.text
-            continue
-        if line.host in unfiltered:  # Only a log with lines of unrelated programs can show that a shutdown is missing.
-            unfiltered.remove(line.host)
-            yield f"{head} excerpt: unrelated lines are omitted"
-        if line.channel == OTHER:
+            if "undated" not in entry.fields:  # A boot marker takes its time from the next line.
+                yield f"{head} {_OMISSION}"
+        elif line.channel == OTHER:
             yield f"{head} {entry.subsystem}: {entry.text}"
         else:
             level = "" if entry.level == UNKNOWN else entry.level

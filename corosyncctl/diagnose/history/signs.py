@@ -40,7 +40,7 @@ def _signs(found: Explanation, name: str, records: Records, remarks: Records) ->
             yield from _reports_of_loss(fence, name, remarks)
     elif found.cause is Cause.DAEMON_FAILED:
         yield from _reports_of_death(found)
-    elif (found.at or fence) and found.cause in (*OPEN, Cause.NETWORK, Cause.NOT_SCHEDULED):
+    elif (found.at or fence) and found.cause in (*OPEN, Cause.NETWORK, Cause.BROKEN_PAIR, Cause.NOT_SCHEDULED):
         own = _own_trouble(found, records.get(found.node, []), remarks.get(found.node, []))
         yield from ((found.node, each) for each in own)
 
@@ -104,7 +104,7 @@ def _can_explain(each: Event, found: Explanation, onset: datetime) -> bool:
         return found.cause is not Cause.NOT_SCHEDULED and (found.silent is None or each.time >= onset - _JUST_BEFORE)
     if each.name == "watchdog_trouble":
         return found.cause in OPEN
-    return each.name == "host_trouble" and found.cause is not Cause.NETWORK
+    return each.name == "host_trouble" and found.cause not in (Cause.NETWORK, Cause.BROKEN_PAIR)
 
 
 def _lasting_retransmits(lines: Sequence[Event], onset: datetime) -> list[Event]:

@@ -28,7 +28,7 @@ while [ $# -gt 0 ]; do
     case $1 in --since) since=$(date -d $2 +%FT%T);; --until) until=$(date -d $2 +%FT%T);; esac
     shift
 done
-awk -v since="$since" -v until="$until" '$1 >= since && $1 <= until' journal
+awk -v since="$since" -v until="$until" '$1 != "--" { shown = $1 >= since && $1 <= until } shown' journal
 """
 MANUAL = "notice: Client stonith_admin.9 wants to fence (reboot) fir using any device"
 
@@ -87,9 +87,15 @@ def test_live_and_files_agree(live, explain, cause, is_back):
     assert re.sub(r" \[[a-z-]+\]", "", summary(output)).startswith(summary(explain({}, ".")))
 
 
-@pytest.mark.parametrize("cause", FENCES)
+BUNDLED = FENCES | {
+    "reboot": lambda: running().stop().idle(20).say([3], "systemd-journald[2]", "Journal stopped"),
+    "boot marker": lambda: running().split(REST).say([3], "", "-- Reboot --"),
+}
+
+
+@pytest.mark.parametrize("cause", BUNDLED)
 def test_live_and_bundle_agree(live, explain, monkeypatch, cause):
-    logs = FENCES[cause]().say(REST, "mail[9]", "private matter").boot(3).restart()
+    logs = BUNDLED[cause]().say(REST, "mail[9]", "private matter").boot(3).restart()
     output, whole = live(logs, "3", "--ssh"), remote.everywhere("")
     monkeypatch.setattr(bundle, "_COMMANDS", {})
     monkeypatch.setattr(bundle, "Cmap", Mock(side_effect=Failed("no daemon")))
