@@ -6,7 +6,7 @@ import string
 import pytest
 
 from corosyncctl.commands.arguments import parse
-from corosyncd.config import source
+from corosyncd.config import schema, source
 from corosyncd.config.load import HostFacts, load
 from corosyncd.config.redaction import redacted
 
@@ -120,3 +120,8 @@ def test_section_of_an_application_keeps_its_key(tmp_path):
         FILES["conf"].format("version: 2\n") + f"system {{\nstate_dir: {tmp_path}\n}}\nshop {{\nkey: {'a1' * 70}\n}}\n"
     )
     assert dict(load(str(file), host=HOST).keys)["shop.key"].python() == "a1" * 70
+
+
+def test_no_setting_is_taken_for_a_part_of_the_previous_value():
+    names = {"exec_ping-GW", *(name for section in schema.SECTIONS for name in schema.names(section))} - {"key"}
+    assert [name for name in sorted(names) if name not in redacted(f"  key: {'a1' * 70}\n  {name}: yes\n")] == []
