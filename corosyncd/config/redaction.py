@@ -78,12 +78,20 @@ def redacted(text: str) -> str:
     return _without(text, _suspects(text))
 
 
+def _quotable(text: str) -> Iterator[str]:
+    """Yield the suspects, except for short comments and paths. Messages have the same words, such as corosync-keygen."""
+    for start, end in _suspects(text):
+        line = text[max(start - _LINE, 0) : start].rpartition("\n")[2]
+        if end - start >= KEY_LENGTH or not (line.lstrip().startswith("#") or text.startswith("/etc/", start)):
+            yield text[start:end]
+
+
 class Secrets:
     """The suspect parts of some configurations. A message may quote any piece of them."""
 
     def __init__(self, configurations: Iterable[str], shortest: int) -> None:
         """Recognise pieces of at least ``shortest`` characters."""
-        suspects = "\0".join(text[start:end] for text in configurations for start, end in _suspects(text))[:_REMEMBERED]
+        suspects = "\0".join(part for text in configurations for part in _quotable(text))[:_REMEMBERED]
         self._size = shortest
         forms = (suspects, " ".join(suspects.split()))  # YAML folds lines.
         pieces = (form[at : at + shortest] for form in forms for at in range(len(form) - shortest + 1))

@@ -125,3 +125,17 @@ def test_section_of_an_application_keeps_its_key(tmp_path):
 def test_no_setting_is_taken_for_a_part_of_the_previous_value():
     names = {"exec_ping-GW", *(name for section in schema.SECTIONS for name in schema.names(section))} - {"key"}
     assert [name for name in sorted(names) if name not in redacted(f"  key: {'a1' * 70}\n  {name}: yes\n")] == []
+
+
+def test_comment_about_the_key_does_not_garble_errors(tmp_path):
+    file, errors = tmp_path / "corosync.conf", []
+    for comment in ("#", "# Create the key: corosync-keygen -k /nonexistent/authkey"):
+        file.write_text(FILES["conf"].format("\n".join((*SETTINGS, comment, "keyfile: /nonexistent/authkey\n"))))
+        errors.append(load(str(file), host=HOST).errors)
+    assert errors[0] == errors[1] != []
+
+
+def test_path_in_place_of_the_key_does_not_garble_errors(tmp_path):
+    file = tmp_path / "corosync.conf"
+    file.write_text(FILES["conf"].format("\n".join((*SETTINGS, "key: /etc/corosync/authkey\n"))))
+    assert "corosync-keygen" in load(str(file), host=HOST).errors[0].message
