@@ -13,6 +13,7 @@ import secrets
 import select
 import shlex
 import signal
+import socket
 import subprocess
 import threading
 import time
@@ -272,7 +273,7 @@ class Ssh:
         failures = []
         denied: list[Sequence[str]] = []
         for destination in [self._destinations[host]] if host in self._destinations else _destinations(host):
-            if any(_credentials(destination) == _credentials(earlier) for earlier in denied):
+            if any(_login_of(destination) == _login_of(earlier) for earlier in denied):
                 continue
             attempt = _attempt(call, destination, words, request, sudo=host not in self._without_sudo)
             if not attempt.diagnostics:
@@ -290,13 +291,17 @@ class Ssh:
         return failure
 
 
-def _credentials(destination: Sequence[str]) -> list[bytes]:
-    """Return how ssh_config(5) has ssh log in at a destination. This makes no connection."""
+def _login_of(destination: Sequence[str]) -> list[bytes]:
+    """Return the credentials and the address that ssh would use. sshd may admit root on only one of a host's networks."""
     try:
         done = subprocess.run(["ssh", "-G", *destination], input=b"", capture_output=True, timeout=TIMEOUT_SECONDS, check=False)
     except subprocess.TimeoutExpired:
         return []
-    return re.findall(rb"(?m)^(?:user|port|identit\w+|certificatefile) .*", done.stdout)
+    login: list[bytes] = re.findall(rb"(?m)^(?:user|port|identit\w+|certificatefile) .*", done.stdout)
+    if name := re.search(rb"(?m)^hostname (.*)", done.stdout):
+        with suppress(OSError):
+            login.append(str(socket.getaddrinfo(name[1], None)[0][4][0]).encode())
+    return login
 
 
 def _destinations(host: TargetHost) -> Iterator[tuple[str, ...]]:

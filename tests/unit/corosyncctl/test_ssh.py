@@ -1,5 +1,6 @@
 """The ssh layer, against a stand-in for ssh that runs the command on this host."""
 
+import os
 import shutil
 import subprocess
 import sys
@@ -139,3 +140,11 @@ def test_a_host_that_has_replied_is_asked_again_after_an_outage(install):
     for is_up in (True, False, True):
         install("ssh", 'sh -c "$line"' if is_up else 'echo "Connection refused" >&2; exit 255')
         assert client.run({HOST: ["true"]})[HOST].unreachable is not is_up
+
+
+@pytest.mark.parametrize(("address", "logins"), [("127.0.0.1", 1), ("127.0.0.2", 2)])
+def test_a_refused_login_is_tried_once_on_each_network(install, tmp_path, address, logins):
+    refuse = f'echo >>{tmp_path}/logins; echo "Permission denied (publickey)." >&2; exit 255'
+    install("ssh", f"case $options in -G*) exec {shutil.which('ssh', path=os.defpath)} -F none $options;; esac; {refuse}")
+    Ssh().run({TargetHost("127.1", 1, address): ["true"]})
+    assert (tmp_path / "logins").read_text() == "\n" * logins
