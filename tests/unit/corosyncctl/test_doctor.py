@@ -371,3 +371,9 @@ def test_a_check_passes_only_what_it_has_read(rule, facts, severity):
 def test_loss_that_has_ended_is_no_warning(new_frames):
     facts = replace(SOUND, snapshot=SNAPSHOT._replace(frames_sent=81, frames_resent=24), new_frames=new_frames)
     assert RULES["losses"].check(facts).severity is Severity.PASS
+
+
+@pytest.mark.parametrize(("process", "severity"), [(None, Severity.SKIP), (PROCESS, Severity.WARN)])
+def test_sbd_with_hidden_disk_watchers_is_not_taken_for_diskless(process, severity):
+    facts = replace(with_sbd(Sbd(), {"quorum.two_node": 1}), process=process)
+    assert RULES["sbd"].check(facts).severity is severity

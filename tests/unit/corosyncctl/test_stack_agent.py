@@ -1,6 +1,7 @@
 """A node's side of ``start``, ``stop`` and ``restart``, against scripted init systems and Pacemaker's output."""
 
 import os
+import socket
 import time
 from unittest.mock import Mock
 from xml.etree import ElementTree
@@ -160,3 +161,13 @@ def test_a_failed_action_names_its_resource(action):
     monitor = ElementTree.fromstring(f'<result><failures><failure op_key="{action}" node="b"/></failures></result>')
     (failure,) = pacemaker.parse(ElementTree.fromstring(CIB), monitor, "b", True, "").failures
     assert (failure.resource, failure.node) == ("my_db", "b")
+
+
+@pytest.mark.parametrize(("instance", "is_unit"), [("", True), ("lab-1", False)])
+def test_hidden_daemon_is_taken_for_that_of_the_running_unit(monkeypatch, instance, is_unit):
+    hidden = 4194305  # No process can have this pid.
+    monkeypatch.setenv("COROSYNC_INSTANCE", instance)
+    monkeypatch.setattr(shutdown.units, "of_daemon", lambda name: {name: str(hidden)})
+    monkeypatch.setattr(shutdown, "listener_of", lambda _: (hidden, 0))
+    with socket.socket(socket.AF_UNIX) as connection:
+        assert shutdown._is_run_by_systemd(connection) is is_unit
