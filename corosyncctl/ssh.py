@@ -13,6 +13,7 @@ import secrets
 import select
 import shlex
 import signal
+import socket
 import subprocess
 import threading
 import time
@@ -187,11 +188,12 @@ class _Call:
 
 
 class Ssh:
-    """The ssh client of one command. It remembers each host's working destination, and whether sudo works there."""
+    """The ssh client of one command. It remembers how the login to each host went, and whether sudo works there."""
 
     def __init__(self) -> None:
         """Initialise the client without contacting any host."""
         self._destinations: dict[TargetHost, tuple[str, ...]] = {}
+        self._failed: dict[TargetHost, _Attempt] = {}
         self._without_sudo: dict[TargetHost, str] = {}
 
     def run(
@@ -262,18 +264,44 @@ class Ssh:
         return attempt._replace(reply=attempt.reply._replace(error=f"{attempt.reply.error}; {advice}"))
 
     def _logged_in(self, call: _Call, host: TargetHost, words: Sequence[str], request: bytes) -> _Attempt:
-        """Try each destination until a login succeeds. If none does, return the most informative failure."""
+        """Try each destination until a login succeeds. If none does, return the most informative failure.
+
+        A refused login is never repeated, because sshd and fail2ban lock out a source that does so.
+        """
+        if host in self._failed:
+            return self._failed[host]
         failures = []
+        denied: list[Sequence[str]] = []
         for destination in [self._destinations[host]] if host in self._destinations else _destinations(host):
+            if any(_login_of(destination) == _login_of(earlier) for earlier in denied):
+                continue
             attempt = _attempt(call, destination, words, request, sudo=host not in self._without_sudo)
             if not attempt.diagnostics:
                 if not attempt.reply.unreachable:
                     self._destinations[host] = destination
                 return attempt
             failures.append(attempt)
+            if _DENIED.search(attempt.diagnostics):
+                denied.append(destination)
             if _CHANGED_KEY.search(attempt.diagnostics) or "timed out" in attempt.diagnostics:
                 break
-        return min(failures, key=lambda each: (bool(_UNRESOLVED.search(each.diagnostics)), each.reply.unreachable))
+        failure = min(failures, key=lambda each: (bool(_UNRESOLVED.search(each.diagnostics)), each.reply.unreachable))
+        if host not in self._destinations or not failure.reply.unreachable:  # A host that has replied before may be back soon.
+            self._failed[host] = failure
+        return failure
+
+
+def _login_of(destination: Sequence[str]) -> list[bytes]:
+    """Return the credentials and the address that ssh would use. sshd may admit root on only one of a host's networks."""
+    try:
+        done = subprocess.run(["ssh", "-G", *destination], input=b"", capture_output=True, timeout=TIMEOUT_SECONDS, check=False)
+    except subprocess.TimeoutExpired:
+        return []
+    login: list[bytes] = re.findall(rb"(?m)^(?:user|port|identit\w+|certificatefile) .*", done.stdout)
+    if name := re.search(rb"(?m)^hostname (.*)", done.stdout):
+        with suppress(OSError):
+            login.append(str(socket.getaddrinfo(name[1], None)[0][4][0]).encode())
+    return login
 
 
 def _destinations(host: TargetHost) -> Iterator[tuple[str, ...]]:

@@ -15,16 +15,17 @@ from corosyncctl.change.files import digest, read_text
 from corosyncctl.change.protocol import PROXMOX_FILE
 from corosyncctl.change.state import State
 from corosyncctl.cluster import programs, restart_record, versions
-from corosyncctl.cluster.flight_record import boot_id
 from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, DryRun, predict
 from corosyncctl.cluster.snapshot import Hung, Snapshot, take, take_probed, time_limit
+from corosyncctl.cluster.uptime import uptime
 from corosyncctl.host import dependents
 from corosyncctl.tool import Failed
 from corosyncd.config import source
 from corosyncd.config.load import USERS_DIRECTORY, load
 from corosyncd.config.packaged_example import is_packaged_example
 from corosyncd.knet.key import KEY_FILE
+from corosyncd.log.boot_id import boot_id
 from libcmap import Cmap
 
 
@@ -82,6 +83,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
         key_file=key_file,
         key_digest=digest(key_file),
         boot=boot_id(),
+        uptime=uptime(),
         refused=pending.refused,
         proxmox=os.path.exists(PROXMOX_FILE),
         needing_corosync_conf=programs.needing_corosync_conf(),

@@ -59,6 +59,8 @@ class State(Message):
     dependents: Dependents | None = None
     """It is reported on request. This field and the next are not reported before version 1.0.0rc8."""
     restart_unfinished: bool = False
+    uptime: float = 0
+    """The seconds since the host booted. It is not reported before version 1.1.0."""
 
     @property
     def outdated(self) -> bool:
@@ -93,7 +95,7 @@ def facts_of(states: Mapping[TargetHost, State]) -> Nodes:
         voting = state.voting if state.dependents else {**(similar.voting or {}), **(state.voting or {})}
         keys = keys_from(voting) if voting else all_keys_of(state.files)
         dependents = state.dependents or similar.dependents or Dependents()
-        nodes[host.id] = Node(host.name, state.daemon != "stopped", state.snapshot, keys, dependents)
+        nodes[host.id] = Node(host.name, state.daemon != "stopped", state.snapshot, keys, dependents, state.daemon == "hung")
     return nodes
 
 

@@ -1,17 +1,23 @@
 """A live ``explain`` reads the system logs, and gives the same cause as their files. Only the daemons and ssh are faked."""
 
 import json
+import re
 import subprocess
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
+from corosyncctl.diagnose import bundle
 from corosyncctl.diagnose.collect import observe, remote
 from corosyncctl.diagnose.collect.events import parse
 from corosyncctl.diagnose.model.case import Case
 from corosyncctl.logs import system_log
 from corosyncctl.ssh import Reply, Ssh
+from corosyncctl.tool import Failed
 from tests.support.journals import ALL, REST, Journals
 from tests.unit.corosyncctl.observations import view
 from tests.unit.corosyncctl.test_explain_causes import ABORTED, EXPIRED, summary
@@ -22,7 +28,7 @@ while [ $# -gt 0 ]; do
     case $1 in --since) since=$(date -d $2 +%FT%T);; --until) until=$(date -d $2 +%FT%T);; esac
     shift
 done
-awk -v since="$since" -v until="$until" '$1 >= since && $1 <= until' journal
+awk -v since="$since" -v until="$until" '$1 != "--" { shown = $1 >= since && $1 <= until } shown' journal
 """
 MANUAL = "notice: Client stonith_admin.9 wants to fence (reboot) fir using any device"
 
@@ -78,7 +84,32 @@ def test_live_and_files_agree(live, explain, cause, is_back):
     logs = FENCES[cause]().boot(3)
     output = live(logs.restart(), "3", "--ssh") if is_back else live(logs, "3", "--ssh", members=REST, stopped=[3])
     assert cause in summary(output)
-    assert summary(output).startswith(summary(explain({}, ".")))
+    assert re.sub(r" \[[a-z-]+\]", "", summary(output)).startswith(summary(explain({}, ".")))
+
+
+BUNDLED = FENCES | {
+    "reboot": lambda: running().stop().idle(20).say([3], "systemd-journald[2]", "Journal stopped"),
+    "boot marker": lambda: running().split(REST).say([3], "", "-- Reboot --"),
+}
+
+
+@pytest.mark.parametrize("cause", BUNDLED)
+def test_live_and_bundle_agree(live, explain, monkeypatch, cause):
+    logs = BUNDLED[cause]().say(REST, "mail[9]", "private matter").boot(3).restart()
+    output, whole = live(logs, "3", "--ssh"), remote.everywhere("")
+    monkeypatch.setattr(bundle, "_COMMANDS", {})
+    monkeypatch.setattr(bundle, "Cmap", Mock(side_effect=Failed("no daemon")))
+    monkeypatch.setattr(bundle.facts, "gather", lambda *_: SimpleNamespace(running={}, written={}))
+    monkeypatch.setattr(bundle, "report", SimpleNamespace(examine=str, report=str))
+    members = {"manifest.json": '{"node": 1}'}
+    for node in ALL:
+        own = replace(whole, here=node, asked=False, records={node: whole.records[node]})
+        monkeypatch.setattr(bundle, "thoroughly", Mock(return_value=own))
+        members |= {f"node-{node}/{name}": text for name, text in bundle.collect("none.conf").items()}
+        Path(logs.hosts[node], "journal").unlink()
+    bundle.write_bundle("bundle.tar.gz", members)
+    assert explain({}, "3", "bundle.tar.gz").out == output.out
+    assert "private matter" not in "".join(members.values())
 
 
 @pytest.mark.parametrize("file", ["journal", "messages"])
