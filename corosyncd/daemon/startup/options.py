@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 from dataclasses import dataclass
+from itertools import takewhile
 from pathlib import Path
 from typing import NoReturn
 
@@ -44,7 +45,13 @@ class _Help(argparse.Action):
 
 def parse(arguments: list[str]) -> Options:
     """Parse the arguments. For -h or a usage error, print to standard error and raise SystemExit(1)."""
-    return build_parser().parse_args(arguments, Options())
+    parser = build_parser()
+    options, rest = parser.parse_known_args(arguments, Options())
+    if unknown := [word for word in takewhile("--".__ne__, rest) if word.startswith("-") and word != "-"]:
+        parser.error(f"unrecognized arguments: {' '.join(unknown)}")
+    if operands := [word for word in rest if word != "--"]:  # Corosync ignores them, and scripts run "corosync start".
+        sys.stderr.write(f"{parser.prog}: warning: ignoring {' '.join(operands)!r}; a configuration file needs -c\n")
+    return options
 
 
 def build_parser() -> argparse.ArgumentParser:

@@ -26,3 +26,9 @@ def test_help_and_a_wrong_option_end_with_upstreams_status(wrong: str, capsys: p
         parse([wrong])
     assert end.value.code == 1
     assert "usage: corosyncd" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("line", ["start -f", "-f start", "-f -- start -x"])
+def test_operands_are_ignored_with_a_warning(line, capsys):
+    assert parse(line.split()) == Options(foreground=True)
+    assert "warning: ignoring 'start" in capsys.readouterr().err
