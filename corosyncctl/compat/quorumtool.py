@@ -5,11 +5,13 @@ Source: corosync-quorumtool(8), docs/protocol/tools.md §4.
 
 from __future__ import annotations
 
+import os
+import select
 import socket
 import sys
 import time
-from collections.abc import Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -20,7 +22,7 @@ from corosyncctl.tool import Failed
 from corosyncd import UPSTREAM_RELEASE
 from libcmap import Cmap
 from libquorum import Provider, Quorum, QuorumNotification, Track
-from libvotequorum import Info, InfoFlag, Votequorum
+from libvotequorum import ExtraInfoNotification, Info, InfoFlag, Votequorum
 
 if TYPE_CHECKING:
     from libcfg import Cfg
@@ -41,6 +43,9 @@ usage:
   -n <nodeid>    with -v: the node to change
   -e <expected>  set the expected votes (*)
   -f             unregister the quorum device: quorum may be lost (*)
+  -W <q|x|qx>    print a line for each change of quorum (q) or of extra information (x)
+  -X <string>    set the extra information of this node's quorum device (*)
+  -C             clear that information (*)
   -V             print the version
   -h             print this text
 
@@ -48,6 +53,7 @@ usage:
 """
 NOT_QUORATE: Final = 2
 VOTEQUORUM: Final = "corosync_votequorum"
+DEVICE_SOCKET: Final = "/run/corosync-qdevice/corosync-qdevice.sock"
 FLAGS: Final = {
     InfoFlag.TWO_NODE: "2Node",
     InfoFlag.QUORATE: "Quorate",
@@ -125,6 +131,30 @@ class QuorumTool:
             print(flush=True)
             state = self._next_state()
 
+    def watch(self, kinds: str) -> int:
+        """Print the present quorum (``q``) or extra information (``x``), and every change, until the daemon exits."""
+        if not self.configured:
+            print("\nQuorum is not configured - cannot monitor")
+            return 1
+        services: dict[Quorum | Votequorum, str] = {self._quorum: "quorum"}
+        if self.votes and "x" in kinds:
+            services[self.votes] = "votequorum"
+            with suppress(CorosyncError):  # corosyncd notifies only clients that are known to understand this.
+                self.votes.get_qdevice_extra_info(self.node_id)
+        for service, name in services.items():
+            with failure(f"Unable to start {name} status tracking:"):
+                service.trackstart(flags=Track.CHANGES)
+        print("Watching for updates:", flush=True)
+        while True:
+            for service, name in services.items():
+                with failure(f"Unable to dispatch {name} status:"):
+                    for event in service.events(0):
+                        if isinstance(event, QuorumNotification) and "q" in kinds:
+                            print("Quorate" if event.quorate else "Not quorate", flush=True)
+                        elif isinstance(event, ExtraInfoNotification) and "x" in kinds:
+                            print(f"{event.nodeid:10} {_extra_text(event.data)}", flush=True)
+            select.select(list(services), [], [])
+
     def members(self) -> int:
         """Print the members only."""
         self._show_members(self._state(Track.CURRENT).members)
@@ -174,12 +204,19 @@ class QuorumTool:
             row = self._id(node)
             if self.votes:
                 row += f"{infos[node].votes:10} " + (f"{_device_state(infos[node].flags):>10} " if device else "")
-            print(f"{row}{names[node]}{' (local)' if node == self.node_id else ''}")
+            row += names[node] + self._extra_info(node, infos.get(node, Info()))
+            print(f"{row}{' (local)' if node == self.node_id else ''}")
         if registered:
             local = infos.get(self.node_id, Info())
             votes, name = infos[members[0]].qdevice_votes, infos[members[0]].qdevice_name
             casts = bool(local.flags & InfoFlag.QDEVICE_CAST_VOTE)
             print(f"{self._id(0)}{votes if casts else 0:10} {'':11}{name}{'' if casts else f' (votes {votes})'}")
+
+    def _extra_info(self, node: int, info: Info) -> str:
+        if self.votes and info.flags & InfoFlag.QDEVICE_REGISTERED and info.flags & InfoFlag.QDEVICE_HAS_EXTRA_INFO:
+            with suppress(CorosyncError):
+                return f" [{_extra_text(self.votes.get_qdevice_extra_info(node))}]"
+        return ""
 
     def _id(self, node: int) -> str:
         return f"0x{node:08x} " if self._display.hexadecimal else f"{node:10} "
@@ -237,6 +274,35 @@ class QuorumTool:
                 self.votes.qdevice_unregister(info.qdevice_name)
         return 0
 
+    def set_extra_info(self, data: bytes) -> int:
+        """Set the extra information of this node's quorum device. Empty data clears it."""
+        if self.votes is None:
+            raise Failed("You cannot set quorum device extra info, corosync is not using votequorum")
+        if os.path.exists(DEVICE_SOCKET) and _has_old_library():
+            raise Failed("Failed to set extra info: corosync-qdevice would exit, because it uses Corosync 3.1's libvotequorum")
+        with failure("Failed to set extra info"):
+            self.votes.set_qdevice_extra_info(data)
+        return 0
+
+
+def _has_old_library() -> bool:
+    """Return whether this host's C library fails on the notification that extra information causes."""
+    import ctypes  # Slow to import.
+
+    try:
+        return not hasattr(ctypes.CDLL("libvotequorum.so.8"), "votequorum_set_qdevice_extra_info")
+    except OSError:
+        return False
+
+
+def _extra_text(data: bytes) -> str:
+    """Format extra information as text if it is a printable C string, and otherwise in hexadecimal."""
+    if not data:
+        return "<unset>"
+    if data.endswith(b"\0") and data.isascii() and (text := data[:-1].decode()).isprintable():
+        return text
+    return f"{len(data)} bytes: {data.hex(' ').upper()} "
+
 
 def _device_state(flags: int) -> str:
     if not flags & InfoFlag.QDEVICE_REGISTERED:
@@ -252,11 +318,12 @@ def main(arguments: list[str] | None = None) -> int:
 
 def _run(arguments: Sequence[str]) -> int:
     try:
-        options, _ = parse_options(arguments, "VHaslpmfe:v:hin:o:")
+        options, _ = parse_options(arguments, "VHaslpmfe:v:hin:o:W:X:C")
     except Failed:
         print(USAGE.format(sys.argv[0]))
         raise
     action, number, node, order = "-s", 0, None, "a"
+    watched, extra_info = "", b""
     for option, value in options:
         match option:
             case "-h":
@@ -275,24 +342,30 @@ def _run(arguments: Sequence[str]) -> int:
                 if value not in ("a", "i", "n"):
                     raise Failed("Invalid ordering option. valid orders are a(address), i(node ID) or n(name)")
                 order = value
-        if option in ("-s", "-m", "-l", "-f", "-e", "-v"):
+            case "-W":
+                watched += value
+                if not {"q", "x"} & set(watched):
+                    raise Failed("Invalid watch option. valid watch options are q(quorum) or x(qdevice extra info)")
+            case "-X":
+                extra_info = os.fsencode(value) + b"\0"
+        if option in ("-s", "-m", "-l", "-f", "-e", "-v", "-W", "-X", "-C"):
             action = option  # If several actions are given, the last one applies.
     given = {option for option, _ in options}
     display = Display("-a" in given, "-i" in given, "-H" in given, "-p" in given, order)
     with ExitStack() as connections:
         tool = QuorumTool(display, connections)
-        match action:
-            case "-l":
-                return tool.members()
-            case "-m":
-                return tool.monitor()
-            case "-v":
-                return tool.set_votes(number, tool.node_id if node is None else node)
-            case "-e":
-                return tool.set_expected(number)
-            case "-f":
-                return tool.unregister_device()
-        return tool.status()
+        actions: dict[str, Callable[[], int]] = {
+            "-s": tool.status,
+            "-l": tool.members,
+            "-m": tool.monitor,
+            "-W": lambda: tool.watch(watched),
+            "-v": lambda: tool.set_votes(number, tool.node_id if node is None else node),
+            "-e": lambda: tool.set_expected(number),
+            "-f": tool.unregister_device,
+            "-X": lambda: tool.set_extra_info(extra_info),
+            "-C": lambda: tool.set_extra_info(b""),
+        }
+        return actions[action]()
 
 
 def _number(text: str, low: int, high: int, otherwise: str) -> int:

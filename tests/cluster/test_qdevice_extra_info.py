@@ -1,6 +1,7 @@
 """A quorum device shares its extra information with the other nodes, through the Python library and real daemons."""
 
 import asyncio
+import sys
 
 import pytest
 
@@ -46,3 +47,24 @@ def test_extra_info_is_replicated(local_cluster):
             assert next_notification(peer) == (CONTEXT, 1, data)
             assert peer.get_qdevice_extra_info(1) == data
             assert bool(peer.getinfo(1).flags & InfoFlag.QDEVICE_HAS_EXTRA_INFO) == bool(data)
+
+
+@pytest.mark.extensive
+def test_quorumtool_sets_shows_watches_and_clears_it(local_cluster):
+    tool = (sys.executable, "-m", "corosyncctl.compat.quorumtool")
+    cluster = local_cluster(2, quorum={"device": {"model": "net", "votes": 1}})
+    watcher = cluster[2].popen(*tool, "-W", "qx")
+    assert [watcher.stdout.readline() for _ in range(2)] == ["Watching for updates:\n", "Quorate\n"]
+    lines = (line for line in watcher.stdout if "uorate" not in line)
+    assert cluster[1].run(*tool, "-X", "early", check=False).stderr == "Failed to set extra info CS_ERR_NOT_EXIST\n"
+    with cluster[1].connect(Votequorum) as device:
+        device.qdevice_register("arbiter")
+        cluster[1].run(*tool, "-X", "site A")
+        assert next(lines) == "         1 site A\n"
+        assert " [site A] (local)\n" in cluster[1].run(*tool, "-l").stdout
+        device.set_qdevice_extra_info(b"\x1b\0")
+        assert next(lines) == "         1 2 bytes: 1B 00 \n"
+        cluster[1].run(*tool, "-C")
+        assert next(lines) == "         1 <unset>\n"
+    cluster[2].stop()
+    assert watcher.wait(DEADLINE) == 1

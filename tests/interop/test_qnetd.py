@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator
 
 import pytest
@@ -85,6 +86,11 @@ def test_a_node_keeps_quorum_by_the_device_s_vote_when_the_other_is_killed(lab: 
     DEVICES[2].wait(DEADLINE)  # It ends with its daemon, a little later, and there can be only one on a node.
     lab.start(2)
     DEVICES[2] = start_program(lab[2], "corosync-qdevice")
+
+
+def test_quorumtool_spares_a_device_that_cannot_take_extra_info(lab: Lab) -> None:
+    done = lab[1].run(sys.executable, "-m", "corosyncctl.compat.quorumtool", "-X", "text", check=False)
+    assert (done.returncode, "corosync-qdevice would exit" in done.stderr) == (1, True)
 
 
 def test_of_two_halves_the_device_gives_its_vote_to_one(lab: Lab) -> None:
