@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from corosyncctl.cluster.encryption import UPSTREAM_DEFAULTS, encrypts_by_default
 from corosyncd.config import conf_file, knet, rules, schema, source
 from corosyncd.config.differences import comparable, differences
 from corosyncd.config.document import read_document
@@ -28,7 +29,7 @@ class Converted(NamedTuple):
 
 
 def convert(path: str, *, on_this_host: bool = True) -> Converted:
-    """Convert a file to the other format. ``on_this_host`` also checks the result's addresses and key file."""
+    """Convert a file to the other format. ``on_this_host`` also consults the daemon, the addresses and the key file."""
     from corosyncd.config import yaml_file  # Imported lazily, so that reading corosync.conf does not need PyYAML.
 
     problems = Problems()
@@ -40,8 +41,13 @@ def convert(path: str, *, on_this_host: bool = True) -> Converted:
     document = read_document(tree, problems)
     tree = _converted(tree, "", notes)
     if from_conf:
-        if knet.used(document) and not knet.ENCRYPTION_KEYS & document.values.keys():
-            tree = _unencrypted(tree)
+        if knet.used(document) and on_this_host and encrypts_by_default(document.values):
+            added = {name: value for name, value in UPSTREAM_DEFAULTS.items() if f"totem.{name}" not in document.values}
+            tree = _with_totem(tree, added)
+            for name, value in added.items():
+                notes.warning(tree.place, f"totem.{name}", f"the running Corosync encrypts by default: added '{value}'")
+        elif knet.used(document) and not knet.ENCRYPTION_KEYS & document.values.keys():
+            tree = _with_totem(tree, {"crypto_cipher": "none"})
             message = "the ring is not encrypted, which YAML must state explicitly: added 'none'"
             notes.warning(tree.place, "totem.crypto_cipher", message)
         text = yaml_file.write(tree, schema.LISTS)
@@ -110,15 +116,15 @@ def _fits(kind: Kind, scalar: Scalar) -> bool:
     return True
 
 
-def _unencrypted(tree: Mapping) -> Mapping:
-    """Return the tree with ``crypto_cipher: none`` appended to its totem section."""
-    none = (Scalar("crypto_cipher", tree.place), Scalar("none", tree.place))
+def _with_totem(tree: Mapping, settings: dict[str, str]) -> Mapping:
+    """Return the tree with these settings appended to its totem section."""
+    added = [(Scalar(name, tree.place), Scalar(value, tree.place)) for name, value in settings.items()]
     entries: list[tuple[Scalar, Node]] = []
     for key, node in tree.entries:
         if key.text == "totem":
             last = node.items[-1] if isinstance(node, Sequence) else node
             assert isinstance(last, Mapping)
-            new = Mapping([*last.entries, none], last.place)
+            new = Mapping([*last.entries, *added], last.place)
             node = Sequence([*node.items[:-1], new], node.place) if isinstance(node, Sequence) else new
         entries.append((key, node))
     return Mapping(entries, tree.place)

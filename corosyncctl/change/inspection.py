@@ -15,6 +15,7 @@ from corosyncctl.change.files import digest, read_text
 from corosyncctl.change.protocol import PROXMOX_FILE
 from corosyncctl.change.state import State
 from corosyncctl.cluster import programs, restart_record, versions
+from corosyncctl.cluster.encryption import encrypts_by_default
 from corosyncctl.cluster.flight_record import boot_id
 from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, DryRun, predict
@@ -88,6 +89,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
         has_only_example=not config and paths == [source.DEFAULT_FILES[1]] and is_packaged_example(paths[0]),
         dependents=dependents.read() if request.details or request.dependents else None,
         restart_unfinished=restart_record.is_pending(config),
+        encrypts_by_default=request.details and encrypts_by_default(dict(loaded.keys)),
     )
     return _with_details(state, paths) if request.details else state
 

@@ -59,6 +59,8 @@ class State(Message):
     dependents: Dependents | None = None
     """It is reported on request. This field and the next are not reported before version 1.0.0rc8."""
     restart_unfinished: bool = False
+    encrypts_by_default: bool = False
+    """Whether Corosync encrypts without being told to. It is reported with the details, and not before version 1.1.0."""
 
     @property
     def outdated(self) -> bool:

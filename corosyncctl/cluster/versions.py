@@ -34,6 +34,15 @@ def running(snapshot: Snapshot) -> str:
     """Return the name and version of the running daemon. Only root can learn Corosync's version."""
     if snapshot.corosyncd:
         return f"corosyncd {snapshot.version}" if snapshot.version else UNPUBLISHED
+    return _running_upstream()
+
+
+def upstream_is_after_3_1() -> bool:
+    """Return whether the running Corosync is known to be version 3.2 or later."""
+    return [int(number) for number in re.findall(r"\d+", _running_upstream())] >= [3, 2]
+
+
+def _running_upstream() -> str:
     with suppress(OSError, ValueError):
         program = Path(f"/proc/{int(_PID_FILE.read_text())}/exe")
         # The pid may be stale. The link still leads to the program after an upgrade has replaced the file.

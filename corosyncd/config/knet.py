@@ -18,6 +18,7 @@ from corosyncd.knet.key import KEY_FILE, LARGEST_KEY, SMALLEST_KEY, erase
 NODE_ID_LIMIT: Final = 1 << 16
 ENCRYPTION_KEYS: Final = frozenset(("totem.crypto_cipher", "totem.crypto_hash", "totem.secauth"))
 """If none of these is set, a corosync.conf is unencrypted and a YAML file is rejected."""
+_SPELLINGS: Final = {"aes-128-cbc": "aes128", "aes-192-cbc": "aes192", "aes-256-cbc": "aes256"}
 _LIBRARIES: Final = {"lz4": "lz4", "lz4hc": "lz4", "zstd": "zstandard"}
 _OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 
@@ -31,7 +32,8 @@ def encryption(document: Document) -> tuple[str, str]:
     """Return the cipher and the hash. ``secauth: on`` makes them default to aes256 and sha256."""
     text = document.text
     cipher, digest = ("aes256", "sha256") if text("totem.secauth") == "on" else ("none", "none")
-    return text("totem.crypto_cipher", cipher), text("totem.crypto_hash", digest)
+    cipher = text("totem.crypto_cipher", cipher)
+    return _SPELLINGS.get(cipher, cipher), text("totem.crypto_hash", digest)
 
 
 def check(document: Document) -> None:

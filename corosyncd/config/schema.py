@@ -103,7 +103,7 @@ class Totem(Section):
     crypto_model = ignored(
         Choice(("nss", "openssl", "gcrypt")), "corosyncd always uses OpenSSL, which interoperates with every model"
     )
-    crypto_cipher = live(Choice(("none", "aes256", "aes192", "aes128")))
+    crypto_cipher = live(Choice(("none", "aes256", "aes192", "aes128", "aes-256-cbc", "aes-192-cbc", "aes-128-cbc")))
     crypto_hash = live(Choice(("none", "md5", "sha1", "sha256", "sha384", "sha512")))
     secauth = live(OnElseOff)
     keyfile = live(String)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from corosyncctl.cluster.encryption import STATE_IT, UNSTATED
 from corosyncctl.cluster.quarantine import UNSTABLE_FAULTS
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode
 from corosyncctl.cluster.verdict import verdict
@@ -296,6 +297,8 @@ def encryption(facts: Facts) -> Result:
     """Without encryption, anyone with access to the ring's network can read all messages, and stop every node with one packet."""
     if facts.unknown:
         return Result(Severity.SKIP, facts.unknown)
+    if facts.encrypts_by_default:
+        return Result(Severity.WARN, UNSTATED, STATE_IT)
     if facts.encrypted and facts.running and _runs_unencrypted(facts):
         return Result(
             Severity.WARN, "the file asks for encryption, but the running ring has none", "See the check configuration."
