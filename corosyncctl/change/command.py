@@ -6,11 +6,14 @@ import argparse
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import NoReturn
+from typing import Final, NoReturn
 
 from corosyncctl.change import review
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.tool import Failed, listed, printable
+
+NOTHING_TO_DO: Final = "There is nothing to do."
+"""Scripts look for this text."""
 
 
 class Halted(Failed):
@@ -43,9 +46,11 @@ def rolling_out(options: argparse.Namespace) -> Iterator[Rollout]:
         rollout.agents.lock.release()
 
 
-def conclude(options: argparse.Namespace, message: str) -> int:
+def conclude(options: argparse.Namespace, message: str, *, changed: bool = True) -> int:
     """Print the outcome of a command, and return its exit status."""
     print(printable("Dry run: nothing was changed." if options.dry_run else message))
+    if not changed and not options.dry_run:
+        print(NOTHING_TO_DO)
     if getattr(options, "skip", None) and not options.dry_run:
         print(printable(f"As soon as ssh reaches {listed(options.skip)} again, run corosyncctl config sync on this node."))
         print("If the daemon there is stopped, or has exited over its old file, use corosyncctl start after that.")

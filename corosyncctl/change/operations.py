@@ -132,6 +132,8 @@ class Done(Message):
     """A description of what was done."""
 
     how: str
+    changed: bool = True
+    """False if the operation is known to have had nothing to do."""
 
 
 START: Final = Operation("start", Message, Done, seconds=120)

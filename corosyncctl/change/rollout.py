@@ -389,8 +389,9 @@ class Rollout:
 
     def start(self, hosts: Iterable[TargetHost]) -> None:
         """Start and enable the daemons."""
-        self.begun = True
-        self.step("start", operations.START, dict.fromkeys(hosts, Message()), lambda reply: reply.how)
+        had_begun, self.begun = self.begun, True
+        replies = self.step("start", operations.START, dict.fromkeys(hosts, Message()), lambda reply: reply.how)
+        self.begun = had_begun or any(reply.changed for reply in replies.values())
 
     def wait(
         self, title: str, hosts: Iterable[TargetHost], result: str, obstacle: Callable[[State], object], *, compare: bool = False

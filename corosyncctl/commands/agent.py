@@ -159,6 +159,9 @@ def _reload(_config: str, _request: Message) -> operations.Reloaded:
 
 
 def _start(config: str, _request: Message) -> operations.Done:
+    is_running = inspection.daemon()[0] == "running"
+    if is_running and (init_system.is_enabled(shutdown.DAEMON) or not init_system.is_running()):
+        return operations.Done("already running", changed=False)
     if init_system.start_and_enable(shutdown.DAEMON):
         return operations.Done("started and enabled")
     if inspection.daemon()[0] == "stopped":

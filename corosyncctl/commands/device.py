@@ -13,6 +13,7 @@ from corosyncctl.change.edits import DEVICE, NET, NODES, QUORUM, TOTEM, addresse
 from corosyncctl.change.hosts import TargetHost
 from corosyncctl.change.options import add_common_arguments
 from corosyncctl.change.rollout import Rollout
+from corosyncctl.cluster.snapshot import VOTING
 from corosyncctl.cluster.timers import DEVICE_TIMEOUT_MS
 from corosyncctl.device import clients, settings, timing
 from corosyncctl.device.clients import Clients
@@ -73,6 +74,7 @@ def _add(options: argparse.Namespace) -> int:
         rollout.validate(device_stopped=restart)
         if configure := planned.coefficient != found.coefficient:
             print(printable(f"{host.name} has served no cluster yet, so it gets dpd_interval_coefficient={planned.coefficient}."))
+        is_done = not (restart or configure) and found.port is not None and all(_has_vote(rollout, each) for each in hosts)
         if not options.dry_run:
             rollout.begun = True
             if configure:  # This comes first, because a server that has signed our certificate is no longer new.
@@ -96,7 +98,15 @@ def _add(options: argparse.Namespace) -> int:
     if options.skip and not options.dry_run:
         print(printable(f"Rerun this command when {listed(options.skip)} can be reached, to set up corosync-qdevice there."))
     state = "votes" if any(view.quorate for view in rollout.views.values()) else "is configured"
-    return conclude(options, f"The quorum device on {host.name} {state}, with the algorithm {algorithm} and TLS.")
+    message = f"The quorum device on {host.name} {state}, with the algorithm {algorithm} and TLS."
+    return conclude(options, message, changed=not is_done)
+
+
+def _has_vote(rollout: Rollout, host: TargetHost) -> bool:
+    """Return whether a node already runs with the planned file, and has the device's vote."""
+    state = rollout.states[host]
+    own = state.snapshot and state.snapshot.find(str(host.id))
+    return bool(own and own.device == VOTING) and rollout.files[host] == state.files and not state.pending
 
 
 def _plan_timing(file: Editor, nodes: Clients, server: ServerState) -> timing.Timing:
@@ -158,7 +168,7 @@ def _remove(options: argparse.Namespace) -> int:
     with rolling_out(options) as rollout:
         hosts = rollout.begin()
         if not _has_had_device(rollout, hosts):
-            return conclude(options, "The cluster has no quorum device.")
+            return conclude(options, "The cluster has no quorum device.", changed=rollout.begun)
         rollout.edit(hosts, lambda file: settings.remove(file, two_node=options.two_node))
         # The cluster may need the device's vote until the reload lowers the quorum.
         stop_first = not rollout.judge(device_stopped=True).predicts(Harm.QUORUM)

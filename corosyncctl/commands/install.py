@@ -57,6 +57,12 @@ class Item:
             return isinstance(self.content, Path) and self.path.readlink().name == self.content.name
         return self.path.is_file() and MARK in self.path.read_text(errors="replace")[:200]
 
+    def is_current(self) -> bool:
+        """Return whether ``put`` would change nothing."""
+        if self.path.is_symlink():
+            return self.path.readlink() == self.content
+        return self.path.is_file() and self.path.read_text("utf-8", "surrogateescape") == self.content
+
     def put(self) -> None:
         """Write the file or create the link, replacing any existing one."""
         self.path.parent.mkdir(parents=True, exist_ok=True)
@@ -94,10 +100,7 @@ def install(options: argparse.Namespace) -> int:
         print(line)
         if action:
             todo.append(action)
-    if not todo:
-        print("There is nothing to do.")
-        return 0
-    if not options.yes and not _confirmed():
+    if todo and not options.yes and not _confirmed():
         return 1
     umask = os.umask(0o022)  # Hardened hosts give root a mask that would hide the man pages and completions from other users.
     try:
@@ -105,13 +108,15 @@ def install(options: argparse.Namespace) -> int:
             action()
     finally:
         os.umask(umask)
-    if not packaging:
+    if not packaging and (todo or options.yes):  # An interrupted run may have written all files, but missed these steps.
         if not options.remove:
             create_accounts(openrc=options.openrc)
         for command in (["systemctl", "daemon-reload"], ["systemd-tmpfiles", "--create", "corosync.conf"]):
             if shutil.which(command[0]):
                 subprocess.run(command, check=False, stderr=subprocess.DEVNULL)  # systemd may not be running.
-    if not options.remove and not packaging:
+    if not todo:
+        print("There is nothing to do.")
+    elif not options.remove and not packaging:
         print(f"\n{next_steps(openrc=options.openrc)}")
     return 0
 
@@ -147,7 +152,7 @@ def _plan(root: Path, *, openrc: bool, remove: bool) -> Iterator[tuple[str, Call
                 yield f"remove  {item.path}", item.remove
         elif os.path.lexists(item.path) and not item.is_ours():
             yield f"keep    {item.path}  (not installed by corosyncctl)", None
-        else:
+        elif not item.is_current():
             yield f"write   {item.path}" if isinstance(item.content, str) else f"link    {item.path} -> {item.content}", item.put
 
 
@@ -234,7 +239,7 @@ def package_of(path: Path) -> str | None:
         return package_of(compressed) if compressed.exists() else None
     for command in (["dpkg-query", "--search"], ["rpm", "--query", "--file"]):
         if shutil.which(command[0]):
-            # dpkg-query prints "PACKAGE: PATH".
+            # dpkg-query prints "PACKAGE: PATH" last, after two lines about any diversion.
             done = subprocess.run([*command, path], capture_output=True, text=True, check=False)
-            return done.stdout.partition(":")[0].strip() if done.returncode == 0 else None
+            return done.stdout.splitlines()[-1].partition(":")[0].strip() if done.returncode == 0 else None
     return None

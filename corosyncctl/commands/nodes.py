@@ -102,7 +102,8 @@ def _setup(options: argparse.Namespace) -> int:
     print(timers.notice())
     _mention_format(rollout, hosts)
     _mention_two_node(rollout)
-    return conclude(options, f"The cluster '{options.name}' is running with {counted(len(hosts), 'node')}, encrypted.")
+    message = f"The cluster '{options.name}' is running with {counted(len(hosts), 'node')}, encrypted."
+    return conclude(options, message, changed=rollout.begun)
 
 
 def _first_configuration(rollout: Rollout, options: argparse.Namespace) -> tuple[Profile, Editor]:
@@ -134,6 +135,11 @@ def _provide(rollout: Rollout, host: TargetHost, path: str, text: str, options: 
     if _has_settings(state, path, text):
         rollout.files[host] = dict(state.files)
         return
+    if state.snapshot and sum(node.member for node in state.snapshot.nodes) > 1:
+        raise Failed(
+            f"{host.name} runs a daemon with a different configuration, as a member of a cluster. To change that cluster, "
+            f"use corosyncctl config set or node add; to reuse the host, remove it from that cluster first"
+        )
     if state.daemon != "stopped":
         raise Failed(f"{host.name} runs a daemon with a different configuration; stop it first: systemctl stop corosync")
     existing = [] if state.has_only_example else list(state.files)
@@ -231,7 +237,7 @@ def _conclude_addition(options: argparse.Namespace, rollout: Rollout, joiner: Ta
             " It has not joined Pacemaker. Once it can be fenced and has the resources' software, "
             f"run corosyncctl start {joiner.name}"
         )
-    return conclude(options, message)
+    return conclude(options, message, changed=rollout.begun)
 
 
 def _is_outside_pacemaker(rollout: Rollout, joiner: TargetHost) -> bool:
@@ -322,7 +328,7 @@ def _remove(options: argparse.Namespace) -> int:
                 Removal(rollout, hosts, former).finish()
                 if device:
                     device.follow(hosts, options.algorithm)
-                return conclude(options, f"{options.node} has already been removed.")
+                return conclude(options, f"{options.node} has already been removed.", changed=rollout.begun)
             names = [host.name for host in rollout.local.hosts()]
             raise Failed(f"unknown node {options.node}; the nodes are {listed(names, len(names))}")
         rollout.edit(hosts, lambda file: edits.remove_node(file, leaver.name, two_node=options.two_node))

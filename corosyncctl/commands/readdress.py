@@ -70,7 +70,7 @@ def readdress(options: argparse.Namespace) -> int:
                 checks.verify_resources(cluster)
                 cycle.store(cluster, {node: None})
     state = "" if node in cluster.running else f" It is stopped; to start it, run corosyncctl start {new.name}."
-    return conclude(options, f"{new.name} has the address {listed(new.addresses, 8)}.{state}")
+    return conclude(options, f"{new.name} has the address {listed(new.addresses, 8)}.{state}", changed=rollout.begun)
 
 
 def _begin(rollout: Rollout, new: NewNode) -> tuple[list[TargetHost], TargetHost]:

@@ -69,7 +69,9 @@ def set_settings(options: argparse.Namespace) -> int:
         rollout.apply()
     if rollout.views and not options.dry_run and (device := [each.key for each in assignments if each.key.startswith(_DEVICE)]):
         print(printable(f"corosync-qdevice reads {listed(device)} only at startup: run corosyncctl restart --all."))
-    return conclude(options, f"{listed(host.name for host in hosts)} {'have' if hosts[1:] else 'has'} the new configuration.")
+    subject = f"{listed(host.name for host in hosts)} {'have' if hosts[1:] else 'has'}"
+    result = "the new configuration" if rollout.begun else "these settings already"
+    return conclude(options, f"{subject} {result}.", changed=rollout.begun)
 
 
 def parse(text: str) -> Assignment:

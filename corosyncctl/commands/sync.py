@@ -38,10 +38,9 @@ def sync(options: argparse.Namespace) -> int:
             refuse_stale(rollout.states)
         warn_of_outgrown_timeout(rollout)
         rollout.apply()
-    if is_done and options.assume_down:
-        print("Nothing was left to do.")
     names = listed(host.name for host in hosts)
-    return conclude(options, f"{names} have the same configuration." if hosts[1:] else f"{names} has the configuration.")
+    message = f"{names} have the same configuration." if hosts[1:] else f"{names} has the configuration."
+    return conclude(options, message, changed=rollout.begun)
 
 
 def _next_version(rollout: Rollout, version: int) -> int:

@@ -39,6 +39,7 @@ def test_two_commands_give_a_cluster_that_survives_the_loss_of_either_node(hosts
     output = run(hosts, f"device add {server}")
     assert "MII" not in output  # How every key and certificate begins in base64.
     assert server_view(hosts).count("Yes (client certificate verified)") == 2
+    assert ["nothing to do" in text for text in (output, run(hosts, f"device add {server}"))] == [False, True]
 
     for lost, survivor in ((1, 2), (2, 1)):
         watcher = hosts[survivor].popen(sys.executable, "-c", QUORUM_WATCH)

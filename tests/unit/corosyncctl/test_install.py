@@ -29,7 +29,8 @@ def test_everything_is_put_in_place_and_removed_again(tmp_path: Path, capsys: py
     assert {path.name for path in (tmp_path / "usr/sbin").iterdir()} == set(COMMANDS)
     assert "corosyncctl quorum" in (tmp_path / "usr/share/man/man8/corosyncctl.8").read_text()
     assert main(install) == 0  # again, over itself
-    assert "keep" not in capsys.readouterr().out
+    output = capsys.readouterr().out
+    assert ("keep" in output, output.endswith("There is nothing to do.\n")) == (False, True)
     assert main([*install, "--remove"]) == 0
     assert [path for path in tmp_path.rglob("*") if not path.is_dir()] == []
 

@@ -235,10 +235,10 @@ def test_a_lone_survivor_may_repeat_a_finished_recovery(cluster, capsys):
     assert main([*line, "--assume-down", "nod4"]) == 1
     assert "cannot skip nod4" in capsys.readouterr().err
     assert main(line) == 0
-    assert "Nothing was left to do" not in capsys.readouterr().out
+    assert "There is nothing to do" not in capsys.readouterr().out
     cluster.calls.clear()
     assert main(line) == 0
-    assert ("Nothing was left to do" in capsys.readouterr().out, cluster.changes()) == (True, [])
+    assert ("There is nothing to do" in capsys.readouterr().out, cluster.changes()) == (True, [])
 
 
 def test_assume_down_recovers_from_the_loss_of_most_nodes(cluster):
