@@ -4,21 +4,21 @@ from __future__ import annotations
 
 import argparse
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 
 from corosyncctl.change import portable
-from corosyncctl.change.command import rolling_out
+from corosyncctl.change.command import NOTHING_TO_DO, rolling_out
 from corosyncctl.change.options import add_outage_argument
 from corosyncctl.cluster.restart_record import RESUME_SECONDS
 from corosyncctl.guard.pacemaker import stranded
 from corosyncctl.guard.steps import How, Stop
 from corosyncctl.guard.verdict import Harm, Verdict
 from corosyncctl.ssh import TargetHost
-from corosyncctl.stack import attributes, checks, cycle, preconditions
+from corosyncctl.stack import apt, attributes, checks, cycle, preconditions
 from corosyncctl.stack.cluster import QUICK, Cluster
-from corosyncctl.stack.operations import Command, Stack, Stage
+from corosyncctl.stack.operations import CHECK_APT, Command, Stack, Stage
 from corosyncctl.stack.order import ordered
 from corosyncctl.stack.start_plan import StartPlan
 from corosyncctl.tool import Failed, listed, printable
@@ -84,7 +84,7 @@ def _names(hosts: list[TargetHost]) -> str:
 
 def _conclude(options: argparse.Namespace, verb: str, done: str, hosts: list[TargetHost], details: str = "") -> int:
     if not hosts:
-        print("There is nothing to do.")
+        print(NOTHING_TO_DO)
     elif options.dry_run:
         print(printable(f"Dry run: this would {verb} {_names(hosts)}. Nothing was changed."))
     else:
@@ -96,9 +96,10 @@ def _stop(options: argparse.Namespace) -> int:
     with _controlling(options) as (cluster, hosts):
         step = checks.stop_of(cluster, hosts, How.STOP)
         cluster.require([step])
+        is_done = not any(host in cluster.running or cluster.stacks[host].services for host in hosts)
         if not options.dry_run:
             cycle.stop(cluster, hosts, step)
-    return _conclude(options, "stop", "Stopped", hosts)
+    return _conclude(options, "stop", "Stopped", [] if is_done else hosts)
 
 
 def _start(options: argparse.Namespace) -> int:
@@ -106,6 +107,9 @@ def _start(options: argparse.Namespace) -> int:
         cycle.require_startable(cluster, [host for host in hosts if host not in cluster.running])
         plan = StartPlan(cluster.stacks, hosts)
         cluster.require([plan.step])
+        is_done = not attributes.owns_maintenance(cluster) and all(
+            _is_up(cluster.stacks[host], plan.services[host]) for host in hosts
+        )
         if not options.dry_run:
             was_down = any(_is_as_left(cluster.stacks[host]) for host in hosts)
             recorded = [record.roles for host in hosts if (record := cluster.stacks[host].unfinished) and was_down]
@@ -124,7 +128,11 @@ def _start(options: argparse.Namespace) -> int:
     if plan.omissions:  # This is no reason to refuse: the other nodes may need the daemon's vote.
         outcome = "Nothing was changed." if options.dry_run else "Everything else was started."
         raise Failed(".\n".join((*plan.omissions, outcome)))
-    return _conclude(options, "start", "Started", hosts)
+    return _conclude(options, "start", "Started", [] if is_done else hosts)
+
+
+def _is_up(stack: Stack, services: Iterable[str]) -> bool:
+    return stack.state.snapshot is not None and not stack.record and set(services) <= set(stack.services)
 
 
 def _is_as_left(stack: Stack) -> bool:
@@ -147,14 +155,32 @@ def _restart(options: argparse.Namespace) -> int:
         todo = ordered(cluster, todo, maintenance=options.maintenance, has_command=bool(options.command))
         if done := [host for host in hosts if host not in todo]:
             print(printable(f"An interrupted run has already restarted {_names(done)}."))
+        if options.command and not options.force:
+            _check_command(cluster, todo, options.command)
         _check(cluster, todo, options.maintenance)
         if not options.dry_run:
             _restart_each(cluster, todo, purpose, options)
             changes = _version_changes(cluster, hosts, unchanged=bool(options.command))
+            if apt.is_former_rollback(options.command) and any(_runs_corosyncd(cluster.stacks[host]) for host in hosts):
+                changes += f" {apt.NO_ROLLBACK}"
             cycle.store(cluster, dict.fromkeys(hosts))
     if stopped := [host for host in chosen if host not in hosts]:
         print(printable(f"{_names(stopped)} was stopped and stays so{', without the command' if options.command else ''}."))
     return _conclude(options, "restart, in this order,", "Restarted", todo if options.dry_run else done + todo, changes)
+
+
+def _runs_corosyncd(stack: Stack) -> bool:
+    return bool(stack.state.snapshot and stack.state.snapshot.corosyncd)
+
+
+def _check_command(cluster: Cluster, hosts: list[TargetHost], command: str) -> None:
+    """Refuse in advance to install corosyncd where that would leave a node down."""
+    if apt.installation_of_ours(command):
+        requests = {host: Command(command, None) for host in hosts if not cluster.stacks[host].unfinished}
+        cluster.rollout.step("check", CHECK_APT, requests, "no package would lose corosync")
+    is_mixed = any(_runs_corosyncd(stack) or stack.unfinished for stack in cluster.stacks.values())
+    if not is_mixed and ("corosyncd" in command or ".deb" in command):  # Otherwise it may be a rollback, or unrelated.
+        preconditions.require_stated_encryption(cluster.stacks)
 
 
 def _version_changes(cluster: Cluster, hosts: list[TargetHost], *, unchanged: bool) -> str:

@@ -24,7 +24,8 @@ def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
             else:
                 verdict.refuse(
                     f"Proxmox VE's HA watchdog is armed on {node.name}, and resets a node without quorum. Stop pve-ha-lrm on all "
-                    "nodes, and then pve-ha-crm; afterwards, start them in the same order"
+                    "nodes, and then pve-ha-crm; afterwards, start them in the same order. From pve-ha-manager 5.1.3 on, "
+                    "ha-manager crm-command disarm-ha and arm-ha can replace that"
                 )
         elif isinstance(step, Reconfigure) and number in step.keys:
             before, after = (Timers.of(keys).ring_ms / 1000 for keys in (node.keys, step.keys[number]))

@@ -93,6 +93,9 @@ class Stacks(Cluster):
             raise Failed("the installed daemon would not start")
         return {"how": "accepted"}
 
+    def stack_apt(self, _node, _request):
+        return {}
+
     def stack_store(self, node, request):
         self.records[node] = request.get("record")
         return {}

@@ -10,6 +10,7 @@ from corosyncctl import terminal
 from corosyncctl.__main__ import main
 from corosyncctl.change import hosts, lock, rollout
 from corosyncctl.change.edits import settings_of
+from corosyncctl.stack import apt
 from tests.unit.corosyncctl.scripted_stack import NEW, OLD, Stacks
 from tests.unit.corosyncctl.test_rollout import FILE, PATH
 
@@ -49,6 +50,37 @@ def test_restart_takes_the_dc_last_unless_this_node_may_lose_corosyncctl(cluster
     assert main(line) == 0
     assert ([node for node, _ in cluster.stops], cluster.most_down, cluster.services) == (order, 1, ONLINE)
     assert not any(cluster.records.values())
+
+
+def test_a_repeated_command_says_that_there_is_nothing_to_do(cluster, capsys):
+    for line in ("stop n3", "start n3", "config set totem.join=60", " ".join(READDRESS)):
+        for is_repeated in (False, True):
+            assert main(line.split()) == 0
+            assert ("There is nothing to do." in capsys.readouterr().out) == is_repeated, line
+
+
+def test_corosync_that_encrypts_by_default_may_restart_as_itself(cluster):
+    cluster.installed, cluster.version = (dict.fromkeys(cluster.members, "Corosync 3.2.0") for _ in range(2))
+    cluster.extra = {"encrypts_by_default": True}
+    assert main(["restart", "--all", "--run", "Corosync 3.2.1"]) == 0
+
+
+@pytest.mark.parametrize(
+    ("command", "former_rollback", "installs_ours"),
+    [
+        ("apt-get install -y -o Dpkg::Options::=--force-confold corosync", True, False),
+        ("apt update && apt -y install corosync=3.1.9-2", True, False),
+        ("apt-get install -y --only-upgrade corosync", False, False),
+        ("apt-get install -y corosync-qdevice; systemctl status corosync", False, False),
+        ("DEBIAN_FRONTEND=noninteractive apt-get install -y /root/dist/*.deb corosync", False, True),
+        ("apt-get update; apt-get install -y corosyncd", False, False),
+        ("apt-get install -y corosyncd $(fetch)", False, False),
+        ("apt-get install -y corosyncd # with a comment", False, False),
+        ("apt-get remove -y corosyncd", False, False),
+    ],
+)
+def test_commands_for_the_package_of_1_0_0_are_recognised(command, former_rollback, installs_ours):
+    assert (apt.is_former_rollback(command), bool(apt.installation_of_ours(command))) == (former_rollback, installs_ours)
 
 
 def test_restart_starts_only_what_was_running(cluster, capsys):
@@ -224,6 +256,8 @@ def changed(old, new):
         ),
         ({"reported_by_pacemaker": {"remote_nodes": ["r"]}}, "restart --all --maintenance", "Remote node r"),
         ({"permanent": {1: {}, 2: {}, 3: {"maintenance": "true"}}}, "restart --all", "start a second time"),
+        ({"extra": {"encrypts_by_default": True}}, "restart --all", "crypto_cipher: aes256"),
+        ({"extra": {"encrypts_by_default": True}, "down": 2}, "start n2", "crypto_cipher: aes256"),
         ({"rejected": {3}}, "restart --all", "would not start"),
         ({"extra": {"needs_restart": ["totem.interface.0.mcastport"]}}, "restart --all", "needs all nodes stopped"),
         ({"extra": {"pending": ["encryption key"]}}, "restart --all", "encryption key is not in force"),
