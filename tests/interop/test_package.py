@@ -1,4 +1,4 @@
-"""The package for Debian, in place of the distribution's: installed, booted, upgraded and removed on machines with systemd.
+"""The package for Debian, beside the distribution's: installed, booted, upgraded and removed on machines with systemd.
 
 This builds the pure package for Debian 13. tests/release/test_debian.py repeats the tests with the compiled one.
 """
@@ -6,7 +6,6 @@ This builds the pure package for Debian 13. tests/release/test_debian.py repeats
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -163,37 +162,10 @@ def test_an_upgrade_leaves_the_running_daemon_alone_and_a_restart_takes_the_new_
     assert enabled(node) == "enabled"
 
 
-def test_what_is_left_of_the_distribution_s_package_can_be_purged(node: Machine) -> None:
-    """Its scripts would disable the service and delete the state and the logs, and dpkg would delete corosync.conf."""
+def test_removal_brings_corosync_back(node: Machine) -> None:
     configuration = node.run("cat", "/etc/corosync/corosync.conf").stdout
-    inodes = ("stat", "--format=%n %i", "/var/lib/corosync", "/var/log/corosync")
-    before = node.run(*inodes).stdout
-    node.run("apt-get", "purge", "--yes", "corosync")
-    assert node.run(*inodes).stdout == before
-    node.run("test", "-s", "/var/lib/corosync/ringid_1")
-    node.run("corosyncctl", "reload")
-    assert node.run("cat", "/etc/corosync/corosync.conf").stdout == configuration
-    assert node.run("dpkg", "--verify", "corosyncd").stdout == ""
-    assert enabled(node) == "enabled"
-    node.run("systemctl", "restart", "corosync")
-    assert "corosync: executive" in running(node)
-
-
-def test_upgrade_keeps_the_diversion_only_until_corosync_is_purged(node: Machine) -> None:
-    configuration = node.run("cat", "/etc/corosync/corosync.conf").stdout
-    assert node.run("dpkg-divert", "--listpackage", "/etc/corosync/corosync.conf").stdout == "corosyncd\n"
-    node.run("apt-get", "purge", "--yes", "corosync")
-    install(node, "/root/corosyncd-next.deb")
-    assert node.run("dpkg-divert", "--list", "/etc/*corosync*").stdout == ""
-    assert node.run("sh", "-c", "cat /etc/corosync/corosync.conf*").stdout == configuration
-
-
-def test_the_distribution_s_package_comes_back(node: Machine) -> None:
-    configuration = node.run("cat", "/etc/corosync/corosync.conf").stdout
-    install(node, "corosync")
     node.run("apt-get", "purge", "--yes", "corosyncd")
-    assert re.search(r"/usr/sbin/corosync -f$", running(node))
-    assert enabled(node) == "enabled"
+    check_unit(node, "corosync")
     assert node.run("cat", "/etc/corosync/corosync.conf").stdout == configuration
     check_nothing_is_left(node)
 
@@ -201,35 +173,16 @@ def test_the_distribution_s_package_comes_back(node: Machine) -> None:
 def check_unit(node, package):
     """Check that a package has all of its files, and that the unit starts its daemon."""
     assert "missing" not in node.run("dpkg", "--verify", package).stdout
-    assert [path.name for path in node.root.glob("usr/lib/systemd/system/corosync.service*")] == ["corosync.service"]
+    if package == "corosync":
+        assert [path.name for path in node.root.glob("usr/lib/systemd/system/corosync.service*")] == ["corosync.service"]
     node.run("systemctl", "restart", "corosync")
     assert running(node).endswith("/usr/sbin/corosync -f") == (package == "corosync")
     assert enabled(node) == "enabled"
 
 
-def test_dpkg_alone_replaces_either_package_with_the_other(node):
-    """Unlike apt, dpkg removes the old package after unpacking the new one. On Debian 12, their units differ only by /usr."""
-    configuration = node.run("cat", "/etc/corosync/corosync.conf").stdout
-    install(node, "/root/corosyncd-next.deb")
-    node.run("sh", "-ec", "echo corosyncd deinstall | dpkg --set-selections; dpkg -i /var/cache/apt/archives/corosync_*.deb")
-    check_unit(node, "corosync")
-    node.run("dpkg", "--install", "corosyncd.deb")
-    check_unit(node, "corosyncd")
-    assert node.run("cat", "/etc/corosync/corosync.conf").stdout == configuration
-
-
-def test_the_documented_apt_preference_keeps_corosync_out_and_allows_upgrades(node):
-    preference = re.search(r"Package: corosync\n[^`]+", (CHECKOUT / "docs/howto/migrating.md").read_text())[0]
-    (node.root / "etc/apt/preferences.d/corosync").write_text(preference)
-    daemon = running(node)
-    node.run("apt-get", "install", "--yes", "corosync", check=False)
-    install(node, "/root/corosyncd-next.deb")
-    assert running(node) == daemon
-
-
 def test_a_purge_leaves_the_cluster_s_configuration_and_nothing_else(node: Machine) -> None:
     node.run("apt-get", "purge", "--yes", "corosync")
-    node.run("apt-get", "purge", "--yes", "corosyncd", "pacemaker*")  # Pacemaker depends on it
+    node.run("apt-get", "purge", "--yes", "corosyncd", "pacemaker*")
     assert node.run("sh", "-c", "ps -e -o args= | grep -i [c]orosync", check=False).stdout == ""
     assert node.run("ls", "/dev/shm").stdout == ""
     assert node.run("sh", "-c", "ls -d /var/*/corosync", check=False).stdout == ""
@@ -241,6 +194,7 @@ def test_a_purge_leaves_the_cluster_s_configuration_and_nothing_else(node: Machi
 def check_nothing_is_left(node: Machine) -> None:
     """No file and no diversion of our package."""
     assert node.run("dpkg-divert", "--list", "*corosync*").stdout == ""
+    assert node.run("find", "/etc", "/usr", "-name", "corosync*.distrib*").stdout == ""
     marked = node.run("grep", "-rl", "Installed by corosyncctl", "/etc", "/usr/lib/systemd", "/usr/share/man", check=False)
     assert marked.stdout == ""
     assert node.run("ls", "-d", "/usr/lib/corosyncd", "/usr/lib/python3/dist-packages/libcpg", check=False).stdout == ""

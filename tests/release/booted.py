@@ -123,7 +123,8 @@ class Command:
 class BootedCluster:
     """The machines of a layout in CLUSTERS. Each has Debian's corosync and, in /root, two packages and the portable tool."""
 
-    def __init__(self, layout, folder, network):
+    def __init__(self, layout, folder, network, release):
+        self.release = release
         self.folder = folder
         self.network = network
         self.numbers = CLUSTERS[layout]
@@ -160,7 +161,7 @@ class BootedCluster:
             (root / f"etc/systemd/system/multi-user.target.wants/{unit}.service").unlink(missing_ok=True)
         shutil.copy(AGENTS / "fence_lab", root / "usr/sbin")
         shutil.copy(AGENTS / "Recorded", root / "usr/lib/ocf/resource.d/heartbeat")
-        shutil.copytree(packages.corosync_archive(), root / "srv/debian")
+        shutil.copytree(packages.corosync_archive(self.release), root / "srv/debian")
         for file in (self.earlier_package, self.current_package, packages.portable_tool()):
             shutil.copy(file, root / "root")
         switch = self.folder / f"node{number}/power-off"
@@ -192,9 +193,9 @@ class BootedCluster:
         self._start_pacemaker()
 
     def start_with_setup(self):
-        """Form the cluster with the current package and ``corosyncctl setup``, leaving no trace of Debian's corosync."""
+        """Form the cluster with the current package and ``corosyncctl setup``."""
         for node in self.nodes:
-            shell(node, f"dpkg --purge --force-depends corosync; dpkg --install {self.current_package.name}")
+            shell(node, f"dpkg --install {self.current_package.name}")
         members = " ".join(f"{self.name(number)}={self.address(number)}" for number in self.numbers)
         shell(self[1], f"corosyncctl setup --name web {members}")
         if self.has_device:
@@ -269,7 +270,7 @@ class BootedCluster:
         """Return the package, as NAME=VERSION, of the daemon that each node runs."""
         script = """
             program=$(systemctl show --property=ExecStart --value corosync | sed 's/.*path=\\([^ ]*\\) .*/\\1/')
-            package=$(dpkg-query --search "$program" | cut -d: -f1)
+            package=$(dpkg-query --search "$program" | tail -1 | cut -d: -f1)
             pid=$(systemctl show --property=MainPID --value corosync)
             started=$(date +%s --date="$(ps -o lstart= --pid $pid)")
             if [ $(stat --format=%Z "$program") -gt $((started + 1)) ]; then printf 'older than '; fi
@@ -347,19 +348,20 @@ def power_switch(cluster):
 
 
 @contextlib.contextmanager
-def booted_cluster(layout, origin, folder, *, tree=None):
+def booted_cluster(layout, origin, folder, *, tree=None, release=packages.RELEASE):
     """Yield a cluster that runs the resource. ``origin`` is ``corosync`` or ``setup``, and ``folder`` is an empty directory.
 
-    ``tree`` replaces the usual root file system.
+    ``tree`` replaces the usual root file system, and is of this Debian ``release``. With the origin None, nothing is started.
     """
     tree = tree or packages.root_file_system()
     with contextlib.ExitStack() as stack:
         network = stack.enter_context(contextlib.closing(Namespaces(CLUSTERS["three"], folder)))
-        cluster = BootedCluster(layout, folder, network)
+        cluster = BootedCluster(layout, folder, network, release)
         (folder / "history").touch()
         for number in CLUSTERS["three"]:
             cluster.boot(number, stack.enter_context(Machine(tree, cluster.name(number))))
         stack.enter_context(power_switch(cluster))
         stack.callback(cluster.save_logs, folder)
-        {"corosync": cluster.start_with_corosync, "setup": cluster.start_with_setup}[origin]()
+        if origin:
+            {"corosync": cluster.start_with_corosync, "setup": cluster.start_with_setup}[origin]()
         yield cluster

@@ -8,11 +8,7 @@ from typing import NamedTuple
 from tests.release.booted import shell
 
 PACKAGES = ("postgresql", "resource-agents-paf", "python3-psycopg2")
-VERSION = 15
-PROGRAMS = f"/usr/lib/postgresql/{VERSION}/bin"
-SETTINGS = f"/etc/postgresql/{VERSION}/main"
-DATA = f"/var/lib/postgresql/{VERSION}/main"
-SERVICE = f"postgresql@{VERSION}-main"
+VERSIONS = {"bookworm": 15, "trixie": 17}
 POSTGRESQL_CONF = """
 listen_addresses = '*'
 ssl = off
@@ -93,6 +89,9 @@ class Database:
 
     def __init__(self, cluster):
         self.cluster = cluster
+        version = VERSIONS[cluster.release]
+        self._programs, self._service = f"/usr/lib/postgresql/{version}/bin", f"postgresql@{version}-main"
+        self._settings, self._data = f"/etc/postgresql/{version}/main", f"/var/lib/postgresql/{version}/main"
         self._address = f"{cluster.address(1).rpartition('.')[0]}.100"
         self._confirmed = cluster.folder / "confirmed"
 
@@ -101,7 +100,7 @@ class Database:
         for number in self.cluster.numbers:
             self._configure(number)
         self._replicate()
-        resources = CONFIGURATION.format(programs=PROGRAMS, settings=SETTINGS, data=DATA, address=self._address)
+        resources = CONFIGURATION.format(programs=self._programs, settings=self._settings, data=self._data, address=self._address)
         first.run("cibadmin", "--modify", "--allow-create", "--xml-text", resources)
         shell(first, "crm_resource --wait")
         self._confirmed.touch()
@@ -112,8 +111,8 @@ class Database:
     def _configure(self, number):
         node = self.cluster[number]
         values = {"name": node.name, "address": self._address, "own": self.cluster.address(number)}
-        node.run("systemctl", "stop", SERVICE)
-        settings = node.root / SETTINGS.lstrip("/")
+        node.run("systemctl", "stop", self._service)
+        settings = node.root / self._settings.lstrip("/")
         (settings / "conf.d/lab.conf").write_text(POSTGRESQL_CONF.format(**values))
         (settings / "pg_hba.conf").write_text(HBA_CONF.format(**values))
         agent = node.root / "usr/sbin/fence_disk"
@@ -123,16 +122,17 @@ class Database:
     def _replicate(self):
         """Leave one primary and two replicas, all shut down cleanly. PAF chooses its first primary by that state."""
         first, *others = self.cluster.nodes
-        shell(first, f"systemctl start {SERVICE}; {PROGRAMS}/psql -U postgres -c 'CREATE TABLE writes (number integer)'")
+        first.run("systemctl", "start", self._service)
+        shell(first, f"{self._programs}/psql -U postgres -c 'CREATE TABLE writes (number integer)'")
         for node in others:
-            copy = f"{PROGRAMS}/pg_basebackup --host={first.name} --pgdata={DATA} --checkpoint=fast --no-sync"
-            shell(node, f"cd /; rm -r {DATA}; runuser postgres -c '{copy} && touch {DATA}/standby.signal'")
-            shell(node, f"systemctl start {SERVICE}; systemctl stop {SERVICE}")
-        first.run("systemctl", "stop", SERVICE)
+            copy = f"{self._programs}/pg_basebackup --host={first.name} --pgdata={self._data} --checkpoint=fast --no-sync"
+            shell(node, f"cd /; rm -r {self._data}; runuser postgres -c '{copy} && touch {self._data}/standby.signal'")
+            shell(node, f"systemctl start {self._service}; systemctl stop {self._service}")
+        first.run("systemctl", "stop", self._service)
 
     def _query(self, statement):
         options = (f"--host={self._address}", "--username=postgres", "--no-align", "--tuples-only")
-        return self.cluster[1].run(f"{PROGRAMS}/psql", *options, "--command", statement).stdout.strip()
+        return self.cluster[1].run(f"{self._programs}/psql", *options, "--command", statement).stdout.strip()
 
     def primary(self):
         columns = "current_setting('cluster_name'), pg_walfile_name(pg_current_wal_lsn()), pg_postmaster_start_time()"

@@ -4,8 +4,8 @@ from tests.interop.test_package import DEBIAN
 from tests.release.cache import CHECKOUT, build, commit, debian, source_files
 
 RELEASE = "bookworm"
-EARLIER = "abd02701"
-"""The previous release, 1.0.0rc9."""
+EARLIER = "5be302e9"
+"""The previous release, 1.0.0, whose package conflicts with Corosync's."""
 SINGLE = ("a56503e3", "15c73cd8")
 """Builds of 1.0.0rc1 and 1.0.0rc4, whose one package is tied to a minor version of Python."""
 _EARLIER_TIME, _CURRENT_TIME = 1_780_000_000, 1_790_000_000
@@ -40,11 +40,11 @@ mv /opt/corosyncd /root/dist
 """
 
 
-def root_file_system(name="cluster", services=()):
+def root_file_system(name="cluster", services=(), release=RELEASE):
     """Return a Debian with the cluster stack, sshd, the dependencies of our package, and the packages in ``services``."""
     libraries = (f"python3-{name}" for name in ("cryptography", "lz4", "rich", "setproctitle", "uvloop", "yaml", "zstandard"))
     tools = ("corosync-qdevice", "corosync-qnetd", "openssh-server", "iproute2", "nftables")
-    return debian(name, RELEASE, (*DEBIAN, *tools, *libraries, *services))
+    return debian(name, release, (*DEBIAN, *tools, *libraries, *services))
 
 
 def earlier_package(name=EARLIER):

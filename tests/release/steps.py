@@ -77,7 +77,8 @@ GATE = {
     "simulation": Step(["python -m corosyncsim campaign --jobs 2 --seeds 1-150"]),
     "faults": Step([f"make single-faults JOBS=3 ONLY='{' '.join(SAMPLE_FAULTS)}'"], (*C_CLIENTS, *DEVICE)),
     "upgrade": Step(release("test_upgrade.py"), LAB),
-    "database": Step(release("test_database.py"), (*LAB, *MACHINES)),
+    "database": Step(release("test_database.py -k bookworm"), (*LAB, *MACHINES, "dpkg-dev")),
+    "coexistence": Step(release("test_coexistence.py -k bookworm"), (*LAB, *MACHINES)),
     "debian12": Step(release("test_debian.py -k bookworm"), MACHINES),
     "readme": Step([*release("test_install.py -k readme"), *release("test_readme.py", 2)], (*MACHINES, *COMPILER, "micromamba")),
     "kernels": Step(
@@ -94,7 +95,14 @@ GATE = {
 CAMPAIGNS = {
     "barriers": Step(release("test_barriers.py"), ("herd7",)),
     "package": Step(pytest("tests/interop/test_package.py", 2), (*LAB, *MACHINES)),
-    "debian13": Step(release("test_debian.py -k trixie", 4), MACHINES),
+    "debian13": Step(
+        [
+            *release("test_debian.py -k trixie", 4),
+            *release("test_coexistence.py -k trixie"),
+            *release("test_database.py -k trixie"),
+        ],
+        (*LAB, *MACHINES, "dpkg-dev"),
+    ),
     "fresh-host": Step([*release("test_fresh_host.py", 2), *release("test_sudo.py")], (*LAB, *MACHINES)),
     "dist-upgrade": Step(release("test_dist_upgrade.py", 2), MACHINES),
     "install": Step(release("test_install.py -k 'not readme'", 2), (*COMPILER, *MACHINES, "python3-venv", "micromamba")),

@@ -1,20 +1,52 @@
-"""The manual's migration, upgrade and rollback on booted hosts, under a PostgreSQL that a client writes to throughout."""
+"""The manual's migration, playbook, upgrade and rollback on booted hosts, under a PostgreSQL that a client keeps writing to."""
+
+from contextlib import contextmanager
 
 import pytest
 
-from tests.release import packages
-from tests.release.booted import COMMAND_SECONDS, Command, booted_cluster
-from tests.release.database import PACKAGES, Database
-from tests.release.test_restart import PORTABLE, ROLL_BACK, check_daemons, restart, rolling_restart, succeed
+from bench.pacemaker.hosts import now
+from tests.release import packages, playbook
+from tests.release.booted import COMMAND_SECONDS, Command, booted_cluster, shell
+from tests.release.database import PACKAGES, VERSIONS, Database
+from tests.release.test_restart import PORTABLE, ROLL_BACK, check_daemons, check_rolled_back, restart, rolling_restart, succeed
+
+
+@pytest.fixture(scope="module", params=VERSIONS)
+def release(request):
+    return request.param
+
+
+def root_file_system(release):
+    return packages.root_file_system("database", (*PACKAGES, *playbook.PACKAGES), release)
+
+
+def hosts(release, origin, folder):
+    return booted_cluster("three", origin, folder, tree=root_file_system(release), release=release)
 
 
 @pytest.fixture(scope="module")
-def database(tmp_path_factory):
-    tree = packages.root_file_system("database", PACKAGES)
-    with booted_cluster("three", "corosync", tmp_path_factory.mktemp("cluster"), tree=tree) as cluster:
+def database(release, tmp_path_factory):
+    with hosts(release, "corosync", tmp_path_factory.mktemp("cluster")) as cluster:
         database = Database(cluster)
         database.start()
         yield database
+
+
+@contextmanager
+def undisturbed(database):
+    cluster, primary, since = database.cluster, database.primary(), now()
+    yield
+    database.wait_healthy()
+    assert cluster.events("daemon-down", "pacemaker-down", "quorum-lost", "stop", "off", since=since) == []
+    assert (database.primary(), database.lost()) == (primary, set())
+
+
+def install_and_restart(database, mode, transcript):
+    cluster = database.cluster
+    with undisturbed(database):
+        for node in cluster.nodes:
+            shell(node, f"apt-get install -y /root/{cluster.current_package.name} corosync")
+    restart_all(database, "corosyncctl", mode, None, transcript)
 
 
 def restart_all(database, program, mode, command, transcript):
@@ -33,17 +65,38 @@ def restart_all(database, program, mode, command, transcript):
         assert database.primary().timeline == before.timeline + 1
 
 
+def test_the_playbook_creates_a_cluster(release, tmp_path):
+    with hosts(release, None, tmp_path) as cluster:
+        assert all(playbook.play(cluster, tmp_path / "first.txt"))
+        cluster.settle()
+        check_daemons(cluster, cluster.current_package)
+        assert playbook.play(cluster, tmp_path / "second.txt") == [0, 0, 0]
+
+
 @pytest.mark.parametrize("mode", ["--maintenance", ""], ids=["maintenance", "moving"])
 def test_each_pass_keeps_every_write_and_moves_the_primary_at_most_once(database, mode, tmp_path):
     cluster = database.cluster
-    (corosync,) = packages.corosync_archive().glob("*.deb")
-    check_daemons(cluster, corosync)
-    for name, package in (("migration", cluster.earlier_package), ("upgrade", cluster.current_package)):
-        restart_all(database, PORTABLE, mode, f"apt-get install -y /root/{package.name}", tmp_path / f"{name}.txt")
-        check_daemons(cluster, package)
-    # The installed command removes itself halfway.
-    restart_all(database, "corosyncctl" if mode else PORTABLE, mode, ROLL_BACK, tmp_path / "rollback.txt")
-    check_daemons(cluster, corosync)
+    check_rolled_back(cluster)
+    install_and_restart(database, mode, tmp_path / "migration.txt")
+    check_daemons(cluster, cluster.current_package)
+
+    with undisturbed(database):
+        playbook.play(cluster, tmp_path / "first-play.txt")
+        assert playbook.play(cluster, tmp_path / "second-play.txt") == [0, 0, 0]
+
+    downgrade = f"apt-get install -y --allow-downgrades /root/{cluster.earlier_package.name}"
+    restart_all(database, PORTABLE, mode, downgrade, tmp_path / "downgrade.txt")
+    check_daemons(cluster, cluster.earlier_package)
+    shell(cluster[2], "apt-get purge -y corosync")  # Its return is then a new installation here, and an upgrade elsewhere.
+    if mode:
+        upgrade = f"apt-get install -y /root/{cluster.current_package.name} corosync"
+        restart_all(database, PORTABLE, mode, upgrade, tmp_path / "upgrade.txt")
+    else:
+        install_and_restart(database, mode, tmp_path / "upgrade.txt")
+    check_daemons(cluster, cluster.current_package)
+
+    restart_all(database, "corosyncctl", mode, ROLL_BACK, tmp_path / "rollback.txt")  # The command removes itself halfway.
+    check_rolled_back(cluster)
 
 
 def test_control_a_lost_write_is_detected(database):

@@ -14,7 +14,6 @@ from tests.interop.test_package import (
     DEBIAN,
     SERVICES,
     STOCK,
-    check_unit,
     enabled,
     install,
     migrate,
@@ -196,9 +195,8 @@ def test_upgrade_from_the_previous_package_keeps_configuration_and_state(release
         wait_online(node)
         daemon, stored = running(node), node.run(*files).stdout
         record = node.run("sh", "-c", "cat /var/lib/corosync/fdata-events-*").stdout
-        assert "the running daemon is still the old version" in install(node, *BOTH)
+        assert "the running daemon is still the old version" in install(node, *BOTH, "corosync")
         assert restart_policy(node) == "no"
-        node.run("apt-get", "purge", "--yes", "corosync")
         node.run("corosync-cfgtool", "-R", check=False)  # The old daemon may refuse, but must survive the new files.
         assert node.run("corosyncctl", "status").stdout.startswith("cluster")
         assert (running(node), node.run(*files).stdout, enabled(node)) == (daemon, stored, "enabled")
@@ -212,7 +210,7 @@ def test_upgrade_from_the_previous_package_keeps_configuration_and_state(release
 
 
 @pytest.mark.parametrize("release", ["bookworm"], indirect=True)
-@pytest.mark.parametrize("earlier", [*packages.SINGLE, "da2a78a2", packages.EARLIER])
+@pytest.mark.parametrize("earlier", [*packages.SINGLE, "da2a78a2", "abd02701", packages.EARLIER])
 def test_daemon_of_an_earlier_package_survives_the_replacement_of_its_modules(release, dist, earlier):
     def journal():
         return node.run("journalctl", "--boot", "--unit=corosync").stdout
@@ -223,10 +221,9 @@ def test_daemon_of_an_earlier_package_survives_the_replacement_of_its_modules(re
         node.boot()
         wait_online(node)
         daemon = running(node)
-        assert "slower pure Python" not in install(node, *BOTH)
+        assert "slower pure Python" not in install(node, *BOTH, "corosync")
         rules = {path.name: "corosyncctl" in path.read_text() for path in node.root.glob("etc/logrotate.d/*corosync*")}
-        # Only the single packages took over Debian's rule. Otherwise it stays until its package is purged.
-        assert rules == {"00-corosyncd": True} | ({} if earlier in packages.SINGLE else {"corosync": False})
+        assert rules == {"00-corosyncd": True, "corosync": False}
         node.run("sh", "-ec", "corosyncctl reload; corosyncctl reopen-logs; kill -KILL $(pgrep --full '^corosyncd: .*cmap')")
         wait_until(lambda: "Engine cmap is back" in journal(), "the engine's restart", journal)
         assert running(node) == daemon
@@ -235,19 +232,6 @@ def test_daemon_of_an_earlier_package_survives_the_replacement_of_its_modules(re
         node.boot()
         wait_online(node)
         assert "corosyncd runs compiled" in journal()
-
-
-@pytest.mark.parametrize("release", ["bookworm"], indirect=True)
-def test_the_unit_survives_an_upgrade_a_downgrade_and_a_rollback(release, dist):
-    with stocked(release, dist) as node:
-        shutil.copy(packages.earlier_package(), node.root / "root/corosyncd-previous.deb")
-        migrate(node, "/root/corosyncd-previous.deb")
-        node.boot()
-        for package in ("corosyncd.deb", "corosyncd-previous.deb"):
-            node.run("dpkg", "--install", package)
-            check_unit(node, "corosyncd")
-        install(node, "corosync")
-        check_unit(node, "corosync")
 
 
 def test_the_portable_tool_accepts_an_encrypted_cluster_on_a_host_without_our_libraries(release, dist):
@@ -279,7 +263,7 @@ def test_corosync_3_1_9_in_a_mixed_ring_survives_reloads_of_cipher_and_compressi
             dpkg-deb --fsys-tarfile $package | tar -x -C / ./usr/lib/corosyncd ./usr/lib/python3
         done
         cp -r tests /root
-    """  # Beside Debian's corosync, which installing would remove.
+    """  # Installing it would divert Corosync's commands.
     with stocked(release, dist) as node:
         node.prepare(unpack, CHECKOUT)
         node.boot()

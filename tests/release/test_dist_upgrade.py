@@ -7,7 +7,7 @@ import pytest
 from bench.pacemaker.hosts import SEED
 from corosynclab import wait_until
 from tests.interop.machine import NAME, Machine
-from tests.interop.test_package import DEBIAN, running, wait_online
+from tests.interop.test_package import DEBIAN, check_nothing_is_left, check_unit, running, wait_online
 from tests.release import packages
 from tests.release.booted import shell
 from tests.release.cache import CHECKOUT, TIME_LIMIT, debian
@@ -15,7 +15,7 @@ from tests.release.cache import CHECKOUT, TIME_LIMIT, debian
 SOURCE = "deb [trusted=yes] file:/srv/corosyncd ./"
 INSTALL = "apt-get install --yes corosyncd corosyncd-compiled"
 UPGRADE = "apt-get dist-upgrade --yes"
-KEPT = ("corosyncd", "corosyncd-compiled", "pacemaker")
+KEPT = ("corosyncd", "corosyncd-compiled", "corosync", "pacemaker")
 PYTHON = "readlink /proc/$(systemctl show --property=MainPID --value corosync)/exe"
 
 
@@ -43,7 +43,7 @@ def debian12():
         cib = "install --owner=hacluster --group=haclient --mode=600 /dev/stdin /var/lib/pacemaker/cib/cib.xml"
         machine.prepare(f"apt-get update; {INSTALL} --download-only; {cib} <<END{SEED}END", CHECKOUT)
         machine.boot()
-        shell(machine, f"{INSTALL}; corosyncctl setup --name web {NAME}=127.0.0.1")
+        shell(machine, f"{INSTALL}; systemctl stop pacemaker corosync; corosyncctl setup --name web {NAME}=127.0.0.1")
         shut_down(machine)
         yield machine
 
@@ -59,10 +59,13 @@ def test_release_upgrade_keeps_the_stack_and_the_running_daemon(debian12, offere
         daemon = running(node)
         assert "corosyncd runs compiled" in journal(node)
 
-        node.run("sh", "-ec", f"{UPGRADE} </dev/null; apt-get autoremove --purge --yes", timeout=TIME_LIMIT)
+        # Corosync's update would restart the daemon. Hold it back at first, so that the old daemon meets the new system.
+        node.run(
+            "sh", "-ec", f"apt-mark hold corosync; {UPGRADE} </dev/null; apt-get autoremove --purge --yes", timeout=TIME_LIMIT
+        )
         assert shell(node, "cat /etc/debian_version").startswith("13.")
         assert (
-            shell(node, f"dpkg-query --show --showformat='${{db:Status-Status}} ' {' '.join(KEPT)}").split() == ["installed"] * 3
+            shell(node, f"dpkg-query --show --showformat='${{db:Status-Status}} ' {' '.join(KEPT)}").split() == ["installed"] * 4
         )
         assert shell(node, "dpkg --verify corosyncd corosyncd-compiled") == ""
 
@@ -73,6 +76,10 @@ def test_release_upgrade_keeps_the_stack_and_the_running_daemon(debian12, offere
         assert running(node) == daemon
         assert "Traceback" not in journal(node)
 
+        shell(node, f"apt-mark unhold corosync; {UPGRADE} </dev/null")  # This moves its unit from /lib to /usr/lib.
+        assert shell(node, "dpkg --verify corosync corosyncd") == ""
+        assert shell(node, PYTHON) == "/usr/bin/python3.13"
+
         shut_down(node)
         node.boot()
         wait_online(node)
@@ -81,3 +88,7 @@ def test_release_upgrade_keeps_the_stack_and_the_running_daemon(debian12, offere
         assert shell(node, "corosyncctl status").startswith("web")
         shell(node, "corosyncctl reload; python3 -c 'import libcpg; libcpg.Cpg().local_nodeid()'")
         assert list(node.root.glob("usr/lib/corosyncd/lib/common/corosyncd/daemon/__pycache__/main.cpython-313.pyc"))
+
+        shell(node, "apt-get purge --yes corosyncd")
+        check_unit(node, "corosync")
+        check_nothing_is_left(node)

@@ -6,8 +6,8 @@ from corosyncd import VERSION
 from tests.release import packages
 from tests.release.guests.suite import Suite
 
-INSTALL = "/root/dist/corosyncctl restart --all --run 'apt-get install -y /root/dist/*.deb'"
-ROLL_BACK = "/root/dist/corosyncctl restart --all --run 'apt-get install -y -o Dpkg::Options::=--force-confold corosync'"
+INSTALL = "/root/dist/corosyncctl restart --all --run 'apt-get install -y --install-recommends /root/dist/*.deb'"
+ROLL_BACK = "/root/dist/corosyncctl restart --all --run 'apt-get remove -y corosyncd'"
 
 
 def distribute(cluster, package):
@@ -32,12 +32,12 @@ class Migration(Suite):
         (earlier,) = daemons(cluster)
         assert earlier not in ("", VERSION)
 
+        shutil.copytree(packages.corosync_archive(), cluster.folder / "debian")
+        cluster.each("apt-get update")
         distribute(cluster, packages.current_package())
         admin.does(INSTALL)
         assert daemons(cluster) == {VERSION}
 
-        shutil.copytree(packages.corosync_archive(), cluster.folder / "debian")
-        cluster.each("apt-get update")
         admin.does(ROLL_BACK)
         assert daemons(cluster) == {""}
         cluster.check_file_system()

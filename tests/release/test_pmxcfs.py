@@ -190,7 +190,7 @@ def test_migration_and_rollback_lose_no_write(hosts, pvecm, writes):
         assert [shell(hosts[number], "systemctl is-enabled corosync") for number in ALL] == ["enabled"] * 3
         assert [shell(hosts[number], "cat /run/pve-cluster.pid") for number in ALL] == pmxcfs
 
-    shell(hosts[1], f"{INSTALL['corosyncd']}; systemctl enable --now corosync; corosyncctl wait --quorate --members all")
+    shell(hosts[1], f"{INSTALL['corosyncd']}; corosyncctl restart pve1")
     check("corosyncd", "corosync", "corosync")
     shell(hosts[1], f"corosyncctl restart pve2 pve3 --run {shlex.quote(INSTALL['corosyncd'])}")
     check("corosyncd", "corosyncd", "corosyncd")

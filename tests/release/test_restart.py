@@ -25,7 +25,9 @@ pytestmark = pytest.mark.timeout(2 * TIME_LIMIT)
 IN_VENV = "/opt/corosyncd/bin/corosyncctl"
 """The working tree's command, whichever package is installed."""
 PORTABLE = "/root/corosyncctl"
-ROLL_BACK = "apt-get install -y -o Dpkg::Options::=--force-confold corosync"
+ROLL_BACK = "apt-get remove -y corosyncd"
+FORMER_ROLL_BACK = "apt-get install -y -o Dpkg::Options::=--force-confold corosync"
+"""The command for 1.0.0 and earlier."""
 STEPS = ("guard", "stop", "run", "start", "ready")
 RECORD = "hostname >>/lab/ran"
 STANDBY = {
@@ -131,7 +133,7 @@ def check_daemons(cluster, package):
 
 
 def check_rolled_back(cluster):
-    check_daemons(cluster, *packages.corosync_archive().glob("*.deb"))
+    check_daemons(cluster, *packages.corosync_archive(cluster.release).glob("*.deb"))
 
 
 def check_safe(cluster, since):
@@ -175,13 +177,12 @@ def test_corosync_is_migrated_upgraded_downgraded_and_rolled_back(on_corosync, l
     with attributes(cluster, STANDBY[layout]):
         since = now()
         for package in (cluster.earlier_package, cluster.current_package, cluster.earlier_package):
+            command = f"apt-get install -y --allow-downgrades --install-recommends /root/{package.name}"
             with rolling_restart(cluster, mode):
-                succeed(
-                    type_in(restart_beside_standby(PORTABLE, mode, f"apt-get install -y --allow-downgrades /root/{package.name}"))
-                )
+                succeed(type_in(restart_beside_standby(PORTABLE, mode, command)))
             check_daemons(cluster, package)
         with rolling_restart(cluster, mode):
-            succeed(type_in(restart_beside_standby(PORTABLE, mode, ROLL_BACK)))
+            succeed(type_in(restart_beside_standby(PORTABLE, mode, FORMER_ROLL_BACK)))
         check_rolled_back(cluster)
         assert {host for host, _ in cluster.events("start", since=since)} <= {"node1"}, "a node in standby ran the resource"
 
@@ -345,7 +346,7 @@ def test_a_cluster_made_by_setup_is_rolled_back(on_corosyncd, layout, type_in, m
     check_daemons(cluster, cluster.current_package)
     for node in cluster.nodes:
         shell(node, "test -e /etc/corosync/corosync.yaml; test ! -e /etc/corosync/corosync.conf")
-    shell(cluster[2], "systemctl disable corosync")  # Debian's package enables it.
+    shell(cluster[2], "systemctl disable corosync")
     with attributes(cluster, STANDBY[layout]), rolling_restart(cluster, mode):
         succeed(type_in(restart_beside_standby("corosyncctl", mode, ROLL_BACK)))
     check_rolled_back(cluster)

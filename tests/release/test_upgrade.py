@@ -85,7 +85,7 @@ class LibraryReplica(Replica):
         return self.expect(f"{key} is now") == "b'value'"
 
 
-BUILDS = {PREVIOUS: Replica} | dict.fromkeys(("c1725da", "a56503e3", "da2a78a2", EARLIER), LibraryReplica)
+BUILDS = {PREVIOUS: Replica} | dict.fromkeys(("c1725da", "a56503e3", "da2a78a2", "abd02701", EARLIER), LibraryReplica)
 """The builds from which upgrades are tested, each with its example client."""
 
 

@@ -17,9 +17,9 @@ from tests.release.proxmox import software
 
 INSTALL = {
     "corosyncd": "apt-get install -y /root/corosyncd.deb",
-    "corosync": "apt-get install -y -o Dpkg::Options::=--force-confold corosync",
+    "corosync": "apt-get remove -y corosyncd",
 }
-"""The command that puts each daemon in place of the other."""
+"""The command that makes the unit start each daemon."""
 PREPARE = """
 echo 'deb [trusted=yes] file:/srv/debian ./' >/etc/apt/sources.list
 rm -f /etc/apt/sources.list.d/*
@@ -41,7 +41,7 @@ def image(daemon):
         shutil.copy(pve_cluster, machine.root / "root/pve-cluster.deb")
         shutil.copy(packages.current_package(software.RELEASE), machine.root / "root/corosyncd.deb")
         shutil.copytree(packages.corosync_archive(software.RELEASE), machine.root / "srv/debian")
-        machine.prepare(PREPARE + SSH + INSTALL[daemon], CHECKOUT)
+        machine.prepare(PREPARE + SSH + INSTALL["corosyncd"] * (daemon == "corosyncd"), CHECKOUT)
         yield machine.root
 
 

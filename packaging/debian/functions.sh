@@ -1,0 +1,120 @@
+# What the maintainer scripts share. They divert the files of Debian's corosync package, whether or not it is installed.
+
+CONFIGURATION=/etc/corosync/corosync.conf
+YAML=/etc/corosync/corosync.yaml
+UNIT=/lib/systemd/system/corosync.service
+HOLD=/run/systemd/system/corosync.service.d/corosyncd-upgrade.conf
+
+has_systemd() {
+    [ -d /run/systemd/system ]
+}
+
+reload_units() {
+    if has_systemd; then systemctl --system daemon-reload || true; fi
+}
+
+# Whether the unit's process is upstream's daemon. Ours is a Python interpreter.
+corosync_runs() {
+    has_systemd && readlink "/proc/$(systemctl show --property=MainPID --value corosync.service)/exe" | grep -q /sbin/corosync
+}
+
+# Whether this version of our package conflicts with corosync, and so knows nothing of these diversions.
+is_conflicting() {
+    dpkg --compare-versions "$1" lt-nl 1.1
+}
+
+is_diverted() {
+    [ "$(dpkg-divert --listpackage "$1")" = corosyncd ]
+}
+
+# Print each path that both packages have, and the place of Corosync's file.
+shared_files() {
+    for name in corosync corosync-blackbox corosync-cfgtool corosync-cmapctl corosync-cpgtool corosync-keygen corosync-quorumtool; do
+        echo /usr/sbin/$name /usr/sbin/$name.distrib
+        echo /usr/share/man/man8/$name.8.gz /usr/share/man/man8/$name.distrib.8.gz
+    done
+    echo /usr/bin/corosync-blackbox /usr/bin/corosync-blackbox.distrib
+    echo /usr/share/man/man5/corosync.conf.5.gz /usr/share/man/man5/corosync.conf.distrib.5.gz
+    # Debian 12 has the unit in /lib, and 13 in /usr/lib. dpkg takes them for two files, so each needs a place of its own.
+    echo $UNIT $UNIT.usr-is-merged
+    echo /usr$UNIT /usr$UNIT.distrib
+}
+
+divert_files() {
+    shared_files | while read -r path place; do
+        if is_diverted "$path"; then continue; fi
+        # Unlike --rename, a link leaves the command usable until ours replaces it. A resource agent may call it at any time.
+        if [ -e "$path" ] && dpkg-query --listfiles corosync 2>/dev/null | grep -qFx "$path"; then
+            ln -f "$path" "$place"
+        fi
+        dpkg-divert --quiet --package corosyncd --no-rename --divert "$place" --add "$path"
+    done
+}
+
+restore_files() {
+    shared_files | while read -r path place; do
+        if ! is_diverted "$path"; then continue; fi
+        if [ -e "$place" ]; then
+            rm -f "$path"
+            mv "$place" "$path"
+        fi
+        dpkg-divert --quiet --package corosyncd --no-rename --remove "$path"
+    done
+}
+
+# Hand the paths over to a conflicting version. If dpkg has yet to remove Debian 12's unit, that must not hit ours.
+forget_files() {
+    shared_files | while read -r path place; do
+        if ! is_diverted "$path" || { [ "$path" = $UNIT ] && [ -e "$place" ]; }; then continue; fi
+        rm -f "$place"
+        dpkg-divert --quiet --package corosyncd --no-rename --remove "$path"
+    done
+}
+
+# Whether corosync.conf is the package's unedited example. A site's own package may ship a real configuration.
+is_example() {
+    grep -Eqs '^\s*ring0_addr:\s*127\.0\.0\.1$' $CONFIGURATION &&
+        dpkg-query --show --showformat='${Conffiles}' corosync 2>/dev/null | grep -qF "$(md5sum <$CONFIGURATION | cut -c-32)"
+}
+
+# On the example, a host is a quorate cluster of one. Policy advises against diverting a conffile, but only that keeps dpkg from
+# installing the example, from stopping to ask about the cluster's file, and from deleting that file in a purge.
+divert_configuration() {
+    dpkg-divert --quiet --package corosyncd --no-rename --add $CONFIGURATION
+    if is_example; then
+        mv $CONFIGURATION $CONFIGURATION.distrib
+        echo "corosyncd: moved Corosync's unedited example to $CONFIGURATION.distrib, so that no daemon starts on it"
+    fi
+    # corosync may be unpacked, but not yet configured.
+    if [ -e $CONFIGURATION.dpkg-new ]; then mv $CONFIGURATION.dpkg-new $CONFIGURATION.distrib.dpkg-new; fi
+}
+
+# The example comes back only on a host that shows no sign of a cluster.
+restore_configuration() {
+    is_diverted $CONFIGURATION || return 0
+    for sign in $CONFIGURATION $CONFIGURATION.removed "$YAML"* /etc/corosync/authkey /var/lib/corosync/configured; do
+        if [ -e "$sign" ]; then rm -f $CONFIGURATION.distrib; fi
+    done
+    rm -f $CONFIGURATION.distrib.dpkg-*
+    [ -e /usr/sbin/corosync ] || rm -f $CONFIGURATION.distrib
+    dpkg-divert --quiet --package corosyncd --rename --remove $CONFIGURATION
+}
+
+# Until release_unit, keep the postinst of corosync from starting, restarting or enabling the daemon.
+hold_unit() {
+    if ! has_systemd || [ -e $HOLD ]; then return; fi
+    mkdir -p "${HOLD%/*}"
+    state=$(systemctl is-enabled corosync.service) || true
+    printf '%s\n' '# dpkg --configure --pending removes this file.' "# The unit was $state." \
+        '[Unit]' RefuseManualStart=yes RefuseManualStop=yes >$HOLD
+    reload_units
+    echo "corosyncd: systemd will refuse to start or restart corosync.service during this upgrade; that is intended"
+}
+
+release_unit() {
+    [ -e $HOLD ] || return 0
+    if grep -q 'was disabled' $HOLD; then systemctl --quiet disable corosync.service || true; fi
+    rm $HOLD
+    rmdir --ignore-fail-on-non-empty "${HOLD%/*}"
+    reload_units
+}

@@ -1,0 +1,203 @@
+"""Our package and Debian's corosync on one booted host, installed, upgraded, removed and purged in any order."""
+
+import shutil
+
+import pytest
+
+from bench.pacemaker.hosts import SEED
+from tests.interop.machine import NAME, Machine
+from tests.interop.test_package import check_nothing_is_left, check_unit, enabled, running, wait_online
+from tests.release import packages
+from tests.release.booted import booted_cluster, shell
+from tests.release.cache import CHECKOUT
+from tests.release.test_database import root_file_system
+from tests.release.test_restart import FORMER_ROLL_BACK, ROLL_BACK, check_daemons, check_rolled_back
+
+PREPARE = f"""
+echo 'deb [trusted=yes] file:/srv/debian ./' >/etc/apt/sources.list
+apt-get update
+cp /srv/debian/corosync_*.deb /root/corosync.deb
+systemctl disable pacemaker corosync-qdevice corosync-qnetd postgresql ssh
+echo 'Dpkg::Use-Pty false;' >/etc/apt/apt.conf.d/quiet
+install --owner=hacluster --group=haclient --mode=600 /dev/stdin /var/lib/pacemaker/cib/cib.xml <<END{SEED}END
+"""
+STEPS = {
+    "ours": "apt-get install -y --reinstall ./corosyncd.deb",
+    "theirs": "apt-get install -y --reinstall corosync",
+    "remove-ours": ROLL_BACK,
+    "remove-theirs": "apt-get remove -y corosync",
+    "purge-ours": "apt-get purge -y corosyncd",
+    "purge-theirs": "apt-get purge -y corosync",
+    "theirs-keeping-file": FORMER_ROLL_BACK,
+    "both": "dpkg --install corosync.deb corosyncd.deb",
+    "upgrade": "apt-get install -y --install-recommends ./corosyncd.deb",  # As is Debian's default, unlike this host's.
+    "1.0.0": "apt-get install -y --allow-downgrades ./earlier.deb",
+}
+"""A reinstallation runs the same scripts as an upgrade."""
+SETUP = f"systemctl stop corosync; corosyncctl setup --name web {NAME}=127.0.0.1"
+RENAME = "sed -i 's/cluster_name: debian/cluster_name: web/' /etc/corosync/corosync.conf; systemctl restart corosync"
+PIDS = "systemctl show --value --property=MainPID corosync pacemaker"
+
+
+@pytest.fixture(scope="module", params=["bookworm", "trixie"])
+def release(request):
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def tree(release):
+    with Machine(root_file_system(release)) as machine:
+        files = {"corosyncd.deb": packages.current_package(), "earlier.deb": packages.earlier_package()}
+        for name, file in (files | {"corosyncctl": packages.portable_tool()}).items():
+            shutil.copy(file, machine.root / "root" / name)
+        shutil.copytree(packages.corosync_archive(release), machine.root / "srv/debian")
+        machine.prepare(PREPARE, CHECKOUT)
+        yield machine.root
+
+
+@pytest.fixture
+def node(tree):
+    """A host on which Corosync runs on its example."""
+    with Machine(tree) as machine:
+        machine.boot()
+        yield machine
+
+
+def do(node, steps):
+    """Run steps without input, so that a question about a conffile is a failure."""
+    for step in steps.split():
+        print(shell(node, f"{STEPS[step]} </dev/null 2>&1"))
+
+
+def is_installed(node, package):
+    return node.run("dpkg-query", "--show", "--showformat=${db:Status-Status}", package, check=False).stdout == "installed"
+
+
+def check_member(node):
+    """Check that the unit starts the right daemon on the cluster's file, and that no package has lost a file."""
+    ours, theirs = (is_installed(node, package) for package in ("corosyncd", "corosync"))
+    for package in ["corosyncd"] * ours + ["corosync"] * theirs:
+        assert [line for line in shell(node, f"dpkg --verify {package}").splitlines() if " /etc/" not in line] == []
+    if ours or theirs:
+        shell(node, "systemctl reset-failed; systemctl restart corosync")
+        assert ("corosync: executive" in running(node)) == ours
+        assert shell(node, "corosync-cmapctl -g totem.cluster_name").endswith("= web")
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("ours", "theirs ours remove-theirs theirs purge-theirs theirs remove-ours theirs ours purge-ours"),
+        ("purge-theirs ours", "remove-ours theirs purge-ours theirs"),
+        ("purge-theirs ours", "purge-ours theirs-keeping-file"),
+        ("remove-theirs ours", "remove-ours purge-theirs both purge-ours"),
+        ("purge-theirs both", "1.0.0 upgrade theirs 1.0.0 ours purge-ours theirs"),
+    ],
+)
+def test_no_order_starts_a_member_on_the_example(node, before, after):
+    do(node, before)
+    shell(node, f"test ! -e /etc/corosync/corosync.conf; {SETUP}; test -e /etc/corosync/corosync.yaml")
+    for step in after.split():
+        do(node, step)
+        check_member(node)
+    check_nothing_is_left(node)
+
+
+def test_control_the_example_is_detected_and_returns_to_a_host_without_a_cluster(node):
+    do(node, "ours remove-ours")
+    assert shell(node, "dpkg --verify corosync") == ""
+    with pytest.raises(AssertionError, match="= debian"):
+        check_member(node)
+
+
+def test_a_running_corosync_survives_our_installation_a_reload_and_our_removal(node):
+    shell(node, f"{RENAME}; systemctl start pacemaker")
+    pids = shell(node, PIDS)
+    do(node, "ours")
+    assert "Corosync 3.1" in node.run("corosyncctl", "doctor", check=False).stdout
+    shell(node, "sed -i 's/^totem {/&\\n token: 4321/' /etc/corosync/corosync.conf; systemctl reload corosync")
+    assert shell(node, "corosync-cmapctl -g totem.token").endswith("= 4321")
+    do(node, "purge-ours")
+    assert shell(node, PIDS) == pids
+    check_nothing_is_left(node)
+
+
+def test_our_commands_and_daemon_survive_the_coming_and_going_of_corosync(node):
+    do(node, "purge-theirs ours")
+    shell(node, SETUP)
+    daemon = running(node)
+    do(node, "theirs")
+    shell(node, "corosync -t; systemctl reload corosync; corosync-quorumtool.distrib -s")
+    for folder in ("/usr/bin", "/usr/sbin"):
+        assert "corosyncd runs" in shell(node, f"{folder}/corosync-blackbox")
+    assert "/usr/sbin/corosync  (it belongs to the package coro" in shell(node, "corosyncctl install --remove")
+    assert running(node) == daemon
+
+    do(node, "remove-theirs")
+    shell(node, "systemctl start corosync")
+    daemon = running(node)
+    do(node, "purge-theirs")
+    shell(node, "test -d /var/lib/corosync; test -d /var/log/corosync; corosyncctl reload")
+    assert (running(node), enabled(node)) == (daemon, "enabled")
+
+
+@pytest.mark.parametrize("leftover", ["", "purge-theirs"], ids=["removed", "purged"])
+@pytest.mark.parametrize("suffix", ["conf", "yaml"])
+def test_the_upgrade_from_1_0_0_keeps_the_stack_running(node, suffix, leftover):
+    if suffix == "conf":
+        shell(node, RENAME)
+    do(node, f"1.0.0 {leftover}")
+    if suffix == "yaml":
+        shell(node, f"{SETUP}; systemctl disable corosync")
+    shell(node, "systemctl start pacemaker")
+    wait_online(node)
+    before = shell(node, PIDS), enabled(node)
+    do(node, "upgrade")
+    assert (shell(node, PIDS), enabled(node)) == before
+    assert is_installed(node, "pacemaker")
+    shell(node, "systemctl stop pacemaker")
+    check_member(node)
+    do(node, "purge-ours")
+    check_member(node)
+    check_nothing_is_left(node)
+
+
+def test_the_commands_and_the_pin_from_the_manual_of_1_0_0_mislead_nobody(node):
+    shell(node, RENAME)
+    do(node, "1.0.0")
+    shell(node, "systemctl start corosync")
+    pin = node.root / "etc/apt/preferences.d/corosync"
+    pin.write_text("Package: corosync\nPin: version *\nPin-Priority: -1\n")
+    upgrade, daemon = (
+        "./corosyncctl restart --all --run 'apt-get install -y --install-recommends /root/corosyncd.deb'",
+        running(node),
+    )
+    assert "apt would remove pacemaker" in shell(node, f"! {upgrade}")
+    shell(node, "! apt-get install -y --no-remove ./corosyncd.deb")
+    assert running(node) == daemon
+    pin.unlink()
+    shell(node, upgrade)
+    assert is_installed(node, "pacemaker")
+    assert "not a rollback" in shell(node, f"corosyncctl restart --all --run '{FORMER_ROLL_BACK}'")
+
+
+def test_1_0_0_rolls_back_in_its_own_way_after_a_downgrade(node):
+    shell(node, RENAME)
+    do(node, "ours 1.0.0 theirs-keeping-file purge-ours")
+    check_unit(node, "corosync")
+    check_nothing_is_left(node)
+
+
+def test_a_cluster_runs_without_corosync_and_rolls_back_to_it(release, tmp_path):
+    with booted_cluster("three", None, tmp_path, tree=root_file_system(release), release=release) as cluster:
+        for node in cluster.nodes:
+            shell(node, f"apt-get purge -y corosync; apt-get install -y ./{cluster.current_package.name}")
+            assert not is_installed(node, "corosync")
+        members = [f"{cluster.name(number)}={cluster.address(number)}" for number in cluster.numbers]
+        lines = (f"setup {members[0]} {members[1]}", f"node add {members[2]}", "config set totem.join=60", "stop 3", "start 3")
+        for line in lines:
+            assert ["nothing to do" in shell(cluster[1], f"corosyncctl {line}") for _ in range(2)] == [False, True], line
+        check_daemons(cluster, cluster.current_package)
+        shell(cluster[1], "corosyncctl restart --all --run 'apt-get install -y corosync corosyncd-'")
+        check_rolled_back(cluster)
+        assert "Total votes:      3" in shell(cluster[1], "corosync-quorumtool -s")
