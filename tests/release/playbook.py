@@ -19,9 +19,9 @@ def play(cluster, transcript):
         execute("sh", "-ec", 'cd "$0"; dpkg-scanpackages . >Packages', folder / "dist")
         shutil.copy(CHECKOUT / "docs/examples/cluster.yml", folder)
         hosts = (f"{cluster.name(number)} nodeid={number} ring0_addr={cluster.address(number)}\n" for number in cluster.numbers)
-        (folder / "inventory").write_text(f"[cluster]\n{''.join(hosts)}")
+        (folder / "inventory").write_text(f"[all:vars]\nansible_pipelining=true\n[cluster]\n{''.join(hosts)}")
         shell(cluster[1], "umask 077; head -c 256 /dev/urandom >play/authkey")
-    line = "ansible-playbook -i play/inventory -e corosyncd_packages=corosyncd -e ansible_pipelining=true play/cluster.yml"
+    line = "ansible-playbook -u root -i play/inventory -e corosyncd_packages=corosyncd play/cluster.yml"
     command = Command(cluster[1], line, transcript, len(cluster.nodes) * COMMAND_SECONDS)
     assert command.wait() == 0, command.output()
     return [int(count) for count in re.findall(r"changed=(\d+)", command.output())]

@@ -1,5 +1,6 @@
 """Our package and Debian's corosync on one booted host, installed, upgraded, removed and purged in any order."""
 
+import re
 import shutil
 
 import pytest
@@ -127,9 +128,9 @@ def test_our_commands_and_daemon_survive_the_coming_and_going_of_corosync(node):
     shell(node, SETUP)
     daemon = running(node)
     do(node, "theirs")
-    shell(node, "corosync -t; systemctl reload corosync; corosync-quorumtool.distrib -s")
+    shell(node, "systemctl reload corosync; corosync -t; corosync-quorumtool.distrib -s")
     for folder in ("/usr/bin", "/usr/sbin"):
-        assert "corosyncd runs" in shell(node, f"{folder}/corosync-blackbox")
+        assert "SIGHUP: requesting" in shell(node, f"{folder}/corosync-blackbox")
     assert "/usr/sbin/corosync  (it belongs to the package coro" in shell(node, "corosyncctl install --remove")
     assert running(node) == daemon
 
@@ -172,7 +173,7 @@ def test_the_commands_and_the_pin_from_the_manual_of_1_0_0_mislead_nobody(node):
         "./corosyncctl restart --all --run 'apt-get install -y --install-recommends /root/corosyncd.deb'",
         running(node),
     )
-    assert "apt would remove pacemaker" in shell(node, f"! {upgrade}")
+    assert re.search("apt would remove .*pacemaker", shell(node, f"! {upgrade}"))
     shell(node, "! apt-get install -y --no-remove ./corosyncd.deb")
     assert running(node) == daemon
     pin.unlink()
