@@ -77,7 +77,7 @@ def test_release_upgrade_keeps_the_stack_and_the_running_daemon(debian12, offere
         assert "Traceback" not in journal(node)
 
         shell(node, f"apt-mark unhold corosync; {UPGRADE} </dev/null")  # This moves its unit from /lib to /usr/lib.
-        assert shell(node, "dpkg --verify corosync corosyncd") == ""
+        assert shell(node, "dpkg --verify corosync; dpkg --verify corosyncd") == ""  # One call would mix up the checksums.
         assert shell(node, PYTHON) == "/usr/bin/python3.13"
 
         shut_down(node)
