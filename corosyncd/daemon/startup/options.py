@@ -7,7 +7,7 @@ import sys
 from dataclasses import dataclass
 from itertools import takewhile
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from corosyncd.config.source import DEFAULT_FILES
 
@@ -31,6 +31,14 @@ class Options:
 class _Parser(argparse.ArgumentParser):
     """An argument parser that exits with upstream's status for usage errors, and also for -h, which upstream treats as one."""
 
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
+        """Leave only unknown options over. Corosync ignores operands, and scripts run ``corosync start``."""
+        options, rest = super().parse_known_args(args, namespace)
+        unknown = [word for word in takewhile("--".__ne__, rest) if word.startswith("-") and word != "-"]
+        if not unknown and (operands := [word for word in rest if word != "--"]):
+            sys.stderr.write(f"{self.prog}: warning: ignoring {' '.join(operands)!r}; a configuration file needs -c\n")
+        return options, unknown
+
     def error(self, message: str) -> NoReturn:
         self.print_usage(sys.stderr)
         sys.stderr.write(f"{self.prog}: {message}\n")
@@ -45,13 +53,7 @@ class _Help(argparse.Action):
 
 def parse(arguments: list[str]) -> Options:
     """Parse the arguments. For -h or a usage error, print to standard error and raise SystemExit(1)."""
-    parser = build_parser()
-    options, rest = parser.parse_known_args(arguments, Options())
-    if unknown := [word for word in takewhile("--".__ne__, rest) if word.startswith("-") and word != "-"]:
-        parser.error(f"unrecognized arguments: {' '.join(unknown)}")
-    if operands := [word for word in rest if word != "--"]:  # Corosync ignores them, and scripts run "corosync start".
-        sys.stderr.write(f"{parser.prog}: warning: ignoring {' '.join(operands)!r}; a configuration file needs -c\n")
-    return options
+    return build_parser().parse_args(arguments, Options())
 
 
 def build_parser() -> argparse.ArgumentParser:
