@@ -61,6 +61,8 @@ class State(Message):
     restart_unfinished: bool = False
     uptime: float = 0
     """The seconds since the host booted. It is not reported before version 1.1.0."""
+    encrypts_by_default: bool = False
+    """Whether Corosync encrypts without being told to. It is reported with the details, and not before version 1.1.0."""
 
     @property
     def outdated(self) -> bool:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import argparse
 import sys
 from dataclasses import dataclass
+from itertools import takewhile
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from corosyncd.config.source import DEFAULT_FILES
 
@@ -29,6 +30,14 @@ class Options:
 
 class _Parser(argparse.ArgumentParser):
     """An argument parser that exits with upstream's status for usage errors, and also for -h, which upstream treats as one."""
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
+        """Leave only unknown options over. Corosync ignores operands, and scripts run ``corosync start``."""
+        options, rest = super().parse_known_args(args, namespace)
+        unknown = [word for word in takewhile("--".__ne__, rest) if word.startswith("-") and word != "-"]
+        if not unknown and (operands := [word for word in rest if word != "--"]):
+            sys.stderr.write(f"{self.prog}: warning: ignoring {' '.join(operands)!r}; a configuration file needs -c\n")
+        return options, unknown
 
     def error(self, message: str) -> NoReturn:
         self.print_usage(sys.stderr)
