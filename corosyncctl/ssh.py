@@ -355,7 +355,7 @@ def _command_error(program: str, status: int, errors: str) -> str:
     if _NO_SUDO.fullmatch(error):
         return error
     if f"{program}: command not found" in error or (status == _NOT_FOUND and f"{program}: " in error):
-        # Installing the package would stop a running Corosync.
+        # Installing the package would migrate a Corosync node at its next restart.
         portable = " or, where Corosync runs, put the portable corosyncctl in /usr/local/bin" if program == "corosyncctl" else ""
         return f"{program} is not installed there, or is not on the login's PATH; install it{portable}"
     if program == "corosyncctl" and re.search("invalid choice|unrecognized arguments", error):
