@@ -110,7 +110,7 @@ CAMPAIGNS = {
     "oldest": Step(release("test_pythons.py -k oldest"), (*COMPILER, "micromamba")),
     "aarch64": Step(release("test_emulated.py -k aarch64", 2), (*EMULATOR, "qemu-system-arm")),
     "watchdog": Step(release("test_emulated.py -k watchdog", 3), (*EMULATOR, "qemu-system-x86")),
-    "failover": Step(pytest("-m extensive tests/interop/test_systemd.py"), (*LAB, "systemd")),
+    "systemd": Step(pytest("-m extensive tests/interop/test_systemd.py"), (*LAB, "systemd")),
     "fencing": Step(release("test_fencing.py", 6), (*LAB, *CLUSTER_STACK)),
     "pauses": Step(release("test_pauses.py", 2), (*LAB, *COMPILER, *CLUSTER_STACK)),
     "broken-path": Step(release("test_broken_path.py", 3), (*LAB, *COMPILER, *CLUSTER_STACK)),
@@ -137,13 +137,13 @@ CAMPAIGNS = {
     "load": Step(pytest("tests/interop/test_load.py"), C_CLIENTS),
     "compare": Step(make("compare", 14), (*C_CLIENTS, *DEVICE)),
     "single-faults": Step([f"make single-faults ONLY={name}.*" for name in FAULTS], (*C_CLIENTS, *DEVICE)),
-    "sick": Step(make("compare SEED=1000 SCENARIOS=20", 3), (*C_CLIENTS, *DEVICE)),
-    "campaign": Step(seeds(f"corosyncsim run {SIMULATED} --jobs 2 --seeds {{first}}-{{last}}", 151, 1000, 125)),
+    "compare-sick": Step(make("compare SEED=1000 SCENARIOS=20", 3), (*C_CLIENTS, *DEVICE)),
+    "seeds": Step(seeds(f"corosyncsim run {SIMULATED} --jobs 2 --seeds {{first}}-{{last}}", 151, 1000, 125)),
     "quarantine": Step(seeds("tests.simulation.sick_nodes {first}-{last}", 1, 500, 125)),
     "incidents": Step(["make incidents"], (*LAB, "iputils-ping")),
     "diagnosis": Step(make("diagnosis", 6), (*C_CLIENTS, *DEVICE, "iputils-ping")),
     "monitoring": Step(["make monitoring"], (*LAB, "prometheus", "chromium")),
-    "reload": Step(make("reconfigure", 4), (*C_CLIENTS, *CLUSTER_STACK)),
+    "reconfigure": Step(make("reconfigure", 4), (*C_CLIENTS, *CLUSTER_STACK)),
     "bounds": Step(["make bounds"], LAB),
     "changes": Step(make("changes", 6), (*C_CLIENTS, *DEVICE, "openssh-server")),
     "overlap": Step(release("test_device_overlap.py", 4), (*LAB, *DEVICE, "openssh-server")),
@@ -160,6 +160,13 @@ CAMPAIGNS = {
     "soak": Step(["make soak BUILD=build/compiled"], C_CLIENTS),
     "bench": Step(pytest("tests/interop/test_bench.py"), C_CLIENTS),
 }
+FORMER_NAMES = {"campaign": "seeds", "failover": "systemd", "reload": "reconfigure", "sick": "compare-sick"}
+
+
+def current_name(name: str) -> str:
+    """Translate the former name of a step or a piece."""
+    step, slash, piece = name.partition("/")
+    return FORMER_NAMES.get(step, step) + slash + piece
 
 
 def pieces(steps: dict[str, Step]) -> list[Piece]:
