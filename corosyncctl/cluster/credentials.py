@@ -9,7 +9,7 @@ _OMITTED: Final = r"\1 [omitted]"
 _WORD: Final = "passw|passphrase|secret|token|bearer|authorization|credential"
 _SYNTAX: Final = r"(?:pass|pwd|psk|community|COMMAND)=|CMD(?:END)? \(|invalid user|://(?=\S*@)| --?(?=[a-z])"
 _ANY: Final = rf"(?i)((?:{_WORD}|key\b)\w*+|{_SYNTAX}).+"
-_ASSIGNED: Final = rf"(?i)((?:{_WORD}|[_-]key)\w*+(?==)|\bpassword\b|{_SYNTAX})(?! \[omitted\]).+"
+_ASSIGNED: Final = rf"(?i)((?:{_WORD}|[_-]key)\w*+(?==)|\bpassword(?![\w-])|{_SYNTAX})(?! \[omitted\]).+"
 
 
 def cut(text: str) -> str:

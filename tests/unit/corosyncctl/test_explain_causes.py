@@ -358,6 +358,11 @@ def test_exit_reason_is_cut_at_a_credential(explain, reason, form):
     assert ("hunter2" in output, "secrets on fir" in output, "secrets failed there" in output) == (False, True, True)
 
 
+def test_resource_name_that_begins_with_password_is_kept(explain):
+    logs = Journals().idle(60).condemn("password-db failed there").fence("OK").split(REST)
+    assert "password-db failed there" in explain(logs.files()).out
+
+
 def test_answer_is_alone_on_the_first_line(explain):
     logs = Journals().idle(60).say([3], "systemd[1]", ABORTED).split(REST)
     answer, chain, *_ = explain(logs.files()).out.splitlines()
