@@ -18,6 +18,14 @@
       ansible.builtin.apt: {name: "{{ corosyncd_packages }}", state: latest, update_cache: true, fail_on_autoremove: true}
     - name: Install Pacemaker, without starting it
       ansible.builtin.apt: {name: [corosync, pacemaker, pacemaker-cli-utils], policy_rc_d: 101}
+    - name: Look for the one-node example cluster that Debian's corosync starts
+      ansible.builtin.command: /usr/sbin/corosync-cmapctl -g totem.cluster_name nodelist.node.0.ring0_addr
+      register: running
+      changed_when: false
+      failed_when: false
+    - name: Stop the example cluster
+      ansible.builtin.service: {name: corosync, state: stopped}
+      when: running.stdout | regex_findall('= (.*)') == ['debian', '127.0.0.1']
     - name: Copy the key, unless the node has one
       ansible.builtin.copy: {src: authkey, dest: /etc/corosync/authkey, mode: "0400", force: false}
       diff: false

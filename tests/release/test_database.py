@@ -67,6 +67,7 @@ def restart_all(database, program, mode, command, transcript):
 
 def test_the_playbook_creates_a_cluster(release, tmp_path):
     with hosts(release, None, tmp_path) as cluster:
+        shell(cluster[2], "systemctl start corosync; corosync-cmapctl -g totem.cluster_name | grep debian")
         assert all(playbook.play(cluster, tmp_path / "first.txt"))
         cluster.settle()
         check_daemons(cluster, cluster.current_package)
