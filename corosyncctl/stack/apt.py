@@ -37,12 +37,12 @@ def _names_ours(word: str) -> bool:
 
 
 def require_harmless(installation: str) -> None:
-    """Raise Failed if this apt command would fail, or remove other packages, while ours stands in for corosync."""
+    """Raise Failed if this apt command would fail, or remove packages for want of corosync, while ours stands in for it."""
     if not (output_of(["dpkg-query", "--show", "--showformat=${Provides}", "corosyncd"]) or "").startswith("corosync"):
         return
     status, output = run("sh", "-c", f"cd / && {installation} --simulate")
-    removed = [name for name in re.findall(r"^Remv (\S+)", output, re.MULTILINE) if not _names_ours(name)]
-    if status or removed:
+    removed = [name for name in re.findall(r"^(?:Remv|Purg) (\S+)", output, re.MULTILINE) if not _names_ours(name)]
+    if status or (removed and "\nInst corosync " not in output):
         problem = f"fail ({brief(' '.join(output.splitlines()[-1:]))})" if status else f"remove {listed(removed)}"
         raise Failed(
             f"apt would {problem}. After 1.0.0, Pacemaker needs the package corosync beside corosyncd: add that name to the "

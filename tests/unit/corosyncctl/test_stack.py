@@ -11,6 +11,7 @@ from corosyncctl.__main__ import main
 from corosyncctl.change import hosts, lock, rollout
 from corosyncctl.change.edits import settings_of
 from corosyncctl.stack import apt
+from corosyncctl.tool import Failed
 from tests.unit.corosyncctl.scripted_stack import NEW, OLD, Stacks
 from tests.unit.corosyncctl.test_rollout import FILE, PATH
 
@@ -81,6 +82,22 @@ def test_corosync_that_encrypts_by_default_may_restart_as_itself(cluster):
 )
 def test_commands_for_the_package_of_1_0_0_are_recognised(command, former_rollback, installs_ours):
     assert (apt.is_former_rollback(command), bool(apt.installation_of_ours(command))) == (former_rollback, installs_ours)
+
+
+@pytest.mark.parametrize(
+    ("simulation", "refused"),
+    [
+        ("Remv pacemaker [2.1.5]\nInst corosyncd [1.0.0] (1.1.0)", True),
+        ("Purg pacemaker [2.1.5]\nInst corosyncd [1.0.0] (1.1.0)", True),
+        ("Remv corosyncd-compiled [1.0.0]\nInst corosyncd [1.0.0] (1.1.0)", False),
+        ("Remv nftables [1.0.6]\nInst corosyncd [1.0.0] (1.1.0)\nInst corosync (3.1.7-1)", False),
+    ],
+)
+def test_an_upgrade_is_refused_only_if_a_package_would_lose_corosync(monkeypatch, simulation, refused):
+    monkeypatch.setattr(apt, "output_of", lambda _: "corosync (= 3.1.7-1)")
+    monkeypatch.setattr(apt, "run", lambda *_: (0, simulation))
+    with pytest.raises(Failed, match="would remove pacemaker") if refused else nullcontext():
+        apt.require_harmless("apt-get install -y --autoremove corosyncd")
 
 
 def test_restart_starts_only_what_was_running(cluster, capsys):
