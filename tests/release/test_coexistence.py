@@ -182,6 +182,14 @@ def test_the_commands_and_the_pin_from_the_manual_of_1_0_0_mislead_nobody(node):
     assert "not a rollback" in shell(node, f"corosyncctl restart --all --run '{FORMER_ROLL_BACK}'")
 
 
+def test_the_unattended_upgrade_of_the_manual_keeps_the_options_of_a_host_without_corosync(node):
+    do(node, "purge-theirs 1.0.0")
+    shell(node, "echo 'COROSYNC_OPTIONS=-f' >/etc/default/corosync; mkdir dist; ln corosyncd.deb dist")
+    (command,) = re.findall(r"--run '(apt-get .*/root/dist/.*)'", (CHECKOUT / "docs/howto/migrating.md").read_text())
+    shell(node, f"{command} corosync </dev/null")
+    assert shell(node, "cat /etc/default/corosync") == "COROSYNC_OPTIONS=-f"
+
+
 def test_1_0_0_rolls_back_in_its_own_way_after_a_downgrade(node):
     shell(node, RENAME)
     do(node, "ours 1.0.0 theirs-keeping-file purge-ours")
