@@ -181,8 +181,8 @@ def check_unit(node, package):
 
 
 def test_a_purge_leaves_the_cluster_s_configuration_and_nothing_else(node: Machine) -> None:
-    node.run("apt-get", "purge", "--yes", "corosync")
-    node.run("apt-get", "purge", "--yes", "corosyncd", "pacemaker*")
+    node.run("apt-get", "purge", "--yes", "corosync", "pacemaker*")
+    node.run("apt-get", "purge", "--yes", "corosyncd")
     assert node.run("sh", "-c", "ps -e -o args= | grep -i [c]orosync", check=False).stdout == ""
     assert node.run("ls", "/dev/shm").stdout == ""
     assert node.run("sh", "-c", "ls -d /var/*/corosync", check=False).stdout == ""
