@@ -137,5 +137,6 @@ def test_comment_about_the_key_does_not_garble_errors(tmp_path):
 
 def test_path_in_place_of_the_key_does_not_garble_errors(tmp_path):
     file = tmp_path / "corosync.conf"
-    file.write_text(FILES["conf"].format("\n".join((*SETTINGS, "key: /etc/corosync/authkey\n"))))
+    system = f"system {{\n    state_dir: {tmp_path}\n    run_dir: {tmp_path}\n}}\n"
+    file.write_text(FILES["conf"].format("\n".join((*SETTINGS, "key: /etc/corosync/authkey\n"))) + system)
     assert "corosync-keygen" in load(str(file), host=HOST).errors[0].message
