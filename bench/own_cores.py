@@ -40,6 +40,6 @@ def add_delay(lab: Lab, delay_ms: float) -> None:
         shape(lab.network, 2, Cable(delay_ms=delay_ms), compile_program(DELAY_LINE, Path(folder)))
     for pid in execute("ip", "netns", "pids", lab.network.switch).stdout.split():
         try:
-            set_realtime(int(pid), below_maximum=0)
+            set_realtime(int(pid))
         except PermissionError:
             raise MissingRequirement("a ring with a delay needs the right to run in real time.") from None

@@ -184,10 +184,6 @@ class EngineLinks:
         if name in self._listeners:
             close_listener(self._listeners[name])
 
-    def pids(self, names: Iterable[str]) -> list[int]:
-        """Return the process ids of the named engines that are running."""
-        return [child.pid for name in names if (child := self._children.get(name)) and child.pid and not child.exit_reason]
-
     def cpu_time(self, name: str) -> float | None:
         """Return the CPU seconds used by an engine's process if it is runnable, otherwise None.
 

@@ -179,7 +179,7 @@ class ForkServer:
         """Request one process for these engines. Each is reported with Spawned, and later with Exited.
 
         The caller closes its copies of the sockets. If the first request has ``realtime``, the server runs in real time from then
-        on, and its engines and helpers one priority level below it.
+        on, as do its engines and helpers.
         Raises OSError if the server has died or is not reading.
         """
         descriptor = memfd_create("engine options")
@@ -343,7 +343,7 @@ class _Server:
     def _pass_priority(self, pid: int) -> None:
         with suppress(OSError):  # The child has exited, or is a helper that stayed in a cgroup without a real-time budget.
             if self._realtime:
-                set_realtime(pid, below_maximum=1)
+                set_realtime(pid)
             else:
                 os.setpriority(os.PRIO_PROCESS, pid, os.getpriority(os.PRIO_PROCESS, 0))
 

@@ -22,7 +22,6 @@ from corosyncd.daemon.runtime.statistics_keys import Delays
 from corosyncd.daemon.system import process
 from corosyncd.daemon.system.life_cycle import crash
 from corosyncd.daemon.system.notify import notify
-from corosyncd.daemon.system.priority import Priority
 from corosyncd.daemon.system.start_error import EXIT_SERVICES
 from corosyncd.executive import actions
 from corosyncd.executive.driver import Driver, dispatch
@@ -60,7 +59,6 @@ class Parts:
     votes_store: PersistentCounter | None
     """The stored highest expected votes; None unless expected_votes_tracking is enabled."""
     links: EngineLinks
-    priority: Priority
     log: Logger
     reload: Reload
     reopen_logs: Callable[[], None]
@@ -254,7 +252,6 @@ class NodeRuntime:
     def ring_event(self, output: Output, now: float) -> None:
         if isinstance(output, Configuration):
             self._network_monitor.configuration(output, now)
-            self._parts.priority.schedule_engines(synchronising=True)
         elif isinstance(output, PacketLoss):
             self._transport.packet_loss(output.persistent, now, output.spacing)
         elif isinstance(output, StoreRingSequence):
@@ -289,7 +286,6 @@ class NodeRuntime:
                 self._loop.call_soon(self._on_timer)
             case actions.Ready():
                 notify("READY=1")
-                parts.priority.schedule_engines(synchronising=False)
             case actions.ReopenLogs():
                 parts.reopen_logs()
             case actions.SettingsChanged(keys):

@@ -48,7 +48,6 @@ from corosyncd.daemon.system.watchdog_marker import WatchdogMarker
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.executive import Executive
 from corosyncd.executive.node_list_change import NodeListChange
-from corosyncd.executive.supervision import ESSENTIAL_ENGINES
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, VOTEQUORUM_READ_ONLY_KEYS
@@ -219,8 +218,6 @@ class Boot:
         log.watch(loop)
         links = EngineLinks(loop, fork_server, specs, listeners, self._node_id, settings, logger, policies.engines())
         self._on_exit(links.close)
-        priority.engine_pids = lambda: links.pids(ESSENTIAL_ENGINES)
-        priority.polled_pids = lambda: links.pids(("votequorum",))
         ring = Ring(self._node_id, parameters, ring_store.number, loop.time(), fragmenting=settings["transport"] == "knet")
         ring.deliver_runs()
         ring.set_nodes(addresses, loop.time())
@@ -261,7 +258,6 @@ class Boot:
             ring_store=ring_store,
             votes_store=votes_store,
             links=links,
-            priority=priority,
             log=logger,
             reload=Reload(self._outcome, rereader.read, node_list, ring, control, executive, change, log),
             reopen_logs=log.reopen,

@@ -1,20 +1,13 @@
 """The scheduling priority of the daemon's processes: real time, as upstream, unless ``system.sched_rr`` is no.
 
-Engines run one level below the executive, except during a synchronisation. The whole ring then waits for them, so they
-inherit the executive's priority; otherwise tasks at that priority could starve them while the node remains a member.
-
-The votequorum engine always has the executive's priority, because sbd resets a node if that engine does not reply, and a
-real-time executive on an overloaded host could starve it.
-
-So does the fork server, which must not lose the CPU to sbd while it ends the connections of a crashed daemon. The log process and
-the counters' writers run at the engines' level, or a busy daemon would starve them; upstream does their work in real time too.
+All of them have the same priority, like the threads of upstream's one process. The ring waits for the engines and the counters'
+writers, sbd for the votequorum engine, and the clients of a crashed daemon for the fork server, so none of these may be starved.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Callable, Sequence
 from typing import Final
 
 from corosyncd.daemon.system import process
@@ -24,7 +17,7 @@ NICE_VALUES: Final = {"max": -20, "min": 19}
 
 
 class Priority:
-    """Sets the executive's scheduling priority, and keeps the engines' in step with it."""
+    """Sets the executive's scheduling priority."""
 
     def __init__(self, realtime: bool, nice: str | None, move_to_root_cgroup: str, log: Logger) -> None:
         """``nice`` is ``system.priority`` (a nice value, max or min), which applies without real-time priority.
@@ -33,10 +26,6 @@ class Priority:
         """
         self.status = "off"
         """When the executive has real-time priority: ``always``, ``off``, or ``denied`` by the kernel."""
-        self.engine_pids: Callable[[], Sequence[int]] = tuple
-        """The processes that take part in a failover; set by the node."""
-        self.polled_pids: Callable[[], Sequence[int]] = tuple
-        """The subset of those processes whose replies clients use as a liveness check for the node."""
         if move_to_root_cgroup == "yes":
             try:
                 process.move_to_root_cgroup()
@@ -59,15 +48,6 @@ class Priority:
                 if nice is not None:
                     log.warning("nice_failed", nice=value, reason=error.strerror)
 
-    def schedule_engines(self, *, synchronising: bool) -> None:
-        """Set the engines' priorities. Call this at the start and at the end of each synchronisation."""
-        if self.status != "always":
-            return
-        polled = self.polled_pids()
-        for pid in self.engine_pids():
-            with contextlib.suppress(OSError):  # An engine may just have died.
-                process.set_realtime(pid, below_maximum=0 if synchronising or pid in polled else 1)
-
 
 def inherit_priority(executive: int, *, realtime: bool) -> None:
     """Give the calling process the priority that the executive took after forking it. Raises OSError if real time is denied."""
@@ -80,9 +60,9 @@ def inherit_priority(executive: int, *, realtime: bool) -> None:
 
 def _set_realtime(*, may_move: bool) -> None:
     try:
-        process.set_realtime(0, 0)
+        process.set_realtime(0)
     except OSError:
         if not may_move:
             raise
         process.move_to_root_cgroup()
-        process.set_realtime(0, 0)
+        process.set_realtime(0)

@@ -74,12 +74,12 @@ def ignore_stop_signals() -> None:
         signal.signal(number, signal.SIG_IGN)
 
 
-def set_realtime(pid: int, below_maximum: int) -> None:
-    """Set SCHED_RR for a process, ``below_maximum`` levels below the highest priority. Raises OSError.
+def set_realtime(pid: int) -> None:
+    """Give a process the highest priority of SCHED_RR. Raises OSError.
 
     Its children do not inherit the priority.
     """
-    priority = os.sched_get_priority_max(os.SCHED_RR) - below_maximum
+    priority = os.sched_get_priority_max(os.SCHED_RR)
     os.sched_setscheduler(pid, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(priority))
 
 

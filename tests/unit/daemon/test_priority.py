@@ -18,46 +18,32 @@ class Scheduler:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, *, permitted: bool = True) -> None:
         self.real_time = False
-        self.engines = {}
-        """Real-time engines, and how far each is below the executive."""
         self.nice = {}
         self.log: list[str] = []
         self.permitted = permitted
         monkeypatch.setattr(process, "set_realtime", self._raise)
         monkeypatch.setattr(os, "setpriority", lambda _which, pid, value: self.nice.update({pid: value}))
 
-    def _raise(self, pid: int, below_maximum: int) -> None:
+    def _raise(self, pid: int) -> None:
         if not self.permitted:
             raise PermissionError(1, "Operation not permitted")
-        if pid:
-            self.engines[pid] = below_maximum
-        else:
-            self.real_time = True
+        self.real_time = True
 
     def priority(self, move_to_root_cgroup="no", *, realtime=True, nice=None):
-        priority = Priority(realtime, nice, move_to_root_cgroup, make_logger(lambda event: self.log.append(event.text)))
-        priority.engine_pids, priority.polled_pids = (lambda: [41, 42]), (lambda: [42])
-        priority.schedule_engines(synchronising=True)
-        return priority
+        return Priority(realtime, nice, move_to_root_cgroup, make_logger(lambda event: self.log.append(event.text)))
 
 
-def test_engines_inherit_the_executives_priority_during_a_synchronisation(monkeypatch):
+def test_real_time_takes_precedence_over_a_nice_value(monkeypatch):
     scheduler = Scheduler(monkeypatch)
     assert scheduler.priority(nice="5").status == "always"
-    assert (scheduler.real_time, scheduler.engines, scheduler.nice, scheduler.log) == (True, {41: 0, 42: 0}, {}, [])
-
-
-def test_only_the_engine_that_sbd_polls_keeps_the_executives_priority(monkeypatch):
-    scheduler = Scheduler(monkeypatch)
-    scheduler.priority().schedule_engines(synchronising=False)
-    assert scheduler.engines == {41: 1, 42: 0}
+    assert (scheduler.real_time, scheduler.nice, scheduler.log) == (True, {}, [])
 
 
 @pytest.mark.parametrize(("nice", "expected"), [(None, {}), ("min", {0: 19})])
 def test_without_real_time_only_a_configured_nice_value_applies(monkeypatch, nice, expected):
     scheduler = Scheduler(monkeypatch)
     assert scheduler.priority(realtime=False, nice=nice).status == "off"
-    assert (scheduler.real_time, scheduler.engines, scheduler.nice) == (False, {}, expected)
+    assert (scheduler.real_time, scheduler.nice) == (False, expected)
 
 
 @pytest.mark.parametrize(("nice", "value"), [(None, -20), ("-5", -5), ("0", 0)])
