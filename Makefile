@@ -172,8 +172,8 @@ mutate: $(STAMP)
 	$(BIN)/python -m tests.mutation --module '$(MODULE)' --seconds $(SECONDS) --seed $(or $(SEED),1)
 
 bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root, gcc, UML)
-	$(BIN)/python -m bench --compiled $(COMPILED) --chart build/performance.svg
-	$(BIN)/python -m bench.bursts --compiled $(COMPILED)
+	$(BIN)/python -m bench.in_flight --compiled $(COMPILED) --chart build/performance.svg
+	$(BIN)/python -m bench --compiled $(COMPILED)
 	PYTHONPATH=$(COMPILED):. $(BIN)/python -P -m bench.engine_link
 	$(BIN)/python -m bench.startup --compiled $(COMPILED)
 	$(BIN)/python -m bench.reload --compiled $(COMPILED)

@@ -5,8 +5,6 @@ from __future__ import annotations
 import argparse
 import importlib.util
 import json
-import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -85,11 +83,11 @@ def _options() -> argparse.Namespace:
         help="trials of each side in each setting; the table has median and range (5; quick: 1)",
     )
     command_line.add_scheduling_option(parser)
-    parser.add_argument("--chart", type=_writable, metavar="FILE", help="draw the ratios of the first ring there, as SVG")
-    parser.add_argument("--json", type=_writable, metavar="FILE", help="write all samples there as well")
+    parser.add_argument("--chart", type=command_line.writable, metavar="FILE", help="draw the ratios of the first ring there, as SVG")
+    parser.add_argument("--json", type=command_line.writable, metavar="FILE", help="write all samples there as well")
     parser.add_argument(
         "--profile",
-        type=_writable,
+        type=command_line.writable,
         nargs="?",
         const=Path("bench-profile.svg"),
         metavar="FILE",
@@ -126,17 +124,8 @@ def _checkout(text: str) -> Path:
     return path
 
 
-def _writable(text: str) -> Path:
-    path = Path(text).absolute()
-    if path.is_dir() or not os.access(path if path.exists() else path.parent, os.W_OK):
-        raise argparse.ArgumentTypeError(f"{text} cannot be written")
-    return path
-
-
 def _check_requirements() -> None:
     missing = []
-    if shutil.which("gcc") is None:
-        missing.append("gcc (package gcc)")
     packages = [name for name in PYTHON_PACKAGES if importlib.util.find_spec(name) is None]
     if packages:
         missing.append(f"the Python packages {', '.join(packages)} (make setup)")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import signal
 import sys
 from collections.abc import Callable
@@ -34,6 +35,14 @@ def compiled_build(text: str) -> Path:
     path = Path(text).absolute()
     if not any(path.glob("corosyncd__mypyc.*.so")):
         raise argparse.ArgumentTypeError(f"{text} is not a compiled build; create one with make build/compiled")
+    return path
+
+
+def writable(text: str) -> Path:
+    """Parse the name of an output file."""
+    path = Path(text).absolute()
+    if path.is_dir() or not os.access(path if path.exists() else path.parent, os.W_OK):
+        raise argparse.ArgumentTypeError(f"{text} cannot be written")
     return path
 
 

@@ -7,6 +7,8 @@
  *   cpg_load latency GROUP SIZE COUNT        send one message at a time, waiting for its delivery
  *            [PAUSE_MS SECONDS]              pause before each message, and stop after SECONDS at the latest
  *   cpg_load safe-latency GROUP SIZE COUNT   the same with CPG_TYPE_SAFE
+ *   cpg_load request GROUP SIZE COUNT        the same, but wait for another client's answer too
+ *   cpg_load answer GROUP                    a witness that answers each message
  *   cpg_load witness GROUP                   receive until a "stop" message arrives
  *
  * Every message carries its sender's counter and a pattern derived from it. Exits with status 1 on a gap, a duplicate or a
@@ -194,7 +196,7 @@ int main(int argc, char **argv)
 	cs_error_t error;
 
 	if (argc < 3) {
-		fprintf(stderr, "usage: cpg_load throughput|latency|safe-latency|witness GROUP [SIZE SECONDS|COUNT]\n");
+		fprintf(stderr, "usage: cpg_load throughput|latency|safe-latency|request|answer|witness GROUP [SIZE SECONDS|COUNT]\n");
 		return 2;
 	}
 	own_pid = (uint32_t)getpid();
@@ -210,9 +212,17 @@ int main(int argc, char **argv)
 	while (!joined) {
 		wait_and_dispatch(handle, fd, 1000);
 	}
-	if (strcmp(argv[1], "witness") == 0) {
+	uint64_t sent = 0;
+	int answers = strcmp(argv[1], "answer") == 0;
+	if (answers || strcmp(argv[1], "witness") == 0) {
+		unsigned char answer[64];
+		struct iovec iov = {.iov_base = answer, .iov_len = sizeof(answer)};
 		fprintf(stderr, "ready\n");
 		while (!stopped) {
+			if (answers && sent < delivered - own_delivered) {
+				fill(answer, sizeof(answer), sent++, 0);
+				PERSIST("cpg_mcast_joined", cpg_mcast_joined(handle, CPG_TYPE_AGREED, &iov, 1));
+			}
 			wait_and_dispatch(handle, fd, 1000);
 		}
 		report("witness", last_at - first_at);
@@ -227,12 +237,12 @@ int main(int argc, char **argv)
 	double amount = atof(argv[4]);
 	unsigned char *message = malloc(size < HEADER ? HEADER : size);
 	struct iovec iov = {.iov_base = message, .iov_len = size < HEADER ? HEADER : size};
-	uint64_t sent = 0;
 	if (message == NULL || amount <= 0) {
 		fail("SIZE or the amount is not usable", 0);
 	}
 	int safe = strcmp(argv[1], "safe-latency") == 0;
-	if (safe || strcmp(argv[1], "latency") == 0) {
+	int requests = strcmp(argv[1], "request") == 0;
+	if (safe || requests || strcmp(argv[1], "latency") == 0) {
 		size_t count = amount < 1 ? 1 : (size_t)amount;
 		double *samples = malloc(count * sizeof(double));
 		useconds_t pause = argc > 6 ? 1000 * atoi(argv[5]) : 0;
@@ -253,7 +263,7 @@ int main(int argc, char **argv)
 				fail("cpg_mcast_joined", error);
 			}
 			sent++;
-			while (own_delivered < sent) {
+			while (own_delivered < sent || (requests && !stopped && delivered < 2 * sent)) {
 				wait_and_dispatch(handle, fd, 1000);
 			}
 			samples[i] = now() - start;

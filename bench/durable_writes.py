@@ -18,6 +18,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from bench import command_line
+from bench.programs import require_programs
 from bench.replication import NODES, VALUE, WINDOW, measure_dictionary
 from corosynclab import Lab, wait_until
 from corosynclab.loopback import free_port
@@ -77,6 +79,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=3.0, help="of each load (3)")
     parser.add_argument("--repeats", type=int, default=5, help="report the medians of this many interleaved runs (5)")
     options = parser.parse_args()
+    require_programs(etcd="etcd-server", h2load="nghttp2-client")
     with Lab(len(NODES), packages=options.build.absolute(), totem={"transport": "udpu"}) as lab:
         lab.start()
         systems = {}
@@ -94,4 +97,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    command_line.run_main("bench.durable_writes", main)

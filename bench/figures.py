@@ -25,6 +25,8 @@ class Window:
     """Whether two nodes have a core each, with their clients. Otherwise three nodes share all cores."""
     delay_ms: float = 0
     """The delay that is added in each direction between two such nodes."""
+    spare_core: bool = False
+    """Whether both daemons share one core instead, and leave the other to the clients."""
 
 
 UDPU: Final = Window("udpu", "udpu", {"transport": "udpu"})
@@ -40,7 +42,8 @@ WIDE: Final = Window(
 UNPACED: Final = Window("unpaced", "encrypted knet without token pacing", {**ENCRYPTED.totem, "token_pacing": "no"})
 OWN_CORES: Final = Window("own-cores", "two nodes with a core each, encrypted knet", ENCRYPTED.totem, own_cores=True)
 LAN: Final = Window("lan", "two nodes with a core each, encrypted knet, 0.25 ms there and back", ENCRYPTED.totem, True, 0.125)
-WINDOWS: Final = (OWN_CORES, LAN, ENCRYPTED, UDPU, KNET, WIDE, UNPACED)
+SPARE: Final = Window("spare", "two daemons on one core and their clients on another", ENCRYPTED.totem, True, spare_core=True)
+WINDOWS: Final = (OWN_CORES, LAN, SPARE, ENCRYPTED, UDPU, KNET, WIDE, UNPACED)
 USUAL: Final = (OWN_CORES, LAN, ENCRYPTED)
 """The configurations measured by default."""
 

@@ -26,11 +26,11 @@ def core(number: int) -> int:
     return sorted(os.sched_getaffinity(0))[number - 1]
 
 
-def pin(node: Node) -> None:
-    """Move every thread of a running daemon to its node's core."""
+def pin(node: Node, number: int) -> None:
+    """Move every thread of a running daemon to the core of the node with this number."""
     for pid in node.processes():
         for thread in os.listdir(f"/proc/{pid}/task"):
-            os.sched_setaffinity(int(thread), {core(node.number)})
+            os.sched_setaffinity(int(thread), {core(number)})
 
 
 def add_delay(lab: Lab, delay_ms: float) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import shutil
 import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -32,6 +33,12 @@ class Programs:
     cpg_load: Path
 
 
+def require_programs(**packages: str) -> None:
+    """Raise MissingRequirement unless these programs are installed. Each is given with its Debian package."""
+    if missing := [f"{program} (package {package})" for program, package in packages.items() if shutil.which(program) is None]:
+        raise MissingRequirement(f"this needs {' and '.join(missing)}.")
+
+
 @contextlib.contextmanager
 def compiled() -> Iterator[Programs]:
     """Compile the programs in a temporary directory. Raises MissingRequirement."""
@@ -42,6 +49,7 @@ def compiled() -> Iterator[Programs]:
 
 def compile_program(folder: Path, name: str, *libraries: str) -> Path:
     """Compile one of the C programs into a directory. Raises MissingRequirement."""
+    require_programs(gcc="gcc")
     program = folder / name
     command = ["gcc", "-std=gnu11", "-O2", "-o", str(program), str(SOURCES / f"{name}.c"), *libraries]
     done = subprocess.run(command, capture_output=True, text=True, check=False)

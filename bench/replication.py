@@ -16,11 +16,14 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from importlib.util import find_spec
 from itertools import count, pairwise
 from pathlib import Path
 from queue import SimpleQueue
 from typing import Any, Final
 
+from bench import command_line
+from bench.programs import MissingRequirement
 from corosynclab import Lab, wait_until
 from corosynclab.loopback import free_port
 from corosynclab.node import PACKAGES
@@ -209,9 +212,11 @@ def main() -> None:
         run_replica(options.replica, options.directory)
     elif options.follower:
         run_follower(*options.follower)
+    elif find_spec("pysyncobj") is None:
+        raise MissingRequirement("this needs the Python package pysyncobj.")
     else:
         compare(options)
 
 
 if __name__ == "__main__":
-    main()
+    command_line.run_main("bench.replication", main)

@@ -44,11 +44,11 @@ def _cells(row: Row) -> list[str]:
     return [row.figure.label, *values, "" if row.advantage is None else f"{row.advantage:.2f}"]
 
 
-def ratio_row(label: str, runs: Iterable[Sequence[float]]) -> str:
+def ratio_row(label: str, runs: Iterable[Sequence[float]], digits: int = 1) -> str:
     """Format a table row from pairs of samples, corosyncd's first, with the ratio of their medians."""
     ours, theirs = zip(*runs, strict=True)
     ratio = statistics.median(ours) / statistics.median(theirs)
-    return f"| {label} | {median_and_range(ours, 1)} | {median_and_range(theirs, 1)} | {ratio:.2f} |"
+    return f"| {label} | {median_and_range(ours, digits)} | {median_and_range(theirs, digits)} | {ratio:.2f} |"
 
 
 def median_and_range(samples: Sequence[float], digits: int) -> str:

@@ -60,11 +60,12 @@ class Cluster:
         for node in self.lab:
             node.wait_logged(kind)
             if self.window.own_cores:
-                own_cores.pin(node)
+                own_cores.pin(node, 1 if self.window.spare_core else node.number)
 
     def client(self, number: int, output: Path, *command: str | Path) -> Client:
         """Start a client where its node runs."""
-        pinned = ("taskset", "--cpu-list", str(own_cores.core(number))) if self.window.own_cores else ()
+        place = 2 if self.window.spare_core else number
+        pinned = ("taskset", "--cpu-list", str(own_cores.core(place))) if self.window.own_cores else ()
         return Client(self.lab[number], output, *pinned, *command)
 
     def daemon(self, number: int) -> frozenset[int]:
@@ -148,7 +149,8 @@ def run_load(ring: Cluster, programs: Programs, mode: str, size: int, amount: fl
     def start(number: int, *arguments: str) -> Client:
         return ring.client(number, programs.folder / f"{ring.lab.name}-{number}-{group}", programs.cpg_load, *arguments)
 
-    witnesses = {number: start(number, "witness", group) for number in ring.lab.nodes if number != SENDER}
+    roles = {WITNESSES[0]: "answer"} if mode == "request" else {}
+    witnesses = {number: start(number, roles.get(number, "witness"), group) for number in ring.lab.nodes if number != SENDER}
     for witness in witnesses.values():
         witness.wait_ready()
     limit = DEADLINE + (amount if mode == "throughput" else 0)
@@ -171,10 +173,10 @@ def run_python(ring: Cluster, programs: Programs, seconds: float, libraries: Pat
     return float(client.result(DEADLINE + seconds)["per_second"])
 
 
-def run_all_senders(ring: Cluster, programs: Programs, size: int, seconds: float) -> dict[str, Any]:
+def run_all_senders(ring: Cluster, programs: Programs, size: int, seconds: float, *in_flight: str) -> dict[str, Any]:
     """Return a report of what each node delivers while all send. Raises BenchError if delivery orders differ."""
     group = f"bench-all-{size}"
-    arguments = ("throughput", group, str(size), str(seconds), str(len(ring.lab.nodes)))
+    arguments = ("throughput", group, str(size), str(seconds), str(len(ring.lab.nodes)), *in_flight)
     clients = [
         ring.client(number, programs.folder / f"{ring.lab.name}-{number}-{group}", programs.cpg_load, *arguments)
         for number in ring.lab.nodes

@@ -88,7 +88,7 @@ def test_the_token_of_a_lan_ring_passes_through_the_delay_line(programs):
 
 @pytest.mark.parametrize(
     ("command", "figures"),
-    [("bench.bursts --seconds 0.1 --repeats 1", r"(\| 0.1 s, after .* \d+\.\d\d \|\n){2}"), ("bench.engine_link", r"\d µs")],
+    [("bench.in_flight --seconds 0.1 --repeats 1", r"(\| \w+ in flight.* \d+\.\d\d \|\n){6}"), ("bench.engine_link", r"\d µs")],
 )
 def test_a_smaller_benchmark_prints_its_figures(command, figures):
     assert re.search(figures, subprocess.check_output([sys.executable, "-m", *command.split()], cwd=ROOT, text=True))
