@@ -38,7 +38,7 @@ HOT = {
     "corosyncd/engines/cmap": "connection engine notifier tracking",
     "corosyncd/icmap": "config_map rules trackers",
     "coroipc": "layouts ringbuffer semaphores",
-    "coroipc/server": "client_ring connection event_queue queued_events",
+    "coroipc/server": "client_ring connection event_queue linger queued_events",
     # The event loops of the node's processes.
     "corosyncd/daemon/children": "engine_links link_polling",
     "corosyncd/daemon/engine_process": "engine_host ipc_clients",

@@ -19,6 +19,7 @@ from coroipc.server.backlog import OVERFLOW_LIMIT, Backlog
 from coroipc.server.client_ring import ClientProcess, MemoryNote
 from coroipc.server.connection import Connection, Handler
 from coroipc.server.files import DEFAULT_DIRECTORY, ConnectionFiles, is_spare
+from coroipc.server.linger import Linger
 from coroipc.server.listener import close_listener
 from coroipc.server.pending_handshakes import PendingHandshakes
 
@@ -69,6 +70,7 @@ class Server:
         self.handler = handler
         self.loop = loop
         self.backlog = Backlog(loop, overflow_limit)
+        self.linger = Linger(loop)
         self.connections: dict[int, Connection] = {}
         self.closed_count = 0
         self._listening = listening_socket

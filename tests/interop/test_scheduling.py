@@ -73,7 +73,7 @@ def test_every_process_runs_in_real_time():
     with Lab(1, system={"sched_rr": "yes"}) as lab:
         start_urgently(lab[1])
         levels = {role: os.sched_getparam(pid).sched_priority for pid, role in lab[1].processes().items()}
-        assert (levels["fork server"], levels["log"], levels["ring id"], min(levels.values())) == (99, 98, 98, 98)
+        assert set(levels.values()) == {99}
 
 
 def test_every_process_takes_the_nice_value():

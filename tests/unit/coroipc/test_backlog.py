@@ -17,6 +17,7 @@ from coroipc.server.backlog import LONGEST_RETRY, SHORTEST_RETRY, Backlog
 from coroipc.server.client_ring import ClientProcess
 from coroipc.server.connection import BATCH, SURPLUS_WAKEUPS, Connection
 from coroipc.server.event_queue import ACTIVE_SECONDS, LONGEST_PAUSE, PORTION
+from coroipc.server.linger import Linger
 from coroipc.server.queued_events import REFERENCE_SIZE
 from tests.support.memory_rings import MemoryFiles, MemoryRing
 
@@ -129,6 +130,7 @@ class _Server:
         self.handler: Any = self
         self.loop: Any = _Loop()
         self.backlog = Backlog(self.loop, LIMIT)
+        self.linger = Linger(self.loop)
         self.credit = RING
         self.handed: list[list[int]] = []
         """The sizes of the requests' bodies, batch by batch."""

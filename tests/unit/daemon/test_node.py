@@ -75,7 +75,6 @@ def test_a_step_that_fails_ends_the_node_with_the_reason_in_the_log(monkeypatch:
         key_change=None,
         reload=SimpleNamespace(node_list=None),
         links=silent,
-        priority=silent,
         log=make_logger(lambda event: lines.append(event[:3])),
         log_crash=lambda error: ending.append(str(error)),
     )
