@@ -19,7 +19,7 @@ SAMPLE_VISITS: Final = 32
 Traffic counts as a stream if this node submits more messages than it has visits within ``SAMPLE_TIME``.
 """
 SAMPLE_TIME: Final = 0.1
-REVIEW_VISITS: Final = 8
+REVIEW_VISITS: Final = 4
 WORTHWHILE: Final = 16
 """Minimum average number of messages per paced rotation for pacing to continue."""
 EARLY_RATIO: Final = 0.8
@@ -32,6 +32,8 @@ TERM: Final = 1.0
 """Seconds after which the baseline is measured again."""
 SHORTEST_BACKOFF: Final = 0.1
 LONGEST_BACKOFF: Final = 10.0
+ATTEMPT_SHARE: Final = 0.01
+"""The share of the time that failed attempts may take. A longer back-off would only keep the next stream waiting."""
 
 
 class Pacing:
@@ -83,7 +85,7 @@ class Pacing:
         if pays and elapsed >= SAMPLE_TIME:
             self._backoff = SHORTEST_BACKOFF
         else:
-            self._retry_at = now + self._backoff
+            self._retry_at = now + min(self._backoff, elapsed / ATTEMPT_SHARE)
             self._backoff = min(2 * self._backoff, LONGEST_BACKOFF)
         self._begin(0.0, delivered, now)
 

@@ -51,17 +51,17 @@ def test_stream_needs_more_messages_than_visits(messages, seconds, stream):
     assert sender.visit(messages, seconds) is stream
 
 
-@pytest.mark.parametrize(("percent", "visits"), [(79, 8), (81, 32), (104, 32), (106, 256)])
+@pytest.mark.parametrize(("percent", "visits"), [(79, 4), (81, 28), (104, 28), (106, 256)])
 def test_pacing_needs_80_percent_of_the_rate_at_first_then_105_and_lasts_a_second(percent, visits):
     assert paced(25).visits_until_unpaced(percent) == visits
 
 
 @pytest.mark.parametrize("earlier_reviews", [0, 1, 2])
-@pytest.mark.parametrize(("messages", "continues"), [(127, False), (128, True)])
-def test_every_eight_paced_visits_must_carry_sixteen_messages_each(earlier_reviews, messages, continues):
+@pytest.mark.parametrize(("messages", "continues"), [(63, False), (64, True)])
+def test_every_four_paced_visits_must_carry_sixteen_messages_each(earlier_reviews, messages, continues):
     sender = paced(2)
-    assert all(sender.visit(100, PACED) for _ in range(8 * earlier_reviews))
-    assert all(sender.visit(0, PACED) for _ in range(7))
+    assert all(sender.visit(100, PACED) for _ in range(4 * earlier_reviews))
+    assert all(sender.visit(0, PACED) for _ in range(3))
     assert sender.visit(messages, PACED) is continues
 
 
@@ -73,7 +73,7 @@ def test_pacing_continues_while_the_senders_take_turns():
 def test_pacing_ends_if_other_senders_lose_more_than_this_node_gains():
     sender = Sender()
     assert any(sender.visit(2, UNPACED, from_others=64) for _ in range(64))
-    assert [sender.visit(32, PACED, from_others=64) for _ in range(8)] == [True] * 7 + [False]
+    assert [sender.visit(32, PACED, from_others=64) for _ in range(4)] == [True] * 3 + [False]
 
 
 def test_a_node_does_not_pace_for_the_streams_of_others():
@@ -87,10 +87,11 @@ def pause_after(sender, unpaced, batch):
     return sender.visits_until_paced(unpaced) * UNPACED
 
 
-def test_failed_attempts_back_off_from_a_tenth_of_a_second_to_ten_seconds():
+@pytest.mark.parametrize(("batch", "longest"), [(25, 100 * 4 * PACED), (100, 10)], ids=["fail at once", "fail after 0.1 s"])
+def test_failed_attempts_back_off_until_they_take_a_hundredth_of_the_time(batch, longest):
     sender = paced(25)
-    pauses = [pause_after(sender, 25, 25) for _ in range(9)]
-    assert pauses == pytest.approx([0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 10, 10], abs=32 * UNPACED)
+    pauses = [pause_after(sender, 25, batch) for _ in range(9)]
+    assert pauses == pytest.approx([min(0.1 * 2**attempt, longest) for attempt in range(9)], abs=32 * UNPACED)
 
 
 @pytest.mark.parametrize(("unpaced", "batch"), [(2, 15), (25, 100)], ids=["batches too small", "no gain"])
