@@ -35,11 +35,6 @@ def _sets() -> tuple[int, ...]:
     return _SETS.unpack(sets.raw)
 
 
-def is_held(capability: Capability) -> bool:
-    """Return whether a capability is in the effective set. Raises OSError."""
-    return bool(_sets()[0] & capability)
-
-
 def keep_only(wanted: int) -> None:
     """Drop all capabilities except ``wanted``. Under no_new_privs, not even root regains them on exec. Raises OSError."""
     low = [each & wanted for each in _sets()[:3]]

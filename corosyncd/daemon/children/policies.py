@@ -10,7 +10,7 @@ from typing import Final
 from coroipc.server.files import DEFAULT_DIRECTORY as SHARED_MEMORY
 from coroipc.server.local_group import GROUP_FILE
 from corosyncd.config.problems import Outcome
-from corosyncd.confinement.capabilities import Capability, is_held
+from corosyncd.confinement.capabilities import Capability
 from corosyncd.confinement.policy import Policy, fatal_mechanisms
 from corosyncd.confinement.syscalls import assembled_base
 from corosyncd.daemon.children.engine_specs import EngineSpec
@@ -47,10 +47,6 @@ class Policies:
     def executive(self) -> Policy | None:
         """Return the executive's policy. The executive and the programs that it runs need the network and the configuration."""
         kept = _FOR_THE_RING | _FOR_CHILDREN | Capability.DAC_OVERRIDE
-        with suppress(OSError):
-            # Without CAP_SYS_NICE, the executive can change an engine's priority only if it has all the engine's capabilities.
-            if not is_held(Capability.SYS_NICE):
-                kept |= _FOR_CLIENTS
         with suppress(OSError):
             # hidepid hides a process that has more capabilities, and a hidden engine that is starved of CPU time would seem hung.
             if b"hidepid=" in Path("/proc/self/mounts").read_bytes():
