@@ -83,7 +83,9 @@ def _options() -> argparse.Namespace:
         help="trials of each side in each setting; the table has median and range (5; quick: 1)",
     )
     command_line.add_scheduling_option(parser)
-    parser.add_argument("--chart", type=command_line.writable, metavar="FILE", help="draw the ratios of the first ring there, as SVG")
+    parser.add_argument(
+        "--chart", type=command_line.writable, metavar="FILE", help="draw the ratios of the first ring there, as SVG"
+    )
     parser.add_argument("--json", type=command_line.writable, metavar="FILE", help="write all samples there as well")
     parser.add_argument(
         "--profile",

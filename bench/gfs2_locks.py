@@ -7,6 +7,7 @@ System calls are about ten times slower there than on hardware, so only the rati
 from __future__ import annotations
 
 import argparse
+import os
 import shlex
 import subprocess
 import sys
@@ -18,7 +19,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from bench import command_line
-from bench.programs import BenchError
+from bench.programs import BenchError, require_programs
 from bench.report import ratio_row
 
 GUESTS: Final = (sys.executable, "-m", "tests.release.guests")
@@ -76,7 +77,9 @@ def main() -> None:
     command_line.add_comparison_options(parser)
     parser.add_argument("--seconds", type=command_line.seconds, default=2.0, help="of each run (2)")
     options = parser.parse_args()
-    command_line.require_lab()
+    has_kernel = Path(os.environ.get("UML_ROOT") or "/", "usr/bin/linux.uml").exists()
+    command_line.require_lab(*([] if has_kernel else ["the package user-mode-linux"]))
+    require_programs(mmdebstrap="mmdebstrap", mke2fs="e2fsprogs")
     with ExitStack() as stack:
         clusters = [stack.enter_context(booted(*side)) for side in (("corosyncd", options.compiled), ("corosync", None))]
         print("| Locks per second | corosyncd | Corosync | Ratio |\n|---|--:|--:|--:|")

@@ -239,7 +239,7 @@ def main() -> int:
     options = parser.parse_args()
     if not 3 <= options.nodes <= 128:
         parser.error(f"--nodes: expected 3 to 128, got {options.nodes}")
-    facts = conditions.of_machine() | {"run": f"{options.minutes:g} minutes, {options.timers} timers, {options.jobs} jobs"}
+    facts = {"run": f"{options.minutes:g} minutes, {options.timers} timers, {options.jobs} jobs"}
 
     def summarise(records: runner.Records) -> None:
         facts["load average after"] = conditions.load_average()
@@ -255,7 +255,7 @@ def main() -> int:
         for name in options.sicknesses
         for daemon in options.daemons
     ]
-    return runner.main(options, cases, summarise)
+    return runner.main(options, cases, summarise, prepare=lambda: facts.update(conditions.of_machine()))
 
 
 if __name__ == "__main__":

@@ -13,6 +13,7 @@ from pathlib import Path
 from statistics import median
 from typing import Final
 
+from bench import command_line
 from bench.monitoring import list_absent_nodes
 from coroipc.caller import BlockingCaller
 from corosynclab import Lab, Node
@@ -48,6 +49,7 @@ def measure(connections: int, nodes: int, packages: Path, *, upstream: bool) -> 
 
 def main() -> None:
     """Print one line per case."""
+    command_line.require_lab()
     packages = Path(sys.argv[1]).resolve() if sys.argv[1:] else PACKAGES
     _, limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
@@ -57,4 +59,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    command_line.run_main("bench.statistics_listing", main)

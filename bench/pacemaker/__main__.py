@@ -19,7 +19,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from bench import command_line, conditions
-from bench.pacemaker.cluster import CLUSTERS, started
+from bench.pacemaker.cluster import CLUSTERS, missing_packages, started
 from bench.pacemaker.hosts import history, now
 from bench.report import median_and_range
 from corosynclab import DEADLINE
@@ -30,14 +30,6 @@ LOADS: Final = ("idle", "busy")
 SPINNERS_PER_CPU: Final = 2
 WARM_UP: Final = 2.0
 """Seconds for which the load runs before the fault."""
-REQUIRED: Final = {
-    "/lib/systemd/systemd": "systemd",
-    "/usr/sbin/pacemakerd": "pacemaker",
-    "/usr/sbin/crm_mon": "pacemaker-cli-utils",
-    "/lib/systemd/system/corosync-qdevice.service": "corosync-qdevice",
-    "/usr/lib/ocf/resource.d/heartbeat": "resource-agents",
-}
-"""A file of each Debian package that the hosts need."""
 
 
 @contextmanager
@@ -75,8 +67,7 @@ def main() -> None:
     parser.add_argument("--faults", nargs="+", choices=FAULTS, default=FAULTS, help="(all)")
     parser.add_argument("--loads", nargs="+", choices=LOADS, default=LOADS, help="(all)")
     options = parser.parse_args()
-    absent = [f"the package {package}" for path, package in REQUIRED.items() if not os.path.exists(path)]
-    command_line.require_lab(*absent)
+    command_line.require_lab(*missing_packages())
     packages = options.compiled if options.compiled else PACKAGES
     facts = conditions.of_machine()
     print("| Fault | Machine | corosyncd, s | upstream, s | Advantage |\n|---|---|--:|--:|--:|")

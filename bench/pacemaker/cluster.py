@@ -21,6 +21,14 @@ VICTIM = 2
 """The node that suffers the fault. In a tie, the quorum device votes against it."""
 STABLE_SECONDS = 4.0
 """Longer than the intervals at which Pacemaker and systemd restart a process."""
+REQUIRED = {
+    "/lib/systemd/systemd": "systemd",
+    "/usr/sbin/pacemakerd": "pacemaker",
+    "/usr/sbin/crm_mon": "pacemaker-cli-utils",
+    "/lib/systemd/system/corosync-qdevice.service": "corosync-qdevice",
+    "/usr/lib/ocf/resource.d/heartbeat": "resource-agents",
+}
+"""A file of each Debian package that the hosts need."""
 CONFIGURATION = f"""
 <configuration>
   <crm_config>
@@ -163,3 +171,8 @@ def started(members: Collection[int], upstream: bool, logs: Path, packages: Path
     with booted(members, upstream, logs, packages) as cluster:
         cluster.start()
         yield cluster
+
+
+def missing_packages() -> list[str]:
+    """Name the packages that the hosts need and this machine lacks."""
+    return [f"the package {package}" for path, package in REQUIRED.items() if not Path(path).exists()]

@@ -14,7 +14,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from bench import command_line
-from bench.pacemaker.cluster import CLUSTERS, Cluster, started
+from bench.pacemaker.cluster import CLUSTERS, Cluster, missing_packages, started
 from bench.report import ratio_row
 from corosynclab.node import PACKAGES
 
@@ -39,7 +39,7 @@ def main() -> None:
     command_line.add_comparison_options(parser)
     parser.add_argument("--count", type=command_line.count, default=50, help="updates in each run (50)")
     options = parser.parse_args()
-    command_line.require_lab()
+    command_line.require_lab(*missing_packages())
     with ExitStack() as stack:
         clusters = []
         for upstream in (False, True):

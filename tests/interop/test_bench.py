@@ -137,6 +137,22 @@ def test_a_missing_requirement_is_one_sentence_and_status_2() -> None:
     assert len(done.stderr.splitlines()) == 1
 
 
+@pytest.mark.parametrize(
+    ("name", "missing"),
+    [
+        ("durable_writes", "h2load (package nghttp2-client)"),
+        ("gfs2_locks", "user-mode-linux"),
+        *((name, "ip, ") for name in ("in_flight", "pacemaker.updates", "sick_node", "statistics_listing")),
+    ],
+)
+def test_the_other_benchmarks_name_a_missing_tool(name, missing, tmp_path):
+    environment = os.environ | {"PATH": str(tmp_path), "UML_ROOT": str(tmp_path)}
+    done = subprocess.run([sys.executable, "-m", f"bench.{name}"], cwd=ROOT, capture_output=True, text=True, env=environment)
+    assert done.returncode == 2
+    assert missing in done.stderr
+    assert "Traceback" not in done.stderr
+
+
 def test_without_py_spy_a_profile_is_refused_with_the_command_that_installs_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
