@@ -43,13 +43,26 @@ class Pacing:
     It measures the whole ring's rate, because its delay affects every sender, and its own share of the traffic fluctuates.
     """
 
-    __slots__ = ("_backoff", "_baseline", "_began", "_first", "_retry_at", "_reviewed", "_submitted", "_visits", "until")
+    __slots__ = (
+        "_backoff",
+        "_baseline",
+        "_began",
+        "_first",
+        "_retry_at",
+        "_reviewed",
+        "_sampled",
+        "_submitted",
+        "_visits",
+        "until",
+    )
 
     def __init__(self) -> None:
         self.until = -inf
         """A token that arrives before this time is held until then."""
         self._baseline = 0.0
         """Messages per second without pacing; 0 while the node does not pace."""
+        self._sampled = 0.0
+        """The rate in the previous sample; 0 if that was not a stream."""
         self._backoff = SHORTEST_BACKOFF
         self._retry_at = self._began = -inf
         self._visits = self._submitted = 0
@@ -73,7 +86,10 @@ class Pacing:
     def _sample(self, delivered: int, now: float) -> None:
         elapsed = now - self._began
         streaming = self._submitted > self._visits and 0 < elapsed < SAMPLE_TIME
-        self._begin((delivered - self._first) / elapsed if streaming and now >= self._retry_at else 0.0, delivered, now)
+        rate = (delivered - self._first) / elapsed if streaming else 0.0
+        # Take the better of two samples. One that includes idle time, as a stream's first does, makes any delay seem to pay.
+        before, self._sampled = self._sampled, rate
+        self._begin(max(before, rate) if before and rate and now >= self._retry_at else 0.0, delivered, now)
 
     def _review(self, delivered: int, now: float) -> None:
         elapsed = now - self._began

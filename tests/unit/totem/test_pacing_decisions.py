@@ -33,10 +33,10 @@ def paced(messages):
     return sender
 
 
-def test_pacing_starts_after_first_sample():
+def test_pacing_starts_after_two_samples():
     sender = Sender()
     assert sender.pacing.until < 0
-    assert sender.visits_until_paced(2) == 64
+    assert sender.visits_until_paced(2) == 96
     assert sender.pacing.until == pytest.approx(sender.now + 0.0025)
 
 
@@ -46,7 +46,9 @@ def test_pacing_starts_after_first_sample():
 )
 def test_stream_needs_more_messages_than_visits(messages, seconds, stream):
     sender = Sender()
-    for _ in range(63):
+    for _ in range(64):
+        sender.visit(2, UNPACED)
+    for _ in range(31):
         sender.visit(0, 0.0)
     assert sender.visit(messages, seconds) is stream
 
@@ -65,6 +67,13 @@ def test_every_four_paced_visits_must_carry_sixteen_messages_each(earlier_review
     assert sender.visit(messages, PACED) is continues
 
 
+@pytest.mark.parametrize("idle_at", [40, 70])
+def test_idle_time_in_a_sample_does_not_make_pacing_seem_to_pay(idle_at):
+    sender = Sender()
+    assert any(sender.visit(16, 0.09 if visit == idle_at else UNPACED / 4) for visit in range(96))
+    assert sender.visits_until_unpaced(32) == 4
+
+
 def test_pacing_continues_while_the_senders_take_turns():
     sender = paced(2)
     assert all(sender.visit(own, PACED, from_others=100 - own) for own in ([0] * 16 + [100] * 8) * 10)
@@ -72,7 +81,7 @@ def test_pacing_continues_while_the_senders_take_turns():
 
 def test_pacing_ends_if_other_senders_lose_more_than_this_node_gains():
     sender = Sender()
-    assert any(sender.visit(2, UNPACED, from_others=64) for _ in range(64))
+    assert any(sender.visit(2, UNPACED, from_others=64) for _ in range(96))
     assert [sender.visit(32, PACED, from_others=64) for _ in range(4)] == [True] * 3 + [False]
 
 
