@@ -12,7 +12,7 @@ from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect.events import recent
 from corosyncctl.diagnose.collect.observe import of_snapshot, without_daemon
 from corosyncctl.diagnose.model.case import Case, Files
-from corosyncctl.diagnose.model.findings import Finding
+from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.monitor.planned_stops import stopped_during
 from corosyncctl.monitor.readings import Reading
 from corosyncctl.monitor.sampler import BACKGROUND_SECONDS, HISTORY_SECONDS, HUNG, LATENCIES_KEPT, NOT_RUNNING, Sampler
@@ -45,6 +45,11 @@ def problem(finding: Finding) -> dict[str, Any]:
     return finding.as_json() | {"cause": finding.summary, "links": finding.links, "doubt": finding.doubt}
 
 
+def _failures_first(found: list[Finding]) -> list[Finding]:
+    """Move the warnings to the end. Among the others, a cause stays before its consequences."""
+    return sorted(found, key=lambda finding: finding.severity < Severity.FAIL)
+
+
 def margin(snapshot: Snapshot) -> str:
     """Describe how far the partition is from losing or gaining quorum."""
     votes = snapshot.votes
@@ -72,7 +77,7 @@ def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
         "daemon": "corosyncd" if snapshot.corosyncd else "Corosync",
         "verdict": verdict(snapshot).partition(": ")[2],
         "margin": margin(snapshot),
-        "problems": [problem(each) for each in diagnose(case).findings],
+        "problems": [problem(each) for each in _failures_first(diagnose(case).findings)],
         "last_incident": " ".join(each.summary for each in last_incident(case)),
         "latencies": latencies,
         "latency_seconds": BACKGROUND_SECONDS * LATENCIES_KEPT,

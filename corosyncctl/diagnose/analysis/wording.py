@@ -16,7 +16,7 @@ from corosyncctl.diagnose.analysis.absence import EXITS
 from corosyncctl.diagnose.analysis.chain import moment as moment
 from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanation
 from corosyncctl.diagnose.model.case import Case, Daemon, Files
-from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.diagnose.model.findings import STILL_DOWN, Finding, Severity
 from corosyncctl.diagnose.model.remedy import Promise, Remedy, Step, start
 from corosyncctl.logs.times import JITTER
 from corosyncctl.tool import listed
@@ -41,7 +41,7 @@ _PARTED: Final = (
 )
 _INCOMPATIBLE: Final = "the two nodes use different ports, keys, transports or node lists"
 _SYNC: Final = "If the file of {culprits} is the wrong one, {remedy}"
-_RESTARTED: Final = "the daemon is still down; a firewall, or a different port, key or node list, keeps the restarted daemon out"
+_RESTARTED: Final = f"{STILL_DOWN}; a firewall, or a different port, key or node list, keeps the restarted daemon out"
 _UNRECORDED: Final = "the cause above; a cause that only the node's own log shows"
 WORDS: Final = {
     Cause.STOPPED: Words("daemon-stopped", "it was shut down cleanly", "{remedy}"),

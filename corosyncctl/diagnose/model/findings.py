@@ -43,6 +43,8 @@ _FAULT_KINDS: Final = {
     "clients-refused": "clients refused",
 }
 """The findings that the older JSON field ``faults`` lists, with their ``kind``."""
+STILL_DOWN: Final = "the daemon is still down"
+"""A candidate of the findings that know why a node left, but not why it is still absent."""
 
 
 class Severity(IntEnum):
@@ -80,7 +82,10 @@ class Finding(NamedTuple):
     @property
     def doubt(self) -> str:
         """The candidate causes and the command that distinguishes them, as sentences; empty if the finding is certain."""
-        return f"Possible causes: {'; '.join(self.candidates)}. To tell them apart: {self.command}" if self.candidates else ""
+        if not self.candidates:
+            return ""
+        lead = "Possible reasons for not rejoining" if STILL_DOWN in self.candidates else "Possible causes"
+        return f"{lead}: {'; '.join(self.candidates)}. To tell them apart: {self.command}"
 
     def uncertain(self, command: str, *candidates: str) -> Finding:
         """Return a copy of the finding with the causes that remain possible, if any, and the command that distinguishes them."""

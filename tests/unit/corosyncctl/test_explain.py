@@ -48,7 +48,8 @@ def test_a_cause_with_its_confidence_evidence_and_next_step() -> None:
     assert text_of(records, 1, 2) == (
         "node3 left at 2026-03-01 10:00:09: it was shut down cleanly. [daemon-stopped]\n"
         "This is likely, not certain: there is no record of node3 here (--record node3=FILE).\n"
-        "Possible causes: the daemon is still down; a firewall, or a different port, key or node list, keeps the restarted "
+        "Possible reasons for not rejoining: the daemon is still down; "
+        "a firewall, or a different port, key or node list, keeps the restarted "
         "daemon out. To tell them apart: corosyncctl explain --ssh\n"
         "\n"
         "node1  03-01 10:00:09.0  left         3 was shut down by sysadmin\n"

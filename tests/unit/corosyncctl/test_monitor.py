@@ -2,7 +2,9 @@
 
 import gc
 import weakref
+from types import SimpleNamespace
 
+from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.monitor import metrics, overview
 from corosyncctl.monitor.readings import Reading
 from corosyncctl.monitor.sampler import Membership, Sampler
@@ -37,3 +39,11 @@ def test_only_a_clean_shutdown_is_a_planned_stop(monkeypatch):
         members = frozenset({1, 2, 3}).difference(each.fields["left"])
         sampler.memberships.append(Membership(each.time.timestamp() - 0.1, members, True))
     assert overview.as_json(sampler, READING)["stopped"] == [[], [3], [], [], [], [], [], [3]]
+
+
+def test_the_page_lists_failures_before_warnings_and_a_cause_before_its_consequence(monkeypatch):
+    severities = {"link-down": Severity.WARN, "daemon-crashed": Severity.FAIL, "no-quorum": Severity.CRITICAL}
+    found = [Finding(name, severity, "", "") for name, severity in severities.items()]
+    monkeypatch.setattr(overview, "diagnose", lambda _: SimpleNamespace(findings=found))
+    sampler = SimpleNamespace(past=lambda: ([], []), state_directory="", files=None)
+    assert [each["id"] for each in overview.as_json(sampler, READING)["problems"]] == ["daemon-crashed", "no-quorum", "link-down"]

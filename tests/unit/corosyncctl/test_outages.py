@@ -298,7 +298,7 @@ def program(line):
 def facts(case):
     """Return the links of the chain that the summaries of all incidents state."""
     texts = [of_past(case, "", past(case, until=each.time)) for each in past(case).outages]
-    summaries = re.sub("(?m)^Possible causes.*", "", "\n".join(text.partition("\n\n")[0] for text in texts))
+    summaries = re.sub("(?m)^Possible (causes|reasons).*", "", "\n".join(text.partition("\n\n")[0] for text in texts))
     return set(re.findall(r"lost quorum at|was fenced|daemon crashed|not scheduled|Unit Hang|db failed there", summaries))
 
 
