@@ -14,12 +14,15 @@ PERIOD: Final = 0.0025
 FULL_BATCH: Final = 128 << 10
 """Queued bytes that justify an immediate visit."""
 SAMPLE_VISITS: Final = 32
-"""Number of unpaced visits over which the baseline message rate is measured.
-
-Traffic counts as a stream if this node submits more messages than it has visits within ``SAMPLE_TIME``.
-"""
+"""Number of unpaced visits over which the baseline message rate is measured."""
 SAMPLE_TIME: Final = 0.1
-REVIEW_VISITS: Final = 4
+STREAM: Final = 8
+"""A sample within ``SAMPLE_TIME`` shows a stream if this many of the node's messages joined another in waiting for a visit.
+
+The rate does not show it: a starved sender manages less than one message per visit.
+"""
+REVIEW_VISITS: Final = 8
+"""Paced visits between reviews. With fewer, a sender that waits for the CPU of a busy host would seem to have stopped."""
 WORTHWHILE: Final = 16
 """Minimum average number of messages per paced rotation for pacing to continue."""
 EARLY_RATIO: Final = 0.8
@@ -48,6 +51,7 @@ class Pacing:
         "_baseline",
         "_began",
         "_first",
+        "_joined",
         "_retry_at",
         "_reviewed",
         "_sampled",
@@ -65,7 +69,9 @@ class Pacing:
         """The rate in the previous sample; 0 if that was not a stream."""
         self._backoff = SHORTEST_BACKOFF
         self._retry_at = self._began = -inf
-        self._visits = self._submitted = 0
+        self._submitted = 0
+        """Messages since the last visit."""
+        self._visits = self._joined = 0
         self._first = self._reviewed = 0
         """The ring's message count when the measurement began, and at its last review."""
 
@@ -76,6 +82,9 @@ class Pacing:
     def visited(self, delivered: int, now: float) -> None:
         """Record a token visit, and decide whether to pace the next one. ``delivered`` counts the ring's messages so far."""
         self._visits += 1
+        if self._submitted:
+            self._joined += self._submitted - 1
+            self._submitted = 0
         if not self._baseline:
             if self._visits >= SAMPLE_VISITS:
                 self._sample(delivered, now)
@@ -85,7 +94,7 @@ class Pacing:
 
     def _sample(self, delivered: int, now: float) -> None:
         elapsed = now - self._began
-        streaming = self._submitted > self._visits and 0 < elapsed < SAMPLE_TIME
+        streaming = self._joined >= STREAM and 0 < elapsed < SAMPLE_TIME
         rate = (delivered - self._first) / elapsed if streaming else 0.0
         # Take the better of two samples. One that includes idle time, as a stream's first does, makes any delay seem to pay.
         before, self._sampled = self._sampled, rate
@@ -108,4 +117,4 @@ class Pacing:
     def _begin(self, baseline: float, delivered: int, now: float) -> None:
         self._baseline, self._began = baseline, now
         self._first = self._reviewed = delivered
-        self._visits = self._submitted = 0
+        self._visits = self._joined = 0

@@ -42,9 +42,9 @@ def test_pacing_starts_after_two_samples():
 
 @pytest.mark.parametrize(
     ("messages", "seconds", "stream"),
-    [(32, 0.05, False), (33, 0.05, True), (33, 0.099, True), (99, 0.101, False), (99, 0, False)],
+    [(8, 0.05, False), (9, 0.05, True), (9, 0.099, True), (99, 0.101, False), (99, 0, False)],
 )
-def test_stream_needs_more_messages_than_visits(messages, seconds, stream):
+def test_a_stream_needs_eight_messages_that_share_a_visit_with_another(messages, seconds, stream):
     sender = Sender()
     for _ in range(64):
         sender.visit(2, UNPACED)
@@ -53,17 +53,17 @@ def test_stream_needs_more_messages_than_visits(messages, seconds, stream):
     assert sender.visit(messages, seconds) is stream
 
 
-@pytest.mark.parametrize(("percent", "visits"), [(79, 4), (81, 28), (104, 28), (106, 256)])
+@pytest.mark.parametrize(("percent", "visits"), [(79, 8), (81, 32), (104, 32), (106, 256)])
 def test_pacing_needs_80_percent_of_the_rate_at_first_then_105_and_lasts_a_second(percent, visits):
     assert paced(25).visits_until_unpaced(percent) == visits
 
 
 @pytest.mark.parametrize("earlier_reviews", [0, 1, 2])
-@pytest.mark.parametrize(("messages", "continues"), [(63, False), (64, True)])
-def test_every_four_paced_visits_must_carry_sixteen_messages_each(earlier_reviews, messages, continues):
+@pytest.mark.parametrize(("messages", "continues"), [(127, False), (128, True)])
+def test_every_eight_paced_visits_must_carry_sixteen_messages_each(earlier_reviews, messages, continues):
     sender = paced(2)
-    assert all(sender.visit(100, PACED) for _ in range(4 * earlier_reviews))
-    assert all(sender.visit(0, PACED) for _ in range(3))
+    assert all(sender.visit(100, PACED) for _ in range(8 * earlier_reviews))
+    assert all(sender.visit(0, PACED) for _ in range(7))
     assert sender.visit(messages, PACED) is continues
 
 
@@ -71,7 +71,12 @@ def test_every_four_paced_visits_must_carry_sixteen_messages_each(earlier_review
 def test_idle_time_in_a_sample_does_not_make_pacing_seem_to_pay(idle_at):
     sender = Sender()
     assert any(sender.visit(16, 0.09 if visit == idle_at else UNPACED / 4) for visit in range(96))
-    assert sender.visits_until_unpaced(32) == 4
+    assert sender.visits_until_unpaced(32) == 8
+
+
+def test_a_starved_stream_with_fewer_messages_than_visits_is_paced():
+    sender = Sender()
+    assert any(sender.visit(messages, UNPACED) for messages in ([4] + [0] * 7) * 12)
 
 
 def test_pacing_continues_while_the_senders_take_turns():
@@ -82,7 +87,7 @@ def test_pacing_continues_while_the_senders_take_turns():
 def test_pacing_ends_if_other_senders_lose_more_than_this_node_gains():
     sender = Sender()
     assert any(sender.visit(2, UNPACED, from_others=64) for _ in range(96))
-    assert [sender.visit(32, PACED, from_others=64) for _ in range(4)] == [True] * 3 + [False]
+    assert [sender.visit(32, PACED, from_others=64) for _ in range(8)] == [True] * 7 + [False]
 
 
 def test_a_node_does_not_pace_for_the_streams_of_others():
@@ -96,7 +101,7 @@ def pause_after(sender, unpaced, batch):
     return sender.visits_until_paced(unpaced) * UNPACED
 
 
-@pytest.mark.parametrize(("batch", "longest"), [(25, 100 * 4 * PACED), (100, 10)], ids=["fail at once", "fail after 0.1 s"])
+@pytest.mark.parametrize(("batch", "longest"), [(25, 100 * 8 * PACED), (100, 10)], ids=["fail at once", "fail after 0.1 s"])
 def test_failed_attempts_back_off_until_they_take_a_hundredth_of_the_time(batch, longest):
     sender = paced(25)
     pauses = [pause_after(sender, 25, batch) for _ in range(9)]
