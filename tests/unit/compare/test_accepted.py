@@ -42,7 +42,7 @@ def judge(folder, case):
 
 
 def test_the_manual_lists_the_same_four_differences():
-    page = (Path(__file__).parents[3] / "docs/reference/differences.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/internals/comparison.md").read_text()
     section = page.split("## Accepted differences\n")[1].split("\n## ")[0]
     assert re.findall(r"^- \*\*(.+?)\.\*\*", section, re.MULTILINE) == list(ACCEPTED)
     assert section.count("\n- ") == len(ACCEPTED) == 4
