@@ -35,8 +35,6 @@ TERM: Final = 1.0
 """Seconds after which the baseline is measured again."""
 SHORTEST_BACKOFF: Final = 0.1
 LONGEST_BACKOFF: Final = 10.0
-ATTEMPT_SHARE: Final = 0.01
-"""The share of the time that failed attempts may take. A longer back-off would only keep the next stream waiting."""
 
 
 class Pacing:
@@ -110,7 +108,7 @@ class Pacing:
         if pays and elapsed >= SAMPLE_TIME:
             self._backoff = SHORTEST_BACKOFF
         else:
-            self._retry_at = now + min(self._backoff, elapsed / ATTEMPT_SHARE)
+            self._retry_at = now + self._backoff
             self._backoff = min(2 * self._backoff, LONGEST_BACKOFF)
         self._begin(0.0, delivered, now)
 

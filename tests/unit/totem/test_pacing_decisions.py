@@ -101,11 +101,10 @@ def pause_after(sender, unpaced, batch):
     return sender.visits_until_paced(unpaced) * UNPACED
 
 
-@pytest.mark.parametrize(("batch", "longest"), [(25, 100 * 8 * PACED), (100, 10)], ids=["fail at once", "fail after 0.1 s"])
-def test_failed_attempts_back_off_until_they_take_a_hundredth_of_the_time(batch, longest):
+def test_failed_attempts_back_off_from_a_tenth_of_a_second_to_ten_seconds():
     sender = paced(25)
-    pauses = [pause_after(sender, 25, batch) for _ in range(9)]
-    assert pauses == pytest.approx([min(0.1 * 2**attempt, longest) for attempt in range(9)], abs=32 * UNPACED)
+    pauses = [pause_after(sender, 25, 25) for _ in range(9)]
+    assert pauses == pytest.approx([0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 10, 10], abs=32 * UNPACED)
 
 
 @pytest.mark.parametrize(("unpaced", "batch"), [(2, 15), (25, 100)], ids=["batches too small", "no gain"])
