@@ -157,9 +157,12 @@ class Ordering:
         requests, frames = token.rtr, []
         self.retransmitted_bytes = self.new_bytes = 0
         if requests:
+            shares = shares_retransmits(self.config, token, self.aru_count, target)
+            if shares:  # The next node needs its part of the window.
+                allowed = min(allowed, self.config.max_messages)
             requests, frames = self._retransmit(requests, queue, (allowed + copies - 1) // copies, budget // copies)
             budget -= copies * self.retransmitted_bytes
-            if frames and shares_retransmits(self.config, token, self.aru_count, target):
+            if frames and shares:
                 requests = token.rtr
         sent = self.retransmits = len(frames)
         if queue.aru != seq:

@@ -374,3 +374,12 @@ def test_a_held_token_is_let_go_for_retransmission_where_that_is_configured() ->
         node.held = True
         node.visit(token(seq=1, rtr=requests(1)), queue, Source(), 3, True)
         assert node.held is not bool(configured)
+
+
+@pytest.mark.parametrize(("stuck_visits", "sent", "left"), [(7, 30, 0), (8, 17, 30)])
+def test_a_node_that_shares_retransmits_leaves_the_next_its_part_of_the_window(stuck_visits, sent, left):
+    node, queue = ordering(), SortQueue(RING, (1, 2, 3))
+    queue.append([b"frame"] * 30, 0)
+    node.aru_count = stuck_visits
+    frames, onward = node.visit(token(seq=30, aru_addr=1, rtr=requests(*range(1, 31))), queue, Source(), 3, True)
+    assert (len(frames), len(onward.rtr)) == (sent, left)
