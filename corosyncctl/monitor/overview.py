@@ -45,9 +45,9 @@ def problem(finding: Finding) -> dict[str, Any]:
     return finding.as_json() | {"cause": finding.summary, "links": finding.links, "doubt": finding.doubt}
 
 
-def _failures_first(found: list[Finding]) -> list[Finding]:
-    """Move the warnings to the end. Among the others, a cause stays before its consequences."""
-    return sorted(found, key=lambda finding: finding.severity < Severity.FAIL)
+def _link_warnings_last(found: list[Finding]) -> list[Finding]:
+    """Keep the other findings in the diagnosis's order, in which a cause precedes its consequences."""
+    return sorted(found, key=lambda finding: finding.severity is Severity.WARN and bool(finding.links))
 
 
 def margin(snapshot: Snapshot) -> str:
@@ -77,7 +77,7 @@ def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
         "daemon": "corosyncd" if snapshot.corosyncd else "Corosync",
         "verdict": verdict(snapshot).partition(": ")[2],
         "margin": margin(snapshot),
-        "problems": [problem(each) for each in _failures_first(diagnose(case).findings)],
+        "problems": [problem(each) for each in _link_warnings_last(diagnose(case).findings)],
         "last_incident": " ".join(each.summary for each in last_incident(case)),
         "latencies": latencies,
         "latency_seconds": BACKGROUND_SECONDS * LATENCIES_KEPT,

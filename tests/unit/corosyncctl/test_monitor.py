@@ -41,9 +41,10 @@ def test_only_a_clean_shutdown_is_a_planned_stop(monkeypatch):
     assert overview.as_json(sampler, READING)["stopped"] == [[], [3], [], [], [], [], [], [3]]
 
 
-def test_the_page_lists_failures_before_warnings_and_a_cause_before_its_consequence(monkeypatch):
+def test_the_page_lists_a_links_warning_last_and_a_cause_before_its_consequence(monkeypatch):
     severities = {"link-down": Severity.WARN, "daemon-crashed": Severity.FAIL, "no-quorum": Severity.CRITICAL}
     found = [Finding(name, severity, "", "") for name, severity in severities.items()]
+    found[0] = found[0]._replace(links=((2, 1),))
     monkeypatch.setattr(overview, "diagnose", lambda _: SimpleNamespace(findings=found))
     sampler = SimpleNamespace(past=lambda: ([], []), state_directory="", files=None)
     assert [each["id"] for each in overview.as_json(sampler, READING)["problems"]] == ["daemon-crashed", "no-quorum", "link-down"]
