@@ -13,7 +13,7 @@ import pytest
 pytestmark = pytest.mark.extensive
 
 CHECKOUT = Path(__file__).parents[3]
-UNITS = {"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "s": 1}
+UNITS = {"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "s": 1, "ms": 0.001}
 LISTED = ("coroipc/server", "corosyncd/engines", "corosyncd/icmap")
 """Folders whose limits programs can reach."""
 LIMIT = re.compile(r"MAXIMUM_\w+|\w+_(LIMIT|OF_ONE_CLIENT|OF_ONE_USER)")
