@@ -125,7 +125,7 @@ class LinkMonitor:
 
     def losses(self, watched: Mapping[int, bool]) -> dict[int, float]:
         """Measure the loss to these nodes from now on, and return the results so far; see ``LossWatch.report``."""
-        return self._watch.report(self.hosts, watched)
+        return self._watch.report(self.hosts, watched, fast_ping=self.config.fast_ping)
 
     @property
     def _overhead(self) -> Overhead:
