@@ -173,10 +173,10 @@ def run_python(ring: Cluster, programs: Programs, seconds: float, libraries: Pat
     return float(client.result(DEADLINE + seconds)["per_second"])
 
 
-def run_all_senders(ring: Cluster, programs: Programs, size: int, seconds: float, *in_flight: str) -> dict[str, Any]:
+def run_all_senders(ring: Cluster, programs: Programs, size: int, seconds: float) -> dict[str, Any]:
     """Return a report of what each node delivers while all send. Raises BenchError if delivery orders differ."""
     group = f"bench-all-{size}"
-    arguments = ("throughput", group, str(size), str(seconds), str(len(ring.lab.nodes)), *in_flight)
+    arguments = ("throughput", group, str(size), str(seconds), str(len(ring.lab.nodes)))
     clients = [
         ring.client(number, programs.folder / f"{ring.lab.name}-{number}-{group}", programs.cpg_load, *arguments)
         for number in ring.lab.nodes
