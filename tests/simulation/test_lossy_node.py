@@ -144,6 +144,17 @@ def test_carried_node_is_not_blamed_for_a_lost_host():
     assert loaded.impact([5]).harmed == ()
 
 
+@pytest.mark.parametrize("percent", [85, 92])
+def test_lost_host_and_a_node_that_cannot_be_carried_share_one_timeout(percent):
+    loaded = losing(Loss(3, 45), seconds=5, nodes=5, seed=4)
+    loaded.lose(Loss(3, percent))
+    outage(loaded.cluster, 4, True)
+    loaded.cluster.run(25)
+    impact, timers = loaded.impact([3, 4]), loaded.cluster.parameters
+    assert (impact.harmed, violations_of(loaded.cluster)) == ((), ())
+    assert impact.longest_stall < 1.5 * (timers.token + timers.consensus)
+
+
 def test_node_with_a_clean_second_link_stays():
     loaded = losing(Loss(3, 85), seconds=20, links=2)
     assert (loaded.impact([]).harmed, held(loaded)) == ((), {})

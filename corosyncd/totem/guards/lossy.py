@@ -7,6 +7,7 @@ rate of loss at which the ring stalls. So a ring carries members only if it can 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from math import inf
 from typing import Final
 
 from corosyncd.log.api import Logger
@@ -52,6 +53,8 @@ class LossyNodes:
         self._dropped: dict[int, float] = {}
         """The nodes that the timeouts have dropped and that have not returned, and until when that counts as recent."""
         self._clock = StallClock()
+        self._excused_until = -inf
+        """Until when a stall is due to a silent member. This includes the time to form and synchronise a ring without it."""
         self._losses: Mapping[int, float] = {}
         self.lossy: frozenset[int] = frozenset()
         self.heavy: frozenset[int] = frozenset()
@@ -116,11 +119,12 @@ class LossyNodes:
         dropped = {node for node, until in self._dropped.items() if now < until}
         self.heavy = frozenset(node for node in self.lossy if losses[node] >= (EVIDENT if node in dropped else HEAVY))
         members = set(view.members) - view.failed
-        if members.isdisjoint(self.lossy):
-            self._clock.forget()
-        elif members.intersection(losses) - self.lossy:
-            self._clock = StallClock()  # The ring is waiting for a silent member.
+        if members.intersection(losses) - self.lossy:
+            self._excused_until = now + max(2 * STALL, config.token / 2)
+        excused = now < self._excused_until
         self._clock.sample(progress, now)
+        if excused or members.isdisjoint(self.lossy):
+            self._clock.forget()
         self._name(view, now)
         if not self.heavy or not self._applies(view):
             return []
@@ -132,7 +136,7 @@ class LossyNodes:
                 quarantine.loses_packets(node, now)
         # In a gather, let the consensus timeout act first. Unlike an accusation, it does not wait for the node's reply.
         timeout = config.token + config.consensus + (config.token / 2 if view.gathering else 0.0)
-        stalled = self._clock.exceeds(timeout, max(TOLERATED, config.token), now)
+        stalled = not excused and self._clock.exceeds(timeout, max(TOLERATED, config.token), now)
         return sorted(culprits.intersection(view.candidates())) if stalled else []
 
     def _name(self, view: View, now: float) -> None:
