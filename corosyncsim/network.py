@@ -213,8 +213,9 @@ class Network:
         self._paths[source, destination].cuts += 1
 
     def mend(self, source: int, destination: int) -> None:
-        """Undo one ``cut``."""
-        self._paths[source, destination].cuts -= 1
+        """Undo one ``cut``, if there is any."""
+        path = self._paths[source, destination]
+        path.cuts = max(path.cuts - 1, 0)
 
     def limit_size(self, source: int, destination: int, size: int) -> None:
         """Silently drop frames larger than ``size`` bytes on this path, as an MTU black hole does."""

@@ -136,6 +136,14 @@ def test_damage_shows() -> None:
     assert all(len(buffer) < 25 or buffer[:4] != frame[:4] for _, _, buffer, _ in arrivals)
 
 
+def test_mending_an_intact_path_does_not_cut_it() -> None:
+    kernel, net, arrivals = network(Conditions())
+    net.mend(1, 2)
+    net.unicast(1, 2, b"x" * 30)
+    kernel.run_until(1.0)
+    assert len(arrivals) == 1
+
+
 def test_a_cut_has_one_direction_and_needs_as_many_mends_as_cuts() -> None:
     kernel, net, arrivals = network(Conditions())
     net.cut(1, 2)

@@ -57,8 +57,8 @@ class Route:
         self._cuts += 1
 
     def mend(self) -> None:
-        """Undo one ``cut``."""
-        self._cuts -= 1
+        """Undo one ``cut``, if there is any."""
+        self._cuts = max(self._cuts - 1, 0)
         while self._waiting and not self._cuts:
             connection, receive, message = self._waiting.popleft()
             if not (message.kind is Kind.INIT and connection.abandoned):
