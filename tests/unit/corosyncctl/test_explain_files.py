@@ -332,3 +332,12 @@ def test_bundle_of_1_0_0_is_explained(explain):
     assert (answer["records"], answer["quorate"]) == ([1, 2, 3], True)
     assert (found["name"], found["cause"], found["confidence"]) == ("node3", "daemon failed", "certain")
     assert "did not store it" in answer["notes"][0]
+
+
+def test_bundle_of_1_1_0_is_explained_with_its_system_logs(explain):
+    """``report --ssh`` wrote it after the daemon of node3 was killed."""
+    answer = json.loads(explain({}, "--json", str(Path(__file__).parents[2] / "data/bundle-1.1.0.tar.gz")).out)
+    (found,) = answer["explanations"]
+    assert (answer["records"], answer["quorate"], answer["notes"]) == ([1, 2, 3], True, [])
+    assert (found["name"], found["cause"], found["confidence"]) == ("node3", "daemon failed", "certain")
+    assert "status=9/KILL" in found["evidence"][-1]["text"]
