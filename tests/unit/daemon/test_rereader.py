@@ -1,5 +1,6 @@
 """The executive's own read of the configuration: what it looks up, and how long it can take."""
 
+import gc
 import os
 import pwd
 import select
@@ -125,7 +126,9 @@ def test_a_lookup_that_never_returns_refuses_the_file(node, monkeypatch):
         node.read()
 
 
-def test_a_huge_file_is_refused(node, monkeypatch):
+def test_a_huge_file_is_refused(node, monkeypatch, request):
+    gc.disable()  # As in the executive. Python would discard an interrupt that arrives in a callback of the collector.
+    request.addfinalizer(gc.enable)
     monkeypatch.setattr("corosyncd.daemon.runtime.rereader.CPU_FRACTION", 0.01 / PATIENT)
     node.write("extra:\n" + "".join(f" k{number}: 1\n" for number in range(10_000)))
     assert "more than 0.01 s of CPU time" in str(node.read().errors[0])
