@@ -26,6 +26,8 @@ INTERRUPTS: Final = frozenset({
 BLOCKS_RING: Final = frozenset({
     Kind.NOT_TRANSITIVE, Kind.ONE_WAY, Kind.REJECT, Kind.BLACKHOLE, Kind.BLACKHOLE_OUTBOUND, Kind.MUTE_FRAMES,
 })  # fmt: skip
+SATURATES: Final = frozenset({Kind.SHALLOW_QUEUE, Kind.POLICER})
+"""Three rings that retransmit through these faults at once, with real-time priority, overload two cores."""
 ON_UPSTREAM: Final = {Kind.KILL_ENGINE: Kind.KILL_NODE, Kind.KILL_FORK_SERVER: Kind.KILL_NODE, Kind.PAUSE_ENGINE: Kind.PAUSE_NODE}
 """Corosync is one process, so the fault of a part strikes the whole daemon."""
 DEGRADES: Final = frozenset({Kind.BLACKHOLE, Kind.LOSSY_NODE})
@@ -176,8 +178,10 @@ class Scenario:
 
     @property
     def needs_host(self) -> bool:
-        """Whether each ring needs the host to itself. The enumerated scenarios are light enough to share it."""
-        return not self.overrides and not self.name
+        """Whether each ring needs the host to itself. Most enumerated scenarios are light enough to share it."""
+        if self.name:
+            return any(fault.kind in SATURATES for fault in self.faults)
+        return not self.overrides
 
     @property
     def faults_begin(self) -> float:
