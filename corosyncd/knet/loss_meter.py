@@ -36,6 +36,7 @@ class LossMeter:
         self.lost = 0
         """The number of lost pings in the window."""
         self._outcomes: deque[bool] = deque(maxlen=WINDOW)
+        self._uncapped: deque[bool] = deque(maxlen=WINDOW)
         self._pending: deque[float] = deque(maxlen=PENDING_LIMIT)
         self._answered_at = 0.0
         self._fastest = self._latency = inf
@@ -45,6 +46,7 @@ class LossMeter:
         self._pending.append(now)
         if self.lost and now - self._answered_at > MEMORY:
             self._outcomes.clear()
+            self._uncapped.clear()
             self.lost = 0
 
     def pong(self, sent_at: float, now: float) -> None:
@@ -59,7 +61,12 @@ class LossMeter:
             self._fastest = min(self._fastest + DRIFT * (now - self._answered_at), self._latency)
             prompt = max(previous, self._latency) < self._fastest + QUEUE_DELAY  # Never true of the first reply.
             self._outcomes.extend([True] * min(gap, LONGEST_GAP if prompt else 0) + [False])
+            self._uncapped.extend([True] * (gap if prompt else 0) + [False])
             self.lost, self._answered_at = self._outcomes.count(True), now
+
+    def unanswered(self) -> int:
+        """Return how many pings in the window may be lost. If replies are rare, ``lost`` needs many seconds to catch up."""
+        return min(self._uncapped.count(True) + len(self._pending), WINDOW)
 
     def refused(self) -> None:
         """Forget the unanswered pings: they met a closed port or a firewall."""

@@ -25,16 +25,21 @@ class LossWatch:
         self._suspects: list[Link] = []
         self._turn = 0
 
-    def report(self, hosts: Mapping[int, KnetHost], watched: Mapping[int, bool], *, fast_ping: bool) -> dict[int, float]:
+    def report(
+        self, hosts: Mapping[int, KnetHost], watched: Mapping[int, bool], *, fast_ping: bool
+    ) -> tuple[dict[int, float], dict[int, float]]:
         """Return the share of lost round trips for each lossy host, and 1 for any other that is unreachable.
 
+        If a host is lossy, also return every host's share of unanswered pings.
         ``watched`` maps the hosts that may get extra pings to whether the ring carries them.
         """
         links = [link for host in hosts.values() if (link := host.best_link()) is not None]
         self._watched = watched
         self._suspects = [link for link in links if link.host in watched and self._is_suspect(link, fast_ping)]
         unreachable = {link.host: 1.0 for link in links if not link.connected}
-        return unreachable | {link.host: link.loss.lost / WINDOW for link in links if link.loss.lost >= LOSSY}
+        lossy = {link.host: link.loss.lost / WINDOW for link in links if link.loss.lost >= LOSSY}
+        unanswered = {link.host: link.loss.unanswered() / WINDOW for link in links} if lossy else {}
+        return unreachable | lossy, unanswered
 
     def _is_suspect(self, link: Link, fast_ping: bool) -> bool:
         if not (link.connected or fast_ping):  # After a mere outage, extra pings would act as fast pings.

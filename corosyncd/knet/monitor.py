@@ -123,7 +123,7 @@ class LinkMonitor:
         """Return the time shortly before the last link to any of these nodes can time out; infinite if none is connected."""
         return max((link.reliable_until for link in self._links if link.connected and link.host in nodes), default=inf)
 
-    def losses(self, watched: Mapping[int, bool]) -> dict[int, float]:
+    def losses(self, watched: Mapping[int, bool]) -> tuple[dict[int, float], dict[int, float]]:
         """Measure the loss to these nodes from now on, and return the results so far; see ``LossWatch.report``."""
         return self._watch.report(self.hosts, watched, fast_ping=self.config.fast_ping)
 

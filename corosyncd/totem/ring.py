@@ -14,6 +14,7 @@ from corosyncd.log.api import Logger
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import GatherReason, Group, Output, Queue, RingId
 from corosyncd.totem.guards.connectivity import PairStatus
+from corosyncd.totem.guards.lossy import Losses
 from corosyncd.totem.guards.quarantine import Majority, QuarantineStatus
 from corosyncd.totem.guards.stall_clock import Progress
 from corosyncd.totem.sequence import precedes
@@ -136,11 +137,10 @@ class Ring:
         """Count "port unreachable" errors. ICMP never changes the membership: a firewall or a forger can send it."""
         self._state.statistics.port_refused += count
 
-    def check_losses(self, measure: Callable[[Mapping[int, bool]], Mapping[int, float]], now: float) -> None:
+    def check_losses(self, measure: Callable[[Mapping[int, bool]], Losses], now: float) -> None:
         """Carry or quarantine lossy nodes. Call this several times per second if the transport measures loss.
 
-        ``measure`` takes the nodes to watch, each with whether the ring carries it. It returns the share of lost round trips for
-        each lossy node, and 1 for any other that is unreachable.
+        ``measure`` takes the nodes to watch, each with whether the ring carries it.
         """
         if self._silent:
             return

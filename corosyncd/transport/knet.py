@@ -211,7 +211,7 @@ class KnetTransport:
         self.knet.handle_timer(now)
         self._flush()
 
-    def losses(self, watched: Mapping[int, bool]) -> dict[int, float]:
+    def losses(self, watched: Mapping[int, bool]) -> tuple[dict[int, float], dict[int, float]]:
         """Measure the loss to the nodes that the ring watches."""
         return self.knet.losses(watched)
 

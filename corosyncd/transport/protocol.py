@@ -48,7 +48,7 @@ class Transport(Protocol):
     def packet_loss(self, persistent: bool, now: float, spacing: float = 0.0) -> None:
         """React to packet loss that the ring has detected; see ``PacketLoss``."""
 
-    def losses(self, watched: Mapping[int, bool]) -> dict[int, float]:
+    def losses(self, watched: Mapping[int, bool]) -> tuple[dict[int, float], dict[int, float]]:
         """Measure the loss to the nodes that the ring watches; see ``Ring.check_losses``."""
 
     def notices(self) -> list[LogEvent]:

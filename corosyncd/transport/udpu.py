@@ -171,9 +171,9 @@ class UdpuTransport:
     def handle_timer(self, now: float) -> None:
         """Do nothing: this transport has no timers."""
 
-    def losses(self, watched: Mapping[int, bool]) -> dict[int, float]:
+    def losses(self, watched: Mapping[int, bool]) -> tuple[dict[int, float], dict[int, float]]:
         """Return nothing: this transport has no pings."""
-        return {}
+        return {}, {}
 
     def packet_loss(self, persistent: bool, now: float, spacing: float = 0.0) -> None:
         """Suspend segmentation offload if the ring reports persistent loss."""

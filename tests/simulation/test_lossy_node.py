@@ -65,6 +65,12 @@ def test_lossy_node_does_not_name_the_peer_that_it_measures_first(seed):
     assert {note.text.split("node ")[1][0] for note in notes if "to or from node" in note.text} == {"3"}
 
 
+@pytest.mark.parametrize(("nodes", "percent", "seed"), [(3, 84, 2), (3, 84, 5), (3, 84, 53), (3, 87, 24), (5, 86, 2)])
+def test_lossy_node_does_not_quarantine_the_peer_that_replies_most(nodes, percent, seed):
+    notes = losing(Loss(1, percent), seconds=25, nodes=nodes, seed=seed).cluster.recorder.history.notes
+    assert {note.text.split("Node ")[1][0] for note in notes if "is quarantined (cause" in note.text} == {"1"}
+
+
 def test_carried_node_is_named_until_the_repair():
     loaded = losing(Loss(3, 45), seconds=8)
     cluster = loaded.cluster

@@ -35,6 +35,9 @@ SILENT: Final = 1.0
 TOLERATED: Final = 15.0
 """Total seconds of recent stalls that cost no member, provided that each is shorter than the timeouts."""
 
+Losses = tuple[Mapping[int, float], Mapping[int, float]]
+"""The share of lost round trips for each node that is lossy or SILENT; and, if any is lossy, each node's of unanswered pings."""
+
 
 def takes_part(config: TotemConfig) -> bool:
     """Return whether the settings allow both carrying a lossy node and holding it."""
@@ -56,6 +59,7 @@ class LossyNodes:
         self._excused_until = -inf
         """Until when a stall is due to a silent member. This includes the time to form and synchronise a ring without it."""
         self._losses: Mapping[int, float] = {}
+        self._unanswered: Mapping[int, float] = {}
         self.lossy: frozenset[int] = frozenset()
         self.heavy: frozenset[int] = frozenset()
         self._worst_since: dict[int, float] = {}
@@ -110,9 +114,10 @@ class LossyNodes:
         recent = [*view.members, *(node for node, until in self._dropped.items() if now < until)]
         return {node for node in recent if self._quarantine.holds_for_loss(node)}
 
-    def measured(self, view: View, losses: Mapping[int, float], progress: Progress, now: float) -> list[int]:
+    def measured(self, view: View, report: Losses, progress: Progress, now: float) -> list[int]:
         """Take the loss of each node that is not clean. Hold heavily lossy outsiders, and return the candidates to hold."""
         quarantine, config = self._quarantine, view.config
+        losses, self._unanswered = report
         self._losses = losses
         quarantine.excuse_reports(losses)
         self.lossy = frozenset(node for node, share in losses.items() if share < SILENT)
@@ -128,7 +133,7 @@ class LossyNodes:
         self._name(view, now)
         if not self.heavy or not self._applies(view):
             return []
-        culprits = {node for node in self.heavy & self._supporters if self.stands_out(view, node)}
+        culprits = {node for node in self.heavy & self._supporters if self._is_to_blame(view, node, max(losses[node], HEAVY))}
         if not quarantine.can_exclude(culprits, members):
             return []
         for node in sorted(culprits.difference(view.candidates())):
@@ -145,13 +150,22 @@ class LossyNodes:
         self._worst_since = {node: self._worst_since.get(node, now) for node in sorted(lossy) if self.stands_out(view, node)}
         self.named.intersection_update(self._worst_since)
         for node, since in self._worst_since.items():
-            if node not in self.named and self._losses[node] >= EVIDENT and now - since >= NAMING_DELAY:
+            evident = self._losses[node] >= EVIDENT and now - since >= NAMING_DELAY
+            if node not in self.named and evident and self._is_to_blame(view, node, self._losses[node]):
                 self.named.add(node)
                 self._logger.throttled(now, node).warning("node_lossy", node=node)
 
     def stands_out(self, view: View, node: int) -> bool:
         """Return whether a node is lossy, and clearly worse than a majority of the members."""
         return self._quarantine.majority.held_by([member for member in view.members if self._is_worse(node, member)])
+
+    def _is_to_blame(self, view: View, node: int, share: float) -> bool:
+        """Return whether a node that loses this share stands out even if the members' unanswered pings are all lost.
+
+        If this node's own port is lossy, the peers that have replied least have had the fewest losses counted.
+        """
+        responsive = [member for member in view.members if self._unanswered.get(member, 0.0) + MARGIN <= share]
+        return self._quarantine.majority.held_by([member for member in responsive if self._is_worse(node, member)])
 
     def _is_worse(self, node: int, other: int) -> bool:
         return node in self.lossy and (other not in self._losses or self._losses[other] + MARGIN <= self._losses[node])

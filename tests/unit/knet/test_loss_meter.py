@@ -7,7 +7,7 @@ from corosyncd.knet.loss_meter import LOSSY, LossMeter
 STEP = 0.05
 
 
-def lost(pattern):
+def measure(pattern):
     """Each character is a ping: answered promptly (.) or late (s), lost (x), or refused (r)."""
     meter = LossMeter()
     for index, outcome in enumerate(pattern, 1):
@@ -16,7 +16,7 @@ def lost(pattern):
             meter.pong(index * STEP, index * STEP + (0.2 if outcome == "s" else 0.001))
         elif outcome == "r":
             meter.refused()
-    return meter.lost
+    return meter
 
 
 @pytest.mark.parametrize(
@@ -33,11 +33,25 @@ def lost(pattern):
     ],
 )
 def test_lost_pings(pattern, expected):
-    assert lost(pattern) == expected
+    assert measure(pattern).lost == expected
+
+
+@pytest.mark.parametrize(
+    ("pattern", "lost", "unanswered"),
+    [
+        pytest.param("x" * 30, 0, 30, id="no reply yet"),
+        pytest.param(("x" * 40 + ".") * 2, 24, 62, id="rare replies"),
+        pytest.param("x" * 100 + "." * 64, 0, 0, id="past outage"),
+        pytest.param("sxxx" * 50 + ".", 0, 0, id="full queue"),
+    ],
+)
+def test_unanswered_pings_include_long_and_open_gaps(pattern, lost, unanswered):
+    meter = measure("." * 64 + pattern)
+    assert (meter.lost, meter.unanswered()) == (lost, unanswered)
 
 
 def test_one_outage_of_any_length_is_not_loss():
-    assert 0 < lost("." + "x" * 2000 + ".") < LOSSY
+    assert 0 < measure("." + "x" * 2000 + ".").lost < LOSSY
 
 
 def test_paused_peer_and_duplicate_replies_lose_nothing():
