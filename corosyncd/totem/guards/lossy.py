@@ -7,7 +7,6 @@ rate of loss at which the ring stalls. So a ring carries members only if it can 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from math import inf
 from typing import Final
 
 from corosyncd.log.api import Logger
@@ -56,8 +55,8 @@ class LossyNodes:
         self._dropped: dict[int, float] = {}
         """The nodes that the timeouts have dropped and that have not returned, and until when that counts as recent."""
         self._clock = StallClock()
-        self._excused_until = -inf
-        """Until when a stall is due to a silent member. This includes the time to form and synchronise a ring without it."""
+        self._silent_until: dict[int, float] = {}
+        """Until when a stall is due to each silent member. This includes the time to form and synchronise a ring without it."""
         self._losses: Mapping[int, float] = {}
         self._unanswered: Mapping[int, float] = {}
         self.lossy: frozenset[int] = frozenset()
@@ -124,12 +123,8 @@ class LossyNodes:
         dropped = {node for node, until in self._dropped.items() if now < until}
         self.heavy = frozenset(node for node in self.lossy if losses[node] >= (EVIDENT if node in dropped else HEAVY))
         members = set(view.members) - view.failed
-        if members.intersection(losses) - self.lossy:
-            self._excused_until = now + max(2 * STALL, config.token / 2)
-        excused = now < self._excused_until
         self._clock.sample(progress, now)
-        if excused or members.isdisjoint(self.lossy):
-            self._clock.forget()
+        self._attribute_stalls(members.intersection(losses), now + max(2 * STALL, config.token / 2), now)
         self._name(view, now)
         if not self.heavy or not self._applies(view):
             return []
@@ -141,8 +136,17 @@ class LossyNodes:
                 quarantine.loses_packets(node, now)
         # In a gather, let the consensus timeout act first. Unlike an accusation, it does not wait for the node's reply.
         timeout = config.token + config.consensus + (config.token / 2 if view.gathering else 0.0)
-        stalled = not excused and self._clock.exceeds(timeout, max(TOLERATED, config.token), now)
+        stalled = not self._silent_until and self._clock.exceeds(timeout, max(TOLERATED, config.token), now)
         return sorted(culprits.intersection(view.candidates())) if stalled else []
+
+    def _attribute_stalls(self, troubled: set[int], until: float, now: float) -> None:
+        """Forget the stalls that the lossy members have not caused. One that is not yet measured seems silent at first."""
+        lossy = troubled & self.lossy
+        silent = self._silent_until | dict.fromkeys(troubled - lossy, until)
+        silent = {node: end for node, end in silent.items() if lossy != {node}}
+        self._silent_until = {node: end for node, end in silent.items() if now < end}
+        if not troubled or len(self._silent_until) < len(silent):
+            self._clock.forget()
 
     def _name(self, view: View, now: float) -> None:
         """Warn of a lossy member. Carrying it hides the link failures that would otherwise show the fault."""
