@@ -151,7 +151,10 @@ class Ring:
         progress = Progress(synchronized, packer.backlog() > 0, state.ordering.this_seqno, queue.high_seq, queue.high_delivered)
         watched = state.guards.watched(view, now)
         gather.regather(state, state.guards.check_losses(view, measure(watched), progress, now), now)
-        state.token.repeat_to(frozenset(node for node in state.guards.lossy.lossy if watched.get(node)), now)
+        repeated = frozenset(node for node in state.guards.lossy.lossy if watched.get(node))
+        if state.memb_state is State.COMMIT and state.guards.lossy.leaving(view, now):
+            repeated = repeated.union(state.new_members)  # An accuser drops the commit token until the lossy node has reported.
+        state.token.repeat_to(repeated, now)
         self._end()
 
     def handle_timer(self, now: float) -> None:

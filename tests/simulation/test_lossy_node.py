@@ -4,7 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from corosyncd.totem.events import GatherReason
 from corosyncd.totem.guards.health_wire import FAILING, Cause, Report, encode
+from corosyncd.totem.guards.view import Regather
+from corosyncd.totem.srp.gather import regather
 from corosyncd.totem.wire import encode_memb_join, memb_join
 from corosyncsim.lossy_node import LoadedCluster, Loss
 from corosyncsim.plan.options import Options
@@ -88,6 +91,62 @@ def test_carried_node_that_gets_worse_leaves_before_the_others_continue(seed):
     nodes = loaded.cluster.nodes
     assert loaded.cluster.run_until(lambda: nodes[1].core.members == (1, 2), 60)
     assert nodes[3].core.members == (3,)
+
+
+def accused_by_node_4(*cuts):
+    """Return five nodes just after node 4 has accused node 3, with these paths cut."""
+    cluster = losing(seconds=0, nodes=5).cluster
+    for path in cuts:
+        cluster.network.cut(*path)
+    state = cluster.nodes[4].core._state
+    state.guards._accuse(state.view(), [3], cluster.kernel.now, Cause.LOSSY)
+    regather(state, Regather(GatherReason.STANDSTILL, (3,)), cluster.kernel.now)
+    cluster.nodes[4].step()
+    return cluster
+
+
+def continues_without_node_3(cluster, seconds):
+    formed = cluster.run_until(lambda: cluster.nodes[4].core.members == (1, 2, 4, 5), seconds)
+    assert violations_of(cluster) == ()
+    return formed and cluster.nodes[3].core.members == (3,)
+
+
+MUTE = [(3, other) for other in (1, 2, 4, 5)]
+
+
+@pytest.mark.parametrize(
+    "cuts",
+    [[(1, 3), (2, 3), (4, 3)], [(3, 1), (3, 2), (3, 4)]],
+    ids=["only node 5 reaches it", "it reaches only node 5"],
+)
+def test_one_link_is_enough_for_a_lossy_node_to_leave(cuts):
+    assert continues_without_node_3(accused_by_node_4(*cuts), 0.3)
+
+
+def test_ring_forms_as_soon_as_a_late_report_arrives():
+    cluster = accused_by_node_4(*MUTE)
+    assert not continues_without_node_3(cluster, 0.3)
+    cluster.network.mend(3, 4)
+    assert continues_without_node_3(cluster, 0.2)
+
+
+def test_lossy_node_still_reports_after_a_join_that_predates_its_quarantine():
+    cluster = accused_by_node_4(*MUTE)
+    join = encode_memb_join(memb_join(sender=5, ring_seq=cluster.nodes[3].core.ring_id.sequence, proc=(1, 2, 3, 4, 5)))
+    cluster.run(0.3)
+    for other in (1, 2, 4):
+        cluster.network.cut(other, 3)
+    cluster.nodes[5].send([], 3, join)
+    cluster.run(0.3)
+    cluster.network.mend(3, 4)
+    assert continues_without_node_3(cluster, 2)
+
+
+def test_stall_before_the_loss_is_measured_counts_towards_the_timeouts():
+    loaded = losing(Loss(3, 90), seconds=30, nodes=16, seed=190)
+    impact, timers = loaded.impact([3]), loaded.cluster.parameters
+    (evicted_at,) = impact.evictions
+    assert (impact.harmed, evicted_at > timers.token + timers.consensus) == ((), True)
 
 
 def test_healthy_node_restarts_beside_a_carried_one():

@@ -19,7 +19,7 @@ from corosyncd.totem.guards.health_check import LARGEST_PROBE, NOTICE_LIFETIME, 
 from corosyncd.totem.guards.health_wire import FAILING, LONGEST_TIME, Cause, Notice, Probe, Report
 from corosyncd.totem.guards.lossy import LossyNodes
 from corosyncd.totem.guards.node_list import NodeList
-from corosyncd.totem.guards.quarantine import Quarantine, QuarantineStatus, Release
+from corosyncd.totem.guards.quarantine import Quarantine, QuarantineStatus, Record, Release
 from corosyncd.totem.guards.size_check import SizeCheck
 from corosyncd.totem.guards.view import Regather, View
 from corosyncd.totem.statistics import Statistics
@@ -66,7 +66,10 @@ class Health:
         """Process a health frame. It is ``stale`` if it was queued during a long pause."""
         frame = health_wire.decode(content)
         sender, nodes = frame.sender, self._node_list
-        if sender in (0, self._node_id) or nodes.source not in (0, sender) or nodes.lacks((sender,)):
+        if isinstance(frame, Report) and nodes.source != sender and nodes.source in view.members:  # Forwarded; see _reported.
+            if self._is_leaving(view, sender):
+                self._early_gather.gave_up(sender)
+        elif sender in (0, self._node_id) or nodes.source not in (0, sender) or nodes.lacks((sender,)):
             self._statistics.drop(Reason.NODE_LIST)
         elif isinstance(frame, Probe):
             self._probe(view, frame, now)
@@ -96,7 +99,7 @@ class Health:
             due = now + URGENT_TICK
         check = self.check
         if check is not None and check.notice.cause is Cause.LOSSY and check.ticks * TICK < view.config.consensus:
-            self._report(check, now)
+            self._report(view, check, now)
             due = now + URGENT_TICK
         quarantine.wake_at(due if check is None else min(due, check.due))
 
@@ -114,13 +117,27 @@ class Health:
     def _announce(self, view: View) -> None:
         quarantine = self._quarantine
         members = tuple(node for node in view.members if not quarantine.holds(node))
-        for node, record in quarantine.announcements(regular=self._node_id in members[:ANNOUNCERS]):
-            facts = (record.held, record.cause, record.peer, record.faults, record.hold)
-            notice = Notice(self._node_id, view.installed_sequence, node, *facts, members)
-            self._effects.multicast([health_wire.encode(notice)])
+        regular = self._node_id in members[:ANNOUNCERS]
+        for node, record in quarantine.announcements(regular=regular):
+            self._effects.multicast([self._encode_notice(view, node, record, members)])
+        if regular or not quarantine.enforcing:
+            return
+        for node in view.members:
+            if self._is_leaving(view, node):  # Its links to the announcers may be down.
+                self._effects.unicast(node, self._encode_notice(view, node, quarantine.records[node], members))
+
+    def _encode_notice(self, view: View, node: int, record: Record, members: tuple[int, ...]) -> bytes:
+        facts = (record.held, record.cause, record.peer, record.faults, record.hold)
+        return health_wire.encode(Notice(self._node_id, view.installed_sequence, node, *facts, members))
+
+    def _is_leaving(self, view: View, node: int) -> bool:
+        """Return whether the next ring waits for this lossy member's report."""
+        return node in view.members and self._quarantine.holds_for_loss(node)
 
     def _reported(self, view: View, report: Report, now: float) -> None:
         """The health check tolerates loss, so a node that is held for loss must also have a clean link."""
+        if self._node_list.source == report.sender and self._is_leaving(view, report.sender):
+            self._effects.multicast([health_wire.encode(report)])  # Its link to a member that waits for this may be down.
         if self._quarantine.holds_for_loss(report.sender):
             self._early_gather.gave_up(report.sender)
             if self._lossy.stands_out(view, report.sender) and report.healthy != LONGEST_TIME:
@@ -230,7 +247,7 @@ class Health:
                 "health_check_blocked", peer=check.target, size=self._large_probe_size(view)
             )
         check.tick(now)
-        self._report(check, now)
+        self._report(view, check, now)
         self._send_probe(check.target, SMALL_PROBE)
         if check.ticks % 2:
             self._send_probe(check.target, self._large_probe_size(view))
@@ -247,15 +264,16 @@ class Health:
             if check.echoed(probe.sender, probe.size > SMALL_PROBE, now):
                 self._send_probe(check.target, self._large_probe_size(view))
             elif failing and check.healthy(now) != FAILING:
-                self._report(check, now)
+                self._report(view, check, now)
 
     def _healthy(self, check: HealthCheck, now: float) -> float:
         """Any member can readmit this node, so it must tell them if it still loses packets to another."""
         lossy = check.notice.cause is Cause.LOSSY and not self._lossy.heavy.isdisjoint(check.notice.members)
         return FAILING if lossy and not check.waived else check.healthy(now)
 
-    def _report(self, check: HealthCheck, now: float) -> None:
-        if check.notice.cause is Cause.LOSSY and not self.parked:
+    def _report(self, view: View, check: HealthCheck, now: float) -> None:
+        alone = len(view.members) == 1 and (view.operational or view.gathering)
+        if check.notice.cause is Cause.LOSSY and not alone:
             return  # The members would conclude that this node has left their ring.
         self._effects.broadcast(health_wire.encode(Report(self._node_id, now - self._started_at, self._healthy(check, now))))
 

@@ -30,7 +30,7 @@ from corosyncd.totem.wire import OrfToken
 LONGEST_DELAY: Final = 0.25
 """Upper limit for the throttle, as a fraction of ``token_retransmit``. A longer delay would cause token retransmits."""
 REPEAT: Final = 0.01
-"""Seconds between the retransmits of a token to a lossy successor. Backing off would only prolong the stall."""
+"""Seconds between the retransmits of a token that the successor is likely to miss. Backing off would only prolong the stall."""
 
 
 class TokenSlot:
