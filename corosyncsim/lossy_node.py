@@ -11,6 +11,7 @@ from corosyncsim.cluster import Cluster
 from corosyncsim.network import Conditions, LossyPort
 from corosyncsim.plan.faults import Plan
 from corosyncsim.plan.options import KnetOptions, Options
+from corosyncsim.record.history import Installed
 from corosyncsim.record.journal import Decided
 from corosyncsim.scenarios.scenario import IDLE
 from corosyncsim.sickness import RETURN_LIMIT, STALL
@@ -41,7 +42,7 @@ class Impact(NamedTuple):
     delivering: float
     """The lowest share of the time in which a healthy node was not in a wait of over ``STALL`` seconds."""
     harmed: tuple[int, ...]
-    """The healthy nodes that lost quorum or were evicted."""
+    """The healthy nodes that lost quorum or were evicted, even from a transitional configuration, which clients see too."""
     evictions: tuple[float, ...]
     """The times at which a lossy node was evicted, from the start of the loss."""
 
@@ -110,11 +111,12 @@ class LoadedCluster:
         waits = [[*self._waits[node], now - self._sent.get(node, now)] for node in healthy]
         stalled = max(sum(wait for wait in each if wait > STALL) for each in waits)
         decisions = {node: self._decisions(node) for node in self._clients}
-        quorate = [each for decided in decisions.values() for each in decided if each.quorate]
+        views = [each.members for decided in decisions.values() for each in decided if each.quorate]
+        views += [members for node in healthy for members in self._configurations(node)]
         harmed = tuple(
             node
             for node in healthy
-            if not all(each.quorate for each in decisions[node]) or any(node not in each.members for each in quorate)
+            if not all(each.quorate for each in decisions[node]) or any(node not in members for members in views)
         )
         evictions = tuple(
             later.time - self._began
@@ -122,6 +124,12 @@ class LoadedCluster:
             if set(lossy).intersection(earlier.members).difference(later.members)
         )
         return Impact(max(map(max, waits)), 1 - stalled / (now - self._began), harmed, evictions)
+
+    def _configurations(self, node: int) -> list[tuple[int, ...]]:
+        """Return the members of each configuration that the node has installed during the measurement."""
+        history = self.cluster.recorder.history
+        events = [event for process, events in history.events.items() if process.node_id == node for event in events]
+        return [event.members for event in events if isinstance(event, Installed) and event.time >= self._began]
 
     def _decisions(self, node: int) -> list[Decided]:
         """Return the node's quorum decisions, from the last one before the measurement."""

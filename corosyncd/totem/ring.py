@@ -150,7 +150,7 @@ class Ring:
         synchronized = view.operational and packer.in_use is not Queue.SYNC
         progress = Progress(synchronized, packer.backlog() > 0, state.ordering.this_seqno, queue.high_seq, queue.high_delivered)
         watched = state.guards.watched(view, now)
-        gather.regather(state, state.guards.check_losses(view, measure(watched), progress, now), now)
+        gather.regather(state, state.guards.check_losses(view, measure(watched), progress, state.spared(), now), now)
         repeated = frozenset(node for node in state.guards.lossy.lossy if watched.get(node))
         if state.memb_state is State.COMMIT and state.guards.lossy.leaving(view, now):
             repeated = repeated.union(state.new_members)  # An accuser drops the commit token until the lossy node has reported.

@@ -149,6 +149,38 @@ def test_stall_before_the_loss_is_measured_counts_towards_the_timeouts():
     assert (impact.harmed, evicted_at > timers.token + timers.consensus) == ((), True)
 
 
+def prolong_stall(node, seconds):
+    node.core._state.guards.lossy._clock._since = node.now() - seconds
+    node.core.check_losses(node.links.knet.losses, node.now())
+    node.step()
+
+
+@pytest.mark.parametrize("accuser", [1, 2])
+def test_lossy_node_is_not_accused_while_only_some_members_have_installed_the_ring(accuser):
+    loaded = losing(Loss(3, 60), seconds=8)
+    cluster, nodes = loaded.cluster, loaded.cluster.nodes
+    old = nodes[1].configuration
+    nodes[1].force_gather()
+    for _ in range(100_000):
+        if nodes[2].configuration.ring_id != old.ring_id:
+            break
+        cluster.run(0.00005)
+    assert nodes[1].configuration is old is not None
+    prolong_stall(nodes[accuser], TIMEOUTS + 0.1)
+    cluster.run(10)
+    impact = loaded.impact([3])
+    assert (impact.harmed, len(impact.evictions)) == ((), 1)
+
+
+def test_accusation_does_not_postpone_the_consensus_timeout():
+    loaded = losing(Loss(3, 60), seconds=8)
+    cluster = loaded.cluster
+    outage(cluster, 3, True)
+    cluster.run(TIMEOUTS - 2)
+    prolong_stall(cluster.nodes[1], 1.5 * TIMEOUTS)
+    assert cluster.run_until(lambda: cluster.nodes[1].core.members == (1, 2), 2.2)
+
+
 def test_healthy_node_restarts_beside_a_carried_one():
     cluster = losing(Loss(3, 60), seconds=8, nodes=5).cluster
     cluster.nodes[2].crash()

@@ -134,8 +134,7 @@ class LossyNodes:
         for node in sorted(culprits.difference(view.candidates())):
             if node in self._dropped or quarantine.holds(node) or losses[node] >= HOPELESS:
                 quarantine.loses_packets(node, now)
-        # In a gather, let the consensus timeout act first. Unlike an accusation, it does not wait for the node's reply.
-        timeout = config.token + config.consensus + (config.token / 2 if view.gathering else 0.0)
+        timeout = config.token + config.consensus
         stalled = not self._silent_until and self._clock.exceeds(timeout, max(TOLERATED, config.token), now)
         return sorted(culprits.intersection(view.candidates())) if stalled else []
 

@@ -133,6 +133,11 @@ class Recovery:
         self.complete = self._full_rotations >= FULL_ROTATIONS
         return token if flag == token.retrans_flg else token._replace(retrans_flg=flag)
 
+    @property
+    def completing(self) -> bool:
+        """Whether a member may install the ring before the token returns."""
+        return self._full_rotations >= FULL_ROTATIONS - 1
+
     def restore(self, old: SortQueue) -> tuple[list[bytes], list[bytes]]:
         """Move the recovered frames into the old queue, and return the old ring's undelivered frames.
 

@@ -62,6 +62,8 @@ class RingState:
         """
         self.recovery: Recovery | None = None
         """Present in RECOVERY only."""
+        self.last_rotation = False
+        """Whether the token is on the rotation in which the members install the ring."""
         self.drop_joins = False
         """Set after a long pause: waiting joins and quarantine notices describe an outdated membership."""
 
@@ -92,7 +94,7 @@ class RingState:
 
     def shift_to_gather(self, consensus_at: float) -> None:
         """Stop the token, and start the Consensus timeout."""
-        self.memb_state = State.GATHER
+        self.memb_state, self.last_rotation = State.GATHER, False
         self.token.stop()
         self.timers.await_consensus(consensus_at)
         self.statistics.gather_entered += 1
@@ -137,6 +139,16 @@ class RingState:
     def nearest(self) -> float:
         """Return the earliest deadline of any part."""
         return min(self.token.nearest(), min(self.timers.nearest(), self.guards.nearest()))
+
+    def spared(self) -> tuple[int, ...]:
+        """Return the nodes that it would do harm to accuse now.
+
+        The consensus timeout drops a silent node sooner than an accusation, which waits for its reply. A gather during the
+        last rotation of a recovery would leave the members in different rings, and each would report the others as failed.
+        """
+        if self.last_rotation:
+            return self.new_members
+        return self.membership.silent() if self.memb_state is State.GATHER else ()
 
     def view(self) -> View:
         """Return all that the guards may know of this state."""
