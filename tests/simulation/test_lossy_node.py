@@ -8,7 +8,7 @@ from corosyncd.totem.events import GatherReason
 from corosyncd.totem.guards.health_wire import FAILING, Cause, Report, encode
 from corosyncd.totem.guards.view import Regather
 from corosyncd.totem.srp.gather import regather
-from corosyncd.totem.wire import encode_memb_join, memb_join
+from corosyncd.totem.wire import Reason, encode_memb_join, memb_join
 from corosyncsim.lossy_node import LoadedCluster, Loss
 from corosyncsim.plan.options import Options
 from corosyncsim.run import violations_of
@@ -123,6 +123,20 @@ def test_one_link_is_enough_for_a_lossy_node_to_leave(cuts):
     assert continues_without_node_3(accused_by_node_4(*cuts), 0.3)
 
 
+def test_forwarded_reports_are_not_counted_as_a_wrong_node_list():
+    cluster = accused_by_node_4((3, 4))
+    assert continues_without_node_3(cluster, 0.3)
+    assert not any(Reason.NODE_LIST in node.core.statistics.dropped for node in cluster.nodes.values())
+
+
+@pytest.mark.parametrize("seed", [4, 5])
+def test_node_that_the_timeouts_have_dropped_soon_gives_up_its_quorum(seed):
+    loaded = losing(Loss(1, 93), seconds=0, nodes=5, seed=seed)
+    nodes = loaded.cluster.nodes
+    assert loaded.cluster.run_until(lambda: nodes[2].core.members == (2, 3, 4, 5), 20)
+    assert loaded.cluster.run_until(lambda: nodes[1].core.members == (1,), 1)
+
+
 def test_ring_forms_as_soon_as_a_late_report_arrives():
     cluster = accused_by_node_4(*MUTE)
     assert not continues_without_node_3(cluster, 0.3)
@@ -216,6 +230,19 @@ def test_burst_of_loss_within_the_timeouts_evicts_nobody(percent):
     loaded = losing(Loss(3, percent), seconds=6)
     loaded.repair()
     loaded.cluster.run(10)
+    assert loaded.impact([]).harmed == ()
+
+
+@pytest.mark.parametrize(("seconds", "seed"), [(2.6, 1), (3.0, 1), (2.3, 2)])
+def test_node_gets_time_to_catch_up_if_its_outage_ends_in_brief_loss(seconds, seed):
+    loaded = losing(seconds=0, seed=seed)
+    outage(loaded.cluster, 3, True)
+    loaded.cluster.run(6)
+    outage(loaded.cluster, 3, False)
+    loaded.lose(Loss(3, 70))
+    loaded.cluster.run(seconds)
+    loaded.repair()
+    loaded.cluster.run(2)
     assert loaded.impact([]).harmed == ()
 
 

@@ -66,8 +66,9 @@ class Health:
         """Process a health frame. It is ``stale`` if it was queued during a long pause."""
         frame = health_wire.decode(content)
         sender, nodes = frame.sender, self._node_list
-        if isinstance(frame, Report) and nodes.source != sender and nodes.source in view.members:  # Forwarded; see _reported.
-            if self._is_leaving(view, sender):
+        forwarded = nodes.source != sender and (nodes.source in view.members or sender == self._node_id)
+        if isinstance(frame, Report) and forwarded:
+            if self._awaits(view, sender):
                 self._early_gather.gave_up(sender)
         elif sender in (0, self._node_id) or nodes.source not in (0, sender) or nodes.lacks((sender,)):
             self._statistics.drop(Reason.NODE_LIST)
@@ -89,7 +90,7 @@ class Health:
         """Send the notices and probes that are due, and expire holds."""
         quarantine = self._quarantine
         quarantine.expire(now)
-        self._announce(view)
+        self._announce(view, now)
         self._check_health(view, now)
         held = sorted(quarantine.held())
         for node in held if quarantine.enforcing else ():
@@ -114,29 +115,27 @@ class Health:
             self._send_probe(node, SMALL_PROBE)
             self._send_probe(node, self._large_probe_size(view))
 
-    def _announce(self, view: View) -> None:
+    def _announce(self, view: View, now: float) -> None:
         quarantine = self._quarantine
         members = tuple(node for node in view.members if not quarantine.holds(node))
         regular = self._node_id in members[:ANNOUNCERS]
         for node, record in quarantine.announcements(regular=regular):
             self._effects.multicast([self._encode_notice(view, node, record, members)])
-        if regular or not quarantine.enforcing:
-            return
-        for node in view.members:
-            if self._is_leaving(view, node):  # Its links to the announcers may be down.
+        if quarantine.enforcing and not regular:
+            for node in sorted(self._lossy.leaving(view, now)):  # Its links to the announcers may be down.
                 self._effects.unicast(node, self._encode_notice(view, node, quarantine.records[node], members))
 
     def _encode_notice(self, view: View, node: int, record: Record, members: tuple[int, ...]) -> bytes:
         facts = (record.held, record.cause, record.peer, record.faults, record.hold)
         return health_wire.encode(Notice(self._node_id, view.installed_sequence, node, *facts, members))
 
-    def _is_leaving(self, view: View, node: int) -> bool:
+    def _awaits(self, view: View, node: int) -> bool:
         """Return whether the next ring waits for this lossy member's report."""
         return node in view.members and self._quarantine.holds_for_loss(node)
 
     def _reported(self, view: View, report: Report, now: float) -> None:
         """The health check tolerates loss, so a node that is held for loss must also have a clean link."""
-        if self._node_list.source == report.sender and self._is_leaving(view, report.sender):
+        if self._node_list.source == report.sender and self._awaits(view, report.sender):
             self._effects.multicast([health_wire.encode(report)])  # Its link to a member that waits for this may be down.
         if self._quarantine.holds_for_loss(report.sender):
             self._early_gather.gave_up(report.sender)

@@ -142,9 +142,8 @@ class LossyNodes:
         """Forget the stalls that the lossy members have not caused. One that is not yet measured seems silent at first."""
         lossy = troubled & self.lossy
         silent = self._silent_until | dict.fromkeys(troubled - lossy, until)
-        silent = {node: end for node, end in silent.items() if lossy != {node}}
         self._silent_until = {node: end for node, end in silent.items() if now < end}
-        if not troubled or len(self._silent_until) < len(silent):
+        if not troubled or any(end <= now and lossy != {node} for node, end in silent.items()):
             self._clock.forget()
 
     def _name(self, view: View, now: float) -> None:
