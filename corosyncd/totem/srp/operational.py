@@ -155,10 +155,8 @@ def _check_progress(state: RingState, arrived: OrfToken, leaving: OrfToken, queu
 def _end_visit(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> None:
     """Forward the token, then install a recovered ring or start a requested gather."""
     ordering, recovery = state.ordering, state.recovery
-    state.last_rotation = False
     if recovery is not None:
         token = recovery.visit(token)
-        state.last_rotation = recovery.completing
     elif ordering.held and not ordering.standstill and state.delivery.awaits_stability(queue):
         # The token's aru is advancing again, and a safe message needs another rotation before it can be delivered.
         cancel_hold(state)

@@ -67,6 +67,8 @@ class Ordering:
     retransmitted_bytes: int = 0
     new_bytes: int = 0
     """Bytes of new frames sent during the last visit."""
+    _installed_at: int = BEFORE_ZERO
+    """``token_seq_seen`` at the visit that installed the ring."""
     _own_aru: int = 0
     _misses: dict[int, int] = field(default_factory=dict)
     """Number of visits at which each frame was missing.
@@ -99,8 +101,13 @@ class Ordering:
     def operational(self) -> None:
         """Reset the aru tracking, on entering OPERATIONAL."""
         self._last_aru = self.config.first_sequence
+        self._installed_at = self.token_seq_seen
         self.aru_count = self.standstill = 0
         self.failed_to_receive = False
+
+    def visited_since_installation(self) -> bool:
+        """Return whether the token has returned since this node installed the ring, by when every member has."""
+        return self.token_seq_seen != self._installed_at
 
     def observe_seq(self, seq: int, representative: bool) -> bool:
         """Return whether the token's seq has advanced, and update ``held``. The representative waits one extra idle visit."""

@@ -62,8 +62,6 @@ class RingState:
         """
         self.recovery: Recovery | None = None
         """Present in RECOVERY only."""
-        self.last_rotation = False
-        """Whether the token is on the rotation in which the members install the ring."""
         self.drop_joins = False
         """Set after a long pause: waiting joins and quarantine notices describe an outdated membership."""
 
@@ -94,7 +92,7 @@ class RingState:
 
     def shift_to_gather(self, consensus_at: float) -> None:
         """Stop the token, and start the Consensus timeout."""
-        self.memb_state, self.last_rotation = State.GATHER, False
+        self.memb_state = State.GATHER
         self.token.stop()
         self.timers.await_consensus(consensus_at)
         self.statistics.gather_entered += 1
@@ -146,9 +144,11 @@ class RingState:
         The consensus timeout drops a silent node sooner than an accusation, which waits for its reply. A gather during the
         last rotation of a recovery would leave the members in different rings, and each would report the others as failed.
         """
-        if self.last_rotation:
-            return self.new_members
-        return self.membership.silent() if self.memb_state is State.GATHER else ()
+        if self.memb_state is State.GATHER:
+            return self.membership.silent()
+        completing = self.recovery is not None and self.recovery.completing
+        just_installed = self.memb_state is State.OPERATIONAL and not self.ordering.visited_since_installation()
+        return self.new_members if completing or just_installed else ()
 
     def view(self) -> View:
         """Return all that the guards may know of this state."""
