@@ -35,6 +35,8 @@ class LossMeter:
     def __init__(self) -> None:
         self.lost = 0
         """The number of lost pings in the window."""
+        self.missed = 0
+        """The same, including the pings that an outage or a full queue may explain."""
         self._outcomes: deque[bool] = deque(maxlen=WINDOW)
         self._uncapped: deque[bool] = deque(maxlen=WINDOW)
         self._pending: deque[float] = deque(maxlen=PENDING_LIMIT)
@@ -47,7 +49,7 @@ class LossMeter:
         if self.lost and now - self._answered_at > MEMORY:
             self._outcomes.clear()
             self._uncapped.clear()
-            self.lost = 0
+            self.lost = self.missed = 0
 
     def pong(self, sent_at: float, now: float) -> None:
         """Record the reply to the ping of ``sent_at``. A duplicate or overtaken reply is ignored."""
@@ -61,12 +63,12 @@ class LossMeter:
             self._fastest = min(self._fastest + DRIFT * (now - self._answered_at), self._latency)
             prompt = max(previous, self._latency) < self._fastest + QUEUE_DELAY  # Never true of the first reply.
             self._outcomes.extend([True] * min(gap, LONGEST_GAP if prompt else 0) + [False])
-            self._uncapped.extend([True] * (gap if prompt else 0) + [False])
-            self.lost, self._answered_at = self._outcomes.count(True), now
+            self._uncapped.extend([True] * (gap if previous < inf else 0) + [False])  # The peer may have started just now.
+            self.lost, self.missed, self._answered_at = self._outcomes.count(True), self._uncapped.count(True), now
 
     def unanswered(self) -> int:
         """Return how many pings in the window may be lost. If replies are rare, ``lost`` needs many seconds to catch up."""
-        return min(self._uncapped.count(True) + len(self._pending), WINDOW)
+        return min(self.missed + len(self._pending), WINDOW)
 
     def refused(self) -> None:
         """Forget the unanswered pings: they met a closed port or a firewall."""

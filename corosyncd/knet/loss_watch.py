@@ -35,16 +35,17 @@ class LossWatch:
         """
         links = [link for host in hosts.values() if (link := host.best_link()) is not None]
         self._watched = watched
-        self._suspects = [link for link in links if link.host in watched and self._is_suspect(link, fast_ping)]
         unreachable = {link.host: 1.0 for link in links if not link.connected}
         lossy = {link.host: link.loss.lost / WINDOW for link in links if link.loss.lost >= LOSSY}
+        self._suspects = [link for link in links if link.host in watched and self._is_suspect(link, fast_ping, bool(lossy))]
         unanswered = {link.host: link.loss.unanswered() / WINDOW for link in links} if lossy else {}
         return unreachable | lossy, unanswered
 
-    def _is_suspect(self, link: Link, fast_ping: bool) -> bool:
+    def _is_suspect(self, link: Link, fast_ping: bool, comparing: bool) -> bool:
         if not (link.connected or fast_ping):  # After a mere outage, extra pings would act as fast pings.
             return link.loss.lost >= LOSSY
-        return link.loss.lost >= SUSPECT or (self._watched[link.host] and not link.connected)
+        losses = link.loss.missed if comparing else link.loss.lost  # A comparison must not rest on pings from before the fault.
+        return losses >= SUSPECT or (self._watched[link.host] and not link.connected)
 
     def due_pings(self, now: float) -> list[Link]:
         """Return the links on which to send an extra ping now."""

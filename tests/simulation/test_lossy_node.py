@@ -34,6 +34,11 @@ def held(loaded, node=2):
     return {record.node: record.cause for record in records if record.held}
 
 
+def ever_quarantined(loaded):
+    notes = loaded.cluster.recorder.history.notes
+    return {int(note.text.split("Node ")[1].split()[0]) for note in notes if "is quarantined (cause" in note.text}
+
+
 def carried(loaded, node=2):
     return {host for host, is_carried in loaded.cluster.nodes[node].links.knet._watch._watched.items() if is_carried}
 
@@ -63,19 +68,37 @@ def test_node_that_cannot_be_carried_leaves_once_and_returns_after_the_repair(lo
 
 
 @pytest.mark.parametrize("seed", range(1, 5))
-def test_lossy_node_does_not_name_the_peer_that_it_measures_first(seed):
-    notes = losing(Loss(3, 60), seconds=10, seed=seed).cluster.recorder.history.notes
+@pytest.mark.parametrize(("token", "percent", "seconds"), [(3000, 60, 14), (30_000, 40, 110)])
+def test_lossy_node_does_not_name_the_peer_that_it_measures_first(token, percent, seconds, seed):
+    loaded = LoadedCluster(3, {"token": token}, seed=seed)
+    loaded.lose(Loss(3, percent))
+    loaded.cluster.run(seconds)
+    notes = loaded.cluster.recorder.history.notes
     assert {note.text.split("node ")[1][0] for note in notes if "to or from node" in note.text} == {"3"}
 
 
 @pytest.mark.parametrize(("nodes", "percent", "seed"), [(3, 84, 2), (3, 84, 5), (3, 84, 53), (3, 87, 24), (5, 86, 2)])
 def test_lossy_node_does_not_quarantine_the_peer_that_replies_most(nodes, percent, seed):
-    notes = losing(Loss(1, percent), seconds=25, nodes=nodes, seed=seed).cluster.recorder.history.notes
-    assert {note.text.split("Node ")[1][0] for note in notes if "is quarantined (cause" in note.text} == {"1"}
+    assert ever_quarantined(losing(Loss(1, percent), seconds=25, nodes=nodes, seed=seed)) == {1}
+
+
+@pytest.mark.parametrize("seed", [1, 2, 5])
+@pytest.mark.parametrize(("delay", "jitter", "percent"), [(0.04, 0.2, 60), (0.02, 3.0, 70)], ids=["longer route", "jitter"])
+def test_lossy_node_does_not_take_a_peer_with_late_replies_for_a_clean_one(delay, jitter, percent, seed):
+    loaded = losing(seconds=0, seed=seed)
+    network = loaded.cluster.network
+    network.conditions = replace(network.conditions, jitter=jitter)
+    for ends, path in network._paths.items():
+        if 1 in ends:
+            path.factor = delay / network.conditions.delay
+    loaded.cluster.run(3)
+    loaded.lose(Loss(3, percent))
+    loaded.cluster.run(30)
+    assert (ever_quarantined(loaded) - {3}, loaded.impact([3]).harmed) == (set(), ())
 
 
 def test_carried_node_is_named_until_the_repair():
-    loaded = losing(Loss(3, 45), seconds=8)
+    loaded = losing(Loss(3, 45), seconds=4 + TIMEOUTS)
     cluster = loaded.cluster
     assert [record[:5] for record in cluster.nodes[1].core.quarantined(cluster.kernel.now)] == [(3, False, Cause.LOSSY, 0, 0)]
     assert any("to or from node 3 are being lost" in note.text for note in cluster.recorder.history.notes)

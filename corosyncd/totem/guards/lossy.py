@@ -26,7 +26,7 @@ HOPELESS: Final = 0.85
 MARGIN: Final = 0.33
 """How much larger a node's share must be than another's, so that equal loss at all nodes blames nobody."""
 NAMING_DELAY: Final = 4.0
-"""Seconds for which a member must stand out to be reported. A node whose own port is lossy measures one peer before another."""
+"""Minimum seconds for which a member must stand out to be reported."""
 OVERDUE: Final = 2.0
 """The length of a stall, as a multiple of ``token`` plus ``consensus``, after which nobody is carried."""
 SILENT: Final = 1.0
@@ -151,8 +151,10 @@ class LossyNodes:
         lossy = self.lossy.intersection(view.members if self._applies(view) else ())
         self._worst_since = {node: self._worst_since.get(node, now) for node in sorted(lossy) if self.stands_out(view, node)}
         self.named.intersection_update(self._worst_since)
+        # A node whose own port is lossy measures one peer before another, and the ping interval grows with the token timeout.
+        delay = max(NAMING_DELAY, view.config.token + view.config.consensus)
         for node, since in self._worst_since.items():
-            evident = self._losses[node] >= EVIDENT and now - since >= NAMING_DELAY
+            evident = self._losses[node] >= EVIDENT and now - since >= delay
             if node not in self.named and evident and self._is_to_blame(view, node, self._losses[node]):
                 self.named.add(node)
                 self._logger.throttled(now, node).warning("node_lossy", node=node)

@@ -42,12 +42,16 @@ def test_lost_pings(pattern, expected):
         pytest.param("x" * 30, 0, 30, id="no reply yet"),
         pytest.param(("x" * 40 + ".") * 2, 24, 62, id="rare replies"),
         pytest.param("x" * 100 + "." * 64, 0, 0, id="past outage"),
-        pytest.param("sxxx" * 50 + ".", 0, 0, id="full queue"),
+        pytest.param("sxxx" * 50 + ".", 0, 48, id="late replies"),
     ],
 )
-def test_unanswered_pings_include_long_and_open_gaps(pattern, lost, unanswered):
+def test_unanswered_pings_include_every_gap(pattern, lost, unanswered):
     meter = measure("." * 64 + pattern)
     assert (meter.lost, meter.unanswered()) == (lost, unanswered)
+
+
+def test_pings_before_the_peer_has_started_are_not_missed():
+    assert measure("x" * 50 + ".").unanswered() == 0
 
 
 def test_one_outage_of_any_length_is_not_loss():
