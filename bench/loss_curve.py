@@ -38,12 +38,14 @@ def measure(point: Point) -> tuple[str, list[str]]:
     loaded.lose(Loss(*point[3:]))
     loaded.cluster.run(SECONDS)
     impact, timers = loaded.impact([point.lossy]), loaded.cluster.parameters
+    reported = not impact.evictions or loaded.is_reported(point.lossy)
     back = loaded.repair()
     goals = {
         "harmed": not impact.harmed,
         "stall": impact.longest_stall <= 2 * (timers.token + timers.consensus),
         "delivering": impact.delivering >= 0.9,
         "evictions": len(impact.evictions) <= 1,
+        "reported": reported,
         "return": back < RETURN_LIMIT,
     }
     figures = f"{impact.longest_stall:.1f},{impact.delivering:.3f},{len(impact.evictions)},{back:.1f}"

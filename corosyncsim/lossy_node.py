@@ -7,6 +7,7 @@ from functools import partial
 from itertools import pairwise
 from typing import Final, NamedTuple
 
+from corosyncd.totem.ring import Ring
 from corosyncsim.cluster import Cluster
 from corosyncsim.network import Conditions, LossyPort
 from corosyncsim.plan.faults import Plan
@@ -124,6 +125,18 @@ class LoadedCluster:
             if set(lossy).intersection(earlier.members).difference(later.members)
         )
         return Impact(max(map(max, waits)), 1 - stalled / (now - self._began), harmed, evictions)
+
+    def is_reported(self, lossy: int) -> bool:
+        """Return whether every other node has logged this node's quarantine, and still has it in its status."""
+        cluster, warning = self.cluster, f"Node {lossy} is quarantined (cause"
+        logged = {note.who for note in cluster.recorder.history.notes if warning in note.text}
+        return all(
+            str(node.process) in logged
+            and isinstance(node.core, Ring)
+            and any(record.node == lossy and record.held for record in node.core.quarantined(node.now()))
+            for node in cluster.nodes.values()
+            if node.node_id != lossy
+        )
 
     def _configurations(self, node: int) -> list[tuple[int, ...]]:
         """Return the members of each configuration that the node has installed during the measurement."""

@@ -63,7 +63,9 @@ def test_node_that_cannot_be_carried_leaves_once_and_returns_after_the_repair(lo
     assert evicted_at > TIMEOUTS - HOLD
     assert impact.longest_stall < 1.5 * TIMEOUTS
     assert (impact.harmed, held(loaded)) == ((), {loss.node: Cause.LOSSY})
+    assert (loaded.is_reported(loss.node), loaded.is_reported(2)) == (True, False)
     assert loaded.repair() < 10
+    assert not loaded.is_reported(loss.node)
     assert (held(loaded), violations_of(loaded.cluster)) == ({}, ())
 
 
