@@ -13,12 +13,12 @@ from typing import Final, NamedTuple
 from corosyncd.totem.ring import Ring
 from corosyncd.totem.wire import encode_memb_join, memb_join
 from corosyncsim.cluster import Cluster
+from corosyncsim.formed import FormedCluster
 from corosyncsim.model.bare import Bare
 from corosyncsim.network import Bottleneck, Conditions
 from corosyncsim.plan.faults import Load, Plan
 from corosyncsim.plan.listing import OWN_ID, Listing, Mistake
 from corosyncsim.plan.options import KnetOptions
-from corosyncsim.sickness import VotingRing
 
 LIMIT: Final = 60.0
 """Seconds for which a scenario is observed."""
@@ -113,7 +113,7 @@ def missing_frame(settings: Settings) -> float:
     """Seconds to send 12 MB after a frame that is too large to reach a third node (udpu, 2 ms of delay)"""
     cluster = _ring(settings, knet=None, delay=0.002)
     for node in cluster.nodes:
-        VotingRing(cluster).ring(node).set_majority(dict.fromkeys(cluster.nodes, 1), 2, cluster.kernel.now)
+        FormedCluster(cluster).ring(node).set_majority(dict.fromkeys(cluster.nodes, 1), 2, cluster.kernel.now)
     for sender in (1, 2):
         cluster.network.limit_size(sender, 3, 1400)
     _transfer(cluster, 1390)

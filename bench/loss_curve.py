@@ -9,19 +9,23 @@ import argparse
 import sys
 from functools import partial
 from itertools import product
+from math import inf
 from random import Random
 from typing import Final, NamedTuple
 
 from corosyncd.process_pool import as_completed
-from corosyncsim.lossy_node import DIRECTIONS, LoadedCluster, Loss
-from corosyncsim.sickness import RETURN_LIMIT
+from corosyncsim.checkers import spare_node
+from corosyncsim.formed import RETURN_LIMIT
+from corosyncsim.plan.faults import DIRECTIONS, LOSS, Fault
+from corosyncsim.search.impact import impact_of
+from corosyncsim.search.probed import ProbedCluster
 
 TIMERS: Final[dict[str, dict[str, int]]] = {"default": {}, "proxmox": {"token_coefficient": 125}}
 SECONDS: Final = 300.0
 
 
 class Point(NamedTuple):
-    """One run; the last four fields are those of ``Loss``."""
+    """One run. ``burst`` is the mean length of an outage in seconds, or 0 for random loss."""
 
     nodes: int
     timers: str
@@ -34,21 +38,23 @@ class Point(NamedTuple):
 
 def measure(point: Point) -> tuple[str, list[str]]:
     """Return the point's figures, and the goals that it misses."""
-    loaded = LoadedCluster(point.nodes, TIMERS[point.timers], seed=100 * point.seed + point.percent)
-    loaded.lose(Loss(*point[3:]))
-    loaded.cluster.run(SECONDS)
-    impact, timers = loaded.impact([point.lossy]), loaded.cluster.parameters
-    reported = not impact.evictions or loaded.is_reported(point.lossy)
-    back = loaded.repair()
+    probed = ProbedCluster.on_lan(point.nodes, TIMERS[point.timers], seed=100 * point.seed + point.percent)
+    cluster, timers = probed.cluster, probed.cluster.parameters
+    probed.strike(Fault(0.0, LOSS, inf, (point.lossy,), point.percent, direction=point.direction, seconds=point.burst))
+    cluster.run(SECONDS)
+    impact = impact_of(probed.observed(), cluster.plan, cluster.nodes.keys() - {point.lossy})
+    missed, delivering = {each.name for each in spare_node.check(cluster.recorder.history)}, 1 - impact.stalled / SECONDS
+    reported = not impact.evictions or probed.is_reported(point.lossy)
+    back = probed.heal()
     goals = {
-        "harmed": not impact.harmed,
-        "stall": impact.longest_stall <= 2 * (timers.token + timers.consensus),
-        "delivering": impact.delivering >= 0.9,
-        "evictions": len(impact.evictions) <= 1,
+        "harmed": spare_node.BYSTANDERS.name not in missed,
+        "stall": impact.stall <= 2 * (timers.token + timers.consensus),
+        "delivering": delivering >= 0.9,
+        "evictions": spare_node.ONE_EVICTION.name not in missed,
         "reported": reported,
         "return": back < RETURN_LIMIT,
     }
-    figures = f"{impact.longest_stall:.1f},{impact.delivering:.3f},{len(impact.evictions)},{back:.1f}"
+    figures = f"{impact.stall:.1f},{delivering:.3f},{impact.evictions},{back:.1f}"
     return figures, [name for name, met in goals.items() if not met]
 
 

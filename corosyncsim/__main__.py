@@ -1,7 +1,8 @@
-"""The simulator's command line: ``run`` and ``campaign`` check many seeds, and ``replay`` shows one seed or scenario.
+"""The simulator's command line: ``run`` and ``campaign`` check many seeds, ``replay`` shows one seed or scenario, and ``search``
+looks for worlds in which the extensions do harm.
 
-Exit status: 0 if every property held in every run; 1 if a property was violated, a run could not be checked or a campaign missed
-a mechanism; 2 for a usage error; 130 if interrupted.
+Exit status: 0 if every property held in every run; 1 if a property was violated, a run could not be checked, a campaign missed
+a mechanism or a harm was confirmed; 2 for a usage error; 130 if interrupted.
 """
 
 from __future__ import annotations
@@ -19,19 +20,24 @@ from corosyncd.interrupts import reraise_lost_interrupts
 
 with needs("daemon"):
     from corosyncsim import timeline
+    from corosyncsim.injection.directed_plans import GRAPHS, broken_pairs, sick_nodes
     from corosyncsim.injection.link_faults import draw_with_links
     from corosyncsim.injection.mutations import FORMER_NAMES, NAMES, Mutant, changes, current_name, needs_links, needs_services
     from corosyncsim.injection.node_lists import with_mistakes
     from corosyncsim.injection.quorum_plans import with_quorum
+    from corosyncsim.injection.sick_plans import with_sickness
     from corosyncsim.injection.traffic import with_traffic
     from corosyncsim.model.knet import LINKS_LIMIT
     from corosyncsim.parallel import TaskResult, parallel_map
     from corosyncsim.plan.faults import DISTANCES, Plan, draw
     from corosyncsim.record.history import History
+    from corosyncsim.record.mechanisms import Mechanism
     from corosyncsim.run import Report, execute
+    from corosyncsim.sampled_run import execute_sampled
     from corosyncsim.scenarios.scenario import BadScenario
     from corosyncsim.scenarios.scenario_runner import format_violations, perform
     from corosyncsim.scenarios.shrink import shrink
+    from corosyncsim.search_command import search
     from corosyncsim.services.service_faults import with_services
     from corosyncsim.summary import Spent, summary, unreached
 
@@ -40,9 +46,13 @@ NODES_LIMIT = 16
 JOBS_LIMIT = 256
 SHRUNK_LIMIT = 3
 """Maximum number of failing seeds that one command shrinks."""
-CAMPAIGN = ("--level", "cluster", "--links", "1-2", "--encrypted", "--nodes", "2-5", "--minutes", "0.5")
+CAMPAIGN = ("--level", "cluster", "--links", "1-2", "--encrypted", "--nodes", "2-5", "--minutes", "0.5", "--sick")
 """The options with which ``run`` and ``replay`` reproduce the runs of the ``campaign`` command."""
 CAMPAIGN_SEEDS = (1, 1000)
+DIRECTED = {"broken-pairs": broken_pairs, "quarantine": sick_nodes}
+"""The series of plans that ``--plans`` selects."""
+SEEDS_WITH_A_HOLD = 50
+"""This many of the quarantine's plans must quarantine a node. Fewer may be the replay of a failure."""
 PROGRESS_SEEDS = 50
 """Number of seeds between a campaign's progress lines, which show where to resume."""
 EXIT_WRONG = 2
@@ -55,13 +65,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command and return its exit status."""
     parser = _parser()
     options = parser.parse_args(arguments)
-    options.defect = options.defect and current_name(options.defect)
-    if not options.links and (options.encrypted or (options.defect and needs_links(options.defect))):
-        parser.error("--encrypted and knet defects require --links")
-    if options.links and options.node_lists:
-        parser.error("--node-lists cannot be combined with --links")
+    if options.command != "search":
+        _check_plan_options(parser, options)
     reraise_lost_interrupts()
     try:
+        if options.command == "search":
+            return search(range(options.seeds[0], options.seeds[1] + 1), options.jobs, shrinks=not options.no_shrink)
         return _replay(options) if options.command == "replay" else _run(options)
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
@@ -70,13 +79,26 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return EXIT_READER_GONE
 
 
+def _check_plan_options(parser: argparse.ArgumentParser, options: argparse.Namespace) -> None:
+    options.defect = options.defect and current_name(options.defect)
+    if not options.links and (options.encrypted or (options.defect and needs_links(options.defect))):
+        parser.error("--encrypted and knet defects require --links")
+    if options.node_lists and (options.links or options.sick):
+        parser.error("--node-lists cannot be combined with --links or --sick")
+    if options.plans and (options.links or options.node_lists or options.sick or options.defect or options.level != "ring"):
+        parser.error("--plans fixes the cluster and its faults, so it cannot be combined with options that choose them")
+
+
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="corosyncsim", description="The real protocol core under simulated faults.")
     commands = parser.add_subparsers(dest="command", required=True)
     run = commands.add_parser("run", help="run seeds and check their properties")
     campaign = commands.add_parser("campaign", help=f"run {' '.join(CAMPAIGN)}, and fail if any mechanism is never exercised")
-    for command, seeds in ((run, (1, 100)), (campaign, CAMPAIGN_SEEDS)):
-        command.add_argument("--seeds", type=_range(1, SEEDS_LIMIT), default=seeds, metavar="FIRST-LAST")
+    searching = commands.add_parser("search", help="find worlds in which the extensions do worse than Corosync, or miss a goal")
+    for command, usual in ((run, (1, 100)), (campaign, CAMPAIGN_SEEDS), (searching, (1, 100))):
+        seeds = command.add_argument("--seeds", type=_range(1, SEEDS_LIMIT), default=usual, metavar="FIRST-LAST")
+        if command is run:
+            _keep_abbreviations(command, seeds, "--s")
         command.add_argument("--jobs", type=_jobs, default=1, metavar="N", help="number of worker processes")
         command.add_argument("--no-shrink", action="store_true", help="do not shrink a failing seed to a short scenario")
     run.add_argument("--digest", action="store_true", help="trace every run and print a digest, to compare builds (slower)")
@@ -100,6 +122,12 @@ def _parser() -> argparse.ArgumentParser:
             action="store_true",
             help="instead of other faults, give a minority of the nodes a wrong node list at startup or on reload",
         )
+        command.add_argument("--sick", action="store_true", help="add a sick node, path or site to half of the seeds")
+        command.add_argument(
+            "--plans",
+            choices=DIRECTED,
+            help=f"instead of random plans: the {len(GRAPHS)} graphs of broken pairs, or sick nodes for the quarantine",
+        )
         level = command.add_argument(
             "--level",
             choices=("ring", "cluster"),
@@ -119,6 +147,8 @@ def _keep_abbreviations(command: argparse.ArgumentParser, option: argparse.Actio
 
 
 def _plan(options: argparse.Namespace, seed: int) -> Plan:
+    if options.plans:
+        return DIRECTED[options.plans](seed)
     if options.links:
         plan = draw_with_links(
             seed, options.nodes, options.minutes * 60, options.distance, options.links, encrypted=options.encrypted
@@ -128,7 +158,17 @@ def _plan(options: argparse.Namespace, seed: int) -> Plan:
     if options.node_lists:
         return with_mistakes(plan)
     full_nodes = options.level == "cluster" or (options.defect and needs_services(options.defect))
-    return with_traffic(with_quorum(with_services(plan, options.distance)) if full_nodes else plan)
+    plan = with_traffic(with_quorum(with_services(plan, options.distance)) if full_nodes else plan)
+    return with_sickness(plan) if options.sick else plan
+
+
+def _execute(
+    options: argparse.Namespace, plan: Plan, sink: Callable[[str], object] | None = None, *, frames: bool = True
+) -> tuple[Report, History]:
+    if options.plans == "quarantine":
+        return execute_sampled(plan, sink, frames=frames)
+    adapt, prepare = changes(_mutant(plan, options.defect))
+    return execute(plan, sink, adapt, frames=frames, prepare=prepare)
 
 
 def _range(least: int, most: int) -> Callable[[str], tuple[int, int]]:
@@ -172,7 +212,7 @@ def _run(options: argparse.Namespace) -> int:
         print(f"interrupted after {len(runs)} of {last + 1 - first} seeds; resume with --seeds {first + len(runs)}-{last}")
     elapsed = perf_counter() - began
     reports = [run.result for run in runs if run.result is not None]
-    if not (options.no_shrink or options.node_lists or interrupted):
+    if not (options.no_shrink or options.node_lists or options.plans == "quarantine" or interrupted):
         try:
             _print_shrunk(options, reports)
         except KeyboardInterrupt:
@@ -184,7 +224,8 @@ def _run(options: argparse.Namespace) -> int:
         print(f"NOT CHECKED: seed {', '.join(failed)}")
     if interrupted:
         return EXIT_INTERRUPTED
-    missed = unreached(reports) if campaign else []
+    holds = options.plans == "quarantine" and len(reports) >= SEEDS_WITH_A_HOLD
+    missed = [each for each in unreached(reports) if campaign or (holds and each is Mechanism.QUARANTINE)]
     if missed:
         print(f"NOT REACHED: {', '.join(mechanism.value for mechanism in missed)}")
     violated = [report.seed for report in reports if report.violations]
@@ -197,10 +238,8 @@ def _run_seeds(options: argparse.Namespace, seeds: range) -> Generator[TaskResul
     """Run the seeds on ``--jobs`` processes, and yield the results in seed order."""
 
     def run_seed(seed: int) -> Report:
-        plan = _plan(options, seed)
-        adapt, prepare = changes(_mutant(plan, options.defect))
         sink = (lambda _line: None) if options.digest else None  # A digest needs a trace, and tracing is off without a sink.
-        return execute(plan, sink=sink, adapt=adapt, prepare=prepare)[0]
+        return _execute(options, _plan(options, seed), sink)[0]
 
     return parallel_map(run_seed, seeds, options.jobs)
 
@@ -257,15 +296,14 @@ def _replay(options: argparse.Namespace) -> int:
         return _play(options)
     plan = _plan(options, int(options.seed))
     facts = f"seed {plan.seed}: nodes {list(plan.node_ids)}, timeouts {plan.timeouts}, barrier {plan.barrier}"
-    adapt, prepare = changes(_mutant(plan, options.defect))
     if options.html:
-        report, history = execute(plan, adapt=adapt, prepare=prepare)
+        report, history = _execute(options, plan)
         _draw(options.html, f"seed {plan.seed}", plan, history, report)
     else:
         print(f"{facts}\n{plan.conditions}\n{plan.services or plan.load}")
         if plan.knet:
             print(plan.knet)
-        report, _ = execute(plan, print, adapt, frames=options.frames, prepare=prepare)
+        report, _ = _execute(options, plan, print, frames=options.frames)
         print(f"reached: {', '.join(sorted(mechanism.value for mechanism in report.mechanisms)) or 'nothing'}")
         print(f"trace digest {report.trace_digest}")
     for violation in report.violations:
@@ -284,7 +322,7 @@ def _play(options: argparse.Namespace) -> int:
     print(played, end="")
     if options.html and runner.cluster and runner.report:
         _draw(options.html, path.name, runner.cluster.plan, runner.cluster.recorder.history, runner.report)
-    return 1 if runner.report and runner.report.violations else 0
+    return 1 if runner.harmed or (runner.report and runner.report.violations) else 0
 
 
 def _draw(path: Path, title: str, plan: Plan, history: History, report: Report) -> None:

@@ -41,6 +41,7 @@ class Cluster:
         adapt: Callable[[MakeCore], MakeCore] | None = None,
         *,
         frames: bool = True,
+        checks_packets: bool = True,
     ) -> None:
         self.plan = plan
         settings = {**({} if plan.knet is None else {"netmtu": NETMTU}), **plan.timeouts}
@@ -50,7 +51,9 @@ class Cluster:
         self.kernel = Kernel(plan.seed)
         self._cuts: list[tuple[int, int]] = []
         self.trace = Trace(self.kernel, sink, frames=frames)
-        self.recorder = Recorder(self.kernel, self.trace, self.parameters, names_messages=plan.services is None)
+        self.recorder = Recorder(
+            self.kernel, self.trace, self.parameters, names_messages=plan.services is None, checks_packets=checks_packets
+        )
         self.timing = self.recorder.history.timing = timing_of(plan, self.parameters)
         if plan.knet is not None and plan.conditions == plan.conditions.calm() and ample(plan):
             self.recorder.history.reliable_links = plan.knet.links
@@ -63,6 +66,8 @@ class Cluster:
         """The key that a node reads at startup and on reload."""
         self.link_defects: dict[int, Callable[[Knet], None]] = {}
         """Deliberate knet defects, by node."""
+        self.old_libknet = False
+        """Whether the nodes discard data from an unreachable host, as libknet 1.25 does. It needs unencrypted links."""
         self.networks = [self._network(link) for link in range(plan.knet.links if plan.knet else 1)]
         """One network per knet link."""
         self.network = self.networks[0]
@@ -154,6 +159,7 @@ class Cluster:
         fast_ping = bool(self.plan.timeouts.get("knet_fast_ping", self.plan.timeouts.get("extensions", 1)))
         settings = config(options, node.node_id, node.listing.hosts, self.parameters.token, fast_ping=fast_ping)
         links = KnetLinks(node.node_id, settings, seal, options.interface_mtu, self.networks, node.now)
+        links.discards_early_data = self.old_libknet
         # Age only the first incarnation: a restarted node must begin at sequence number 0, by which its peers detect the restart.
         if self.plan.aged and node.incarnation == 1:
             links.knet._sequence = ageing.AGED_KNET_SEQUENCE
@@ -170,6 +176,9 @@ class Cluster:
             ring.deliver_runs()
         ring._state.ordering.this_seqno = self.parameters.first_sequence
         ring.set_nodes(self._machines[node_id].listing.addresses(), now)
+        if self.plan.votes:
+            needed = sum(self.plan.votes) // 2 + 1
+            ring.set_majority(dict(zip(self.plan.node_ids, self.plan.votes, strict=True)), needed, now, needed, quorate=True)
         return ring
 
     def ring_ids(self) -> set[RingId]:

@@ -29,10 +29,10 @@ class Kernel:
         self.random = Random(seed)
         self.now = 0.0
         self.actions = 0
-        self._agenda: list[tuple[float, int, Callable[..., None], tuple[Any, ...]]] = []
+        self._agenda: list[tuple[float, int, Callable[..., object], tuple[Any, ...]]] = []
         self._scheduled = 0
 
-    def at(self, time: float, action: Callable[..., None], *arguments: Any) -> None:
+    def at(self, time: float, action: Callable[..., object], *arguments: Any) -> None:
         """Run ``action(*arguments)`` at ``time``, or now if that has passed.
 
         Actions cannot be cancelled, so each must check whether it still applies.
@@ -40,7 +40,7 @@ class Kernel:
         self._scheduled += 1
         heappush(self._agenda, (time if time > self.now else self.now, self._scheduled, action, arguments))
 
-    def after(self, delay: float, action: Callable[..., None], *arguments: Any) -> None:
+    def after(self, delay: float, action: Callable[..., object], *arguments: Any) -> None:
         """Run ``action(*arguments)`` ``delay`` seconds from now."""
         self._scheduled += 1
         heappush(self._agenda, (self.now + delay if delay > 0 else self.now, self._scheduled, action, arguments))

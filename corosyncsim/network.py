@@ -20,6 +20,8 @@ from random import Random
 from typing import Final
 
 from corosyncd.transport.datagrams import ETHERNET_SEGMENT, trains
+from corosyncsim.impairments import Dropper
+from corosyncsim.impairments import LossyPort as LossyPort
 from corosyncsim.kernel import Kernel
 
 PATH_DATAGRAMS_LIMIT: Final = 4096
@@ -63,8 +65,14 @@ class Conditions:
     """Length of each host's transmit queue, in datagrams."""
     backpressure: bool = False
     """Whether a full queue rejects knet's datagrams, like a local socket, instead of dropping them, like a router."""
+    far: tuple[int, ...] = ()
+    """The nodes at a second site. Like ``distance``, they cannot change during a run."""
+    distance: float = 0.0
+    """The additional delay between the two sites."""
 
     def __post_init__(self) -> None:
+        if not self.distance >= 0:
+            raise ValueError("distance must not be negative")
         if not self.rate >= 0 or self.queue < 1:
             raise ValueError("rate must not be negative, and queue must be at least 1")
 
@@ -73,6 +81,8 @@ class Conditions:
         said = [f"{name.replace('_', ' ')} {share:.1%}" for name, share in shares.items() if share]
         if self.rate:
             said.append(f"{self.rate / 1e6:g} Mbit/s, queue of {self.queue}" + " with backpressure" * self.backpressure)
+        if self.far:
+            said.append(f"{list(self.far)} at a distance of {self.distance * 1000:g} ms")
         return ", ".join([f"delay {self.delay * 1000:.2f} ms", *said, "in trains" if self.trains else "frame by frame"])
 
     def calm(self) -> Conditions:
@@ -122,24 +132,6 @@ class Bottleneck:
         return size, departure
 
 
-class LossyPort:
-    """A host's switch port that loses ``share`` of the datagrams: at random, or in outages with a mean of ``burst`` seconds."""
-
-    def __init__(self, kernel: Kernel, share: float, burst: float = 0.0) -> None:
-        self._kernel, self._share, self._burst = kernel, share, burst
-        self._down, self._until = False, kernel.now
-
-    def drops(self) -> bool:
-        """Return whether the next datagram is lost."""
-        random, share = self._kernel.random, self._share
-        if not self._burst or not 0 < share < 1:
-            return random.random() < share
-        while self._until <= self._kernel.now:
-            self._down = not self._down
-            self._until += random.expovariate(1.0) * self._burst * (1.0 if self._down else (1 - share) / share)
-        return self._down
-
-
 @dataclass(slots=True)
 class _Path:
     """One direction between two nodes."""
@@ -147,11 +139,16 @@ class _Path:
     source: int
     destination: int
     factor: float
+    distance: float
+    """Seconds that the route adds to the network's delay."""
+    offered: int = 0
+    """The number of datagrams sent, including those that were lost."""
     last_arrival: float = 0.0
     in_flight: int = 0
     epoch: int = 0
     """The path's generation number. Datagrams that were sent in an earlier generation are dropped."""
     cuts: int = 0
+    droppers: list[Dropper] = field(default_factory=list)
     size_limits: list[int] = field(default_factory=list)
     muted_types: list[int] = field(default_factory=list)
     rejecters: list[int] = field(default_factory=list)
@@ -187,10 +184,7 @@ class Network:
         """The bottleneck for each host's outgoing datagrams."""
         self.ingress: dict[int, Bottleneck] = {}
         """The bottleneck for each host's incoming datagrams."""
-        self.host_loss: dict[int, float] = {}
-        """The share of each host's datagrams that are lost, in both directions."""
-        self.inbound_loss: dict[int, LossyPort] = {}
-        self.outbound_loss: dict[int, LossyPort] = {}
+        self._multicast_cuts: list[tuple[int, int]] = []
         self._backpressure = conditions.backpressure
         self._damaged = damaged or _damaged
         self._carries_frames = damaged is None
@@ -199,8 +193,11 @@ class Network:
         self._arrive = arrive
         self._port_closed = port_closed
         self._refused = refused
+        far, distance = conditions.far, conditions.distance
         self._paths = {
-            (source, destination): _Path(source, destination, factor=kernel.random.uniform(*spread))
+            (source, destination): _Path(
+                source, destination, kernel.random.uniform(*spread), distance * ((source in far) != (destination in far))
+            )
             for source in node_ids
             for destination in node_ids
             if source != destination
@@ -216,6 +213,30 @@ class Network:
         """Undo one ``cut``, if there is any."""
         path = self._paths[source, destination]
         path.cuts = max(path.cuts - 1, 0)
+
+    def cut_multicast(self, source: int, destination: int) -> None:
+        """Drop the multicast frames on this path, but not the tokens, until a matching call of ``mend_multicast``."""
+        self._multicast_cuts.append((source, destination))
+
+    def mend_multicast(self, source: int, destination: int) -> None:
+        """Undo one ``cut_multicast``."""
+        self._multicast_cuts.remove((source, destination))
+
+    def impair(self, source: int, destination: int, dropper: Dropper) -> None:
+        """Pass this path's datagrams through a device that drops some."""
+        self._paths[source, destination].droppers.append(dropper)
+
+    def restore(self, source: int, destination: int, dropper: Dropper) -> None:
+        """Undo one ``impair``."""
+        self._paths[source, destination].droppers.remove(dropper)
+
+    def lengthen(self, source: int, destination: int, seconds: float) -> None:
+        """Add to this path's delay."""
+        self._paths[source, destination].distance += seconds
+
+    def shorten(self, source: int, destination: int, seconds: float) -> None:
+        """Undo one ``lengthen``."""
+        self.lengthen(source, destination, -seconds)
 
     def limit_size(self, source: int, destination: int, size: int) -> None:
         """Silently drop frames larger than ``size`` bytes on this path, as an MTU black hole does."""
@@ -261,6 +282,10 @@ class Network:
 
     # Sending datagrams.
 
+    def offered(self, destination: int) -> int:
+        """Return the number of datagrams that have been sent to a host, whether or not they arrived."""
+        return sum(path.offered for path in self._paths.values() if path.destination == destination)
+
     def accepts(self, source: int, count: int) -> int:
         """Return how many of ``count`` datagrams the host's queue would accept now."""
         if not self._backpressure or source not in self.egress:
@@ -270,7 +295,9 @@ class Network:
     def multicast(self, source: int, frames: Sequence[bytes], listed: Collection[int] | None = None) -> None:
         """Send the frames to all other nodes, or only to the ``listed`` ones."""
         for destination in self._node_ids:
-            if destination != source and (listed is None or destination in listed):
+            if (source, destination) in self._multicast_cuts:
+                self._paths[source, destination].offered += len(frames)
+            elif destination != source and (listed is None or destination in listed):
                 self.send(source, destination, frames)
 
     def unicast(self, source: int, destination: int, frame: bytes) -> None:
@@ -285,6 +312,7 @@ class Network:
         path = self._paths[source, destination]
         counters = self.counters
         counters.sent += len(frames)
+        path.offered += len(frames)
         if path.cuts:
             counters.cut += len(frames)
             return
@@ -292,13 +320,9 @@ class Network:
         random = self._kernel.random.random
         impaired = conditions.loss + conditions.duplication + conditions.detour + conditions.damage + conditions.replay > 0.0
         straight: list[bytes] = []
-        if self.host_loss and (share := max(self.host_loss.get(source, 0.0), self.host_loss.get(destination, 0.0))):
+        for dropper in path.droppers:
             counters.lost += len(frames)
-            frames = [frame for frame in frames if random() >= share]
-            counters.lost -= len(frames)
-        for port in filter(None, (self.outbound_loss.get(source), self.inbound_loss.get(destination))):
-            counters.lost += len(frames)
-            frames = [frame for frame in frames if not port.drops()]
+            frames = [frame for frame in frames if not dropper.drops()]
             counters.lost -= len(frames)
         for frame in frames:
             if path.size_limits and len(frame) > min(path.size_limits):
@@ -351,7 +375,7 @@ class Network:
             return
         conditions = self.conditions
         random = self._kernel.random
-        delay = conditions.delay * path.factor * (1.0 + conditions.jitter * random.random())
+        delay = (conditions.delay * path.factor + path.distance) * (1.0 + conditions.jitter * random.random())
         if conditions.tail_probability and random.random() < conditions.tail_probability:
             delay *= 1.0 + conditions.tail_factor * random.expovariate(1.0)
         arrival = departure + delay
@@ -404,7 +428,7 @@ class Network:
         path.refusals_left -= 1.0
         if back.cuts or random() < self.conditions.loss:
             return
-        delay = self.conditions.delay * back.factor * (1.0 + self.conditions.jitter * random())
+        delay = (self.conditions.delay * back.factor + back.distance) * (1.0 + self.conditions.jitter * random())
         self._kernel.after(delay, self._refused, path.source, path.destination, offender)
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 from typing import Final
 
-from corosyncsim.checkers import PROPERTIES
+from corosyncsim.checkers import OF_SICK_NODES, PROPERTIES
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import Report
 
@@ -49,7 +49,7 @@ def summary(reports: Sequence[Report], spent: Spent, *, digest: bool = False) ->
     if digest:
         yield f"trace digest {_digest(reports)}"
     checked = frozenset[int]().union(*(report.properties for report in reports))
-    yield f"properties checked: {', '.join(f'{number} {PROPERTIES[number]}' for number in sorted(checked))}"
+    yield f"properties checked: {', '.join(f'{number} {(PROPERTIES | OF_SICK_NODES)[number]}' for number in sorted(checked))}"
     yield _verdict(reports)
 
 

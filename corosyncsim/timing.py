@@ -31,7 +31,7 @@ def ample(plan: Plan) -> bool:
 def timing_of(plan: Plan, parameters: TotemConfig) -> Timing:
     """Return the time bounds for a plan with these ring parameters."""
     conditions, options, count = plan.conditions, plan.services or Options(), len(plan.node_ids)
-    rotation = count * SLOWEST_HOP * conditions.delay + SLOWEST_HOP * options.wake_delay
+    rotation = count * SLOWEST_HOP * (conditions.delay + conditions.distance) + SLOWEST_HOP * options.wake_delay
     transfer = 8 * BACKLOG * (count - 1) / conditions.rate if conditions.rate and options.huge else 0.0
     return Timing(
         round=parameters.token + parameters.consensus,

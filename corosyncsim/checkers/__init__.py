@@ -26,6 +26,7 @@ from corosyncsim.checkers import (
     liveness,
     node_lists,
     process_groups,
+    quarantine,
     quorum,
     quorum_loss,
     quorum_overlap,
@@ -34,6 +35,7 @@ from corosyncsim.checkers import (
     ring_rules,
     safe_delivery,
     self_delivery,
+    spare_node,
     stale_replies,
     sync_barrier,
     total_order,
@@ -123,6 +125,8 @@ PROPERTIES: dict[int, str] = {
     )
 }
 """Property names by number."""
+OF_SICK_NODES: Final = {each.number: each.name for each in (quarantine.PROPERTY, spare_node.BYSTANDERS, spare_node.ONE_EVICTION)}
+"""The names of the properties that only the runs made for them can check."""
 ABOVE_THE_RING: Final = (16, 17, 18, 19, 20, 21, 26, 27, 28, 30)
 """The properties that are checked against what clients observe, and so need nodes that run the executive and engines."""
 ON_BARE_RINGS: Final = frozenset(PROPERTIES).difference(ABOVE_THE_RING)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
+from functools import cache, partial
 from typing import Final
 
 from corosyncsim.cluster import Cluster
+from corosyncsim.impairments import LossyPort, RateLimiter
 from corosyncsim.model.ageing import reuse_knet_sequences
 from corosyncsim.model.node import Power
 from corosyncsim.network import Network
@@ -29,6 +31,7 @@ class Injector:
         self._open: dict[int, Undo] = {}
         self._opened = 0
         self._over = False
+        self._healings = 0
         self._handlers: dict[str, Callable[[Fault], Undo | None]] = {
             faults.CRASH: self._crash,
             faults.CRASH_IN_STEP: self._crash_in_step,
@@ -49,6 +52,11 @@ class Injector:
             faults.MUTE: self._mute,
             faults.STORM: self._storm,
             faults.REJECT: self._reject,
+            faults.LOSS: self._lose,
+            faults.DELAY: self._delay,
+            faults.RATE_LIMIT: self._limit_rate,
+            faults.HALF_HEARD: self._half_heard,
+            faults.MULTICAST_OUTAGE: self._cut_multicast,
             faults.KNET_CYCLES: lambda fault: reuse_knet_sequences(
                 cluster.nodes[fault.nodes[0]], cluster.nodes, cluster.networks
             ),
@@ -62,7 +70,8 @@ class Injector:
             self._cluster.kernel.at(fault.time, self.inject, fault)
 
     def heal(self) -> None:
-        """Revert all active faults."""
+        """Revert all active faults, and stop those that recur."""
+        self._healings += 1
         for undo in list(self._open.values()):
             undo()
         self._open.clear()
@@ -79,17 +88,27 @@ class Injector:
             node.resume()
             node.start()
 
-    def inject(self, fault: Fault) -> None:
-        """Inject a fault now, regardless of its scheduled time. Does nothing after ``end``."""
+    def inject(self, fault: Fault) -> Undo:
+        """Inject a fault now, regardless of its scheduled time, and return a function that reverts it early.
+
+        Does nothing after ``end``.
+        """
         if self._over:
-            return
+            return lambda: None
         self.injected[fault.kind] += self._takes_effect(fault)
-        self._cluster.recorder.fault_injected(fault.kind, fault.nodes, fault.duration, str(fault), fault.link)
+        self._cluster.recorder.fault_injected(fault.kind, fault.struck, fault.duration, str(fault), fault.link)
         undo = self._handlers[fault.kind](fault)
+        self._opened += 1
         if undo is not None:
-            self._opened += 1
             self._open[self._opened] = undo
             self._cluster.kernel.after(fault.duration, self._mend, self._opened)
+        if fault.every:
+            self._cluster.kernel.after(fault.every, self._repeat, fault, self._healings)
+        return partial(self._mend, self._opened)
+
+    def _repeat(self, fault: Fault, healings: int) -> None:
+        if healings == self._healings:
+            self.inject(fault)
 
     def _takes_effect(self, fault: Fault) -> bool:
         node = self._cluster.nodes[fault.nodes[0]]
@@ -151,7 +170,7 @@ class Injector:
 
     def _slow(self, fault: Fault) -> Undo:
         node = self._cluster.nodes[fault.nodes[0]]
-        node.step_cost = self._cluster.plan.conditions.delay * fault.number / 10
+        node.step_cost = fault.seconds or self._cluster.plan.conditions.delay * fault.number / 10
 
         def recover() -> None:
             node.step_cost = 0.0
@@ -187,9 +206,9 @@ class Injector:
         return _apply(Network.cut, Network.mend, self._networks(fault), pairs)
 
     def _partition(self, fault: Fault) -> Undo:
-        inside = fault.nodes
-        outside = [node_id for node_id in self._cluster.nodes if node_id not in inside]
-        return self._cut(fault, [pair for a in inside for b in outside for pair in ((a, b), (b, a))])
+        """Cut the nodes off from the others. Isolating all nodes pulls every cable, as a rebooting switch does."""
+        no_other_side = fault.kind == faults.PARTITION and len(fault.nodes) == len(self._cluster.nodes)
+        return self._cut(fault, [] if no_other_side else fault.paths(self._cluster.nodes))
 
     def _one_way(self, fault: Fault) -> Undo:
         return self._cut(fault, [(fault.nodes[0], fault.nodes[1])])
@@ -198,11 +217,46 @@ class Injector:
         return self._cut(fault, [(fault.nodes[0], fault.nodes[1]), (fault.nodes[1], fault.nodes[0])])
 
     def _black_hole(self, fault: Fault) -> Undo:
-        """Drop large packets from the fault's first node to its second, or on all paths of a single node."""
+        """Drop large packets from the fault's first node to its second, or on the paths of a single node."""
         one, *other = fault.nodes
-        paths = [(one, other[0])] if other else [path for a in self._cluster.nodes if a != one for path in ((one, a), (a, one))]
+        paths = [(one, other[0])] if other else fault.paths(self._cluster.nodes)
         limits = [(*path, fault.number) for path in paths]
         return _apply(Network.limit_size, Network.lift_size_limit, self._networks(fault), limits)
+
+    def _lose(self, fault: Fault) -> Undo:
+        port = LossyPort(self._cluster.kernel, fault.number / 100, fault.seconds)
+        paths = [(*path, port) for path in fault.paths(self._cluster.nodes)]
+        return _apply(Network.impair, Network.restore, self._networks(fault), paths)
+
+    def _limit_rate(self, fault: Fault) -> Undo:
+        """Give each affected node one limiter for what it receives, and another for what it sends."""
+        limiter = cache(lambda _node, _inbound: RateLimiter(self._cluster.kernel, fault.number))
+        paths = [
+            (source, to, limiter(to, True) if to in fault.nodes else limiter(source, False))
+            for source, to in fault.paths(self._cluster.nodes)
+        ]
+        return _apply(Network.impair, Network.restore, self._networks(fault), paths)
+
+    def _delay(self, fault: Fault) -> Undo:
+        paths = [(*path, fault.seconds) for path in fault.paths(self._cluster.nodes)]
+        return _apply(Network.lengthen, Network.shorten, self._networks(fault), paths)
+
+    def _half_heard(self, fault: Fault) -> Undo:
+        """Cut a node's paths, and mend those of its ``peers`` first, as when ARP caches recover from a duplicate address."""
+        paths = fault.paths(self._cluster.nodes)
+        early = [path for path in paths if not set(path).isdisjoint(fault.peers)]
+        mend_early = cache(self._cut(fault, early))  # It must run only once.
+        mend_rest = self._cut(fault, [path for path in paths if path not in early])
+        self._cluster.kernel.after(fault.seconds, mend_early)
+
+        def mend() -> None:
+            mend_early()
+            mend_rest()
+
+        return mend
+
+    def _cut_multicast(self, fault: Fault) -> Undo:
+        return _apply(Network.cut_multicast, Network.mend_multicast, self._networks(fault), fault.paths(self._cluster.nodes))
 
     def _reject(self, fault: Fault) -> Undo:
         """Put a firewall that returns ICMP errors between two nodes, from the first to the second or in both directions."""
@@ -231,7 +285,7 @@ class Injector:
 
 
 def _apply(
-    begin: Callable[..., None], end: Callable[..., None], networks: Sequence[Network], paths: Sequence[tuple[int, ...]]
+    begin: Callable[..., None], end: Callable[..., None], networks: Sequence[Network], paths: Sequence[tuple[object, ...]]
 ) -> Undo:
     """Call ``begin`` for each path of each network, and return a function that calls ``end`` for the same paths."""
     for network in networks:

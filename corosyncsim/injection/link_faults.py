@@ -15,7 +15,7 @@ from corosyncsim.plan.options import KnetOptions
 
 LEAST_TOKEN: Final = 1000
 """Minimum token timeout in milliseconds. The ping interval is a quarter of it, and knet rejects much shorter intervals."""
-PER_LINK_KINDS: Final = frozenset((*LOSSES, faults.BLACK_HOLE, faults.STORM, faults.REJECT))
+PER_LINK_KINDS: Final = frozenset((*LOSSES, *faults.PATH_KINDS, faults.BLACK_HOLE, faults.STORM, faults.REJECT))
 """Fault kinds that can be confined to one link."""
 ONE_LINK: Final = 0.7
 """Probability that a fault of a kind in ``PER_LINK_KINDS`` is confined to one link."""

@@ -36,6 +36,8 @@ class Inspector:
         operational = state.memb_state is State.OPERATIONAL
         if retries := state.traffic.rotation.retries:
             self._recorder.reached(Mechanism.FAST_RETRANSMIT if retries == 1 else Mechanism.RETRANSMIT_BACKOFF)
+        if state.token.successor in state.token._lossy:
+            self._recorder.reached(Mechanism.CARRYING)
         if state.token.visit_at == state.traffic.pacing.until:
             self._recorder.reached(Mechanism.PACING)
         if not operational and state.timers.consensus == state.guards.early_gather.deadline:
@@ -62,5 +64,7 @@ class Inspector:
         """Record knet's active mechanisms. Called after packet loss is reported, and whenever the exit notice is re-encrypted."""
         if knet.key:
             self._recorder.reached(Mechanism.KEY_CHANGE)
+        if knet._spacing is not None:
+            self._recorder.reached(Mechanism.SPACING)
         if any(link.path.verifying for link in knet._links):
             self._recorder.reached(Mechanism.MTU_CHECK)

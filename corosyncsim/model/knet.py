@@ -15,7 +15,7 @@ from typing import Final
 from corosyncd.knet.config import KnetConfig, LinkConfig
 from corosyncd.knet.crypto import Crypto, Encryption
 from corosyncd.knet.knet import Knet
-from corosyncd.knet.packets import UDP_HEADER
+from corosyncd.knet.packets import UDP_HEADER, PacketType, read_common
 from corosyncd.log.event import LogEvent
 from corosyncd.transport.backlog import Destination, SendBacklog
 from corosyncd.transport.datagrams import LARGEST_TRAIN
@@ -97,6 +97,8 @@ class KnetLinks:
         self._backlog = SendBacklog()
         self.before_frames: Callable[[bytes], None] | None = None
         """A fault injection hook, called with the first frame of each send."""
+        self.discards_early_data = False
+        """Whether data from an unreachable host is discarded, instead of bringing its link up."""
 
     def send(self, frames: list[bytes], target: int, token: bytes | None) -> None:
         """Multicast ``frames``, then send ``token``, if any, to ``target``."""
@@ -124,6 +126,8 @@ class KnetLinks:
         """Process a datagram or a train of datagrams. Return the frames that they complete, each with its sender's node id."""
         size = len(buffer)
         datagrams = [buffer] if segment_size >= size else [buffer[at : at + segment_size] for at in range(0, size, segment_size)]
+        if self.discards_early_data and not self.knet.hosts[host].active_links:
+            datagrams = [each for each in datagrams if read_common(each)[0] != PacketType.DATA]
         frames = self.knet.receive(datagrams, address(link, host), self._clock())
         if self.knet.datagrams:
             self._send()

@@ -141,7 +141,7 @@ class SimulatedNode:
         if isinstance(self.core, Ring):
             self._node_list = NodeListChange(self.core, self.listing.addresses(), self._set_peers, lambda _nodes: True)
         self._driver = Driver(self.core, self.upper, self, self.upper.key_change, self._node_list)
-        self._driver.tap = self._record
+        self._driver.tap = self._record if self._recorder.checks_packets else None
         self.upper.start(self.now())
         self.step()
 
@@ -406,7 +406,7 @@ class SimulatedNode:
                     received.append((frame, 0, node))
             if sockets.waiting and received and ends_with_token(*received[-1][:2]):
                 break
-        for buffer, segment_size, _source in received:
+        for buffer, segment_size, _source in received if self._recorder.checks_packets else ():
             self._recorder.read(self.process, buffer, segment_size or len(buffer))
         return received
 
@@ -468,7 +468,7 @@ class SimulatedNode:
             self._inspector.knet_changed(self.links.knet)
 
     def arm(self, ring_due: float, due: float, now: float) -> None:
-        if self.core is not None:
+        if self.core is not None and self._recorder.checks_packets:
             self._inspector.stepped(self.process, self.core)
         if self.links is not None and self.links.knet.notices:
             self._recorder.links_changed(self.process, self.links)

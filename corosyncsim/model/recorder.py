@@ -49,11 +49,14 @@ class _Sender:
 class Recorder:
     """Receives every event from the nodes of one run."""
 
-    def __init__(self, kernel: Kernel, trace: Trace, parameters: TotemConfig, *, names_messages: bool = True) -> None:
-        """If ``names_messages`` is true, track individual messages by the identity in their bodies.
+    def __init__(
+        self, kernel: Kernel, trace: Trace, parameters: TotemConfig, *, names_messages: bool = True, checks_packets: bool = True
+    ) -> None:
+        """If ``names_messages`` is true, track individual messages by the identity in their bodies, and otherwise only frames.
 
-        Otherwise track only frames.
+        Without ``checks_packets``, the nodes report neither packets nor steps, so the online checkers' verdicts are void.
         """
+        self.checks_packets = checks_packets
         self.history = History()
         self.rules = RingRules(parameters.window_size)
         self.suspicions = EarlySuspicions(parameters)

@@ -6,8 +6,9 @@ likely. The whole plan is generated in advance, so it can be inspected and does 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
+from itertools import permutations
 from math import inf
 from random import Random
 from typing import Final, NamedTuple
@@ -43,6 +44,12 @@ KINDS: Final = (
     CRASH, CRASH_IN_STEP, LOSE_STORAGE, LEAVE, ROLLING, PAUSE, SLOW, CLOCK, GATHER, HOST_DOWN, REBUILD,
     PARTITION, ONE_WAY, NOT_TRANSITIVE, ISOLATE, BLACK_HOLE, MUTE, STORM, REJECT,
 )  # fmt: skip
+LOSS, DELAY, RATE_LIMIT, HALF_HEARD = "loss", "delay", "rate limit", "half heard"
+"""Faults of a port, a path or a site's uplink: see ``Fault.paths``. ``corosyncsim.injection.sick_plans`` draws them."""
+MULTICAST_OUTAGE: Final = "multicast outage"
+"""A fault that needs the udp transport."""
+PATH_KINDS: Final = (LOSS, DELAY, RATE_LIMIT, HALF_HEARD, MULTICAST_OUTAGE)
+BOTH, INBOUND, OUTBOUND = DIRECTIONS = ("both", "inbound", "outbound")
 KNET_CYCLES: Final = "reuse knet sequences"
 """A fault that needs knet links."""
 KILL_ENGINE, STALL, PROGRAM_STALL, MACHINE_PAUSE = "kill an engine", "stall an engine", "stall programs", "pause a machine"
@@ -77,16 +84,49 @@ class Fault:
     duration: float
     nodes: tuple[int, ...]
     number: int = 0
+    """The percentage of a loss, the datagrams per second of a rate limit, the bytes of a size limit, and so on."""
     conditions: Conditions | None = None
     link: int | None = None
     """The affected knet link, or None for all links."""
+    peers: tuple[int, ...] = ()
+    """The far ends of the affected paths, or none for all. Of a half-heard node, the peers whose paths recover first."""
+    direction: str = BOTH
+    """The affected direction, as seen from ``nodes``."""
+    seconds: float = 0.0
+    """The mean burst of a loss, the added delay, a slow host's time per datagram, or when a half-heard node's peers recover."""
+    every: float = 0.0
+    """If set, the fault recurs at this interval until all faults are healed, as on a flapping port."""
+
+    def paths(self, node_ids: Collection[int]) -> list[tuple[int, int]]:
+        """Return the (source, destination) of each path between ``nodes`` and the peers, in the affected direction.
+
+        One node stands for its port, several for the uplink of their site, and all for the whole network.
+        """
+        others = [node for node in node_ids if node not in self.nodes]
+        if not others:
+            return list(permutations(node_ids, 2))
+        ends = others if self.kind == HALF_HEARD else self.peers or others
+        outbound = [(near, far) for near in self.nodes for far in ends]
+        inbound = [(far, near) for near, far in outbound]
+        return {BOTH: outbound + inbound, INBOUND: inbound, OUTBOUND: outbound}[self.direction]
+
+    @property
+    def struck(self) -> tuple[int, ...]:
+        """The nodes at which the fault may lie. Either end of a path may be to blame."""
+        return self.nodes if self.kind == HALF_HEARD else (*self.nodes, *self.peers)
 
     def __str__(self) -> str:
         where = "" if self.link is None else f" on link {self.link}"
         what = f"{self.kind} of {list(self.nodes)}{where} for {self.duration:.3f} s"
-        if self.kind == MUTE:
-            return f"{what}: {TYPE_NAMES[self.number]} frames"
-        return f"{what}: {self.number}" if self.number else what
+        details = {
+            f"{TYPE_NAMES[self.number]} frames" if self.kind == MUTE else str(self.number): self.kind == MUTE or self.number,
+            f"{self.seconds:g} s": self.seconds,
+            f"peers {list(self.peers)}": self.peers,
+            self.direction: self.direction != BOTH,
+            f"every {self.every:g} s": self.every,
+        }
+        given = ", ".join(text for text, applies in details.items() if applies)
+        return f"{what}: {given}" if given else what
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +145,10 @@ class Load:
     """Probability that a client replies to a message that it receives."""
     safe: float = 0.0
     """Share of messages that ask for safe delivery."""
+
+
+IDLE: Final = Load(pause=1.0, burst=1, large=0.0, largest=20_000, answers=0.0)
+"""The load of a plan whose random clients are not started."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,6 +172,10 @@ class Plan:
     """The knet settings, or None to send frames directly over one network, as udpu does."""
     aged: bool = False
     """Whether sequence numbers start just before wraparound."""
+    multicast: bool = False
+    """Whether a run without knet uses the udp transport, whose multicast can fail on its own."""
+    votes: tuple[int, ...] = ()
+    """On a bare ring, the votes that each core is given instead of hearing them from votequorum."""
 
 
 class Distance(NamedTuple):

@@ -21,6 +21,7 @@ from corosyncd.totem.events import ConfigurationKind, RingId
 from corosyncsim.record.journal import Journal
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.record.process import Process as Process
+from corosyncsim.record.standings import Standings
 
 
 class Message(NamedTuple):
@@ -231,6 +232,8 @@ class History:
     """The journal of the services and their clients, or None on a bare ring."""
     node_lists: NodeLists | None = None
     """The expectations for wrong node lists, or None if all lists are correct."""
+    standings: Standings | None = None
+    """Samples of the nodes' quarantines, or None if the run takes none."""
     quiet: Quiet | None = None
     """None until the quiet phase has run. Liveness cannot be checked before then."""
 

@@ -12,6 +12,8 @@ class Mechanism(Enum):
     EXIT_NOTICE = "exit notice"
     EARLY_GATHER_WAIT = "early-gather wait"
     EXCLUSION = "exclusion"
+    QUARANTINE = "quarantine"
+    CARRYING = "carrying a lossy node"
     STALL_RECOVERY = "stall recovery"
     PAUSE_DETECTION = "pause detection"
     SEND_BUDGET = "send budget"
@@ -19,6 +21,7 @@ class Mechanism(Enum):
     RETRANSMIT_BACKOFF = "retransmit backoff"
     DOUBLE_RETRANSMIT = "double retransmit"
     FRAME_SHRINKING = "frame shrinking"
+    SPACING = "spacing"
     PACING = "pacing"
     SAFE_DELIVERY = "safe delivery"
     LINK_QUALITY = "link quality"
@@ -42,6 +45,7 @@ LOGGED: Final = {
     "peer_exited": Mechanism.EXIT_NOTICE,
     "pair_unreachable": Mechanism.EXCLUSION,
     "node_not_responding": Mechanism.EXCLUSION,
+    "node_quarantined": Mechanism.QUARANTINE,
     "ring_not_delivering": Mechanism.STALL_RECOVERY,
     "ring_stalled": Mechanism.STALL_RECOVERY,
     "process_paused": Mechanism.PAUSE_DETECTION,

@@ -6,7 +6,19 @@ clock to that time. Times need a unit, ``ms`` or ``s``.
 
 Every fault kind in ``corosyncsim.plan.faults`` is a verb, with hyphens for spaces. It takes the affected nodes, a duration
 ``for=`` (default: until ``heal``) and options specific to the kind. ``corosyncsim.scenarios.scenario_runner`` defines the other
-verbs.
+verbs. ``every=`` repeats a fault until ``heal``. For example:
+
+| command | fault |
+|---|---|
+| ``loss 3 percent=40`` | node 3's port loses 40 % in each direction |
+| ``loss 3 peers=1 direction=inbound percent=40 burst=100ms`` | the path from node 1 to node 3 loses 40 %, in bursts |
+| ``isolate 3 for=4.8s every=6s`` | its port flaps |
+| ``delay 3 4 by=40ms`` | the route to the site of nodes 3 and 4 grows longer |
+| ``rate-limit 3 direction=inbound per_second=50`` | a firewall lets 50 datagrams per second reach node 3 |
+| ``size-limit 3 direction=outbound bytes=500`` | its larger datagrams are lost |
+| ``slow 3 each=10ms`` | its daemon needs 10 ms for each datagram |
+| ``half-heard 3 direction=inbound peers=4 after=3s`` | it hears nobody, and after 3 s only node 4 |
+| ``multicast-outage`` | the switch forwards no multicast; needs ``multicast=yes`` |
 
 A scenario states its claim in a comment, starts with ``cluster`` and its options, and ends with ``check``, which clears all
 faults, waits for convergence and checks every property. To record the expected output of those in ``tests/simulation/scenarios``,
@@ -22,10 +34,12 @@ from dataclasses import dataclass, field, fields, replace
 from enum import Enum
 from typing import Any, Final
 
+from corosyncd.totem.config import EXTENSIONS
 from corosyncsim.injection.link_faults import PER_LINK_KINDS
 from corosyncsim.model.knet import LINKS_LIMIT
 from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
+from corosyncsim.plan.faults import IDLE as IDLE
 from corosyncsim.plan.faults import TYPE_NAMES, Fault, Load, Plan
 from corosyncsim.plan.options import KnetOptions, Options
 from corosyncsim.services import service_faults
@@ -35,6 +49,7 @@ KIND_OF_VERB: Final[Mapping[str, str]] = {
     kind.replace(" ", "-"): kind
     for kind in (
         *faults.KINDS,
+        *faults.PATH_KINDS,
         faults.KNET_CYCLES,
         faults.DEVICE_CUT,
         *service_faults.KINDS,
@@ -48,15 +63,27 @@ _NUMBERS: Final = {
     faults.BLACK_HOLE: "bytes",
     faults.MUTE: "frames",
     faults.REJECT: "on_the_way",
+    faults.LOSS: "percent",
+    faults.RATE_LIMIT: "per_second",
 }
 """The option that sets ``Fault.number``, by fault kind."""
-_TIMES: Final = frozenset({"delay", "pause", "wake_delay", "start_delay", "restart_delay", "last_man_standing", "device_timeout"})
+_SECONDS: Final = {faults.LOSS: "burst", faults.DELAY: "by", faults.SLOW: "each", faults.HALF_HEARD: "after"}
+"""The option that sets ``Fault.seconds``."""
+_DIRECTED: Final = (*faults.PATH_KINDS, faults.BLACK_HOLE)
+"""The kinds that take ``peers`` and ``direction``."""
+_TIMES: Final = frozenset(
+    {"delay", "distance", "pause", "period", "wake_delay", "start_delay", "restart_delay", "last_man_standing", "device_timeout"}
+)
 _TIMEOUTS: Final = ("token", "join", "consensus", "merge")
-_COUNTS: Final = ("fail_recv_const", "window_size", "max_messages", "seqno_unchanged_const", "fast_failover")
+_COUNTS: Final = (
+    *("fail_recv_const", "window_size", "max_messages", "seqno_unchanged_const", "token_retransmits_before_loss_const"),
+    *("extensions", *EXTENSIONS, "knet_fast_ping", "quarantine_hold"),
+)
 """Additional keys of the totem section that the ``cluster`` command accepts."""
+_FIXED_CONDITIONS: Final = frozenset(("rate", "queue", "backpressure", "far", "distance"))
+"""The conditions that a storm cannot change."""
 _USUAL: Final = {"token": 1.0, "join": 0.05, "merge": 0.2}
 CONSENSUS_FACTOR: Final = 1.2
-IDLE: Final = Load(pause=1.0, burst=1, large=0.0, largest=20_000, answers=0.0)
 
 
 class BadScenario(ValueError):
@@ -147,7 +174,17 @@ def _numbers(text: str) -> tuple[int, ...]:
     return tuple(int(word) for word in text.split(","))
 
 
+def _length(text: str) -> float:
+    if not 0 <= (length := seconds(text)) < math.inf:
+        raise ValueError("a finite time that is not negative")
+    return length
+
+
 _READERS: Final[Mapping[type, Callable[[str], Any]]] = {bool: _yes, tuple: _numbers}
+_NUMBER_READERS: Final[Mapping[str, Callable[[str], int]]] = {
+    faults.MUTE: TYPE_NAMES.index,
+    faults.LOSS: lambda text: range(101).index(int(text)),
+}
 
 
 # Each dataclass field is an option, which is written only if it differs from the default.
@@ -205,6 +242,8 @@ def cluster_of(plan: Plan, defect: tuple[str, int] | None = None) -> Command:
         options["barrier"] = "no"
     if plan.aged:
         options["aged"] = "yes"
+    if plan.multicast:
+        options["multicast"] = "yes"
     if plan.knet:
         options |= {"links": str(plan.knet.links), **_options_of(plan.knet, KnetOptions())}
     if plan.services:
@@ -218,6 +257,7 @@ def plan_of(given: Command) -> tuple[Plan, tuple[str, int] | None]:
     """Parse a ``cluster`` command into a plan without load or faults, and an optional defect. Raises BadScenario."""
     services = given.option("services", _yes, False)
     optional = [*(_names(Options) if services else []), *(_names(KnetOptions) if "links" in given.options else ["links"])]
+    optional += [] if "links" in given.options else ["multicast"]
     given.allow(
         ["nodes", "seed", "aged", "barrier", "services", "defect", "struck", *_TIMEOUTS, *_COUNTS, *_names(Conditions), *optional]
     )
@@ -236,7 +276,10 @@ def plan_of(given: Command) -> tuple[Plan, tuple[str, int] | None]:
     if options is not None:
         _check_quorum(given, options, node_ids)
     plan = Plan(seed, node_ids, timeouts, _values(given, Conditions()), IDLE, barrier, (), 0.0, options)
-    return replace(plan, knet=_knet(given), aged=given.option("aged", _yes, False)), defect
+    if not set(plan.conditions.far) <= set(node_ids):
+        raise BadScenario(f"{given}: far must list nodes of the cluster")
+    aged, multicast = given.option("aged", _yes, False), given.option("multicast", _yes, False)
+    return replace(plan, knet=_knet(given), aged=aged, multicast=multicast), defect
 
 
 def _check_quorum(given: Command, options: Options, node_ids: tuple[int, ...]) -> None:
@@ -267,8 +310,16 @@ def load(given: Command) -> Load:
 def fault_command(fault: Fault, usual: Conditions) -> Command:
     """Return the command that injects a fault, omitting network conditions that equal the plan's."""
     options = {} if math.isinf(fault.duration) else {"for": duration(fault.duration)}
-    if fault.kind in _NUMBERS:
+    if fault.every:
+        options["every"] = duration(fault.every)
+    if fault.peers:
+        options["peers"] = ",".join(map(str, fault.peers))
+    if fault.direction != faults.BOTH:
+        options["direction"] = fault.direction
+    if fault.kind in _NUMBERS and not (fault.kind == faults.SLOW and fault.seconds):
         options[_NUMBERS[fault.kind]] = TYPE_NAMES[fault.number] if fault.kind == faults.MUTE else str(fault.number)
+    if fault.seconds:
+        options[_SECONDS[fault.kind]] = duration(fault.seconds)
     if fault.kind in service_faults.KINDS:
         words, engine = divmod(fault.number, len(service_faults.NAMES))
         options |= {"engine": service_faults.NAMES[engine], "words": str(words)}
@@ -284,10 +335,17 @@ def fault_of(given: Command, time: float, plan: Plan) -> Fault:
     """Parse a fault command into a fault that starts at ``time``. Raises BadScenario."""
     kind = KIND_OF_VERB[given.verb]
     nodes = given.nodes() or plan.node_ids
-    stranger = set(nodes) - set(plan.node_ids)
+    peers = given.option("peers", _numbers, ())
+    stranger = {*nodes, *peers} - set(plan.node_ids)
     if stranger:
         raise BadScenario(f"{given}: no node {min(stranger)} in the cluster of {list(plan.node_ids)}")
-    lasting = given.option("for", seconds, math.inf)
+    lasting, every = given.option("for", seconds, math.inf), given.option("every", seconds, 0.0)
+    if "every" in given.options and not 0 < lasting < every:
+        raise BadScenario(f"{given}: every= must be longer than for=")
+    if not set(nodes).isdisjoint(peers):
+        raise BadScenario(f"{given}: peers must be other nodes than those that the fault strikes")
+    if kind == faults.MULTICAST_OUTAGE and not plan.multicast:
+        raise BadScenario(f"{given}: this needs a cluster with multicast=yes")
     if kind == service_faults.ROTATE_KEY and not (plan.services and plan.knet and plan.knet.encrypted):
         raise BadScenario(f"{given}: key rotation needs a cluster with services=yes, links and encrypted=yes")
     if kind == faults.DEVICE_CUT and not (plan.services and plan.services.device):
@@ -295,23 +353,33 @@ def fault_of(given: Command, time: float, plan: Plan) -> Fault:
     if kind == service_faults.STREAM and not plan.services:
         raise BadScenario(f"{given}: this needs a cluster with services=yes")
     if kind in service_faults.KINDS:
-        given.allow(["for", "engine", "words"])
+        given.allow(["for", "every", "engine", "words"])
         if plan.services is None:
             raise BadScenario(f"{given}: this needs a cluster with services=yes")
         number = given.option("engine", service_faults.NAMES.index, 0) + len(service_faults.NAMES) * given.option("words", int, 0)
-        return Fault(time, kind, lasting, nodes, number)
-    number_name = _NUMBERS.get(kind)
+        return Fault(time, kind, lasting, nodes, number, every=every)
+    number_name, seconds_name = _NUMBERS.get(kind), _SECONDS.get(kind)
     links = plan.knet.links if plan.knet and kind in PER_LINK_KINDS else 0
-    allowed = ["for", *(["link"] if links else []), *([number_name] if number_name else [])]
-    given.allow([*allowed, *({*_names(Conditions)} - {"rate", "queue", "backpressure"} if kind == faults.STORM else [])])
-    if number_name and number_name not in given.options and kind != faults.REJECT:
-        raise BadScenario(f"{given}: {given.verb} needs {number_name}=")
-    number = given.option(number_name, TYPE_NAMES.index if kind == faults.MUTE else int, 0) if number_name else 0
+    allowed = ["for", "every", *(["link"] if links else []), *filter(None, (number_name, seconds_name))]
+    allowed += ["peers", "direction"] if kind in _DIRECTED else []
+    given.allow([*allowed, *({*_names(Conditions)} - _FIXED_CONDITIONS if kind == faults.STORM else [])])
+    if needed := _missing_option(given, kind):
+        raise BadScenario(f"{given}: {given.verb} needs {needed}=")
+    number = given.option(number_name, _NUMBER_READERS.get(kind, int), 0) if number_name else 0
+    length = given.option(seconds_name, _length, 0.0) if seconds_name else 0.0
+    direction = faults.DIRECTIONS[given.option("direction", faults.DIRECTIONS.index, 0)]
     conditions = _values(given, plan.conditions) if kind == faults.STORM else None
     link = given.option("link", int, None)
     if link is not None and not 0 <= link < links:
         raise BadScenario(f"{given}: no link {link}; this cluster has 0 to {links - 1}")
-    return Fault(time, kind, lasting, nodes, number, conditions, link)
+    return Fault(time, kind, lasting, nodes, number, conditions, link, peers, direction, length, every)
+
+
+def _missing_option(given: Command, kind: str) -> str:
+    """Return the option without which a fault would have no size, unless the command has it."""
+    optional = kind == faults.REJECT or (kind == faults.SLOW and "each" in given.options)
+    needed = "" if optional else {faults.DELAY: "by", **_NUMBERS}.get(kind, "")
+    return "" if needed in given.options else needed
 
 
 @dataclass(slots=True)

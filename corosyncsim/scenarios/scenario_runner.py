@@ -16,6 +16,7 @@ about correctness.
 | ``settle`` | advances time until the running nodes share one configuration, or the bound of property 14 expires |
 | ``heal`` | reverts all faults |
 | ``check`` | heals, waits for the cluster to merge and drain, and checks every property |
+| ``compare`` | runs the block's cluster and faults beside the model of Corosync; see ``corosyncsim.scenarios.comparison`` |
 
 ``corosyncsim.scenarios.scenario_programs`` defines the client commands, which need a cluster with ``services=yes``.
 """
@@ -33,6 +34,7 @@ from corosyncsim.model.load import Programs
 from corosyncsim.record.history import Delivered, Event, Failed, Installed, Message, Process
 from corosyncsim.record.payload import LARGEST, SMALLEST
 from corosyncsim.run import Report, evaluate, merge_bound, quiet_phase, raised_by
+from corosyncsim.scenarios.comparison import COMPARE, NO_HARM, compare, world_of
 from corosyncsim.scenarios.scenario import (
     KIND_OF_VERB,
     BadScenario,
@@ -46,6 +48,8 @@ from corosyncsim.scenarios.scenario import (
     text_of,
 )
 from corosyncsim.scenarios.scenario_programs import NamedPrograms
+from corosyncsim.search.trial import DEFAULTS, cluster_for, measure
+from corosyncsim.search.verdict import Comparison
 
 NOTHING = "nothing"
 USUAL_SIZE = 16
@@ -60,6 +64,8 @@ class ScenarioRunner:
     def __init__(self, sink: Callable[[str], object] | None = None, *, frames: bool = False) -> None:
         """``sink`` receives the full trace (see ``corosyncsim.record.trace``)."""
         self.report: Report | None = None
+        self.harmed = False
+        """Whether ``compare`` has confirmed a harm."""
         self.cluster: Cluster | None = None
         self._injector: Injector | None = None
         self._sink = sink
@@ -82,6 +88,8 @@ class ScenarioRunner:
 
     def play(self, commands: Sequence[Command]) -> list[str]:
         """Run commands, and return the nodes' new events followed by the commands' output. Raises BadScenario."""
+        if any(command.verb == COMPARE for command in commands):
+            return self._compare(commands)
         output: list[str] = []
         try:
             for command in commands:
@@ -91,6 +99,14 @@ class ScenarioRunner:
         except Exception as error:
             output += self._end((raised_by(self._require_cluster(), error),))
         return [*self._new_events(), *output] or [NOTHING]
+
+    def _compare(self, commands: Sequence[Command]) -> list[str]:
+        world = world_of(commands)
+        if self._sink is not None:
+            measure(world, cluster_for(world, DEFAULTS, world.plan.seed, self._sink, frames=self._frames))
+        output = compare(Comparison(world))
+        self.harmed |= output != [NO_HARM]
+        return output
 
     def _carry_out(self, command: Command) -> list[str]:
         if command.verb == "cluster":
@@ -103,7 +119,9 @@ class ScenarioRunner:
             self._require_injector().inject(fault_of(command, cluster.kernel.now, cluster.plan))
             return []
         if command.verb not in self._verbs:
-            raise BadScenario(f"{command}: no such command; choose from cluster, {', '.join([*self._verbs, *KIND_OF_VERB])}")
+            raise BadScenario(
+                f"{command}: no such command; choose from cluster, {COMPARE}, {', '.join([*self._verbs, *KIND_OF_VERB])}"
+            )
         return self._verbs[command.verb](cluster, command)
 
     def _require_cluster(self) -> Cluster:

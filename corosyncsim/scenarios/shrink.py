@@ -34,7 +34,9 @@ CALM_CONDITIONS: Final = Conditions()
 USUAL_OPTIONS: Final = Options()
 LONG_WAIT: Final = 0.1
 """Gaps between steps are shortened only if they exceed this many seconds."""
-_MULTI_NODE_KINDS: Final = (faults.PARTITION, faults.ROLLING)
+_MULTI_NODE_KINDS: Final = (faults.PARTITION, faults.ROLLING, *faults.PATH_KINDS)
+_DETAILS: Final = ("size", "every", "burst", "direction")
+"""The options that a step can do without."""
 _ROUND_TO: Final = (1, 2, 3)
 """Numbers of decimal places to try when rounding a time, coarsest first."""
 
@@ -59,6 +61,8 @@ class Script:
             votes = tuple(count for other, count in zip(self.plan.node_ids, options.votes, strict=False) if other != node_id)
             tie_breaker = "" if options.tie_breaker == str(node_id) else options.tie_breaker
             plan = replace(plan, services=replace(options, votes=votes, tie_breaker=tie_breaker, two_node=False))
+        far = tuple(other for other in plan.conditions.far if other != node_id)
+        plan = replace(plan, conditions=replace(plan.conditions, far=far))
         steps = (_without(step, str(node_id)) for step in self.steps)
         return replace(self, plan=plan).of(step for step in steps if step)
 
@@ -80,6 +84,9 @@ class Script:
 
 def _without(step: Command, node_id: str) -> Command | None:
     """Remove a node from a step. Return None if the step is meaningless without it."""
+    if node_id in (peers := step.options.get("peers", "").split(",")):
+        peers.remove(node_id)
+        return replace(step, options={**step.options, "peers": ",".join(peers)}) if peers else None
     if node_id not in step.words:
         return step
     words = tuple(word for word in step.words if word != node_id)
@@ -177,7 +184,7 @@ class _Search:
         script = self._first([replace(script, plan=replace(script.plan, conditions=CALM_CONDITIONS))], script)
         if script.plan.services:
             script = self._first([replace(script, plan=replace(script.plan, services=USUAL_OPTIONS))], script)
-        for candidate in _calmer(script):
+        for candidate in calmer(script):
             script = self._first([replace(script, plan=candidate(script.plan))], script)
         script = self._fewer_nodes(script)
         script = self._sooner(script)
@@ -231,7 +238,7 @@ def _shifted(script: Script, since: float, by: float) -> Script:
     return replace(script, steps=steps, end=script.end - by)
 
 
-def _calmer(script: Script) -> Iterator[Callable[[Plan], Plan]]:
+def calmer(script: Script) -> Iterator[Callable[[Plan], Plan]]:
     """Yield functions that each simplify one setting of the plan."""
     yield lambda plan: replace(plan, barrier=False)
     for each in fields(Conditions):
@@ -249,7 +256,7 @@ def _calmer(script: Script) -> Iterator[Callable[[Plan], Plan]]:
 
 
 def _plainer(script: Script, index: int) -> Iterator[Script]:
-    """Yield variants with one step simplified: its times rounded and its size dropped, or only its start time rounded."""
+    """Yield variants with one step simplified: its times rounded and its details dropped, or only its start time rounded."""
     step = script.steps[index]
 
     def with_step(other: Command) -> Script:
@@ -257,7 +264,7 @@ def _plainer(script: Script, index: int) -> Iterator[Script]:
         return script.of(sorted(steps, key=_moment))
 
     for places in _ROUND_TO:
-        options = {name: value for name, value in step.options.items() if name != "size"}
+        options = {name: value for name, value in step.options.items() if name not in _DETAILS}
         if "for" in options:
             options["for"] = duration(round(seconds(options["for"]), places) or 10**-places)
         moment = round(_moment(step), places)

@@ -4,9 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from corosyncsim.formed import FormedCluster
+from corosyncsim.injection.sick_plans import BLACKHOLE
 from corosyncsim.network import Bottleneck
 from corosyncsim.run import violations_of
-from corosyncsim.sickness import VotingRing, blackhole
 
 pytestmark = pytest.mark.extensive
 
@@ -25,7 +26,7 @@ class Policer(Bottleneck):
 
 
 def formed(nodes=3, seed=1, **settings):
-    return VotingRing.form(nodes, settings, knet=True, seed=seed).cluster
+    return FormedCluster.bare(nodes, settings, knet=True, seed=seed).cluster
 
 
 def transfer(cluster, size, count=1, senders=(2,)):
@@ -90,7 +91,7 @@ def test_spacing_on_every_member_of_a_large_ring_keeps_the_token():
 
 def test_frame_that_spacing_cannot_help_slows_the_others_only_briefly():
     cluster = formed(fail_recv_const=100_000)
-    blackhole(cluster, 3, True)
+    FormedCluster(cluster).strike(BLACKHOLE, 3)
     client, began = cluster.nodes[2].upper, cluster.kernel.now
     for size in (60_000, *[100] * 10):
         message = client.submit(size)

@@ -4,7 +4,7 @@ import pytest
 
 from corosyncd.totem.guards.guards import Guards
 from corosyncd.totem.guards.quarantine import Quarantine
-from corosyncsim.sickness import outage
+from corosyncsim.injection.sick_plans import OUTAGE
 from tests.simulation.test_quarantine import ROUND, held, holding, inject, members
 
 pytestmark = pytest.mark.extensive
@@ -16,12 +16,12 @@ def cut_off(answers_for):
     """Cut node 1 off with the held node 3, which then falls silent. Return how long it kept its ring, and its violations."""
     ring = holding(3)
     # Node 3's last merge detect exempts the current ring from the deadline, so form another.
-    inject(ring, outage, [2], down=2.0)
+    inject(ring, OUTAGE, [2], down=2.0)
     assert (members(ring), held(ring)) == ((1, 2), [3])
     cluster, began = ring.cluster, ring.cluster.kernel.now
-    outage(cluster, 2, True)
+    ring.strike(OUTAGE, 2)
     cluster.run(answers_for)
-    outage(cluster, 3, True)
+    ring.strike(OUTAGE, 3)
     assert cluster.run_until(lambda: members(ring) == (1,), 3 * ROUND)
     return cluster.kernel.now - began, [each.expected for each in cluster.recorder.deadlines.violations if each.node_id == 1]
 

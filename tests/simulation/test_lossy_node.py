@@ -1,6 +1,7 @@
 """The ring carries a lossy node, or the node leaves once. With knet, votequorum and the default timers."""
 
 from dataclasses import replace
+from typing import NamedTuple
 
 import pytest
 
@@ -9,10 +10,12 @@ from corosyncd.totem.guards.health_wire import FAILING, Cause, Report, encode
 from corosyncd.totem.guards.view import Regather
 from corosyncd.totem.srp.gather import regather
 from corosyncd.totem.wire import Reason, encode_memb_join, memb_join
-from corosyncsim.lossy_node import LoadedCluster, Loss
+from corosyncsim.checkers.spare_node import evictions, harmed, split
+from corosyncsim.injection.sick_plans import HEAVY_LOSS, OUTAGE, PAUSE
 from corosyncsim.plan.options import Options
 from corosyncsim.run import violations_of
-from corosyncsim.sickness import outage, pause
+from corosyncsim.search.impact import impact_of
+from corosyncsim.search.probed import ProbedCluster
 
 pytestmark = pytest.mark.extensive
 
@@ -21,12 +24,39 @@ HOLD = 0.7
 """Seconds by which an idle ring's last token can precede the fault."""
 
 
+def loss_at(node, percent, direction="both", burst=0.0):
+    return replace(HEAVY_LOSS, nodes=(node,), number=percent, link=0, direction=direction, seconds=burst)
+
+
+class Effect(NamedTuple):
+    longest_stall: float
+    delivering: float
+    harmed: tuple[int, ...]
+    evictions: list[float]
+
+
+def effect(loaded, lossy):
+    """The effect so far on the nodes that are not lossy."""
+    cluster, observed = loaded.cluster, loaded.observed()
+    healthy = cluster.nodes.keys() - lossy
+    impact = impact_of(observed, cluster.plan, healthy)
+    victims = harmed(observed.beliefs, healthy) | split(cluster.recorder.history, healthy, loaded.began)
+    evicted = [time for time, node in evictions(observed.beliefs) if node in lossy]
+    return Effect(impact.stall, 1 - impact.stalled / (cluster.kernel.now - loaded.began), tuple(victims), evicted)
+
+
 def losing(*losses, seconds, nodes=3, **options):
-    loaded = LoadedCluster(nodes, {}, **options)
+    loaded = ProbedCluster.on_lan(nodes, {}, **options)
     for loss in losses:
-        loaded.lose(loss)
+        loaded.strike(loss)
     loaded.cluster.run(seconds)
     return loaded
+
+
+def lose(loaded, loss):
+    """Replace the loss so far."""
+    loaded.injector.heal()
+    loaded.strike(loss)
 
 
 def held(loaded, node=2):
@@ -45,35 +75,44 @@ def carried(loaded, node=2):
 
 @pytest.mark.parametrize(
     "loss",
-    [Loss(3, 25), Loss(1, 40), Loss(3, 55), Loss(1, 70, "inbound"), Loss(3, 60, "outbound"), Loss(3, 80, burst=0.1)],
+    [
+        loss_at(3, 25),
+        loss_at(1, 40),
+        loss_at(3, 55),
+        loss_at(1, 70, "inbound"),
+        loss_at(3, 60, "outbound"),
+        loss_at(3, 80, burst=0.1),
+    ],
     ids=str,
 )
 def test_ring_carries_a_lossy_node(loss):
     loaded = losing(loss, seconds=40)
-    impact = loaded.impact([loss.node])
-    assert (impact.harmed, impact.evictions, violations_of(loaded.cluster)) == ((), (), ())
+    impact = effect(loaded, loss.nodes)
+    assert (impact.harmed, impact.evictions, violations_of(loaded.cluster)) == ((), [], ())
     assert impact.delivering > 0.9
 
 
-@pytest.mark.parametrize("loss", [Loss(3, 85), Loss(1, 90), Loss(1, 95, "outbound"), Loss(3, 93, "outbound")], ids=str)
+@pytest.mark.parametrize(
+    "loss", [loss_at(3, 85), loss_at(1, 90), loss_at(1, 95, "outbound"), loss_at(3, 93, "outbound")], ids=str
+)
 def test_node_that_cannot_be_carried_leaves_once_and_returns_after_the_repair(loss):
     loaded = losing(loss, seconds=60)
-    impact = loaded.impact([loss.node])
+    impact = effect(loaded, loss.nodes)
     (evicted_at,) = impact.evictions
     assert evicted_at > TIMEOUTS - HOLD
     assert impact.longest_stall < 1.5 * TIMEOUTS
-    assert (impact.harmed, held(loaded)) == ((), {loss.node: Cause.LOSSY})
-    assert (loaded.is_reported(loss.node), loaded.is_reported(2)) == (True, False)
-    assert loaded.repair() < 10
-    assert not loaded.is_reported(loss.node)
+    assert (impact.harmed, held(loaded)) == ((), {loss.nodes[0]: Cause.LOSSY})
+    assert (loaded.is_reported(*loss.nodes), loaded.is_reported(2)) == (True, False)
+    assert loaded.heal() < 10
+    assert not loaded.is_reported(*loss.nodes)
     assert (held(loaded), violations_of(loaded.cluster)) == ({}, ())
 
 
 @pytest.mark.parametrize("seed", range(1, 5))
 @pytest.mark.parametrize(("token", "percent", "seconds"), [(3000, 60, 14), (30_000, 40, 110)])
 def test_lossy_node_does_not_name_the_peer_that_it_measures_first(token, percent, seconds, seed):
-    loaded = LoadedCluster(3, {"token": token}, seed=seed)
-    loaded.lose(Loss(3, percent))
+    loaded = ProbedCluster.on_lan(3, {"token": token}, seed=seed)
+    lose(loaded, loss_at(3, percent))
     loaded.cluster.run(seconds)
     notes = loaded.cluster.recorder.history.notes
     assert {note.text.split("node ")[1][0] for note in notes if "to or from node" in note.text} == {"3"}
@@ -81,7 +120,7 @@ def test_lossy_node_does_not_name_the_peer_that_it_measures_first(token, percent
 
 @pytest.mark.parametrize(("nodes", "percent", "seed"), [(3, 84, 2), (3, 84, 5), (3, 84, 53), (3, 87, 24), (5, 86, 2)])
 def test_lossy_node_does_not_quarantine_the_peer_that_replies_most(nodes, percent, seed):
-    assert ever_quarantined(losing(Loss(1, percent), seconds=25, nodes=nodes, seed=seed)) == {1}
+    assert ever_quarantined(losing(loss_at(1, percent), seconds=25, nodes=nodes, seed=seed)) == {1}
 
 
 @pytest.mark.parametrize("seed", [1, 2, 5])
@@ -94,25 +133,25 @@ def test_lossy_node_does_not_take_a_peer_with_late_replies_for_a_clean_one(delay
         if 1 in ends:
             path.factor = delay / network.conditions.delay
     loaded.cluster.run(3)
-    loaded.lose(Loss(3, percent))
+    lose(loaded, loss_at(3, percent))
     loaded.cluster.run(30)
-    assert (ever_quarantined(loaded) - {3}, loaded.impact([3]).harmed) == (set(), ())
+    assert (ever_quarantined(loaded) - {3}, effect(loaded, [3]).harmed) == (set(), ())
 
 
 def test_carried_node_is_named_until_the_repair():
-    loaded = losing(Loss(3, 45), seconds=4 + TIMEOUTS)
+    loaded = losing(loss_at(3, 45), seconds=4 + TIMEOUTS)
     cluster = loaded.cluster
     assert [record[:5] for record in cluster.nodes[1].core.quarantined(cluster.kernel.now)] == [(3, False, Cause.LOSSY, 0, 0)]
     assert any("to or from node 3 are being lost" in note.text for note in cluster.recorder.history.notes)
-    loaded.repair()
+    loaded.heal()
     cluster.run(5)
     assert cluster.nodes[1].core.quarantined(cluster.kernel.now) == []
 
 
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_carried_node_that_gets_worse_leaves_before_the_others_continue(seed):
-    loaded = losing(Loss(3, 45), seconds=5, seed=seed)
-    loaded.lose(Loss(3, 88))
+    loaded = losing(loss_at(3, 45), seconds=5, seed=seed)
+    lose(loaded, loss_at(3, 88))
     nodes = loaded.cluster.nodes
     assert loaded.cluster.run_until(lambda: nodes[1].core.members == (1, 2), 60)
     assert nodes[3].core.members == (3,)
@@ -156,7 +195,7 @@ def test_forwarded_reports_are_not_counted_as_a_wrong_node_list():
 
 @pytest.mark.parametrize("seed", [4, 5])
 def test_node_that_the_timeouts_have_dropped_soon_gives_up_its_quorum(seed):
-    loaded = losing(Loss(1, 93), seconds=0, nodes=5, seed=seed)
+    loaded = losing(loss_at(1, 93), seconds=0, nodes=5, seed=seed)
     nodes = loaded.cluster.nodes
     assert loaded.cluster.run_until(lambda: nodes[2].core.members == (2, 3, 4, 5), 20)
     assert loaded.cluster.run_until(lambda: nodes[1].core.members == (1,), 1)
@@ -182,8 +221,8 @@ def test_lossy_node_still_reports_after_a_join_that_predates_its_quarantine():
 
 
 def test_stall_before_the_loss_is_measured_counts_towards_the_timeouts():
-    loaded = losing(Loss(3, 90), seconds=30, nodes=16, seed=190)
-    impact, timers = loaded.impact([3]), loaded.cluster.parameters
+    loaded = losing(loss_at(3, 90), seconds=30, nodes=16, seed=190)
+    impact, timers = effect(loaded, [3]), loaded.cluster.parameters
     (evicted_at,) = impact.evictions
     assert (impact.harmed, evicted_at > timers.token + timers.consensus) == ((), True)
 
@@ -196,7 +235,7 @@ def prolong_stall(node, seconds):
 
 @pytest.mark.parametrize("accuser", [1, 2])
 def test_lossy_node_is_not_accused_while_only_some_members_have_installed_the_ring(accuser):
-    loaded = losing(Loss(3, 60), seconds=8)
+    loaded = losing(loss_at(3, 60), seconds=8)
     cluster, nodes = loaded.cluster, loaded.cluster.nodes
     old = nodes[1].configuration
     nodes[1].force_gather()
@@ -207,21 +246,21 @@ def test_lossy_node_is_not_accused_while_only_some_members_have_installed_the_ri
     assert nodes[1].configuration is old is not None
     prolong_stall(nodes[accuser], TIMEOUTS + 0.1)
     cluster.run(10)
-    impact = loaded.impact([3])
+    impact = effect(loaded, [3])
     assert (impact.harmed, len(impact.evictions)) == ((), 1)
 
 
 def test_accusation_does_not_postpone_the_consensus_timeout():
-    loaded = losing(Loss(3, 60), seconds=8)
+    loaded = losing(loss_at(3, 60), seconds=8)
     cluster = loaded.cluster
-    outage(cluster, 3, True)
+    loaded.strike(OUTAGE, 3)
     cluster.run(TIMEOUTS - 2)
     prolong_stall(cluster.nodes[1], 1.5 * TIMEOUTS)
     assert cluster.run_until(lambda: cluster.nodes[1].core.members == (1, 2), 2.2)
 
 
 def test_healthy_node_restarts_beside_a_carried_one():
-    cluster = losing(Loss(3, 60), seconds=8, nodes=5).cluster
+    cluster = losing(loss_at(3, 60), seconds=8, nodes=5).cluster
     cluster.nodes[2].crash()
     cluster.run(3)
     cluster.nodes[2].start()
@@ -229,7 +268,7 @@ def test_healthy_node_restarts_beside_a_carried_one():
 
 
 def test_carried_node_returns_after_its_own_restart():
-    cluster = losing(Loss(3, 25), seconds=5).cluster
+    cluster = losing(loss_at(3, 25), seconds=5).cluster
     cluster.nodes[3].crash()
     cluster.run(3)
     cluster.nodes[3].start()
@@ -237,104 +276,101 @@ def test_carried_node_returns_after_its_own_restart():
 
 
 def test_two_lossy_nodes_of_five_cost_no_healthy_one():
-    impact = losing(Loss(3, 85), Loss(4, 85), seconds=40, nodes=5).impact([3, 4])
+    impact = effect(losing(loss_at(3, 85), loss_at(4, 85), seconds=40, nodes=5), [3, 4])
     assert (impact.harmed, impact.longest_stall < 2 * 2.2 * 4.95) == ((), True)
 
 
 def test_node_is_held_and_readmitted_although_the_whole_network_loses_packets():
-    loaded = losing(Loss(3, 85), seconds=0)
+    loaded = losing(loss_at(3, 85), seconds=0)
     network = loaded.cluster.network
     network.conditions = replace(network.conditions, loss=0.15)
     loaded.cluster.run(30)
-    assert (held(loaded), loaded.impact([3]).harmed) == ({3: Cause.LOSSY}, ())
-    assert loaded.repair() < 20
+    assert (held(loaded), effect(loaded, [3]).harmed) == ({3: Cause.LOSSY}, ())
+    assert loaded.heal() < 20
 
 
 @pytest.mark.parametrize("percent", [60, 85, 100])
 def test_burst_of_loss_within_the_timeouts_evicts_nobody(percent):
-    loaded = losing(Loss(3, percent), seconds=6)
-    loaded.repair()
+    loaded = losing(loss_at(3, percent), seconds=6)
+    loaded.heal()
     loaded.cluster.run(10)
-    assert loaded.impact([]).harmed == ()
+    assert effect(loaded, []).harmed == ()
 
 
 @pytest.mark.parametrize(("seconds", "seed"), [(2.6, 1), (3.0, 1), (2.3, 2)])
 def test_node_gets_time_to_catch_up_if_its_outage_ends_in_brief_loss(seconds, seed):
     loaded = losing(seconds=0, seed=seed)
-    outage(loaded.cluster, 3, True)
+    loaded.strike(OUTAGE, 3)
     loaded.cluster.run(6)
-    outage(loaded.cluster, 3, False)
-    loaded.lose(Loss(3, 70))
+    loaded.repair(OUTAGE, 3)
+    lose(loaded, loss_at(3, 70))
     loaded.cluster.run(seconds)
-    loaded.repair()
+    loaded.heal()
     loaded.cluster.run(2)
-    assert loaded.impact([]).harmed == ()
+    assert effect(loaded, []).harmed == ()
 
 
 @pytest.mark.parametrize("percent", [30, 60])
 def test_loss_at_all_nodes_evicts_nobody(percent):
-    loaded = losing(*(Loss(node, percent, "inbound") for node in (1, 2, 3)), seconds=40)
-    assert loaded.impact([]).harmed == ()
+    loaded = losing(*(loss_at(node, percent, "inbound") for node in (1, 2, 3)), seconds=40)
+    assert effect(loaded, []).harmed == ()
 
 
 def test_starved_node_is_not_lossy():
     loaded = losing(seconds=0)
     for _ in range(12):
-        for paused, seconds in ((True, 3.0), (False, 0.2)):
-            pause(loaded.cluster, 3, paused)
-            loaded.cluster.run(seconds)
-    assert loaded.impact([]).harmed == ()
+        loaded.strike(replace(PAUSE, duration=3.0), 3)
+        loaded.cluster.run(3.2)
+    assert effect(loaded, []).harmed == ()
 
 
 def test_carried_node_is_not_blamed_for_a_lost_host():
-    loaded = losing(Loss(3, 45), seconds=5, nodes=5)
-    outage(loaded.cluster, 5, True)
+    loaded = losing(loss_at(3, 45), seconds=5, nodes=5)
+    loaded.strike(OUTAGE, 5)
     loaded.cluster.run(20)
-    assert loaded.impact([5]).harmed == ()
+    assert effect(loaded, [5]).harmed == ()
 
 
 @pytest.mark.parametrize("percent", [85, 92])
 def test_lost_host_and_a_node_that_cannot_be_carried_share_one_timeout(percent):
-    loaded = losing(Loss(3, 45), seconds=5, nodes=5, seed=4)
-    loaded.lose(Loss(3, percent))
-    outage(loaded.cluster, 4, True)
+    loaded = losing(loss_at(3, 45), seconds=5, nodes=5, seed=4)
+    lose(loaded, loss_at(3, percent))
+    loaded.strike(OUTAGE, 4)
     loaded.cluster.run(25)
-    impact, timers = loaded.impact([3, 4]), loaded.cluster.parameters
+    impact, timers = effect(loaded, [3, 4]), loaded.cluster.parameters
     assert (impact.harmed, violations_of(loaded.cluster)) == ((), ())
     assert impact.longest_stall < 1.5 * (timers.token + timers.consensus)
 
 
 def test_node_with_a_clean_second_link_stays():
-    loaded = losing(Loss(3, 85), seconds=20, links=2)
-    assert (loaded.impact([]).harmed, held(loaded)) == ((), {})
+    loaded = losing(loss_at(3, 85), seconds=20, links=2)
+    assert (effect(loaded, []).harmed, held(loaded)) == ((), {})
 
 
 def test_held_node_is_released_when_its_vote_is_needed():
-    loaded = losing(Loss(3, 85), seconds=30)
+    loaded = losing(loss_at(3, 85), seconds=30)
     assert held(loaded) == {3: Cause.LOSSY}
     loaded.cluster.nodes[1].leave()
     assert loaded.cluster.run_until(lambda: not held(loaded), 1.0)
 
 
 def test_lost_reports_do_not_pass_for_a_node_without_the_health_check(monkeypatch):
-    loaded = losing(Loss(3, 85), seconds=15)
+    loaded = losing(loss_at(3, 85), seconds=15)
     cluster = loaded.cluster
     assert held(loaded) == {3: Cause.LOSSY}
-    loaded.lose(Loss(3, 65))
+    lose(loaded, loss_at(3, 65))
     send = cluster.nodes[3].send
     join = encode_memb_join(memb_join(sender=3, ring_seq=cluster.nodes[3].core.ring_id.sequence, proc=(1, 2, 3)))
     monkeypatch.setattr(cluster.nodes[3], "send", lambda *_: send([join], 0, None))
     assert not cluster.run_until(lambda: not held(loaded), 30)
-    cluster.network.inbound_loss.clear()
-    cluster.network.outbound_loss.clear()
+    loaded.injector.heal()
     assert cluster.run_until(lambda: not held(loaded), 40), "on clean links, it does count as such a node"
 
 
 def test_operator_can_readmit_a_node_that_still_loses_packets():
-    loaded = losing(Loss(3, 85), seconds=30)
+    loaded = losing(loss_at(3, 85), seconds=30)
     cluster = loaded.cluster
-    loaded.lose(Loss(3, 65, "outbound"))
-    cluster.network.inbound_loss.clear()
+    lose(loaded, loss_at(3, 65, "outbound"))
     cluster.run(15)
     assert held(loaded) == {3: Cause.LOSSY}
     cluster.nodes[2].core.release(3, cluster.kernel.now)
@@ -347,7 +383,7 @@ def test_operator_can_readmit_a_node_that_still_loses_packets():
     ids=["two_node", "device", "needed vote", "last_man_standing"],
 )
 def test_ring_that_cannot_hold_the_node_does_not_carry_it(nodes, options):
-    assert carried(losing(Loss(1, 70), seconds=5, nodes=nodes, options=options)) == set()
+    assert carried(losing(loss_at(1, 70), seconds=5, nodes=nodes, options=options)) == set()
 
 
 def test_ring_carries_nobody_unless_every_member_takes_part():

@@ -6,6 +6,8 @@ import pytest
 
 from corosyncctl.cluster.timers import CLOUD, FAST, LINK_TIMERS, STANDARD
 from corosyncd.knet.config import LinkConfig
+from corosyncsim.formed import FormedCluster
+from corosyncsim.injection.sick_plans import HEAVY_LOSS
 from corosyncsim.network import Conditions
 from corosyncsim.plan.options import KnetOptions
 from tests.simulation.failover_scenarios import BUSY, IDLE, configurations, formed, plan
@@ -74,7 +76,7 @@ def test_fast_pings_do_not_keep_a_link_that_loses_most_packets(seed):
     cluster = formed(replace(plan(seed=seed, stall_recovery=0), knet=KnetOptions()))
     cluster.run(12.0)
     before = len(configurations(cluster, 1))
-    cluster.network.host_loss[3] = 0.7
+    FormedCluster(cluster).strike(replace(HEAVY_LOSS, number=70), 3)
     cluster.run(15.0)
     assert configurations(cluster, 1)[before:] == [(1, 2)]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from itertools import permutations, product
+from math import inf
 
 import pytest
 
@@ -13,22 +14,24 @@ from corosyncd.totem.guards import health, size_check
 from corosyncd.totem.guards.health_check import HealthCheck
 from corosyncd.totem.guards.health_wire import Cause
 from corosyncd.totem.guards.quarantine import Majority, Quarantine
-from corosyncsim.run import violations_of
-from corosyncsim.sickness import (
-    SHORT_TIMERS,
-    SICKNESSES,
-    Sickness,
-    VotingRing,
-    blackhole,
-    crash,
-    deafness,
-    outage,
-    outbound_blackhole,
-    pause,
-    reboot,
-    unreachable_peer,
+from corosyncsim.checkers import quarantine
+from corosyncsim.formed import FormedCluster
+from corosyncsim.injection.directed_plans import SHORT_TIMERS, sick_nodes
+from corosyncsim.injection.sick_plans import (
+    BLACKHOLE,
+    CLEAN_RESTART,
+    CRASH,
+    DEAFNESS,
+    HEAVY_LOSS,
+    OUTAGE,
+    OUTBOUND_BLACKHOLE,
+    PAUSE,
+    REBOOT,
 )
-from tests.simulation import sick_nodes
+from corosyncsim.plan.faults import NOT_TRANSITIVE, Fault
+from corosyncsim.run import violations_of
+from corosyncsim.sampled_run import execute_sampled
+from corosyncsim.search.impact import STALL
 from tests.simulation.failover_scenarios import configurations
 from tests.support.series import series
 
@@ -39,12 +42,14 @@ ROUND = 4.2
 """Seconds in which a lost node is removed."""
 PROMPTLY = 1.5
 HOLDING = SHORT_TIMERS | {"quarantine_hold": 30_000}
+BROKEN_PAIR = Fault(0.0, NOT_TRANSITIVE, inf, (1, 3))
+SOME_LOSS = replace(HEAVY_LOSS, number=30)
 
 
 def inject(ring, fault, nodes, down=5.0, up=2.0):
-    for on, seconds in ((True, down), (False, up)):
+    for act, seconds in ((ring.strike, down), (ring.repair, up)):
         for node in nodes:
-            fault(ring.cluster, node, on)
+            act(fault, node)
         ring.cluster.run(seconds)
 
 
@@ -62,24 +67,24 @@ def rings(ring, node=1):
     return installed[installed.index(tuple(ring.cluster.nodes)) :]
 
 
-def holding(nodes=5, fault=outage, **options):
+def holding(nodes=5, fault=OUTAGE, **options):
     """A ring with hold-downs whose highest node has failed twice, and is healthy again."""
-    ring = VotingRing.form(nodes, HOLDING, **options)
+    ring = FormedCluster.bare(nodes, HOLDING, **options)
     inject(ring, fault, [nodes])
     inject(ring, fault, [nodes])
     return ring
 
 
 def the_first_fault_is_free():
-    ring = VotingRing.form(5, HOLDING)
-    inject(ring, outage, [5], up=PROMPTLY)
+    ring = FormedCluster.bare(5, HOLDING)
+    inject(ring, OUTAGE, [5], up=PROMPTLY)
     assert members(ring) == ALL
 
 
 def clean_restarts_are_no_faults():
-    ring = VotingRing.form(5, HOLDING)
+    ring = FormedCluster.bare(5, HOLDING)
     for _ in range(3):
-        inject(ring, lambda cluster, node, on: (cluster.nodes[node].leave if on else cluster.nodes[node].start)(), [5], 1.0)
+        inject(ring, CLEAN_RESTART, [5], 1.0)
         assert members(ring) == ALL
 
 
@@ -94,30 +99,30 @@ def a_repeated_fault_is_held_by_all_and_for_its_hold_down():
 
 def a_relapse_restarts_the_hold_down():
     ring = holding(3)
-    inject(ring, outage, [3], up=28.0)
+    inject(ring, OUTAGE, [3], up=28.0)
     assert members(ring) == (1, 2)
     ring.cluster.run(4.0)
     assert members(ring) == (1, 2, 3)
 
 
 def faults_are_forgotten():
-    ring = VotingRing.form(3, HOLDING)
-    inject(ring, outage, [3], up=112.0)
-    inject(ring, outage, [3], up=PROMPTLY)
+    ring = FormedCluster.bare(3, HOLDING)
+    inject(ring, OUTAGE, [3], up=112.0)
+    inject(ring, OUTAGE, [3], up=PROMPTLY)
     assert members(ring) == (1, 2, 3)
 
 
 def history_keeps_nobody_out_by_default():
-    ring = VotingRing.form(3)
-    for fault in (outage, outage, pause, reboot, reboot, crash, crash):
+    ring = FormedCluster.bare(3)
+    for fault in (OUTAGE, OUTAGE, PAUSE, REBOOT, REBOOT, CRASH, CRASH):
         inject(ring, fault, [3], up=PROMPTLY)
         assert members(ring) == (1, 2, 3)
     assert [(each.node, each.faults) for each in ring.ring(1).quarantined(ring.cluster.kernel.now)] == [(3, 7)]
 
 
 def a_member_that_stalls_the_ring_is_named_and_stays():
-    ring = VotingRing.form(3, HOLDING)
-    for fault in (outage, pause) * 4:
+    ring = FormedCluster.bare(3, HOLDING)
+    for fault in (OUTAGE, PAUSE) * 4:
         inject(ring, fault, [3], 3.0, 2.0)
     assert set(rings(ring)) == {(1, 2, 3)}
     records = [[each[:5] for each in ring.ring(node).quarantined(ring.cluster.kernel.now)] for node in (1, 3)]
@@ -125,15 +130,15 @@ def a_member_that_stalls_the_ring_is_named_and_stays():
 
 
 def a_held_node_gives_up_its_ring_on_the_first_notice():
-    ring = VotingRing.form(3, HOLDING)
-    inject(ring, pause, [3])
-    inject(ring, pause, [3], up=0.3)
+    ring = FormedCluster.bare(3, HOLDING)
+    inject(ring, PAUSE, [3])
+    inject(ring, PAUSE, [3], up=0.3)
     assert (members(ring), members(ring, 3)) == ((1, 2), (3,))
 
 
 def a_node_is_not_readmitted_without_full_size_packets():
     ring = holding()
-    blackhole(ring.cluster, 5, True)
+    ring.strike(BLACKHOLE, 5)
     ring.cluster.run(40.0)
     assert (members(ring), held(ring)) == (HEALTHY, [5])
 
@@ -150,7 +155,7 @@ def a_member_that_is_not_heard_does_not_wait_for_a_held_node():
 
 def a_needed_vote_is_admitted_without_an_inquorate_ring_in_between():
     ring = holding(3)
-    reboot(ring.cluster, 2, True)
+    ring.strike(REBOOT, 2)
     assert ring.cluster.run_until(lambda: members(ring) != (1, 2), ROUND)
     assert members(ring) == (1, 3)
 
@@ -161,17 +166,17 @@ def a_node_with_half_of_the_votes_is_never_held():
 
 
 def a_node_that_loses_large_packets_both_ways_is_held_until_repaired():
-    ring = VotingRing.form(3)
+    ring = FormedCluster.bare(3)
     ring.cluster.network.conditions = replace(ring.cluster.network.conditions, delay=0.005)
-    for fault in (blackhole, outbound_blackhole):
-        fault(ring.cluster, 3, True)
+    for fault in (BLACKHOLE, OUTBOUND_BLACKHOLE):
+        ring.strike(fault, 3)
     for _ in range(10):
         for node in (1, 2, 3):
             ring.send(node, 1200)
         ring.cluster.run(2.0)
     assert (members(ring), held(ring)) == ((1, 2), [3])
-    for fault in (blackhole, outbound_blackhole):
-        fault(ring.cluster, 3, False)
+    for fault in (BLACKHOLE, OUTBOUND_BLACKHOLE):
+        ring.repair(fault, 3)
     ring.cluster.run(PROMPTLY)
     assert members(ring) == (1, 2, 3)
 
@@ -199,15 +204,15 @@ def one_member_without_the_quarantine_turns_hold_downs_off():
         if core.node_id == 2:
             core.set_parameters(replace(core.config, quarantine=False))
 
-    ring = VotingRing.form(5, HOLDING, prepare=prepare)
-    inject(ring, outage, [5])
-    inject(ring, outage, [5], up=0.0)
+    ring = FormedCluster.bare(5, HOLDING, prepare=prepare)
+    inject(ring, OUTAGE, [5])
+    inject(ring, OUTAGE, [5], up=0.0)
     assert held(ring) == []
 
 
 def a_waiting_safe_message_falls_under_the_stall_limit():
-    ring = VotingRing.form(3, SHORT_TIMERS | {"fail_recv_const": 1_000_000})
-    blackhole(ring.cluster, 3, True)
+    ring = FormedCluster.bare(3, SHORT_TIMERS | {"fail_recv_const": 1_000_000})
+    ring.strike(BLACKHOLE, 3)
     delivered = ring.send(1, 1200, Queue.SAFE)
     for _ in range(10):  # Other traffic must not hide the wait.
         ring.send(2, 100)
@@ -277,15 +282,19 @@ def test_a_defect_breaks_the_rule(rule, monkeypatch):
         rule()
 
 
+def broken_rules(seed):
+    return [violation.expected.partition(":")[0] for violation in execute_sampled(sick_nodes(seed))[0].violations]
+
+
 @pytest.mark.parametrize("seed", [158, 217, 313, *series(range(1, 9), 0, in_ci=0)])
 def test_the_rules_hold_in_a_generated_run(seed):
-    assert sick_nodes.played(seed).broken == {}
+    assert broken_rules(seed) == []
 
 
 def test_two_missed_leaves_cause_a_hold_down_and_break_no_other_rule(monkeypatch):
-    assert sick_nodes.played(284).broken == {}
-    monkeypatch.setattr(sick_nodes, "LOSING_LEAVES", ())
-    assert list(sick_nodes.played(284).broken) == ["only_repeated_harm_is_held"]
+    assert broken_rules(284) == []
+    monkeypatch.setattr(quarantine, "LOSING_LEAVES", ())
+    assert broken_rules(284) == ["only_repeated_harm_is_held"]
 
 
 PROPERTIES = {
@@ -303,21 +312,49 @@ PROPERTIES = {
 def test_a_defect_breaks_the_property(name, monkeypatch):
     seed, defect = PROPERTIES[name]
     defect(monkeypatch)
-    assert name in sick_nodes.played(seed).broken
+    assert name in broken_rules(seed)
+
+
+def recurring(fault, down, up):
+    return replace(fault, nodes=(3,), duration=down, every=down + up)
+
+
+def suffer(ring, fault, seconds):
+    """Return the stalls of node 2's messages, of which every fifth is large and safe, and the seconds to recover."""
+    cluster, waits = ring.cluster, []
+    if fault.every:  # End with an OUTAGE.
+        seconds = (seconds // fault.every - 1) * fault.every + fault.duration
+    repaired = cluster.kernel.now + seconds
+    ring.strike(fault)
+    while (sent := cluster.kernel.now) < repaired:
+        cluster.run_until(ring.send(2, 100) if len(waits) % 5 else ring.send(2, 1200, Queue.SAFE), repaired - sent)
+        waits.append(cluster.kernel.now - sent)
+        cluster.kernel.run_until(min(cluster.kernel.now + 2.0, repaired))
+    return sum(wait > STALL for wait in waits), ring.heal()
+
+
+SICKNESSES = (
+    *(recurring(OUTAGE, *times) for times in ((7, 3), (7, 20), (20, 60))),
+    *(recurring(PAUSE, *times) for times in ((7, 10), (7, 40))),
+    recurring(CRASH, 3, 10),
+    recurring(REBOOT, 40, 30),
+    *(replace(fault, nodes=(3,)) for fault in (BLACKHOLE, HEAVY_LOSS, DEAFNESS)),
+    BROKEN_PAIR,
+)
 
 
 @pytest.mark.parametrize("sickness", series(SICKNESSES, in_ci=2), ids=str)
 def test_a_sick_node_is_back_promptly_after_its_repair(sickness):
-    outcome = VotingRing.form(3).suffer(sickness, 3, max(60.0, 3 * (sickness.down + sickness.up)), period=2.0)
-    assert outcome.back_after < ROUND
-    if sickness.fault in (blackhole, deafness, unreachable_peer):
-        assert outcome.stalls <= 2
+    stalls, back_after = suffer(FormedCluster.bare(3), sickness, max(60.0, 3 * sickness.every))
+    assert back_after < ROUND
+    if sickness.kind in (BLACKHOLE.kind, DEAFNESS.kind, BROKEN_PAIR.kind):
+        assert stalls <= 2
 
 
-@pytest.mark.parametrize("fault", [outage, pause, reboot])
+@pytest.mark.parametrize("fault", [OUTAGE, PAUSE, REBOOT])
 def test_a_hold_down_limits_a_flapping_node_to_two_stalls(fault):
-    outcome = VotingRing.form(3, HOLDING).suffer(Sickness(fault, 7, 10), 3, 85.0, period=2.0)
-    assert (outcome.stalls, outcome.back_after) == (2, pytest.approx(30.0, abs=PROMPTLY))
+    outcome = suffer(FormedCluster.bare(3, HOLDING), recurring(fault, 7, 10), 85.0)
+    assert outcome == (2, pytest.approx(30.0, abs=PROMPTLY))
 
 
 def test_a_held_node_names_the_member_whose_large_packets_it_misses():
@@ -330,58 +367,58 @@ def test_a_held_node_names_the_member_whose_large_packets_it_misses():
 
 
 def test_a_node_that_crashed_and_was_then_fenced_rejoins_promptly():
-    ring = VotingRing.form(3, HOLDING)
-    inject(ring, crash, [3], 1.0)
-    inject(ring, reboot, [3], up=PROMPTLY)
+    ring = FormedCluster.bare(3, HOLDING)
+    inject(ring, CRASH, [3], 1.0)
+    inject(ring, REBOOT, [3], up=PROMPTLY)
     assert members(ring) == (1, 2, 3)
 
 
-@pytest.mark.parametrize("fault", [blackhole, outbound_blackhole])
+@pytest.mark.parametrize("fault", [BLACKHOLE, OUTBOUND_BLACKHOLE])
 def test_a_node_with_a_wrong_mtu_is_evicted_only_once(fault):
     """If it rejoined, its synchronisation would hang before its clients had learned of the lost quorum."""
-    ring = VotingRing.form(3)
+    ring = FormedCluster.bare(3)
     ring.cluster.network.conditions = replace(ring.cluster.network.conditions, delay=0.005)
-    fault(ring.cluster, 3, True)
+    ring.strike(fault, 3)
     for node in (1, 3):
         ring.send(node, 1200, Queue.SAFE)
     ring.cluster.run(3 * ROUND)
     assert rings(ring) == [(1, 2, 3), (1, 2)]
 
 
-@pytest.mark.parametrize("fault", [blackhole, outbound_blackhole])
+@pytest.mark.parametrize("fault", [BLACKHOLE, OUTBOUND_BLACKHOLE])
 @pytest.mark.parametrize(
     ("nodes", "failed", "returning"), [(2, [], []), (3, [1], []), (4, [1], []), (3, [1], [1]), (4, [1], [1])], ids=str
 )
 def test_a_node_with_a_wrong_mtu_stays_if_its_vote_is_needed(nodes, failed, returning, fault):
-    ring = VotingRing.form(nodes)
+    ring = FormedCluster.bare(nodes)
     ring.cluster.network.conditions = replace(ring.cluster.network.conditions, delay=0.005)
     for node in failed:
-        reboot(ring.cluster, node, True)
+        ring.strike(REBOOT, node)
     ring.cluster.run(ROUND + PROMPTLY)
     survivors = members(ring, 2)
-    fault(ring.cluster, nodes, True)
+    ring.strike(fault, nodes)
     sent = [ring.send(node, 1200, Queue.SAFE) for node in survivors]
     ring.cluster.run(2 * ROUND)
     for node in returning:
-        reboot(ring.cluster, node, False)
+        ring.repair(REBOOT, node)
     ring.cluster.run(2 * ROUND)
-    fault(ring.cluster, nodes, False)
+    ring.repair(fault, nodes)
     assert ring.cluster.run_until(lambda: all(delivered() for delivered in sent), ROUND)
     assert all(set(installed) >= set(survivors) for node in survivors for installed in rings(ring, node))
 
 
 @pytest.mark.parametrize(
-    "faults", [[blackhole], [outbound_blackhole], [blackhole, outbound_blackhole]], ids=["in", "out", "both"]
+    "faults", [[BLACKHOLE], [OUTBOUND_BLACKHOLE], [BLACKHOLE, OUTBOUND_BLACKHOLE]], ids=["in", "out", "both"]
 )
 def test_a_member_that_has_just_restarted_does_not_make_a_vote_spare(faults):
-    ring = VotingRing.form(3)
+    ring = FormedCluster.bare(3)
     ring.cluster.network.conditions = replace(ring.cluster.network.conditions, delay=0.005)
     for fault in faults:
-        fault(ring.cluster, 3, True)
+        ring.strike(fault, 3)
     for node in (2, 3):
         ring.send(node, 1200, Queue.SAFE)
     ring.cluster.run(0.5)
-    inject(ring, reboot, [1], 1.0, 4 * ROUND)
+    inject(ring, REBOOT, [1], 1.0, 4 * ROUND)
     assert (rings(ring, 2), rings(ring, 3), held(ring, 2)) == ([(1, 2, 3)], [(1, 2, 3)], [])
     forming = ring.ring(2).ring_id
     ring.cluster.run(ROUND)
@@ -389,10 +426,10 @@ def test_a_member_that_has_just_restarted_does_not_make_a_vote_spare(faults):
 
 
 def test_a_minority_that_cannot_recover_reaches_fail_recv_const():
-    ring = VotingRing.form(7, SHORT_TIMERS | {"fail_recv_const": 100})
+    ring = FormedCluster.bare(7, SHORT_TIMERS | {"fail_recv_const": 100})
     network = ring.cluster.network
     network.conditions = replace(network.conditions, delay=0.01)
-    outbound_blackhole(ring.cluster, 7, True)
+    ring.strike(OUTBOUND_BLACKHOLE, 7)
     ring.send(7, 1200)
     ring.cluster.run(0.5)
     for one, other in product((1, 2, 3, 4), (5, 6, 7)):
@@ -402,8 +439,8 @@ def test_a_minority_that_cannot_recover_reaches_fail_recv_const():
 
 
 def broken_pair(**options):
-    ring = VotingRing.form(3, **options)
-    unreachable_peer(ring.cluster, 3, True)
+    ring = FormedCluster.bare(3, **options)
+    ring.strike(BROKEN_PAIR)
     ring.cluster.run(15.0)
     assert (members(ring), held(ring)) == ((1, 2), [3])
     return ring
@@ -418,8 +455,8 @@ def test_the_held_end_of_a_broken_pair_replaces_the_other():
 
 def test_packet_loss_does_not_keep_a_repaired_pair_apart():
     ring = broken_pair(knet=True)
-    ring.cluster.network.host_loss[3] = 0.3
-    unreachable_peer(ring.cluster, 3, False)
+    ring.strike(SOME_LOSS, 3)
+    ring.repair(BROKEN_PAIR)
     assert ring.cluster.run_until(lambda: members(ring) == (1, 2, 3), 15.0)
 
 
@@ -427,21 +464,21 @@ def test_a_repaired_pair_regains_quorum_without_the_node_between_them():
     ring = broken_pair()
     ring.cluster.nodes[2].leave()
     ring.cluster.run(5.0)
-    unreachable_peer(ring.cluster, 3, False)
+    ring.repair(BROKEN_PAIR)
     assert ring.cluster.run_until(lambda: members(ring) == (1, 3), PROMPTLY)
 
 
 @pytest.mark.parametrize(
     ("fault", "delay", "seconds"),
-    [(sick_nodes.clean_restart, 0.0, 2.0), (crash, 0.0, 3.6), (outage, 0.0, 3.4), (outage, 3.5, 2.0)],
+    [(CLEAN_RESTART, 0.0, 2.0), (CRASH, 0.0, 3.6), (OUTAGE, 0.0, 3.4), (OUTAGE, 3.5, 2.0)],
     ids=["leave", "crash", "cut", "cut, pause at the timeout"],
 )
-@pytest.mark.parametrize("form", [VotingRing.form, holding], ids=["member", "held"])
+@pytest.mark.parametrize("form", [FormedCluster.bare, holding], ids=["member", "held"])
 def test_a_needed_vote_may_pause_as_long_as_a_member(form, fault, delay, seconds):
     ring = form(3)
-    fault(ring.cluster, 2, True)
+    ring.strike(fault, 2)
     ring.cluster.run(delay)
-    inject(ring, pause, [3], seconds, 3.0)
+    inject(ring, PAUSE, [3], seconds, 3.0)
     assert members(ring) == (1, 3)
     assert (1,) not in rings(ring)
     assert violations_of(ring.cluster) == ()
@@ -451,13 +488,13 @@ def test_a_held_node_that_returns_without_the_quarantine_is_admitted():
     downgraded = []
     ring = holding(3, prepare=lambda core: downgraded and core.set_parameters(derive(SHORT_TIMERS | {"quarantine": 0}, 3)))
     downgraded.append(True)
-    inject(ring, reboot, [3], 1.0, 15.0)
+    inject(ring, REBOOT, [3], 1.0, 15.0)
     assert members(ring) == (1, 2, 3)
 
 
 def test_a_node_whose_large_frames_reach_nobody_does_not_stall_recovery_for_ever():
-    ring = VotingRing.form(3)
-    outbound_blackhole(ring.cluster, 3, True)
+    ring = FormedCluster.bare(3)
+    ring.strike(OUTBOUND_BLACKHOLE, 3)
     ring.send(3, 1200)
     ring.cluster.run(0.1)
     assert ring.cluster.run_until(ring.send(2, 100), 3 * ROUND)
@@ -466,7 +503,7 @@ def test_a_node_whose_large_frames_reach_nobody_does_not_stall_recovery_for_ever
 @pytest.mark.parametrize("inbound", [True, False], ids=["receive", "send"])
 @pytest.mark.parametrize("sick", series([1, 2, 5], in_ci=1))
 def test_a_node_that_cannot_pass_the_commit_token_is_held(sick, inbound):
-    ring = VotingRing.form(5)
+    ring = FormedCluster.bare(5)
     healthy = tuple(node for node in ALL if node != sick)
     for other in healthy:
         ring.cluster.network.limit_size(*((other, sick) if inbound else (sick, other)), 150)  # Joins and tokens are smaller.
@@ -479,7 +516,7 @@ def test_a_node_that_cannot_pass_the_commit_token_is_held(sick, inbound):
 
 
 def test_nobody_is_held_if_every_node_loses_large_packets():
-    ring = VotingRing.form(5)
+    ring = FormedCluster.bare(5)
     for path in permutations(ALL, 2):
         ring.cluster.network.limit_size(*path, 150)
     ring.cluster.nodes[3].force_gather()
@@ -488,10 +525,10 @@ def test_nobody_is_held_if_every_node_loses_large_packets():
 
 
 def test_a_node_whose_retransmits_are_lost_does_not_get_its_predecessor_blamed():
-    ring = VotingRing.form(3)
+    ring = FormedCluster.bare(3)
     network = ring.cluster.network
     network.conditions = replace(network.conditions, delay=0.005)
-    outbound_blackhole(ring.cluster, 3, True)
+    ring.strike(OUTBOUND_BLACKHOLE, 3)
     network.limit_size(1, 2, 500)
     delivered = ring.send(1, 1200, Queue.SAFE)
     ring.cluster.run(0.3)
@@ -502,7 +539,7 @@ def test_a_node_whose_retransmits_are_lost_does_not_get_its_predecessor_blamed()
 
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_a_node_whose_own_frames_miss_its_predecessor_does_not_get_it_blamed(nodes):
-    ring = VotingRing.form(nodes)
+    ring = FormedCluster.bare(nodes)
     network = ring.cluster.network
     network.conditions = replace(network.conditions, delay=0.005)
     network.limit_size(3, 2, 500)
@@ -511,10 +548,10 @@ def test_a_node_whose_own_frames_miss_its_predecessor_does_not_get_it_blamed(nod
     assert (ring.ring(2).ring_id, held(ring)) == (formed, [])
 
 
-@pytest.mark.parametrize("fault", [pause, outage])
+@pytest.mark.parametrize("fault", [PAUSE, OUTAGE])
 @pytest.mark.parametrize(("down", "up"), [(0.8, 1.2), (0.9, 1.2), (1.0, 1.0)])
 def test_short_interruptions_are_not_packet_loss(fault, down, up):
-    ring = VotingRing.form(3)
+    ring = FormedCluster.bare(3)
     for _ in range(8):
         ring.send(1, 100)
         inject(ring, fault, [3], down, up)
@@ -522,8 +559,8 @@ def test_short_interruptions_are_not_packet_loss(fault, down, up):
 
 
 def test_a_node_whose_loss_the_ring_copes_with_is_not_evicted():
-    ring = VotingRing.form(5)
-    ring.cluster.network.host_loss[5] = 0.3
+    ring = FormedCluster.bare(5)
+    ring.strike(SOME_LOSS, 5)
     for _ in range(60):
         ring.send(2, 100)
         ring.cluster.run(0.5)
@@ -532,20 +569,19 @@ def test_a_node_whose_loss_the_ring_copes_with_is_not_evicted():
 
 @pytest.mark.parametrize(("down", "up"), [(0.3, 0.01), (0.75, 0.02)])
 def test_a_starved_node_stays_through_a_membership_change(down, up):
-    ring = VotingRing.form(4)
+    ring = FormedCluster.bare(4)
     for turn in range(60):
         if turn == 20:
             ring.cluster.nodes[2].leave()
         ring.send(1, 100)
-        inject(ring, pause, [4], down, up)
+        inject(ring, PAUSE, [4], down, up)
     assert set(rings(ring)) == {(1, 2, 3, 4), (1, 3, 4)}
 
 
 @pytest.mark.parametrize("paused", [[1], [2], [1, 2]], ids=str)
 def test_an_answer_that_arrives_during_a_short_pause_counts(paused):
-    ring = VotingRing.form(3)
-    pause(ring.cluster, 3, True)
-    ring.cluster.kernel.after(2.7, pause, ring.cluster, 3, False)
+    ring = FormedCluster.bare(3)
+    ring.strike(replace(PAUSE, duration=2.7), 3)
     ring.cluster.run(2.5)
-    inject(ring, pause, paused, 1.7, ROUND)
+    inject(ring, PAUSE, paused, 1.7, ROUND)
     assert {each for node in (1, 2, 3) for each in rings(ring, node)} == {(1, 2, 3)}

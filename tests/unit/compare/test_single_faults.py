@@ -4,8 +4,8 @@ import inspect
 from collections import defaultdict
 from pathlib import Path
 
+from bench.baseline import WORLDS
 from corosynclab import Lab, faults
-from corosyncsim import sickness
 from corosyncsim.cluster import Cluster
 from corosyncsim.injection.injector import Injector
 from corosyncsim.plan import listing
@@ -39,6 +39,7 @@ SIMULATOR = {
     "mute": "tokens-lost",
     "storm": "storm",
     "firewall rejects": "reject-path",
+    "loss": "heavy-loss",
     "reuse knet sequences": "loss",
     "reload of a wrong node list": "list-missing",
     "kill an engine": "votequorum-crash",
@@ -52,17 +53,13 @@ SIMULATOR = {
     "stream": "client-stream",
     "cut off qnetd": "device-cut",
 }
-SICKNESSES = {
-    "outage": "unplug",
-    "deafness": "deaf",
-    "unreachable_peer": "broken-path",
-    "pause": "pause",
-    "crash": "crash",
-    "reboot": "power-off",
-    "blackhole": "blackhole-in",
-    "outbound_blackhole": "blackhole-out",
-    "heavy_loss": "heavy-loss",
+BASELINE = {
+    "delay": "far-loss-40",
+    "rate limit": "rate-limit",
+    "half heard": "half-heard",
+    "multicast outage": "multicast-outage",
 }
+"""The simulator's faults that real daemons meet in ``bench.baseline`` instead."""
 LAB = {
     "crash": "crash",
     "kill": "client-crash",
@@ -91,9 +88,9 @@ def public_functions(*owners):
 
 def test_every_fault_of_the_simulator_is_enumerated():
     injector = Injector(Cluster(with_services(draw(1, (3, 3), 1))))
-    assert set(injector._handlers) == set(SIMULATOR)
-    assert {name for name, types in public_functions(sickness) if "on" in types} == set(SICKNESSES)
-    assert {*SIMULATOR.values(), *SICKNESSES.values()} <= set(FAULTS)
+    assert set(injector._handlers) == {*SIMULATOR, *BASELINE}
+    assert set(BASELINE.values()) <= set(WORLDS)
+    assert set(SIMULATOR.values()) <= set(FAULTS)
     assert {each.detail for each in FAULTS.values() if each.kind is Kind.WRONG_LIST} == set(listing.KINDS)
 
 

@@ -1,12 +1,15 @@
 """A campaign fails if its cases left one of its checks with nothing to judge."""
 
-from types import SimpleNamespace
+from dataclasses import replace
 
 import pytest
 
+from corosyncsim import __main__ as simulator
+from corosyncsim.plan.faults import draw
+from corosyncsim.record.mechanisms import Mechanism
+from corosyncsim.run import execute
 from tests.changes import __main__ as changes
 from tests.diagnosis import __main__ as diagnosis
-from tests.simulation import sick_nodes
 
 
 @pytest.mark.parametrize(("outcome", "reason"), [("done", None), ("rerun", None), ("refused", "no command succeeded")])
@@ -30,8 +33,9 @@ def test_diagnosis(count, details, reason):
     assert diagnosis.summarise({f"seed-{seed}": record for seed in range(count)}) == reason
 
 
-@pytest.mark.parametrize(("seeds", "held", "status"), [("1-125", True, 0), ("1-125", False, 1), ("7", False, 0)])
+@pytest.mark.parametrize(("seeds", "held", "status"), [("1-50", True, 0), ("1-50", False, 1), ("7", False, 0)])
 def test_quarantine(monkeypatch, seeds, held, status):
-    monkeypatch.setattr(sick_nodes, "played", lambda _seed: SimpleNamespace(ever_held=held, broken={}))
-    monkeypatch.setattr("sys.argv", ["sick_nodes", seeds])
-    assert sick_nodes.main() == status
+    report, history = execute(draw(1, (2, 2), 0.0))
+    report = replace(report, mechanisms=frozenset([Mechanism.QUARANTINE] * held))
+    monkeypatch.setattr(simulator, "execute_sampled", lambda *_, **__: (report, history))
+    assert simulator.main(["run", "--plans", "quarantine", "--seeds", seeds]) == status

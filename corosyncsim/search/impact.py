@@ -1,0 +1,132 @@
+"""What users feel of a fault, computed from what clients have observed, whether in the simulator or on real daemons."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from math import inf
+from typing import Final, NamedTuple
+
+from corosyncsim.checkers.quorum import Belief
+from corosyncsim.checkers.spare_node import evictions, harmed
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import Fault, Plan
+
+STALL: Final = 1.0
+"""Seconds that a message must wait for its delay to count as a stall."""
+USELESS: Final = 0.25
+"""The share of its packets, or of the time, from which a port's loss leaves TCP no useful throughput."""
+STOPS: Final = (faults.CRASH, faults.HOST_DOWN, faults.LEAVE)
+
+Span = tuple[float, float]
+
+
+class Observed(NamedTuple):
+    """The observations of one run. Times are in seconds since the measurement began."""
+
+    beliefs: Sequence[Belief]
+    """The quorum notifications that were in force."""
+    waits: Mapping[int, Sequence[Span]]
+    """By node, from sending each message until its delivery on that node."""
+    packets: float = 0.0
+    back: float = 0.0
+
+
+class Impact(NamedTuple):
+    """The effect of a plan's faults. Lower is better throughout, and times are in seconds."""
+
+    harmed: int = 0
+    """The number of healthy nodes that were evicted or lost quorum."""
+    evictions: int = 0
+    """How often a running node was evicted."""
+    inquorate: float = 0.0
+    """The longest total time for which a healthy node had no quorum."""
+    two_quorums: float = 0.0
+    """The longest time for which a node kept its quorum beside a newer one that lacked it."""
+    stall: float = 0.0
+    """The longest time for which a healthy node waited for its own message, or had no quorum."""
+    stalled: float = 0.0
+    """The largest total of a healthy node's stalls."""
+    starved: float = 0.0
+    """The longest total time for which any node, even a sick one, had quorum but waited for its own messages."""
+    useless: float = 0.0
+    """The time for which a node was a member although its port was useless for TCP."""
+    packets: float = 0.0
+    """The most datagrams per second that were sent to one node during the faults, beyond its rate before them."""
+    back: float = 0.0
+    """The time from the repair until all nodes shared a ring."""
+
+
+def healthy_nodes(plan: Plan) -> set[int]:
+    """Return the nodes that no fault singles out. Nobody is to blame for delay, or for a fault of a site or the network."""
+    blamed = [fault for fault in plan.faults if fault.kind == faults.NOT_TRANSITIVE or len(fault.nodes) == 1]
+    sick = {node for fault in blamed if fault.kind != faults.DELAY for node in fault.struck}
+    return set(plan.node_ids) - sick or set(plan.node_ids) - _stopped(plan)
+
+
+def impact_of(observed: Observed, plan: Plan, healthy: Collection[int]) -> Impact:
+    """Return the impact of a plan's faults, which were repaired after ``plan.duration``."""
+    beliefs = observed.beliefs
+    stalls = {node: [wait for wait in waits if wait[1] - wait[0] > STALL] for node, waits in observed.waits.items()}
+
+    def spans(node: int, *, quorate: bool) -> list[Span]:
+        return [(each.begins, each.ends) for each in beliefs if each.node_id == node and each.quorate == quorate]
+
+    outages = [_union([*stalls[node], *spans(node, quorate=False)]) for node in healthy]
+    return Impact(
+        harmed=len(harmed(beliefs, healthy)),
+        evictions=sum(node not in _stopped(plan) for _, node in evictions(beliefs)),
+        inquorate=max((_length(spans(node, quorate=False)) for node in healthy), default=0.0),
+        two_quorums=_two_quorums([belief for belief in beliefs if belief.quorate]),
+        stall=max((end - start for each in outages for start, end in each), default=0.0),
+        stalled=max(map(_length, outages), default=0.0),
+        starved=max(_overlap(each, spans(node, quorate=True)) for node, each in stalls.items()),
+        useless=max(_useless(beliefs, plan, node) for node in plan.node_ids),
+        packets=observed.packets,
+        back=observed.back,
+    )
+
+
+def _stopped(plan: Plan) -> set[int]:
+    return {node for fault in plan.faults if fault.kind in STOPS for node in fault.nodes}
+
+
+def _two_quorums(quorate: Sequence[Belief]) -> float:
+    conflicts = [(old, new) for old in quorate for new in quorate if old.begins < new.begins and old.node_id not in new.members]
+    return max([0.0, *(min(old.ends, new.ends) - new.begins for old, new in conflicts)])
+
+
+def _useless(beliefs: Sequence[Belief], plan: Plan, node: int) -> float:
+    """Return the time for which a quorate peer counted the node as a member while all of its links were useless."""
+    one_link = plan.knet is None or plan.knet.links == 1
+    at_port = [fault for fault in plan.faults if fault.struck == (node,) and (one_link or fault.link is None)]
+    useless = [
+        (fault.time, min(fault.time + (inf if fault.every else fault.duration), plan.duration))
+        for fault in at_port
+        if _share_lost(fault) >= USELESS
+    ]
+    member = [(each.begins, each.ends) for each in beliefs if each.quorate and each.node_id != node and node in each.members]
+    return _overlap(useless, member)
+
+
+def _share_lost(fault: Fault) -> float:
+    share = {faults.LOSS: fault.number / 100, faults.ISOLATE: 1.0}.get(fault.kind, 0.0)
+    return share * (fault.duration / fault.every if fault.every else 1.0)
+
+
+def _union(spans: Iterable[Span]) -> list[Span]:
+    merged: list[Span] = []
+    for start, end in sorted(spans):
+        if merged and start <= merged[-1][1]:
+            merged[-1] = (merged[-1][0], max(end, merged[-1][1]))
+        else:
+            merged.append((start, end))
+    return merged
+
+
+def _length(spans: Iterable[Span]) -> float:
+    return sum(end - start for start, end in spans)
+
+
+def _overlap(some: Iterable[Span], others: Iterable[Span]) -> float:
+    merged = _union(others)
+    return sum(max(0.0, min(end, until) - max(start, since)) for start, end in _union(some) for since, until in merged)

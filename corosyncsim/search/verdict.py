@@ -1,0 +1,136 @@
+"""Compares a world's runs with the baseline's, and tells a lasting difference from chance."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from statistics import median
+from typing import Final, NamedTuple
+
+from corosyncd.totem.config import EXTENSIONS
+from corosyncsim.checkers import spare_node
+from corosyncsim.cluster import Cluster
+from corosyncsim.search.impact import Impact
+from corosyncsim.search.trial import BASELINE, DEFAULTS, NO_EXTENSIONS, Trial, Variant, run_trial
+from corosyncsim.search.worlds import World
+
+HARMS: Final = (
+    "harmed",
+    spare_node.BYSTANDERS.name,
+    "two_quorums",
+    "inquorate",
+    "evictions",
+    spare_node.ONE_EVICTION.name,
+    *("stall", "stalled", "starved", "useless", "packets", "back"),
+)
+"""The figures of ``Impact`` and the fixed goals, the gravest first."""
+SLACK: Final = {
+    "two_quorums": 1 / 8,
+    "inquorate": 1 / 4,
+    "stall": 1 / 4,
+    "stalled": 5 / 8,
+    "starved": 5 / 8,
+    "useless": 1,
+    "back": 5 / 8,
+}
+"""A time is worse if it exceeds the other by a quarter, plus this multiple of ``token`` plus ``consensus``."""
+PACKETS_SLACK: Final = 50.0
+"""A rate of datagrams is worse if it exceeds twice the other by this many per second, unless it buys fewer stalls."""
+CONFIRMING: Final = 4
+"""The score that confirms a harm. Each fresh seed adds 1 if the harm recurs, and takes 2 if the baseline does worse instead."""
+MOST_SEEDS: Final = 7
+"""The number of fresh seeds after which a harm is dismissed."""
+SAMPLE: Final = 3
+"""The number of seeds that decide whether a variation of a confirmed world still has its harm."""
+SETTINGS: Final = (*EXTENSIONS, "knet_fast_ping")
+
+
+def worse(one: Impact, other: Impact, timeouts: float) -> set[str]:
+    """Return the figures in which ``one`` is clearly worse. ``timeouts`` is ``token`` plus ``consensus``, in seconds."""
+    found = {name for name in SLACK if _is_longer(one, other, name, timeouts)}
+    # One eviction is the price of ending a stall, or of moving the services off a useless port.
+    price = one.evictions == 1 and max(other.stalled, other.starved, other.useless) >= timeouts
+    counts = {
+        "harmed": one.harmed > other.harmed,
+        "evictions": one.evictions > other.evictions and not price,
+        "packets": one.packets > 2 * other.packets + PACKETS_SLACK and not _is_longer(other, one, "stalled", timeouts),
+    }
+    return found | {name for name, is_worse in counts.items() if is_worse}
+
+
+def _is_longer(one: Impact, other: Impact, name: str, timeouts: float) -> bool:
+    return bool(getattr(one, name) > 1.25 * getattr(other, name) + SLACK[name] * timeouts)
+
+
+class Verdict(NamedTuple):
+    """The outcome for one world."""
+
+    harms: dict[str, str]
+    """The confirmed harms, the gravest first, each with its figures."""
+    gains: frozenset[str]
+    """The figures in which the defaults did better in the first run."""
+    simulated: float
+
+
+class Comparison:
+    """The runs of one world. Each is made once, when it is first needed. Run ``n`` has the world's seed plus ``n``."""
+
+    def __init__(self, world: World, prepare: Callable[[Cluster], None] = lambda cluster: None) -> None:
+        """``prepare`` can plant a defect in every run but the baseline's."""
+        self._world = world
+        self._prepare = prepare
+        self._trials: dict[str, dict[int, Trial]] = {}
+
+    def verdict(self, screening: int = 1) -> Verdict:
+        """Confirm or dismiss each harm that shows in the first ``screening`` runs."""
+        scores = dict.fromkeys({harm for run in range(screening) for harm in self._harms(run)}, 0)
+        confirmed: set[str] = set()
+        for count in range(1, MOST_SEEDS + 1):
+            if not scores:
+                break
+            harms, gains = self._harms(screening + count - 1), self._gains(screening + count - 1)
+            scores = {harm: score + (harm in harms) - 2 * (harm in gains) for harm, score in scores.items()}
+            confirmed |= {harm for harm, score in scores.items() if score >= CONFIRMING}
+            scores = {harm: score for harm, score in scores.items() if (count - 2) / 2 < score < CONFIRMING}
+        simulated = sum(trial.simulated for trials in self._trials.values() for trial in trials.values())
+        return Verdict({harm: self._figures(harm) for harm in HARMS if harm in confirmed}, frozenset(self._gains(0)), simulated)
+
+    def shows(self, harm: str) -> bool:
+        """Return whether every run of a small sample has the harm."""
+        return all(harm in self._harms(run) for run in range(SAMPLE))
+
+    def causes(self, harm: str) -> list[str]:
+        """Return the settings that each cure the harm when turned off; or ``extensions``, if only all together do."""
+        runs = [run for run in range(MOST_SEEDS + 1) if run in self._runs(DEFAULTS) and harm in self._harms(run)][:SAMPLE]
+
+        def cures(variant: Variant) -> bool:
+            return not any(harm in self._harms(run, variant) for run in runs)
+
+        single = [name for name in SETTINGS if cures(Variant({name: 0}))]
+        return single or ["extensions"] * cures(NO_EXTENSIONS)
+
+    def _runs(self, variant: Variant) -> dict[int, Trial]:
+        return self._trials.setdefault(repr(variant), {})
+
+    def _trial(self, variant: Variant, run: int) -> Trial:
+        trials = self._runs(variant)
+        if run not in trials:
+            prepare = (lambda cluster: None) if variant is BASELINE else self._prepare
+            trials[run] = run_trial(self._world, variant, self._world.plan.seed + run, prepare)
+        return trials[run]
+
+    def _harms(self, run: int, variant: Variant = DEFAULTS) -> set[str]:
+        ours, theirs = self._trial(variant, run), self._trial(BASELINE, run)
+        return worse(ours.impact, theirs.impact, self._world.timeouts) | {violation.name for violation in ours.missed}
+
+    def _gains(self, run: int) -> set[str]:
+        return worse(self._trial(BASELINE, run).impact, self._trial(DEFAULTS, run).impact, self._world.timeouts)
+
+    def _figures(self, harm: str) -> str:
+        def values(variant: Variant) -> Iterator[float]:
+            for trial in self._runs(variant).values():
+                yield getattr(trial.impact, harm) if harm in Impact._fields else any(each.name == harm for each in trial.missed)
+
+        ours, theirs = list(values(DEFAULTS)), list(values(BASELINE))
+        if harm in Impact._fields:
+            return f"{harm} {round(median(ours), 1):g} against {round(median(theirs), 1):g}"
+        return f'"{harm}" missed in {sum(ours)} of {len(ours)} runs, against {sum(theirs)}'
