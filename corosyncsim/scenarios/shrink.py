@@ -184,7 +184,7 @@ class _Search:
         script = self._first([replace(script, plan=replace(script.plan, conditions=CALM_CONDITIONS))], script)
         if script.plan.services:
             script = self._first([replace(script, plan=replace(script.plan, services=USUAL_OPTIONS))], script)
-        for candidate in calmer(script):
+        for candidate in _calmer(script):
             script = self._first([replace(script, plan=candidate(script.plan))], script)
         script = self._fewer_nodes(script)
         script = self._sooner(script)
@@ -238,7 +238,7 @@ def _shifted(script: Script, since: float, by: float) -> Script:
     return replace(script, steps=steps, end=script.end - by)
 
 
-def calmer(script: Script) -> Iterator[Callable[[Plan], Plan]]:
+def _calmer(script: Script) -> Iterator[Callable[[Plan], Plan]]:
     """Yield functions that each simplify one setting of the plan."""
     yield lambda plan: replace(plan, barrier=False)
     for each in fields(Conditions):

@@ -7,14 +7,14 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from corosyncsim.network import Conditions
-from corosyncsim.plan.faults import BOTH, LOSS, Plan
-from corosyncsim.plan.options import KnetOptions
-from corosyncsim.scenarios.comparison import commands_of, compare, world_of
+from corosyncsim.injection.directed_plans import LAN
+from corosyncsim.plan.faults import BOTH, LOSS
+from corosyncsim.plan.options import KnetOptions, Options
+from corosyncsim.scenarios.comparison import NO_HARM, commands_of, world_of
 from corosyncsim.scenarios.scenario import Block, text_of
-from corosyncsim.scenarios.shrink import Script, calmer
+from corosyncsim.scenarios.shrink import Script
 from corosyncsim.search.probed import Probes
-from corosyncsim.search.verdict import Comparison
+from corosyncsim.search.verdict import SAMPLE, Comparison
 from corosyncsim.search.worlds import World
 
 FEWEST_NODES: Final = 3
@@ -25,25 +25,28 @@ Simplification = Callable[[World], World]
 
 def shrink_world(world: World, harm: str) -> str:
     """Return the text of a scenario with the simplest variation of the world that still has the harm."""
+    steps = [world]
     for simplify in _simplifications(world):
-        simpler = simplify(world)
-        if simpler != world and simpler.plan.faults and Comparison(simpler).shows(harm):
-            world = simpler
-    comparison = Comparison(world)
-    output, causes = compare(comparison), comparison.causes(harm)
-    cure = f"turning off {' or '.join(causes)} cures it" if causes else "no setting cures it"
-    about = f'# World {world.plan.seed}, shrunk for "{harm}": {cure}.'
-    return text_of([Block([about, *map(str, commands_of(world))], output)])
+        simpler = simplify(steps[-1])
+        if simpler != steps[-1] and simpler.plan.faults and Comparison(simpler).shows(harm):
+            steps.append(simpler)
+    # A few runs can accept a world in which the harm is too rare to be confirmed. Then take a step back.
+    while not (verdict := (comparison := Comparison(steps[-1])).verdict(SAMPLE)).harms.get(harm) and len(steps) > 1:
+        steps.pop()
+    about = f'# World {world.plan.seed}, shrunk for "{harm}": {comparison.cause(harm)}.'
+    return text_of([Block([about, *map(str, commands_of(steps[-1]))], list(verdict.harms.values()) or [NO_HARM])])
 
 
 def _simplifications(world: World) -> Iterator[Simplification]:
     """Yield the steps to try, those that save the most time first."""
     plan = world.plan
+    yield lambda world: world._replace(probes=world.probes._replace(size=min(world.probes.size, Probes().size)))
     for fault in reversed(plan.faults):
         yield lambda world, gone=fault: world.with_plan(faults=tuple(each for each in world.plan.faults if each != gone))  # type: ignore[misc]
-    yield lambda world: world.with_plan(conditions=Conditions())
-    for change in calmer(Script(plan, None, (), 0.0)):
-        yield partial(_changed, change)
+    yield lambda world: world.with_plan(conditions=LAN)
+    for name in ("loss", "rate"):
+        yield partial(_without_condition, name)
+    yield lambda world: world.with_plan(services=Options()) if len(plan.node_ids) >= FEWEST_NODES else world
     for node in reversed(plan.node_ids):
         yield partial(_without, node)
     yield lambda world: world.with_plan(knet=world.plan.knet and KnetOptions(), faults=_details(world, link=None))
@@ -51,11 +54,10 @@ def _simplifications(world: World) -> Iterator[Simplification]:
     yield lambda world: world.with_plan(
         faults=tuple(replace(each, seconds=0.0) if each.kind == LOSS else each for each in world.plan.faults)
     )
-    yield lambda world: world._replace(probes=world.probes._replace(size=min(world.probes.size, Probes().size)))
 
 
-def _changed(change: Callable[[Plan], Plan], world: World) -> World:
-    return world._replace(plan=replace(change(world.plan), barrier=world.plan.barrier))
+def _without_condition(name: str, world: World) -> World:
+    return world.with_plan(conditions=replace(world.plan.conditions, **{name: getattr(LAN, name)}))
 
 
 def _details(world: World, **changes: object) -> tuple[object, ...]:

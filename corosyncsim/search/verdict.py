@@ -10,7 +10,7 @@ from corosyncd.totem.config import EXTENSIONS
 from corosyncsim.checkers import spare_node
 from corosyncsim.cluster import Cluster
 from corosyncsim.search.impact import Impact
-from corosyncsim.search.trial import BASELINE, DEFAULTS, NO_EXTENSIONS, Trial, Variant, run_trial
+from corosyncsim.search.trial import BASELINE, DEFAULTS, Trial, Variant, run_trial
 from corosyncsim.search.worlds import World
 
 HARMS: Final = (
@@ -41,7 +41,9 @@ MOST_SEEDS: Final = 7
 """The number of fresh seeds after which a harm is dismissed."""
 SAMPLE: Final = 3
 """The number of seeds that decide whether a variation of a confirmed world still has its harm."""
-SETTINGS: Final = (*EXTENSIONS, "knet_fast_ping")
+EARLY_LINK_UP: Final = "the early link-up (which has no setting)"
+DIFFERENCES: Final = (*EXTENSIONS, "knet_fast_ping", EARLY_LINK_UP)
+"""What corosyncd has and the baseline lacks."""
 
 
 def worse(one: Impact, other: Impact, timeouts: float) -> set[str]:
@@ -95,18 +97,31 @@ class Comparison:
         return Verdict({harm: self._figures(harm) for harm in HARMS if harm in confirmed}, frozenset(self._gains(0)), simulated)
 
     def shows(self, harm: str) -> bool:
-        """Return whether every run of a small sample has the harm."""
-        return all(harm in self._harms(run) for run in range(SAMPLE))
+        """Return whether ``SAMPLE`` runs have the harm before two lack it."""
+        lacking = 0
+        for run in range(SAMPLE + 1):
+            lacking += harm not in self._harms(run)
+            if lacking > 1 or run + 1 - lacking == SAMPLE:
+                break
+        return lacking <= 1
 
-    def causes(self, harm: str) -> list[str]:
-        """Return the settings that each cure the harm when turned off; or ``extensions``, if only all together do."""
-        runs = [run for run in range(MOST_SEEDS + 1) if run in self._runs(DEFAULTS) and harm in self._harms(run)][:SAMPLE]
+    def cause(self, harm: str) -> str:
+        """Name the settings that each cure a confirmed harm when turned off, or else those that do so together."""
+        runs = [run for run in sorted(self._runs(DEFAULTS)) if harm in self._harms(run)][:SAMPLE]
 
-        def cures(variant: Variant) -> bool:
+        def cures(*off: str) -> bool:
+            variant = Variant({name: 0 for name in off if name != EARLY_LINK_UP}, old_libknet=EARLY_LINK_UP in off)
             return not any(harm in self._harms(run, variant) for run in runs)
 
-        single = [name for name in SETTINGS if cures(Variant({name: 0}))]
-        return single or ["extensions"] * cures(NO_EXTENSIONS)
+        if single := [name for name in DIFFERENCES if cures(name)]:
+            return f"turning off {' or '.join(single)} cures it"
+        needed = list(DIFFERENCES)
+        if not cures(*needed):
+            return "turning off the extensions does not cure it"
+        for name in DIFFERENCES:
+            if cures(*(rest := [other for other in needed if other != name])):
+                needed = rest
+        return f"turning off {' and '.join(needed)} cures it"
 
     def _runs(self, variant: Variant) -> dict[int, Trial]:
         return self._trials.setdefault(repr(variant), {})

@@ -22,9 +22,9 @@ TIMERS: Final[tuple[dict[str, int], ...]] = (
     *({},) * 8,
     *({"token_coefficient": 125},) * 4,  # Proxmox VE
     *({**_PROFILE, "token": 3650},) * 6,
-    {"token": 10_000},
-    {**_PROFILE, "token": 30_000},
 )
+LONG_TIMERS: Final = ({"token": 10_000}, {**_PROFILE, "token": 30_000})
+"""These make a run several times longer, so only clusters of up to three nodes have them."""
 MESSAGE_SIZES: Final = (100, 100, 500, 500, 4000, 4000, 20_000)
 HOST_FAULTS: Final = (faults.MACHINE_PAUSE, faults.CRASH, faults.HOST_DOWN, faults.LEAVE)
 ROUNDS: Final = 5
@@ -55,15 +55,19 @@ def draw_world(seed: int) -> World:
     nodes = tuple(range(1, random.choice(SIZES) + 1))
     transport, options = random.choice(TRANSPORTS), _quorum(random, len(nodes))
     knet = KnetOptions(links=random.choice((1, 1, 2))) if transport == "knet" else None
-    settings = _settings(random.choice(TIMERS), len(nodes)) | ({"fast_failover": 0} if options.device else {})
+    settings = _settings(random.choice(TIMERS + LONG_TIMERS * (len(nodes) <= 3)), len(nodes)) | (
+        {"fast_failover": 0} if options.device else {}
+    )
     plan = Plan(
         seed, nodes, settings, _network(random, nodes), IDLE, True, (), 0.0, options, knet=knet, multicast=transport == "udp"
     )
     timeouts = World(plan, Probes()).timeouts
     first = random.choice(nodes)
     schedule = [_fault(random, plan, first, timeouts)]
-    if random.random() < 0.4:  # Faults often share a cause, and so a node.
-        second = _fault(random, plan, random.choice((first, random.choice(nodes))), timeouts)
+    congested = schedule[0].kind == faults.DELAY and random.random() < 0.6  # A queue that delays packets also overflows.
+    if congested or random.random() < 0.35:
+        node = random.choice((first, random.choice(nodes)))  # Faults often share a cause, and so a node.
+        second = sickness(random, plan, first, faults.LOSS) if congested else _fault(random, plan, node, timeouts)
         schedule.append(replace(second, time=round(random.uniform(0.0, 1.0) ** 2 * 2 * timeouts, 1)))
     probes = Probes(random.choice(MESSAGE_SIZES), round(timeouts / PROBES_PER_ROUND, 1))
     return World(replace(plan, faults=tuple(schedule), duration=round(ROUNDS * timeouts)), probes)
