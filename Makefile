@@ -36,7 +36,7 @@ ON_BUILD := $(if $(BUILD), and not pure)
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo lab test extensive pythons compiled lint types imports docs man samples check interop packages release-check release-status incidents changes monitoring chaos soak replication compare single-faults reconfigure bounds fuzz mutate bench failover deb wheel format clean diagnosis
+.PHONY: help setup demo lab test extensive pythons compiled lint types imports docs man samples check interop packages release-check release-status incidents changes monitoring chaos soak replication compare single-faults search reconfigure bounds fuzz mutate bench failover deb wheel format clean diagnosis
 
 # List the targets that have a ## comment, then the names of the others.
 help:
@@ -154,6 +154,10 @@ compare: $(STAMP)
 single-faults: $(COMPILED)
 	$(BIN)/python -m tests.compare --single $(patsubst %,'%',$(or $(ONLY),*)) --packages $(COMPILED) --jobs $(or $(JOBS),5) --resume
 
+# Search simulated worlds for harm that the extensions do. The compiled build is about twice as fast.
+search: $(COMPILED)
+	PYTHONPATH=$(COMPILED) $(BIN)/python -P -m corosyncsim search --seeds $(or $(WORLDS),1-100) --jobs $(or $(JOBS),2)
+
 # Compare the effects of random reloads on corosyncd, Corosync and mixed rings. Needs the interop setup.
 reconfigure: $(STAMP)
 	$(BIN)/python -m pytest -p tests.release.shard --shard=$(PART) -m extensive tests/interop/test_reconfiguration.py
@@ -182,6 +186,7 @@ bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root,
 	$(BIN)/python -m bench.membership_phases --compiled $(COMPILED)
 	$(BIN)/python -m bench.calls --compiled $(COMPILED)
 	$(BIN)/python -m bench.logs
+	PYTHONPATH=$(COMPILED):. $(BIN)/python -P -m bench.search
 	$(BIN)/python -m bench.pacemaker.updates --compiled $(COMPILED)
 	$(BIN)/python -m bench.gfs2_locks --compiled $(COMPILED)
 	$(BIN)/python -m bench.pacemaker --compiled $(COMPILED)

@@ -168,7 +168,7 @@ def _execute(
     if options.plans == "quarantine":
         return execute_sampled(plan, sink, frames=frames)
     adapt, prepare = changes(_mutant(plan, options.defect))
-    return execute(plan, sink, adapt, frames=frames, prepare=prepare)
+    return execute(plan, sink=sink, adapt=adapt, frames=frames, prepare=prepare)
 
 
 def _range(least: int, most: int) -> Callable[[str], tuple[int, int]]:

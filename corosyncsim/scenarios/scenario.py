@@ -184,6 +184,7 @@ _READERS: Final[Mapping[type, Callable[[str], Any]]] = {bool: _yes, tuple: _numb
 _NUMBER_READERS: Final[Mapping[str, Callable[[str], int]]] = {
     faults.MUTE: TYPE_NAMES.index,
     faults.LOSS: lambda text: range(101).index(int(text)),
+    faults.RATE_LIMIT: lambda text: range(1 << 32).index(int(text)),
 }
 
 

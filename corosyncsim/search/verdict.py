@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from statistics import median
 from typing import Final, NamedTuple
 
 from corosyncd.totem.config import EXTENSIONS
 from corosyncsim.checkers import spare_node
-from corosyncsim.cluster import Cluster
 from corosyncsim.search.impact import Impact
 from corosyncsim.search.trial import BASELINE, DEFAULTS, Trial, Variant, run_trial
 from corosyncsim.search.worlds import World
@@ -76,10 +75,8 @@ class Verdict(NamedTuple):
 class Comparison:
     """The runs of one world. Each is made once, when it is first needed. Run ``n`` has the world's seed plus ``n``."""
 
-    def __init__(self, world: World, prepare: Callable[[Cluster], None] = lambda cluster: None) -> None:
-        """``prepare`` can plant a defect in every run but the baseline's."""
+    def __init__(self, world: World) -> None:
         self._world = world
-        self._prepare = prepare
         self._trials: dict[str, dict[int, Trial]] = {}
 
     def verdict(self, screening: int = 1) -> Verdict:
@@ -129,8 +126,7 @@ class Comparison:
     def _trial(self, variant: Variant, run: int) -> Trial:
         trials = self._runs(variant)
         if run not in trials:
-            prepare = (lambda cluster: None) if variant is BASELINE else self._prepare
-            trials[run] = run_trial(self._world, variant, self._world.plan.seed + run, prepare)
+            trials[run] = run_trial(self._world, variant, self._world.plan.seed + run)
         return trials[run]
 
     def _harms(self, run: int, variant: Variant = DEFAULTS) -> set[str]:

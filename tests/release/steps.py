@@ -28,7 +28,7 @@ OWN_STEP = (
     *("random_changes", "reconfiguration", "systemd"),
 )
 """The interop files that the step ``interop`` leaves to other steps."""
-SIMULATED = "--level cluster --links 1-2 --encrypted --nodes 2-5 --minutes 0.5"
+SIMULATED = "--level cluster --links 1-2 --encrypted --nodes 2-5 --minutes 0.5 --sick"
 """The options of ``corosyncsim campaign``, which also needs enough seeds to reach every mechanism."""
 SAMPLE_FAULTS = (
     # These have caught faults in corosyncd.
@@ -75,6 +75,7 @@ GATE = {
     "ci": Step([".ci/run"], COMPILER),
     "compiled": Step(["make compiled", "make fuzz BUILD=build/compiled INPUTS=100000"], COMPILER),
     "simulation": Step(["python -m corosyncsim campaign --jobs 2 --seeds 1-150"]),
+    "search": Step(["make search WORLDS=1-1000"], COMPILER),
     "faults": Step([f"make single-faults JOBS=3 ONLY='{' '.join(SAMPLE_FAULTS)}'"], (*C_CLIENTS, *DEVICE)),
     "upgrade": Step(release("test_upgrade.py"), LAB),
     "database": Step(release("test_database.py -k bookworm"), (*LAB, *MACHINES, "dpkg-dev")),
@@ -139,7 +140,7 @@ CAMPAIGNS = {
     "single-faults": Step([f"make single-faults ONLY={name}.*" for name in FAULTS], (*C_CLIENTS, *DEVICE)),
     "compare-sick": Step(make("compare SEED=1000 SCENARIOS=20", 3), (*C_CLIENTS, *DEVICE)),
     "seeds": Step(seeds(f"corosyncsim run {SIMULATED} --jobs 2 --seeds {{first}}-{{last}}", 151, 1000, 125)),
-    "quarantine": Step(seeds("tests.simulation.sick_nodes {first}-{last}", 1, 500, 125)),
+    "quarantine": Step(seeds("corosyncsim run --plans quarantine --seeds {first}-{last}", 1, 500, 125)),
     "incidents": Step(["make incidents"], (*LAB, "iputils-ping")),
     "diagnosis": Step(make("diagnosis", 6), (*C_CLIENTS, *DEVICE, "iputils-ping")),
     "monitoring": Step(["make monitoring"], (*LAB, "prometheus", "chromium")),

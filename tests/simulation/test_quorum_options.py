@@ -37,6 +37,9 @@ SPLITS = {
     ),
 }  # fmt: skip
 
+WITHOUT_SICKNESS = [option for option in CAMPAIGN if option != "--sick"]
+"""The options under which the seeds were pinned."""
+
 
 @pytest.mark.parametrize("name", series(SPLITS))
 def test_the_right_side_of_a_split_keeps_quorum(name):
@@ -63,12 +66,12 @@ def test_the_device_leaves_a_hung_node_only_because_its_polls_block(device):
 @pytest.mark.extensive
 @pytest.mark.parametrize("seed", [pytest.param(232, id="device vote"), pytest.param(602, id="reload")])
 def test_the_final_queries_wait_for_votes_in_flight(seed):
-    report, _ = execute(_plan(_parser().parse_args(["run", *CAMPAIGN]), seed))
+    report, _ = execute(_plan(_parser().parse_args(["run", *WITHOUT_SICKNESS]), seed))
     assert report.violations == ()
 
 
 def test_seeds_draw_every_option_and_a_scenario_can_state_them():
-    options = _parser().parse_args(["run", *CAMPAIGN])
+    options = _parser().parse_args(["run", *WITHOUT_SICKNESS])
     plans = [_plan(options, seed) for seed in range(1, 61)]
     for name in ("votes", "two_node", "tie_breaker", "last_man_standing", "wait_for_all", "allow_downscale"):
         assert any(getattr(drawn.services, name) for drawn in plans), name
