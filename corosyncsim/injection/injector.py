@@ -96,7 +96,8 @@ class Injector:
         if self._over:
             return lambda: None
         self.injected[fault.kind] += self._takes_effect(fault)
-        self._cluster.recorder.fault_injected(fault.kind, fault.struck, fault.duration, str(fault), fault.link)
+        struck = fault.struck(self._cluster.nodes)
+        self._cluster.recorder.fault_injected(fault.kind, struck, fault.duration, str(fault), fault.link)
         undo = self._handlers[fault.kind](fault)
         self._opened += 1
         if undo is not None:

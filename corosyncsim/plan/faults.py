@@ -110,10 +110,12 @@ class Fault:
         inbound = [(far, near) for near, far in outbound]
         return {BOTH: outbound + inbound, INBOUND: inbound, OUTBOUND: outbound}[self.direction]
 
-    @property
-    def struck(self) -> tuple[int, ...]:
-        """The nodes at which the fault may lie. Either end of a path may be to blame."""
-        return self.nodes if self.kind == HALF_HEARD else (*self.nodes, *self.peers)
+    def struck(self, node_ids: Collection[int]) -> tuple[int, ...]:
+        """Return the nodes at which the fault may lie. If it leaves a single path broken, either end may be to blame."""
+        if self.kind != HALF_HEARD:
+            return (*self.nodes, *self.peers)
+        unheard = [node for node in node_ids if node not in (*self.nodes, *self.peers)]
+        return (*self.nodes, *unheard) if len(unheard) == 1 and self.seconds < self.duration else self.nodes
 
     def __str__(self) -> str:
         where = "" if self.link is None else f" on link {self.link}"

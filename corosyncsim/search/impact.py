@@ -59,7 +59,7 @@ class Impact(NamedTuple):
 def healthy_nodes(plan: Plan) -> set[int]:
     """Return the nodes that no fault singles out. Nobody is to blame for delay, or for a fault of a site or the network."""
     blamed = [fault for fault in plan.faults if fault.kind == faults.NOT_TRANSITIVE or len(fault.nodes) == 1]
-    sick = {node for fault in blamed if fault.kind != faults.DELAY for node in fault.struck}
+    sick = {node for fault in blamed if fault.kind != faults.DELAY for node in fault.struck(plan.node_ids)}
     return set(plan.node_ids) - sick or set(plan.node_ids) - _stopped(plan)
 
 
@@ -98,7 +98,7 @@ def _two_quorums(quorate: Sequence[Belief]) -> float:
 def _useless(beliefs: Sequence[Belief], plan: Plan, node: int) -> float:
     """Return the time for which a quorate peer counted the node as a member while all of its links were useless."""
     one_link = plan.knet is None or plan.knet.links == 1
-    at_port = [fault for fault in plan.faults if fault.struck == (node,) and (one_link or fault.link is None)]
+    at_port = [fault for fault in plan.faults if fault.struck(plan.node_ids) == (node,) and (one_link or fault.link is None)]
     useless = [
         (fault.time, min(fault.time + (inf if fault.every else fault.duration), plan.duration))
         for fault in at_port

@@ -1,6 +1,5 @@
 """The search measures what users feel, confirms only lasting differences, and finds planted defects."""
 
-
 import pytest
 
 from corosyncd.totem.events import GatherReason
@@ -70,7 +69,14 @@ def test_when_a_port_is_useless(links, line, seconds):
 
 @pytest.mark.parametrize(
     ("line", "healthy"),
-    [("slow 3 each=1ms", {1, 2}), ("delay 3 by=1ms", {1, 2, 3}), ("cut 1 3", {2}), ("loss percent=5", {1, 2, 3})],
+    [
+        ("slow 3 each=1ms", {1, 2}),
+        ("delay 3 by=1ms", {1, 2, 3}),
+        ("cut 1 3", {2}),
+        ("half-heard 3 peers=2 after=1s", {2}),
+        ("half-heard 3", {1, 2}),
+        ("loss percent=5", {1, 2, 3}),
+    ],
 )
 def test_who_is_healthy(line, healthy):
     assert healthy_nodes(world(line).plan) == healthy
