@@ -89,7 +89,9 @@ def _check(config: str, request: operations.Check) -> operations.Checked:
     errors += filter(None, [quorum_contradiction(loaded)])
     if loaded.local.node_id != request.node:
         errors.append(f"this host would run as node {loaded.local.node_id}, not {request.node}; check its name and addresses")
-    errors += [f"this host does not have the address {each}" for each in loaded.local.links.values() if is_elsewhere(each)]
+    # A link whose interface is down must not block every change.
+    foreign = (each for each in loaded.local.links.values() if is_elsewhere(each, only_up=False))
+    errors += [f"this host does not have the address {each}" for each in foreign]
     reply = operations.Checked(
         errors,
         warnings,

@@ -62,11 +62,12 @@ class UdpTransport(UdpuTransport):
         super().__init__(node_id, members, port, block_unlisted=block_unlisted, source_port=port - 1)
         self.config = config
         self.group = config.address
-        self._interface = interface_of(self._own)
+        self._interface = 0
         self.next_timer = clock() + config.interface_check
         self._readable.register(self._receiver.socket, select.EPOLLIN)
         try:
-            if not is_elsewhere(self._own):
+            if not is_elsewhere(self._own):  # Otherwise the timer opens the sockets, even for an address that is only tentative.
+                self._interface = interface_of(self._own)
                 self._group = self._open_group()
         except BindError:
             self.close()

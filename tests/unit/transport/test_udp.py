@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import socket
 from collections.abc import Iterator
@@ -94,3 +95,13 @@ def test_consecutive_multicast_failures_are_counted(nodes: list[UdpTransport]) -
 def test_an_address_that_is_no_group_is_named() -> None:
     with pytest.raises(BindError, match=r"cannot use 127\.0\.0\.9 port \d+ from 127\.0\.0\.1 for multicasts"):
         UdpTransport(1, MEMBERS, free_port(), MulticastConfig("127.0.0.9"), lambda: 0.0)
+
+
+@pytest.mark.pure
+def test_the_group_is_joined_once_a_tentative_address_is_usable(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Such an address is already listed on its interface, so the interface does not change."""
+    monkeypatch.setattr(udp, "is_elsewhere", lambda _address: True)
+    with contextlib.closing(UdpTransport(1, MEMBERS, free_port(), MulticastConfig("239.192.0.99"), lambda: 0.0)) as late:
+        assert late._group is None
+        late.handle_timer(1.0)
+        assert late._group is not None
