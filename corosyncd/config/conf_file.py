@@ -20,6 +20,7 @@ PATH_LIMIT = 255
 """The limit on the length of a key's full dotted path. It also bounds the nesting depth."""
 _BLANKS = " \t"
 _ENTRY = re.compile(rb"^[ \t]*+[^#\r\n]", re.MULTILINE)
+_LONE_CR = re.compile(rb"\r(?!\n|\Z)")
 _BYTE_ORDER_MARK = b"\xef\xbb\xbf"
 
 
@@ -56,7 +57,7 @@ def parse(path: str, data: bytes, problems: Problems) -> Mapping:
     if data.startswith(_BYTE_ORDER_MARK):
         problems.error(Place(path, 1, 1), "", "the file begins with a byte order mark; save it as UTF-8 without one")
         data = data[len(_BYTE_ORDER_MARK) :]
-    for number, offset, line in _lines(path, data, problems):
+    for number, offset, line in _lines(path, _with_line_ends(path, data, problems), problems):
         _read_line(line, Place(path, number, 1), offset, stack, problems)
     if root.entries and not any(isinstance(node, Mapping) for given in root.entries.values() for _, node in given):
         message = "no section is opened in this file, as in 'totem {'; if it is YAML, its name must end in .yaml"
@@ -67,6 +68,18 @@ def parse(path: str, data: bytes, problems: Problems) -> Mapping:
     while len(stack) > 1:
         _close(stack, 0)
     return root.mapping()
+
+
+def _with_line_ends(path: str, data: bytes, problems: Problems) -> bytes:
+    """Report the first CR without an LF, which ends no line in Corosync. If that is an error, split there, to avoid others."""
+    if found := _LONE_CR.search(data):
+        place = Place(path, data.count(b"\n", 0, found.start()) + 1, 1)
+        if b"totem" in data and b"\n" not in data.rstrip():  # A main file cannot work as a single line.
+            problems.error(place, "", "the file has CR line ends, so it is read as one line; save it with LF line ends")
+            return data.replace(b"\r", b"\n")
+        problems.invisible.setdefault((path, place.line), "CR")
+        problems.warning(place, "", "the line contains a CR, which does not end it; save the file with LF line ends")
+    return data
 
 
 def _lines(path: str, data: bytes, problems: Problems) -> Iterator[tuple[int, int, str]]:

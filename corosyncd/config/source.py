@@ -18,7 +18,7 @@ FILE_VARIABLE: Final = "COROSYNC_MAIN_CONFIG_FILE"
 MAXIMUM_FILE_SIZE = 4 << 20
 """The maximum file size in bytes. A file with 384 nodes and every key is under 200 KiB."""
 
-_SECTION = re.compile(rb"^[ \t]*[A-Za-z0-9._/-]+[ \t]*\{[ \t\r]*$", re.MULTILINE)
+_SECTION = re.compile(rb"(?:^|\r)[ \t]*[A-Za-z0-9._/-]+[ \t]*\{[ \t]*(?:\r|$)", re.MULTILINE)
 """Matches a line that opens a corosync.conf section, which does not occur in YAML."""
 
 

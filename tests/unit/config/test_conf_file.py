@@ -206,3 +206,18 @@ def test_a_repeated_key_has_its_last_value(tmp_path: Path) -> None:
 def test_bytes_that_are_no_text_reach_the_map_as_they_are(tmp_path: Path) -> None:
     loaded = load(tmp_path, conf("  cluster_name: caf\udce9\n"))
     assert dict(loaded.keys)["totem.cluster_name"] == text("caf\udce9")
+
+
+@pytest.mark.parametrize("name", ["corosync.conf", "corosync"])
+@pytest.mark.parametrize("head", ["", "# A comment\n"])
+def test_cr_line_ends_are_named(tmp_path: Path, name: str, head: str) -> None:
+    content = f"{head}totem {{\n  version: 2\n}}\n{NODES}{QUORUM}".replace("\n", "\r")
+    (error,) = errors(load_text(tmp_path, content, name=name))
+    assert "CR line ends" in error
+
+
+def test_a_stray_cr_is_named_but_is_an_error_only_if_corosync_fails_on_it(tmp_path: Path) -> None:
+    loaded = load_text(tmp_path, f"# one\rtwo\ntotem {{\r\n  version: 2\n}}\n{NODES}{QUORUM}", name="corosync.conf")
+    assert (errors(loaded), sum("contains a CR" in each for each in warnings(loaded))) == ([], 1)
+    loaded = load_text(tmp_path, f"totem {{\r\r\n  version: 2\n}}\n{NODES}{QUORUM}", name="corosync.conf")
+    assert "CR" in errors(loaded)[0]
