@@ -281,7 +281,7 @@ class System(Section):
     sched_rr = restart(Choice(("auto", "yes", "no"), booleans=("yes", "no")))
     priority = restart(Text(pattern="[+-]?[0-9]{1,4}|max|min", described="an integer, max or min"))
     move_to_root_cgroup = restart(Choice(("yes", "no", "auto"), booleans=("yes", "no")))
-    allow_knet_handle_fallback = ignored(YesNo, "knet needs no privileges in corosyncd")
+    allow_knet_handle_fallback = ignored(YesNo, "without privileges, knet always starts, and warns if its buffers are small")
     state_dir = restart(replace(Directory, upstream_checks=False))
     instance = restart(INSTANCE)
     run_dir = restart(Directory)

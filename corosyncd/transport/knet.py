@@ -12,12 +12,14 @@ import socket
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from ipaddress import ip_address
 from typing import Final
 
 from corosyncd.knet.config import KnetConfig
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.knet import Knet
 from corosyncd.knet.monitor import LINKS, Datagrams
+from corosyncd.log.api import make_logger
 from corosyncd.log.event import LogEvent
 from corosyncd.transport.backlog import Destination, SendBacklog
 from corosyncd.transport.datagrams import (
@@ -117,6 +119,7 @@ class KnetTransport:
                 sock.setsockopt(socket.SOL_SOCKET, forced, SOCKET_BUFFER)
             except PermissionError:
                 sock.setsockopt(socket.SOL_SOCKET, wanted, SOCKET_BUFFER)
+        self._check_buffers(sock, link, address)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, SOCKET_PRIORITY)
         if family == socket.AF_INET6:
             sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
@@ -134,6 +137,15 @@ class KnetTransport:
         self._receivers[sock.fileno()] = Receiver(sock, self.counters)
         self._readable.register(sock, select.EPOLLIN)
         self._errors.register(sock, 0)  # Mask 0: epoll always reports errors.
+
+    def _check_buffers(self, sock: socket.socket, link: int, address: str) -> None:
+        """Warn if the kernel has silently capped a buffer. Like libknet, compare the reported size, which is doubled."""
+        if ip_address(without_scope(address)).is_loopback:  # A cluster on one machine is for tests, and runs unprivileged.
+            return
+        size = min(sock.getsockopt(socket.SOL_SOCKET, option) for option in (socket.SO_RCVBUF, socket.SO_SNDBUF))
+        if size < SOCKET_BUFFER:
+            log = make_logger(self.knet.notices.append)
+            log.warning("socket_buffer_small", link=link, size=size, wanted=SOCKET_BUFFER)
 
     def _list(self, config: KnetConfig) -> None:
         listed = {without_scope(address): address for links in config.hosts.values() for address in links.values()}
@@ -208,7 +220,8 @@ class KnetTransport:
         """Retry refused datagrams, and send the pings and probes that are due."""
         if self._backlog.queues:
             self.counters.send_full += self._backlog.retry(self._retry, now)
-        self.knet.handle_timer(now)
+        # A ping carries this time, and its pong is read against our clock. The event loop's is up to a millisecond behind.
+        self.knet.handle_timer(max(now, self._clock()))
         self._flush()
 
     def losses(self, watched: Mapping[int, bool]) -> tuple[dict[int, float], dict[int, float]]:

@@ -47,7 +47,7 @@ EXEMPT: Final = {
 }
 LASTING: Final = """
     cgroup_move_failed engine_realtime_denied expected_votes_not_stored last_man_standing_disabled name_rejected nice_failed
-    watchdog_keepalive_stopped watchdog_reset_missed watchdog_timeout_rejected watchdog_unusable
+    socket_buffer_small watchdog_keepalive_stopped watchdog_reset_missed watchdog_timeout_rejected watchdog_unusable
 """.split()  # noqa: SIM905
 """The warnings that are logged once, and shown until the daemon is restarted."""
 PASSING: Final = """

@@ -25,6 +25,10 @@ KNET: Final[Templates] = {
     ),
     # Messages that only corosyncd logs.
     "links_delayed": "the previous daemon did not exit cleanly; the links stay down for {seconds} s while its clients reconnect",
+    "socket_buffer_small": (
+        "link {link} has a socket buffer of {size} bytes instead of {wanted}, so bursts will be dropped and retransmitted. "
+        "Grant the daemon CAP_NET_ADMIN, or raise net.core.rmem_max and net.core.wmem_max to {wanted} on the host"
+    ),
     "link_lossy": ("link {link} to ", _PEER, " is losing packets; traffic moves to another link. Check its cables and switches"),
     "link_clean": ("link {link} to ", _PEER, " no longer loses packets"),
     "link_mtu": ("link {link} to ", _PEER, " carries IP packets of up to {mtu} bytes"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import select
 import socket
 import struct
 import time
@@ -11,7 +12,7 @@ from contextlib import closing
 import pytest
 
 from corosyncd.knet.config import KnetConfig, LinkConfig
-from corosyncd.transport.knet import KnetTransport
+from corosyncd.transport.knet import SOCKET_BUFFER, KnetTransport
 
 LINK = LinkConfig(1.0, 2.0)
 
@@ -85,3 +86,42 @@ def test_frames_of_an_added_node_are_dropped_until_it_is_a_member(monkeypatch: p
         assert transport.receive() == [(b"frame", 0, 2)]
     finally:
         transport.close()
+
+
+def test_latency_is_measured_with_one_clock() -> None:
+    """The event loop's time, which the timer gets, is rounded down to milliseconds."""
+    now = 100.0
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        probe.bind(("127.0.0.1", 0))
+        port = probe.getsockname()[1]
+
+    def node(own: int, peer: int) -> closing[KnetTransport]:
+        config = KnetConfig(own, {0: LINK}, {peer: {0: f"127.0.0.{peer}"}})
+        return closing(KnetTransport(config, None, {0: f"127.0.0.{own}"}, {0: port}, lambda: now))
+
+    with node(1, 2) as one, node(2, 1) as two:
+        now = 101.0009
+        one.handle_timer(101.0)
+        now += 0.0002
+        for transport in (two, one):
+            assert select.select([transport], [], [], 5)[0]
+            transport.receive()
+        assert one.knet.hosts[2].links[0].latency == pytest.approx(200, abs=1)
+
+
+@pytest.mark.pure
+@pytest.mark.parametrize(
+    ("address", "limit", "warns"), [("192.0.2.1", 65536, True), ("192.0.2.1", SOCKET_BUFFER, False), ("127.0.0.1", 65536, False)]
+)
+def test_a_capped_socket_buffer_is_reported(monkeypatch: pytest.MonkeyPatch, address: str, limit: int, warns: bool) -> None:
+    """Without a peer, nothing is sent."""
+
+    class Capped(socket.socket):
+        def getsockopt(self, level: int, option: int) -> int:  # type: ignore[override]
+            is_buffer = level == socket.SOL_SOCKET and option in (socket.SO_RCVBUF, socket.SO_SNDBUF)
+            return 2 * limit if is_buffer else super().getsockopt(level, option)
+
+    monkeypatch.setattr(socket, "socket", Capped)
+    with closing(KnetTransport(KnetConfig(1, {0: LINK}, {}), None, {0: address}, {0: 0}, time.monotonic)) as transport:
+        notices = [(each.level, "131072 bytes" in each.text and "rmem_max" in each.text) for each in transport.notices()]
+    assert notices == [("warning", True)] * warns
