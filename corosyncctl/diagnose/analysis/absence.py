@@ -251,7 +251,8 @@ def _pair(case: Case, node: ObservedNode, past: Explanation) -> Explanation | No
         members = {each.id for each in case.snapshot.nodes if each.member}
         lost = [each.id for each in view.nodes if each.id in members and not each.reachable]
         if len(lost) == 1 < len(members):
-            return replace(_found(node, Cause.BROKEN_PAIR, steady), culprits=tuple(sorted((node.id, *lost))))
+            found = _found(node, Cause.BROKEN_PAIR, steady and node.id in case.history)  # Only its record shows flapping.
+            return replace(found, culprits=tuple(sorted((node.id, *lost))))
     if past.cause is Cause.BROKEN_PAIR and (node.reachable or case.here in past.culprits):
         return past if steady else replace(past, confidence=Confidence.LIKELY)
     return None
@@ -285,8 +286,9 @@ def _running(case: Case, node: ObservedNode, past: Explanation) -> Explanation |
         found = _found(node, Cause.FIREWALL, False, detail="it answers ping, but the ring's UDP packets do not get through")
     elif past.links:  # The links have contradicted the rings, so the present partitions do not place the fault.
         return past
-    else:
-        found = _found(node, Cause.NETWORK, True, evidence=() if past.cause in EXITS else past.evidence)
+    else:  # Ping may be filtered or missing, so only the records can make this certain.
+        is_recorded = past.cause is Cause.NETWORK and past.confidence is Confidence.CERTAIN
+        found = _found(node, Cause.NETWORK, is_recorded, evidence=() if past.cause in EXITS else past.evidence)
     partitions = [frozenset(each.id for each in seen.view.nodes if each.member) for seen in case.vantages.values()]
     return between(found, list(dict.fromkeys(partitions)), case.here)
 

@@ -27,6 +27,7 @@ _MTU_STEP: Final = "Correct the MTU of the switches, tunnels and interfaces on t
 _MTU_TEST: Final = "ping -M do -s SIZE, with a large and a small size"
 _NARROW: Final = ("the path MTU is too small", "heavy packet loss, whatever the size")
 _PORT: Final = "Allow the link's UDP port (5405 plus the link number) in the firewalls of both nodes."
+_BLOCKERS: Final = ("a firewall", "the other node lacks the link, or uses another port or address for it", "heavy packet loss")
 _FLAPPING: Final = ("packet loss", "an overloaded host", "a daemon that crashes and restarts")
 _DOWN: Final = {
     "refused": ("link-blocked", "down: its packets are refused, although the daemon there is running", _PORT),
@@ -52,8 +53,8 @@ def duplicates(seen: Vantage) -> Iterator[Finding]:
             summary = f"Duplicate IP address: {address} of {node.name} is claimed by several cards ({listed(claimed[address])})."
             step = f"Unless all belong to {node.name}, another host uses its address or is a clone of it: disconnect that host."
             found = seen.finding("duplicate-address", Severity.FAIL, summary, step, nodes=(node.id,), links=links)
-            causes = ("another host has the address", f"{node.name} has several cards on this segment")
-            yield found if node.id == seen.view.node else found.uncertain(f"ssh {node.name} ip link", *causes)
+            cards = [f"{node.name} has several cards on this segment"] * (node.id != seen.view.node)
+            yield found.uncertain(f"ip link, on {node.name}", "another host has the address", *cards, "a router has proxy ARP")
 
 
 def down(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
@@ -72,15 +73,8 @@ def down(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Find
             step = f"Check the cable, switch port and firewall of {seen.name} itself first, then the switch."
         evidence = [last[key] for node, link in group if (key := (node.id, link.number)) in last]
         found = seen.finding(name, Severity.WARN, summary, step, evidence, links=group)
-        yield found.uncertain("corosyncctl explain links --ssh", *_blockers(seen, symptom))
-
-
-def _blockers(seen: Vantage, symptom: str) -> tuple[str, ...]:
-    """Return the possible causes of a link that is down although its address answers ping."""
-    if symptom != "pings":
-        return ()
-    causes = ("a firewall blocks the link's port", "the other node lacks the link, or uses another port or address for it")
-    return causes if seen.view.corosyncd else (*causes, "the link is still coming up")
+        causes = _BLOCKERS if seen.view.corosyncd else (*_BLOCKERS, "the link is still coming up")
+        yield found.uncertain("corosyncctl explain links --ssh", *causes) if name == "link-blocked" else found
 
 
 def down_by_record(case: Case) -> Iterator[Finding]:
@@ -120,7 +114,7 @@ def _symptom(seen: Vantage, node: ObservedNode, link: ObservedLink, went_down: E
 def narrow(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Report a path MTU below the interface's MTU, as measured by knet or ping."""
     mtus = {**seen.network.mtus, **{each.link: each.mtu for each in seen.view.interfaces}}
-    links = [(node, link) for node, link in links if link.connected and not seen.view.fixed_mtu]
+    links = [(node, link) for node, link in links if link.connected and not (seen.view.fixed_mtu or _is_lossy(seen, node))]
     severity = Severity.FAIL if seen.view.stalled else Severity.WARN
     low = [each for each in links if UNDISCOVERED_MTU < (each[1].mtu or 0) < mtus.get(each[1].number, 0) - LARGEST_OVERHEAD]
     narrow_paths = {peer.address for peer in seen.network.peers or () if peer.long_passes is False}
@@ -131,11 +125,11 @@ def narrow(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Fi
             f"although the interface's MTU is {mtus[link.number]}."
         )
         found = seen.finding("path-mtu", severity, summary, _MTU_STEP, seen.last("link_mtu_low"), links=low)
-        # Random loss also makes knet's probes fail, so its figure needs the confirmation of a full-sized ping.
-        yield found if link.address in narrow_paths else found.uncertain(_MTU_TEST, *_NARROW)
+        yield found.uncertain(_MTU_TEST, *_NARROW)  # Random loss also makes a few probes fail.
     if holes := [each for each in links if each not in low and each[1].address in narrow_paths]:
         summary = f"{_describe(holes)}: small pings are answered, but those of the interface's MTU are lost (MTU black hole)."
-        yield seen.finding("path-mtu", severity, summary, _MTU_STEP, links=holes)
+        found = seen.finding("path-mtu", severity, summary, _MTU_STEP, links=holes)
+        yield found.uncertain(_MTU_TEST, *_NARROW, "a firewall drops only large pings")
 
 
 def lossy(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
@@ -155,7 +149,7 @@ def _loss(seen: Vantage, links: Links, names: Sequence[str], events: list[Event]
     """Describe the loss that these events show."""
     where = f"on the path to {listed(names)}, last logged at {events[-1].time:%H:%M:%S}."
     shrunk = [each for each in seen.last("link_mtu_low") if each.time >= events[0].time - _MTU_AFTERMATH]
-    if shrunk or any(each.fields.get("mtu_suspected") for each in events):
+    if (shrunk or any(each.fields.get("mtu_suspected") for each in events)) and not any(_is_lossy(seen, end) for end, _ in links):
         up = [(node, link) for node, link in links if link.connected]  # A path MTU problem does not explain a link that is down.
         found = seen.finding("path-mtu", Severity.WARN, f"Large packets were lost {where}", _MTU_STEP, events + shrunk, links=up)
         return found.uncertain(_MTU_TEST, *_NARROW)
@@ -163,6 +157,11 @@ def _loss(seen: Vantage, links: Links, names: Sequence[str], events: list[Event]
     step = "Check both ends for errors and drops (ip -s link), and their load. To test the path MTU: corosyncctl doctor"
     found = seen.finding("packet-loss", Severity.WARN, f"{what} {where}", step, events, links=links)
     return found.uncertain(f"corosyncctl explain {names[0]} --ssh", *causes)
+
+
+def _is_lossy(seen: Vantage, peer: ObservedNode) -> bool:
+    """Return whether either end is known to lose small packets too, which makes any probe of the MTU fail."""
+    return any(end.quarantine and end.quarantine.is_carried for end in seen.view.nodes if end.id in (peer.id, seen.view.node))
 
 
 def _concerns(signs: Sequence[Event], link: ObservedLink) -> bool:

@@ -23,6 +23,7 @@ REPEATS: Final = 3
 """The number of recent departures of a node, or of rings with unchanged members, that is reported as a finding."""
 _NEED_A_START: Final = {WORDS[cause].id for cause in (*EXITS, Cause.HUNG, Cause.KEY, Cause.NODE_LIST, Cause.SETTINGS)}
 """The findings whose next step is to start or restart a daemon, even if they cannot give the commands."""
+_STALLING: Final = ("a member is hung or has just failed", "large packets are lost (MTU)", "packet loss is heavy", "a firewall")
 _WITHHELD: Final = ("it votes for another partition", "it has not decided yet", "this partition is too small for its vote")
 _NO_VOTE: Final = ("corosync-qnetd is down or unreachable", "it votes for another partition", "corosync-qdevice is hung")
 
@@ -77,11 +78,10 @@ def stall(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
     if seen.view.stalled:
         evidence = seen.last("frames_missing", "ring_stalled", "ring_not_delivering", "sync_overdue", "token_lost")
         summary = "The ring is stalled: a test message was not delivered in time."
-        step, causes = "Fix the fault above.", list[str]()
-        if not any(each.id in ("path-mtu", "packet-loss", "duplicate-address") for each in inner):
-            step = "Act if it persists."
-            causes = ["a member is hung or has just failed", "large packets are lost (MTU)", "packet loss is heavy", "a firewall"]
-        yield seen.finding("ring-stalled", Severity.FAIL, summary, step, evidence).uncertain("corosyncctl explain --ssh", *causes)
+        faults = [each for each in inner if each.id in ("path-mtu", "packet-loss", "duplicate-address")]
+        step = "Fix the fault above." if faults else "Act if it persists."
+        found = seen.finding("ring-stalled", Severity.FAIL, summary, step, evidence)
+        yield found if any(not each.candidates for each in faults) else found.uncertain("corosyncctl explain --ssh", *_STALLING)
 
 
 def unstable(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:

@@ -467,6 +467,8 @@ def _candidates(case: Case, found: Explanation, *, absent: bool) -> str:
         return "the fence; another failure just before it struck"
     if found.links and found.culprits:
         return "packet loss or overload at that node; a wider fault of the network, which the rings suggest"
+    if found.cause is Cause.NETWORK and absent and found.node in case.views:
+        return "the network has failed; a firewall drops the packets; heavy packet loss"
     if found.cause is Cause.ENDED and absent and found.since:
         return _IN_THE_PAST[found.cause].candidates
     if found.cause is Cause.SILENCE and found.may_have_exited and absent:

@@ -154,9 +154,9 @@ def path_mtu(facts: Facts) -> Result:
         return _without_peers(facts)
     if blocked := [peer.name for peer in facts.peers if peer.long_passes is False]:
         advice = "Correct the MTU of the interfaces and switches along the path, or lower totem.netmtu on every node."
-        return Result(Severity.FAIL, f"datagrams of totem.netmtu bytes cannot reach {', '.join(blocked)}", advice)
+        return Result(Severity.FAIL, f"pings of totem.netmtu bytes, unlike small ones, cannot reach {listed(blocked)}", advice)
     if untested := [peer.name for peer in facts.peers if not peer.long_passes]:
-        return Result(Severity.SKIP, f"no ping reply from {listed(untested)}")
+        return Result(Severity.SKIP, f"ping could not test the path to {listed(untested)}")
     return Result(Severity.PASS, "datagrams of totem.netmtu bytes pass")
 
 
@@ -214,16 +214,14 @@ def clock(facts: Facts) -> Result:
 
 def firewall(facts: Facts) -> Result:
     """A node cannot join a ring if its traffic is blocked in either direction."""
-    explained = any(each.nodes and not each.candidates for each in facts.findings)
+    explained = any(each.nodes and (not each.candidates or each.id == "duplicate-address") for each in facts.findings)
     if facts.statistics.get("stats.srp.firewall_enabled_or_nic_failure") and not explained:
         text = "the daemon has repeatedly failed to form a ring"
-        return Result(
-            Severity.FAIL, text, "Allow the ring's UDP port (5405 by default) in both directions, here and on the other nodes."
-        )
-    if facts.closed_zone:
-        zone = facts.closed_zone
+        return Result(Severity.FAIL, text, "Allow the ring's UDP port (5405 by default) in both directions, on every node.")
+    working = {link.number for _, link in _links(facts) if link.connected}  # Rules that were not read may admit the cluster.
+    if (zone := facts.closed_zone) and not (working and all(link.number in working for _, link in _links(facts))):
         advice = f"firewall-cmd --permanent --zone={zone} --add-service=high-availability && firewall-cmd --reload"
-        return Result(Severity.WARN, f"firewalld's zone {zone} blocks cluster traffic", advice)
+        return Result(Severity.WARN, f"firewalld's zone {zone} may block cluster traffic", advice)
     if facts.snapshot is None:
         return NO_DAEMON
     if untested := [node.name for node, link in _links(facts) if not link.connected]:
@@ -373,9 +371,7 @@ RULES: Final = {
     ),
     "clock": Rule(clock, "the kernel reports it as synchronised", "adjtimex(2)"),
     "firewall": Rule(
-        firewall,
-        "firewalld has the service high-availability; rings can be formed",
-        "cmap_keys(8), firewall_enabled_or_nic_failure",
+        firewall, "rings form; each link works or is open in firewalld", "cmap_keys(8), firewall_enabled_or_nic_failure"
     ),
     "memory": Rule(
         memory,

@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import ctypes
 import os
+import re
 import socket
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -275,19 +277,19 @@ def read_bond(name: str, description: str) -> Bond:
 
 
 def closed_zone(interfaces: Iterable[str], port: int) -> str:
-    """Return the first firewalld zone of these interfaces that allows neither high-availability nor the port, or ""."""
-    if _firewalld("--state") is None:
+    """Return the first firewalld zone of these interfaces that is closed, as are the zones of all sources; "" if none is."""
+    if _firewalld("--state") != "running":
         return ""
-    for interface in interfaces:
-        zone = _firewalld(f"--get-zone-of-interface={interface}") or _firewalld("--get-default-zone") or "public"
-        wanted = ("--query-service=high-availability", f"--query-port={port}/udp")
-        trusted = _firewalld(f"--zone={zone}", "--permanent", "--get-target") == "ACCEPT"
-        if not trusted and all(_firewalld(f"--zone={zone}", query) is None for query in wanted):
-            return zone
-    return ""
+    by_source = re.findall(r"^(\S+).*\n(?: .*\n)*? +sources: \S", _firewalld("--get-active-zones"), re.MULTILINE)
+    zones = (_firewalld(f"--get-zone-of-interface={each}") or _firewalld("--get-default-zone") for each in interfaces)
+    return next((zone for zone in zones if all(_is_closed(each, port) for each in (zone, *by_source))), "")
 
 
-def _firewalld(*words: str) -> str | None:
-    """Return the output of firewall-cmd, or None if it fails or the answer to a query is "no"."""
-    output = programs.output_of(["firewall-cmd", *words])
-    return output and output.strip()
+def _is_closed(zone: str, port: int) -> bool:
+    ask, wanted = partial(_firewalld, f"--zone={zone}"), ("--query-service=high-availability", f"--query-port={port}/udp")
+    is_trusted = ask("--permanent", "--get-target") == "ACCEPT"
+    return not is_trusted and all(ask(query) == "no" for query in wanted) and "accept" not in ask("--list-rich-rules")
+
+
+def _firewalld(*words: str) -> str:
+    return (programs.output_of(["firewall-cmd", *words], check=False) or "").strip()  # The answer "no" has status 1.

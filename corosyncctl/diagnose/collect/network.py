@@ -72,33 +72,27 @@ def _numeric(address: str, ip_version: str) -> str:
 
 
 def ping_all(targets: Sequence[tuple[str, str, int]], ip_version: str = "ipv6-4") -> tuple[Peer, ...] | None:
-    """Ping each (name, address, MTU) with small packets and, unless the MTU is 0, with full-sized ones.
-
-    Return None if ping is not installed.
-    """
-    program = shutil.which("ping")
-    if program is None:
+    """Ping each (name, address, MTU) with small packets and, given an MTU, with full-sized ones. Return None without ping."""
+    if shutil.which("ping") is None:
         return None
-
-    def ping(address: str, mtu: int) -> float | None:
-        numeric = _numeric(address, ip_version)  # ping itself might choose the other address family.
-        options = ("-M", "do", "-s", str(mtu - HEADERS[6 if ":" in numeric else 4])) if mtu else ()
-        return _round_trip(program, numeric, options) if numeric else None
-
     with ThreadPoolExecutor(PINGS_AT_ONCE) as pool:
-        small = [pool.submit(ping, address, 0) for _, address, _ in targets]
-        large = [pool.submit(ping, address, mtu) if mtu else None for _, address, mtu in targets]
+        small = pool.map(lambda target: _ping(target[1], ip_version, 0), targets)
+        large = pool.map(lambda target: _ping(target[1], ip_version, target[2])[1] if target[2] else None, targets)
+    # Lost large pings say nothing about their size if small ones are lost too.
     return tuple(
-        Peer(name, address, short.result(), None if long is None or short.result() is None else long.result() is not None)
-        for (name, address, _), short, long in zip(targets, small, large, strict=True)
+        Peer(name, address, seconds, bool(long) if long or (short, long) == (PINGS, 0) else None)
+        for (name, address, _), (seconds, short), long in zip(targets, small, large, strict=True)
     )
 
 
-def _round_trip(program: str, address: str, options: Sequence[str]) -> float | None:
-    """Return the shortest round trip in seconds; None without a reply."""
-    command = [program, "-n", "-q", "-c", str(PINGS), "-i", "0.2", "-W", "1", *options, "--", address]
-    match = re.search(r"= ([\d.]+)/", output_of(command, PING_SECONDS, check=False) or "")
-    return float(match[1]) / 1000 if match else None
+def _ping(address: str, ip_version: str, mtu: int) -> tuple[float | None, int | None]:
+    """Return the shortest round trip in seconds, and the number of replies. That is None if ping fails, as without -M."""
+    numeric = _numeric(address, ip_version)  # ping itself might choose the other address family.
+    options = ("-M", "do", "-s", str(mtu - HEADERS[6 if ":" in numeric else 4])) if mtu else ()
+    command = ["env", "LC_ALL=C", "ping", "-n", "-q", "-c", str(PINGS), "-i", "0.2", "-W", "1", *options, "--", numeric]
+    output = (numeric and output_of(command, PING_SECONDS, check=False)) or ""
+    shortest, replies = re.search(r"= ([\d.]+)/", output), re.search(r"packets transmitted, (\d+) ", output)
+    return float(shortest[1]) / 1000 if shortest else None, int(replies[1]) if replies else None
 
 
 def duplicates(

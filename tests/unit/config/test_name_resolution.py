@@ -90,6 +90,6 @@ def test_the_multicast_group_may_be_a_name(tmp_path):
 def test_diagnosis_pings_the_address_that_the_daemon_uses(monkeypatch, ip_version, address):
     pinged = []
     monkeypatch.setattr(network.shutil, "which", lambda name: name)
-    monkeypatch.setattr(network, "_round_trip", lambda _program, target, _options: pinged.append(target))
+    monkeypatch.setattr(network, "output_of", lambda command, *_, **__: pinged.append(command[-1]))
     network.ping_all([("node", "both", 1500)], ip_version=ip_version)
     assert pinged == [address, address]

@@ -19,7 +19,7 @@ from corosyncctl.diagnose.checks.catalog import RULES
 from corosyncctl.diagnose.checks.facts import Facts
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.diagnose.history.explanation import Cause
-from corosyncctl.diagnose.model.case import Files, Network
+from corosyncctl.diagnose.model.case import Files, Network, Peer
 from corosyncctl.diagnose.model.findings import IDS, Severity, exit_status
 from corosyncctl.monitor import metrics
 from corosyncctl.monitor.readings import Reading
@@ -396,3 +396,30 @@ def test_slow_exit_keeps_its_cause_until_the_node_is_back(line, cause):
     assert why_left({1: record((999, ALL), (96, line), *CRASH[1:])}, 1, 3).cause is cause
     again = record((999, ALL), (96, line), (96, LEFT), (94, BACK), *CRASH[1:])
     assert why_left({1: again}, 1, 3).cause is Cause.DAEMON_FAILED
+
+
+LARGE_PINGS_LOST = Network((Peer("n3", "10.0.0.3", 0.001, False),), {0: 1500})
+GUESSES = {
+    "large pings are lost": (case(view(), network=LARGE_PINGS_LOST), "path-mtu"),
+    "knet's probes are lost too": (
+        case(changed(view(), 3, links=(ObservedLink(0, "10.0.0.3", True, mtu=900),)), network=LARGE_PINGS_LOST),
+        "path-mtu",
+    ),
+    "a second reply to ARP": (case(view(), network=Network(duplicates={"10.0.0.1": ("a", "b")})), "duplicate-address"),
+    "one look at a node's links": (case(TWO, views={3: view(members=(3,), up=(2, 3), node=3)}, asked=True), "broken-pair"),
+    **{name: INCIDENTS[name] for name in ("link blocked one way", "restart without a network", "stall from the MTU")},
+}
+
+
+@pytest.mark.parametrize("name", GUESSES)
+def test_a_few_probes_make_no_finding_certain(name):
+    observed, expected = GUESSES[name]
+    assert [(each.id, bool(each.candidates)) for each in diagnose(observed).findings] == [(id, True) for id in expected.split()]
+
+
+@pytest.mark.parametrize("lossy", [1, 3])
+def test_the_mtu_is_not_blamed_where_small_packets_are_lost_too(lossy):
+    snapshot = changed(view(), 3, links=(ObservedLink(0, "10.0.0.3", True, mtu=900),))
+    snapshot = changed(snapshot, lossy, quarantine=Quarantine("watched", "lossy"))
+    observed = case(snapshot, LOSSY, (20, "link_mtu_low", {"node": 3, "link": 0}), network=LARGE_PINGS_LOST)
+    assert ids(observed) == ["packet-loss", "node-unstable"]

@@ -148,7 +148,7 @@ SICK = [
     ("disk", replace(SOUND, disk=None), Severity.SKIP, "not known"),
     ("clock", replace(SOUND, clock_kept=False), Severity.WARN, "the clock is not synchronised"),
     ("firewall", replace(SOUND, statistics={"stats.srp.firewall_enabled_or_nic_failure": 1}), Severity.FAIL, "repeatedly failed"),
-    ("firewall", replace(SOUND, closed_zone="public"), Severity.WARN, "firewalld's zone public"),
+    ("firewall", replace(SOUND, snapshot=None, closed_zone="public"), Severity.WARN, "firewalld's zone public"),
     ("memory", replace(SOUND, shared_memory=31 << 20), Severity.FAIL, "31 MiB"),
     ("memory", replace(SOUND, shared_memory=63 << 20), Severity.WARN, "63 MiB"),
     ("disk", replace(SOUND, disk=2 << 20), Severity.WARN, "2 MiB are free"),
@@ -182,16 +182,30 @@ MII Status: up
 802.3ad info
 LACP rate: slow
 """
+PING = """\
+#!/bin/sh
+case "$*" in
+    *do*.6) echo "ping: invalid option -- 'M'" >&2; exit 64 ;;
+    *do*.[25] | *.3) replies=0 ;;
+    *.5) replies=2 ;;
+    *) replies=5 ;;
+esac
+[ "$LC_ALL" = C ] && echo "5 packets transmitted, $replies received" || echo "5 Pakete übertragen, $replies empfangen"
+[ $replies != 0 ] && echo "rtt min/avg/max/mdev = 0.412/0.597/0.800/0.100 ms"
+"""
+"""Node 2 is behind a black hole, 3 is down, 4 is healthy, 5 loses packets of any size, and 6 meets a ping without -M."""
 FIREWALLD = """\
 #!/bin/sh
 case "$*" in
-    --state) ;;
+    --state) echo running ;;
+    --get-active-zones) printf 'lan (default)\\n  interfaces: eth0\\n%b' "$BY_SOURCE" ;;
     --get-zone-of-interface=eth0) echo lan ;;
     --get-zone-of-interface=*) exit 2 ;;
     --get-default-zone) echo public ;;
-    "--zone=lan --query-port=5405/udp") ;;
+    "--zone=lan --query-port=5405/udp" | "--zone=cluster --query-service=high-availability") echo yes ;;
+    *--list-rich-rules) echo "$RICH_RULES" ;;
     *--get-target) echo default ;;
-    *) exit 1 ;;
+    *) [ -z "$DENIED" ] || exit 253; echo no; exit 1 ;;
 esac
 """
 
@@ -323,11 +337,36 @@ def test_a_bond_is_read_from_the_kernel() -> None:
     assert read_bond("bond0", BOND) == Bond("bond0", "IEEE 802.3ad Dynamic link aggregation", "slow")
 
 
-def test_firewalld_is_asked_for_the_zone_of_the_rings_interface(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.fixture
+def firewalld(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     program = tmp_path / "firewall-cmd"
     program.write_text(FIREWALLD)
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+
+
+@pytest.mark.parametrize(
+    ("variable", "value", "zone"),
+    [
+        ("BY_SOURCE", "cluster\\n  sources: 192.0.2.0/24\\n", ""),
+        ("BY_SOURCE", "cluster\\n  interfaces: eth9\\noffice\\n  sources: 198.51.100.0/24\\n", "public"),
+        ("RICH_RULES", 'rule family="ipv4" source address="192.0.2.0/24" accept', ""),
+        ("DENIED", "yes", ""),
+    ],
+)
+def test_a_zone_is_closed_only_if_firewalld_says_so_and_nothing_else_admits_the_nodes(
+    firewalld: None, monkeypatch: pytest.MonkeyPatch, variable: str, value: str, zone: str
+) -> None:
+    monkeypatch.setenv(variable, value)
+    assert closed_zone(["eth1"], 5405) == zone
+
+
+@pytest.mark.parametrize(("snapshot", "severity"), [(SNAPSHOT, Severity.PASS), (LINK_DOWN, Severity.SKIP)])
+def test_firewalld_is_not_blamed_for_a_link_that_works(snapshot: Snapshot, severity: Severity) -> None:
+    assert RULES["firewall"].check(replace(SOUND, snapshot=snapshot, closed_zone="public")).severity is severity
+
+
+def test_firewalld_is_asked_for_the_zone_of_the_rings_interface(firewalld: None) -> None:
     assert closed_zone(["eth0"], 5405) == ""
     assert closed_zone(["eth0"], 6000) == "lan"
     assert closed_zone(["eth0", "eth1"], 5405) == "public"
@@ -337,17 +376,19 @@ def test_ping_gives_the_shortest_round_trip_and_whether_long_datagrams_pass(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     program = tmp_path / "ping"
-    summary = "rtt min/avg/max/mdev = 0.412/0.597/0.800/0.100 ms"
-    program.write_text(f'#!/bin/sh\ncase "$*" in *do*.2|*.3) exit 1 ;; *) echo "{summary}" ;; esac\n')
+    program.write_text(PING)
+    monkeypatch.setenv("LC_ALL", "de_DE.UTF-8")
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     monkeypatch.setattr(network, "PINGS_AT_ONCE", 1)
-    nodes = [RingNode(number - 1, number, f"node{number}", {0: f"192.0.2.{number}"}) for number in (1, 2, 3, 4)]
+    nodes = [RingNode(number - 1, number, f"node{number}", {0: f"192.0.2.{number}"}) for number in range(1, 7)]
     loaded = Outcome(local=nodes[0], nodes=nodes, settings={"knet": None, "totem": {}})
     assert facts.ping(loaded) == (
         Peer("node2", "192.0.2.2", pytest.approx(0.000412), False),
         Peer("node3", "192.0.2.3", None, None),
         Peer("node4", "192.0.2.4", pytest.approx(0.000412), True),
+        Peer("node5", "192.0.2.5", pytest.approx(0.000412), None),
+        Peer("node6", "192.0.2.6", pytest.approx(0.000412), None),
     )
 
 
