@@ -9,14 +9,19 @@ import tempfile
 from collections.abc import Sequence
 from typing import Final
 
-SYSTEM_DIRECTORIES: Final = ("/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin")
-"""Searched in addition to PATH, which lacks some of them under su, cron and ssh."""
+from corosyncctl.startup import SYSTEM_DIRECTORIES
+from corosyncctl.tool import Failed
+
 PACEMAKER_CIB: Final = "/var/lib/pacemaker/cib/cib.xml"
 RUN_SECONDS: Final = 90.0
 OUTPUT_BYTES: Final = 1 << 14
 """How much of the end of a command's output is kept."""
 _FENCING: Final = {"sbd": "sbd", "pacemakerd": "Pacemaker", "dlm_controld": "DLM"}
 _COROSYNC_CONF: Final = {"pcs": "pcs", "crm": "crmsh", "pmxcfs": "pmxcfs"}
+
+
+class NoReply(Failed):
+    """A program has timed out, so what it was asked is not known."""
 
 
 def relying_on_fencing() -> tuple[str, ...]:
@@ -48,6 +53,16 @@ def output_of(command: Sequence[str], seconds: float = 5.0, *, check: bool = Tru
         return subprocess.run(command, capture_output=True, timeout=seconds, check=check).stdout.decode(errors="replace")
     except (OSError, subprocess.SubprocessError):
         return None
+
+
+def reply_of(command: Sequence[str], seconds: float) -> str:
+    """Return a command's output, whatever its exit status; "" if it is not installed. Raises NoReply."""
+    try:
+        return subprocess.run(command, capture_output=True, timeout=seconds, check=False).stdout.decode(errors="replace")
+    except OSError:
+        return ""
+    except subprocess.TimeoutExpired:
+        raise NoReply(f"{' '.join(command[:2])} did not finish within {seconds:g} s; try again") from None
 
 
 def run(*command: str, seconds: float = RUN_SECONDS) -> tuple[int, str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from corosyncctl.cluster.programs import output_of
@@ -21,9 +21,9 @@ class Dependent(NamedTuple):
     """Whether systemd stops it together with the daemon. Otherwise it only wants the daemon."""
 
 
-def show(units: Sequence[str], *properties: str) -> list[dict[str, str]]:
-    """Return these properties of each unit. The result is empty if systemd is not running."""
-    output = output_of(["systemctl", "show", f"--property={','.join(properties)}", "--", *units]) if units else None
+def show(units: Sequence[str], *properties: str, ask: Callable[[list[str]], str | None] = output_of) -> list[dict[str, str]]:
+    """Return these properties of each unit. The result is empty if ``ask``, which runs systemctl, returns nothing."""
+    output = ask(["systemctl", "show", f"--property={','.join(properties)}", "--", *units]) if units else None
     blocks = (block.splitlines() for block in (output or "").split("\n\n") if block.strip())
     return [{name: value for name, _, value in (line.partition("=") for line in block)} for block in blocks]
 

@@ -6,16 +6,17 @@ import argparse
 import json
 import sys
 import time
+from contextlib import suppress
 from typing import Final
 
-from coroipc.errors import Busy, LibraryError, TryAgain
+from coroipc.errors import Busy, CorosyncError, LibraryError, TryAgain
 from corosyncctl.change.options import add_outage_argument
 from corosyncctl.cluster.reload import Result, reload_cluster, table
-from corosyncctl.cluster.snapshot import ObservedNode, Snapshot, take
+from corosyncctl.cluster.snapshot import ANSWER_SECONDS, ObservedNode, Snapshot, take
 from corosyncctl.cluster.units import restarting_dependents
 from corosyncctl.commands import local_guard
 from corosyncctl.commands.quorum import device_problem, partition_of
-from corosyncctl.guard.facts import Dependents
+from corosyncctl.guard.facts import Dependents, Forecast
 from corosyncctl.guard.judge import judge
 from corosyncctl.guard.steps import How, Stop
 from corosyncctl.host.forecast import forecast
@@ -23,6 +24,7 @@ from corosyncctl.host.pacemaker import read_cib
 from corosyncctl.host.shutdown import shut_down
 from corosyncctl.tool import Failed, listed, printable
 from libcfg import Cfg
+from libcpg import Cpg
 
 REFUSED: Final = 1
 POLL_SECONDS: Final = 0.2
@@ -87,7 +89,7 @@ def leave(options: argparse.Namespace) -> int:
     snapshot = take()
     nodes = local_guard.members(snapshot)
     # Scripts check before they stop Pacemaker.
-    stops_pacemaker = options.check and nodes[snapshot.node].dependents.pacemaker is not None
+    stops_pacemaker = options.check and nodes[snapshot.node].dependents.runs_pacemaker
     verdict = judge(nodes, [Stop([snapshot.node], How.STOP if stops_pacemaker else How.LEAVE)])
     if not local_guard.permits(verdict, force=options.force):
         return REFUSED
@@ -139,8 +141,11 @@ def expel(options: argparse.Namespace) -> int:
     if node.id == snapshot.node:
         raise Failed(f"{node.name} is this node; corosyncctl leave shuts it down cleanly")
     nodes = local_guard.members(snapshot)
-    view = nodes[snapshot.node].dependents.pacemaker
-    predicted = forecast(read_cib(), [node.id], killed=True) if view and node.id in view.nodes else None
+    view, predicted = nodes[snapshot.node].dependents.pacemaker, None
+    if view and node.id in view.nodes:
+        predicted = forecast(read_cib(), [node.id], killed=True)
+    elif _runs_pacemaker(node):
+        predicted = Forecast(error="it runs there, but cannot be asked here; run this on another node that runs Pacemaker")
     step = Stop([node.id], How.KILL, predicted, allowed_outages=getattr(options, "allow_outage", ()))
     if not local_guard.permits(judge(nodes, [step]), force=options.force):
         return REFUSED
@@ -153,6 +158,14 @@ def expel(options: argparse.Namespace) -> int:
     if reason := _may_return(node):
         print(printable(f"{reason} To keep it down, run systemctl stop corosync there."))
     return 0
+
+
+def _runs_pacemaker(node: ObservedNode) -> bool:
+    """Return whether a member is known to run Pacemaker, whose controllers all join one process group."""
+    with suppress(CorosyncError), Cpg() as cpg:
+        cpg.timeout = ANSWER_SECONDS
+        return any(each.nodeid == node.id and each.group.rstrip(b"\0") == b"crmd" for each in cpg.iterate())
+    return False
 
 
 def _may_return(node: ObservedNode) -> str:

@@ -241,5 +241,7 @@ def package_of(path: Path) -> str | None:
         if shutil.which(command[0]):
             # dpkg-query prints "PACKAGE: PATH" last, after two lines about any diversion.
             done = subprocess.run([*command, path], capture_output=True, text=True, check=False)
+            if done.returncode not in (0, 1):  # Both report a path without a package with 1.
+                raise Failed(f"{command[0]} cannot tell which package owns {path}: {programs.brief(done.stderr)}")
             return done.stdout.splitlines()[-1].partition(":")[0].strip() if done.returncode == 0 else None
     return None

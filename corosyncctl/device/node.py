@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from corosyncctl.change.protocol import Message
-from corosyncctl.cluster.programs import brief, run
+from corosyncctl.cluster.programs import NoReply, brief, run
 from corosyncctl.device import operations
 from corosyncctl.host import init_system
 from corosyncctl.tool import Failed
@@ -48,17 +48,23 @@ def _run(*command: str | Path) -> str:
         done = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=PROGRAM_SECONDS
         )
-    except (OSError, subprocess.TimeoutExpired):
-        raise Failed(f"{name} is not installed, or did not finish within {PROGRAM_SECONDS:g} s") from None
+    except OSError as error:
+        raise Failed(f"{name} cannot be run: {error.strerror}") from None
+    except subprocess.TimeoutExpired:
+        raise NoReply(f"{name} did not finish within {PROGRAM_SECONDS:g} s") from None
     if done.returncode:
         raise Failed(f"{name} failed with status {done.returncode}: {' '.join(done.stderr.split())[-300:]}")
     return done.stdout
 
 
 def _output(*command: str | Path) -> str:
-    with suppress(Failed):
+    """Return a query's output; "" if it fails. Raises NoReply, which does not show that a certificate is absent."""
+    try:
         return _run(*command)
-    return ""
+    except NoReply:
+        raise
+    except Failed:
+        return ""
 
 
 def _authority() -> str:
@@ -74,7 +80,11 @@ def _subject() -> str:
 
 
 def _status() -> str:
-    return _output("corosync-qdevice-tool", "-s")
+    """Return what corosync-qdevice reports; "" only if it is not running."""
+    try:
+        return _output("corosync-qdevice-tool", "-s")
+    except NoReply as error:
+        return str(error)
 
 
 def _inspect(_config: str, request: operations.Endpoint) -> operations.Client:
@@ -171,7 +181,8 @@ def stop(*, forget: bool) -> None:
     """Stop and disable the service. With ``forget``, also delete the certificate. Raises Failed."""
     if init_system.has(SERVICE):
         init_system.retire(SERVICE)
-    _output("corosync-qdevice-tool", "-H")  # It may have been started by hand.
+    with suppress(Failed):
+        _run("corosync-qdevice-tool", "-H")  # It may have been started by hand.
     deadline = time.monotonic() + PROGRAM_SECONDS
     while _status():
         if time.monotonic() > deadline:

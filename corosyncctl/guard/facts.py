@@ -139,11 +139,18 @@ class Dependents:
     """Whether DLM's own service is enabled, and fences the nodes that it has not seen."""
     proxmox_ha: bool = False
     """Whether Proxmox VE's HA manager has armed the watchdog."""
+    pacemaker_silent: bool = False
+    """Whether Pacemaker is running, but its tools are missing, fail or time out."""
+
+    @property
+    def runs_pacemaker(self) -> bool:
+        """Whether Pacemaker is running, even if it does not respond."""
+        return self.pacemaker is not None or self.pacemaker_silent
 
     @property
     def any_running(self) -> bool:
         """Whether a loss of quorum would stop a service or reset the host."""
-        return bool(self.pacemaker or self.dlm or self.proxmox_ha or (self.sbd and self.sbd.running))
+        return bool(self.runs_pacemaker or self.dlm or self.proxmox_ha or (self.sbd and self.sbd.running))
 
     @property
     def properties(self) -> Mapping[str, str] | None:

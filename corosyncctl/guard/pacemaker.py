@@ -19,6 +19,12 @@ def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
         for number in step.nodes:
             if viewer := _viewer_of(nodes, number):
                 _check_node(viewer, number, step, verdict)
+            elif _should_respond(nodes, number, step.how):
+                verdict.refuse(
+                    "Pacemaker is running but does not respond, so the effect on its resources is not known; try again when "
+                    "crm_mon -1 works for this user",
+                    forceable=True,
+                )
         if step.forecast and not step.maintenance:
             _check_forecast(nodes, step, step.forecast, verdict)
 
@@ -46,6 +52,14 @@ def _viewer_of(nodes: Nodes, number: int) -> Dependents | None:
         if dependents.pacemaker and number in dependents.pacemaker.nodes:
             return dependents
     return None
+
+
+def _should_respond(nodes: Nodes, number: int, how: How) -> bool:
+    """Return whether a node's stop depends on a silent Pacemaker. One that has lost its daemon is not expected to respond."""
+    if how is How.LEAVE:  # The shutdown refuses under any running Pacemaker.
+        return False
+    asked = (node for each, node in nodes.items() if each == number or how is How.REMOVE)
+    return any(node.dependents.pacemaker_silent and node.running and not node.hung for node in asked)
 
 
 def _check_node(dependents: Dependents, number: int, step: Stop, verdict: Verdict) -> None:

@@ -25,4 +25,5 @@ def read() -> Dependents:
         dlm=dlm.read(),
         dlm_fences_at_start=dlm.fences_at_start(),
         proxmox_ha=PROXMOX_WATCHDOG.exists(),
+        pacemaker_silent=view is None and pacemaker.is_running(),
     )

@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 from typing import Final
 
+from corosyncctl.cluster.programs import NoReply
 from corosyncctl.guard.facts import Dlm
 from corosyncctl.host import init_system
 
@@ -37,7 +38,10 @@ def read() -> Dlm | None:
 def fences_at_start() -> bool:
     """Return whether DLM's service is enabled, and fences the nodes that it has not seen."""
     is_off = re.search(r"^enable_(startup_)?fencing\s*=\s*0", _text(FILE), re.MULTILINE)
-    return not is_off and bool(init_system.is_enabled(SERVICE))
+    try:
+        return not is_off and bool(init_system.is_enabled(SERVICE))
+    except NoReply:  # Only a start is affected, which needs the init system anyway.
+        return True
 
 
 def _text(path: Path) -> str:

@@ -1,4 +1,7 @@
-"""Queries and controls this host's services, under systemd or OpenRC."""
+"""Queries and controls this host's services, under systemd or OpenRC.
+
+Every function raises NoReply if systemctl times out, since that does not show that systemd or a service is absent.
+"""
 
 from __future__ import annotations
 
@@ -9,14 +12,19 @@ from functools import cache
 from typing import Final
 
 from corosyncctl.cluster import units
-from corosyncctl.cluster.programs import RUN_SECONDS, brief, output_of, run
+from corosyncctl.cluster.programs import RUN_SECONDS, brief, reply_of, run
 from corosyncctl.tool import Failed
 
+QUERY_SECONDS: Final = 20.0
 _INACTIVE: Final = ("inactive", "failed", "unknown")
 
 
+def _ask(command: list[str]) -> str:
+    return reply_of(command, QUERY_SECONDS)
+
+
 def _systemctl(*arguments: str) -> str:
-    return (output_of(["systemctl", *arguments], 20, check=False) or "").strip()
+    return _ask(["systemctl", *arguments]).strip()
 
 
 @cache
@@ -32,7 +40,7 @@ def is_running() -> bool:
 def has(service: str) -> bool:
     """Return whether the init system can run a service."""
     if _is_systemd():
-        return any(unit.get("LoadState") != "not-found" for unit in units.show([f"{service}.service"], "LoadState"))
+        return any(unit.get("LoadState") != "not-found" for unit in units.show([f"{service}.service"], "LoadState", ask=_ask))
     return run("rc-service", "--exists", service)[0] == 0
 
 
@@ -66,7 +74,7 @@ def is_masked(service: str) -> bool:
 
 def dependents(services: Iterable[str]) -> list[str]:
     """Return the other services that systemd stops together with these."""
-    found = units.show([f"{name}.service" for name in services], "RequiredBy", "BoundBy", "ConsistsOf")
+    found = units.show([f"{name}.service" for name in services], "RequiredBy", "BoundBy", "ConsistsOf", ask=_ask)
     names = {name for unit in found for value in unit.values() for name in value.split()}
     return sorted(name.removesuffix(".service") for name in names if name.endswith(".service"))
 

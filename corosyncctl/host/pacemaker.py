@@ -5,15 +5,19 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Final
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
 from corosyncctl.cluster.credentials import cut
-from corosyncctl.cluster.programs import PACEMAKER_CIB, has_pacemaker_cluster, output_of
+from corosyncctl.cluster.programs import PACEMAKER_CIB, NoReply, has_pacemaker_cluster, output_of
 from corosyncctl.guard.facts import Failure, Pacemaker, PacemakerNode, Role
+from corosyncctl.host import init_system
 from corosyncctl.tool import Failed
+from corosyncd.pacemaker_sockets import UNIX_SOCKETS, is_listening
 
+SERVICE: Final = "pacemaker"
 TOOL_SECONDS: Final = 20.0
 _PROMOTED: Final = ("Promoted", "Master")
 _NEVER_PROMOTED: Final = ("unpromoted", "slave")
@@ -31,8 +35,19 @@ def read_cib() -> Element | None:
 
 
 def is_responding() -> bool:
-    """Return whether Pacemaker is running on this node, however it was started."""
+    """Return whether this node's Pacemaker responds to this user."""
     return read_cib() is not None
+
+
+def is_running() -> bool:
+    """Return whether Pacemaker runs on this node, without its tools. They also fail if it is hung, or denies access."""
+    with suppress(OSError):
+        if is_listening("", UNIX_SOCKETS):
+            return True
+    try:
+        return init_system.is_active(SERVICE)  # It may be starting.
+    except NoReply:
+        return False
 
 
 def status() -> Pacemaker | None:
@@ -41,8 +56,8 @@ def status() -> Pacemaker | None:
     if cib is None:
         return None
     monitor = xml_of("crm_mon", "--output-as=xml", "--inactive")
-    if monitor is None:
-        return Pacemaker({}, properties=properties(cib))
+    if monitor is None or monitor.find("nodes") is None:
+        return None
     # Ask the controller last: once a node is online, an idle controller has dealt with it.
     dc = monitor.find("summary/current_dc[@present='true']")
     name = "" if dc is None else dc.get("name", "")

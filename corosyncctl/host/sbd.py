@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from corosyncctl.cluster.programs import output_of
+from corosyncctl.cluster.programs import NoReply, output_of
 from corosyncctl.guard.facts import Sbd
 from corosyncctl.guard.sbd import seconds_of
 from corosyncctl.host import init_system
@@ -24,9 +24,12 @@ _DEFAULT_TIMEOUT: Final = "15" if platform.machine().startswith("s390") else "5"
 
 def read() -> Sbd | None:
     """Return sbd's settings, or None if it neither runs nor starts with the daemon."""
-    running = init_system.is_active(SERVICE)
-    file = next((each for each in FILES if each.exists()), None)
-    if not (running or (file and init_system.is_enabled(SERVICE))):
+    running, file = has_process(), next((each for each in FILES if each.exists()), None)
+    try:
+        running = running or init_system.is_active(SERVICE)
+        if not (running or (file and init_system.is_enabled(SERVICE))):
+            return None
+    except NoReply:  # The process would have been found. A start needs the init system, and so fails by itself.
         return None
     try:
         variables = _variables(file.read_text(errors="replace") if file else "")
@@ -46,6 +49,14 @@ def read() -> Sbd | None:
         return Sbd(running, diskless, header.get("watchdog"), outdated, header.get("msgwait"))
     timeout = dict(options).get("-1") or variables.get("SBD_WATCHDOG_TIMEOUT") or _DEFAULT_TIMEOUT
     return Sbd(running, diskless, seconds_of(timeout), outdated)
+
+
+def has_process() -> bool:
+    """Return whether sbd's pid file names a running sbd, whatever the init system reports."""
+    try:
+        return (PROCESSES / str(int(PID_FILE.read_text())) / "comm").read_bytes() == b"sbd\n"
+    except (OSError, ValueError):
+        return False
 
 
 def _variables(text: str) -> dict[str, str]:

@@ -27,7 +27,7 @@ from libcfg import Cfg, ShutdownFlag
 from libcmap import Cmap
 
 DAEMON: Final = "corosync"
-PACEMAKER: Final = "pacemaker"
+PACEMAKER: Final = pacemaker.SERVICE
 EXIT_SECONDS: Final = 90.0
 
 
@@ -67,7 +67,7 @@ def require_released() -> None:
     """Raise Failed while Pacemaker or a lockspace needs the daemon. Either can have started since the guard was asked."""
     if _is_named_instance():
         return
-    if init_system.is_active(PACEMAKER) or pacemaker.is_responding():
+    if pacemaker.is_running() or pacemaker.is_responding():
         raise Failed("Pacemaker is still running, so the daemon was left running; see crm_mon -1")
     if lockspaces := dlm.lockspaces():
         raise Failed(f"the DLM lockspace {listed(lockspaces)} is still in use, so the daemon was left running; unmount it")
@@ -90,6 +90,8 @@ def _request(force: bool) -> list[str]:
     with Cfg() as cfg:
         flag = ShutdownFlag.REGARDLESS if force else ShutdownFlag.REQUEST
         if not _is_run_by_systemd(cfg):
+            if not force and sbd.has_process() and _is_in_unit(cfg):
+                raise Failed("systemd does not respond, and without it sbd would reset this host; see systemctl status corosync")
             cfg.try_shutdown(flag)
             return []
         dependents = units.restarting_dependents()
@@ -113,13 +115,25 @@ def _is_run_by_systemd(cfg: Cfg) -> bool:
     main = units.of_daemon("MainPID").get("MainPID", "0")
     if main == "0":
         return False
-    with socket.socket(fileno=os.dup(cfg.fileno())) as connection:
-        listener, _ = listener_of(connection)
     try:
         # corosyncd's sockets need not belong to its main process.
-        return Path(f"/proc/{listener}/cgroup").read_text() == Path(f"/proc/{main}/cgroup").read_text()
+        return _control_groups(cfg) == Path(f"/proc/{main}/cgroup").read_text()
     except OSError:  # The processes are hidden. Without a stop job, sbd would keep its watchdog armed.
         return not _is_named_instance()
+
+
+def _is_in_unit(cfg: Cfg) -> bool:
+    """Return whether the daemon is in the unit's control group. This needs no reply from systemd."""
+    try:
+        return f"/{units.UNIT}\n" in _control_groups(cfg)
+    except OSError:
+        return False
+
+
+def _control_groups(cfg: Cfg) -> str:
+    with socket.socket(fileno=os.dup(cfg.fileno())) as connection:
+        listener, _ = listener_of(connection)
+    return Path(f"/proc/{listener}/cgroup").read_text()
 
 
 def _stop_unit() -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from corosyncctl.cluster.programs import brief, output_of, run
+from corosyncctl.cluster.programs import RUN_SECONDS, brief, reply_of, run
 from corosyncctl.tool import Failed, listed
 
 NO_ROLLBACK: Final = (
@@ -38,7 +38,7 @@ def _names_ours(word: str) -> bool:
 
 def require_harmless(installation: str) -> None:
     """Raise Failed if this apt command would fail, or remove packages for want of corosync, while ours stands in for it."""
-    if not (output_of(["dpkg-query", "--show", "--showformat=${Provides}", "corosyncd"]) or "").startswith("corosync"):
+    if not reply_of(["dpkg-query", "--show", "--showformat=${Provides}", "corosyncd"], RUN_SECONDS).startswith("corosync"):
         return
     status, output = run("sh", "-c", f"cd / && {installation} --simulate")
     removed = [name for name in re.findall(r"^(?:Remv|Purg) (\S+)", output, re.MULTILINE) if not _names_ours(name)]

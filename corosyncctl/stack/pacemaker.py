@@ -11,7 +11,7 @@ from corosyncctl.change.operations import Done
 from corosyncctl.change.protocol import Message
 from corosyncctl.cluster.programs import PACEMAKER_CIB, run
 from corosyncctl.host.forecast import forecast
-from corosyncctl.host.pacemaker import TOOL_SECONDS, is_responding, properties, read_cib
+from corosyncctl.host.pacemaker import TOOL_SECONDS, is_responding, is_running, properties, read_cib
 from corosyncctl.stack import node_cache, operations
 from corosyncctl.tool import Failed, printable
 
@@ -38,6 +38,8 @@ def _forget(_config: str, request: operations.Forget) -> Done:
         node_cache.purge(request.node)
         _tool("crm_node", "--force", f"--remove={request.node}")
         return Done("asked Pacemaker to remove the node")
+    if is_running():  # It would overwrite the file.
+        raise Failed("Pacemaker is running but does not respond; see crm_mon -1")
     entry = f"configuration/nodes/node[@id='{request.node}']"
     if _is_stored(entry, request.cluster):
         # Pacemaker's tools update the file's signature too.

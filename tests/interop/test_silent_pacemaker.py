@@ -1,0 +1,37 @@
+"""``expel`` under the distribution's Pacemaker, where the guard has trouble asking it."""
+
+import contextlib
+import sys
+
+import pytest
+
+from tests.interop.operated import operated
+from tests.interop.pacemaker import Pacemaker
+from tests.interop.test_pacemaker import MONITOR, online
+
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
+
+
+def test_expel_finds_pacemaker_or_refuses():
+    with operated(3, links=1) as cluster, contextlib.ExitStack() as stack:
+        cluster.lab.start()
+        cluster.lab.wait_ring({1, 2, 3})
+
+        def expel(number, path):
+            words = ("env", f"PATH={path}", sys.executable, "-m", "corosyncctl", "expel", "node2", "--dry-run")
+            done = cluster[number].run(*words, check=False)
+            return done.returncode, done.stderr
+
+        assert expel(1, "/usr/bin:/bin") == (0, "")
+        first, second = (stack.enter_context(contextlib.closing(Pacemaker(cluster[number]))) for number in (1, 2))
+        first.start()
+        second.start()
+        first.wait(MONITOR, lambda output: len(online(output)) == 2, "two nodes online")
+        first.run("crm_attribute", "--name=stonith-enabled", "--update=true")
+
+        assert expel(1, "/usr/bin:/bin") == (0, "Pacemaker will fence node2.\n")
+        status, text = expel(3, "/usr/bin:/bin")
+        assert (status, "it runs there, but cannot be asked here" in text) == (1, True), text
+        cluster.install("cibadmin", "exit 1")
+        status, text = expel(1, cluster.path)
+        assert (status, "Pacemaker is running but does not respond" in text) == (1, True), text

@@ -1,0 +1,191 @@
+"""A program that is not found, times out or is not understood does not show that its subject is absent."""
+
+import os
+import subprocess
+import sys
+from dataclasses import replace
+from pathlib import Path
+from unittest.mock import MagicMock
+
+import pytest
+
+from corosyncctl.__main__ import main
+from corosyncctl.commands import administration, install, local_guard
+from corosyncctl.device import node as device
+from corosyncctl.guard.facts import Dependents
+from corosyncctl.guard.judge import judge
+from corosyncctl.guard.steps import How, Start, Stop
+from corosyncctl.host import dependents, dlm, init_system, pacemaker, sbd, shutdown
+from corosyncctl.stack import apt, operations
+from corosyncctl.stack import pacemaker as stack_pacemaker
+from corosyncctl.tool import Failed
+from tests.unit.corosyncctl.test_guard import ONLINE, cluster, expect
+from tests.unit.corosyncctl.test_guarded_commands import changes  # noqa: F401
+
+HANGS = "hangs"
+SOCKET = "0000000000000000: 00000002 00000000 00010000 0001 01 4711 @pacemakerd@@@\n"
+READ = dependents.read
+
+
+@pytest.fixture
+def host(tmp_path, monkeypatch):
+    """Return a function that installs programs on a host that has none. It takes their scripts, or HANGS."""
+    hanging, run = set(), subprocess.run
+
+    def run_or_time_out(command, **options):
+        if command[0] in hanging:
+            raise subprocess.TimeoutExpired(command, options["timeout"])
+        return run(command, **options)
+
+    def install(**scripts):
+        for name, script in scripts.items():
+            program = tmp_path / name.replace("__", "-")
+            program.write_text(f"#!/bin/sh\n{script}\n")
+            program.chmod(0o755)
+            if script == HANGS:
+                hanging.add(program.name)
+
+    monkeypatch.setattr(subprocess, "run", run_or_time_out)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.delenv("COROSYNC_INSTANCE", raising=False)
+    (tmp_path / "sockets").touch()
+    monkeypatch.setattr(pacemaker, "UNIX_SOCKETS", tmp_path / "sockets", raising=False)
+    monkeypatch.setattr(sbd, "FILES", ())
+    monkeypatch.setattr(sbd, "PID_FILE", tmp_path / "sbd.pid")
+    monkeypatch.setattr(sbd, "PROCESSES", tmp_path)
+    monkeypatch.setattr(dlm, "LOCKSPACES", tmp_path / "lockspaces")
+    init_system._is_systemd.cache_clear()
+    yield install
+    init_system._is_systemd.cache_clear()
+
+
+@pytest.fixture
+def command(changes, host, monkeypatch):  # noqa: F811
+    """Return a function that runs a local command on that host. It returns the exit status, and whether anything changed."""
+    monkeypatch.setattr(local_guard.dependents, "read", READ)
+    monkeypatch.setattr(administration, "Cpg", MagicMock(), raising=False)
+    return lambda line: (main(line.split()), changes.called)
+
+
+def run_sbd(folder):
+    (folder / "sbd.pid").write_text("        10\n")
+    (folder / "10").mkdir()
+    (folder / "10/comm").write_text("sbd\n")
+
+
+def test_a_command_finds_the_programs_that_its_path_lacks():
+    script = "import os; from corosyncctl.startup import command_line; command_line(None); print(os.environ['PATH'])"
+    path = subprocess.check_output([sys.executable, "-c", script], env=os.environ | {"PATH": "/opt/own:/usr/bin"}, text=True)
+    assert path.startswith("/opt/own:/usr/bin:")
+    assert {"/usr/sbin", "/sbin"} <= set(path.split(":"))
+
+
+@pytest.mark.parametrize(
+    "tools",
+    [
+        {},
+        {"cibadmin": HANGS},
+        {"cibadmin": "exit 4"},
+        {"cibadmin": "echo '<cib/>'", "crm_mon": HANGS},
+        {"cibadmin": "echo '<cib/>'", "crm_mon": "echo '<pacemaker-result/>'"},
+    ],
+)
+@pytest.mark.parametrize("sign", ["socket", "unit"])
+def test_expel_is_refused_under_a_pacemaker_that_cannot_be_asked(command, host, tmp_path, capsys, tools, sign):
+    host(**tools)
+    if sign == "socket":
+        (tmp_path / "sockets").write_text(SOCKET)
+    else:
+        host(systemctl='[ "$*" = "is-active pacemaker" ] && echo active || echo inactive')
+    assert command("expel n2") == (1, False)
+    assert "Pacemaker is running but does not respond" in capsys.readouterr().err
+    assert command("expel n2 --force") == (0, True)
+
+
+@pytest.mark.parametrize(("value", "result"), [(9, (1, False)), (4, (0, True))])
+def test_a_setting_is_still_judged_under_a_silent_pacemaker(command, tmp_path, value, result):
+    (tmp_path / "sockets").write_text(SOCKET)
+    assert command(f"map set quorum.expected_votes {value} --type u32") == result
+
+
+@pytest.mark.parametrize("line", ["expel n2", "leave", "map set quorum.expected_votes 9 --type u32"])
+@pytest.mark.parametrize(
+    "programs",
+    [{}, {"cibadmin": "exit 102", "systemctl": "echo inactive"}, {"systemctl": "exit 1"}, {"systemctl": HANGS}],
+    ids=["no Pacemaker", "stopped", "no systemd", "systemd hangs"],
+)
+def test_nothing_is_refused_where_pacemaker_is_not_running(command, host, programs, line):
+    host(**programs)
+    assert command(line) == (0, True)
+
+
+@pytest.mark.parametrize(("node", "result"), [(2, (1, False)), (3, (0, True))])
+def test_expel_is_refused_if_only_the_other_node_runs_pacemaker(command, node, result):
+    administration.Cpg().__enter__().iterate.return_value = [MagicMock(nodeid=node, group=b"crmd\0")]
+    assert command("expel n2") == result
+
+
+@pytest.mark.parametrize("how", [How.STOP, How.RESTART, How.REMOVE])
+def test_a_stop_needs_one_pacemaker_that_responds(how):
+    nodes = cluster(pacemaker_silent=True)
+    expect(judge(nodes, [Stop([2], how)]), "does not respond")
+    nodes[1] = nodes[1]._replace(dependents=Dependents(replace(ONLINE, nodes={2: replace(ONLINE.nodes[2], online=False)})))
+    expect(judge(nodes, [Stop([2], how)]), "")
+
+
+def test_a_pacemaker_that_has_lost_its_daemon_does_not_prevent_a_recovery():
+    nodes = cluster(stopped=[1, 2, 3], pacemaker_silent=True)
+    expect(judge(nodes, [Stop([1, 2, 3], How.STOP), Start([1, 2, 3])]), "")
+
+
+def test_neither_the_daemon_nor_the_cib_file_is_touched_under_a_silent_pacemaker(host, tmp_path):
+    (tmp_path / "sockets").write_text(SOCKET)
+    with pytest.raises(Failed, match="Pacemaker is still running"):
+        shutdown.require_released()
+    with pytest.raises(Failed, match="does not respond"):
+        stack_pacemaker._forget("", operations.Forget(99, "no cluster"))
+
+
+@pytest.mark.parametrize("script", [HANGS, "exit 1"])
+def test_sbd_is_seen_without_systemctl(host, tmp_path, script):
+    host(systemctl=script)
+    assert sbd.read() is None
+    run_sbd(tmp_path)
+    assert sbd.read().running
+
+
+def test_leave_does_not_bypass_a_silent_systemd_under_sbd(host, tmp_path, monkeypatch):
+    host(systemctl=HANGS)
+    run_sbd(tmp_path)
+    monkeypatch.setattr(shutdown, "Cfg", cfg := MagicMock())
+    monkeypatch.setattr(shutdown, "_control_groups", lambda _: "0::/system.slice/corosync.service\n", raising=False)
+    with pytest.raises(Failed, match="sbd would reset this host"):
+        shutdown.shut_down(force=False)
+    assert not cfg().__enter__().try_shutdown.called
+
+
+@pytest.mark.parametrize(
+    ("program", "ask"),
+    [
+        ("systemctl", init_system.is_running),
+        ("systemctl", lambda: init_system.retire("pacemaker")),
+        ("dpkg-query", lambda: apt.require_harmless("apt-get install corosyncd")),
+        ("certutil", device._authority),
+    ],
+)
+def test_a_timeout_is_an_error(host, program, ask):
+    host(**{program: HANGS})
+    with pytest.raises(Failed, match="did not finish"):
+        ask()
+
+
+def test_a_hung_quorum_device_counts_as_running(host):
+    assert not device._status()
+    host(corosync__qdevice__tool=HANGS)
+    assert device._status()
+
+
+def test_a_broken_package_database_does_not_make_a_file_unowned(host):
+    host(dpkg__query="exit 2")
+    with pytest.raises(Failed, match="cannot tell which package"):
+        install.package_of(Path(__file__))
