@@ -26,6 +26,8 @@ _PART: Final = 16 << 20
 """The size of a snapshot's parts in bytes. SQLite limits the size of a value."""
 _COLUMNS: Final = "id INTEGER PRIMARY KEY, serial INTEGER NOT NULL, checksum INTEGER NOT NULL, data BLOB NOT NULL"
 _SETUP: Final = f"""
+-- DROP TABLE has a statement journal, of about 1 MiB per GiB. SQLite would move it to a temporary directory, which may not exist.
+PRAGMA temp_store = MEMORY;
 PRAGMA journal_mode = WAL;
 PRAGMA synchronous = FULL;
 PRAGMA secure_delete = OFF;
