@@ -14,7 +14,7 @@ import os
 import sqlite3
 import struct
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 from zlib import crc32
@@ -24,6 +24,7 @@ from coroipc.forking import detach_in_child
 
 _PART: Final = 16 << 20
 """The size of a snapshot's parts in bytes. SQLite limits the size of a value."""
+_PAGE: Final = 4096
 _COLUMNS: Final = "id INTEGER PRIMARY KEY, serial INTEGER NOT NULL, checksum INTEGER NOT NULL, data BLOB NOT NULL"
 _SETUP: Final = f"""
 -- DROP TABLE has a statement journal, of about 1 MiB per GiB. SQLite would move it to a temporary directory, which may not exist.
@@ -59,6 +60,7 @@ class Database:
         with self._errors():
             self._connection = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
             detach_in_child(self, Database._abandon)
+        with self._closed_on_failure():
             (found,) = self._connection.execute("PRAGMA user_version").fetchone()
             if found > version:
                 raise NotSupported(f"{path} has format version {found}, and this library reads up to {version}")
@@ -67,6 +69,18 @@ class Database:
         self._inodes = {name: os.stat(name).st_ino for name in (str(path), f"{path}-wal")}
         self.lost_writes = self._serial < self._noted_serial()
         """Whether the file lacked a transaction that had been synced, when it was opened."""
+
+    @classmethod
+    def load(cls, path: Path, version: int) -> tuple[Database, bytearray, list[bytes]]:
+        """Open the file, and return it with its snapshot and its rows. Raises Damaged only if the disk can read it."""
+        with suppress(Damaged):
+            return cls(path, version)._with_contents()
+        # SQLite reports EIO as corruption. Plain reads raise that error if it persists, and otherwise fill the page cache.
+        for name in (str(path), f"{path}-wal"):
+            with suppress(FileNotFoundError), open(name, "rb", buffering=0) as file:
+                for offset in range(0, os.fstat(file.fileno()).st_size, _PAGE):
+                    os.pread(file.fileno(), _PAGE, offset)
+        return cls(path, version)._with_contents()
 
     def read(self) -> tuple[bytearray, list[bytes]]:
         """Return the snapshot and the rows."""
@@ -123,6 +137,20 @@ class Database:
             if found != inode:
                 raise OSError(errno.ESTALE, "the file was deleted or replaced while in use; restart this replica", name)
 
+    def _with_contents(self) -> tuple[Database, bytearray, list[bytes]]:
+        with self._closed_on_failure():
+            return self, *self.read()
+
+    @contextmanager
+    def _closed_on_failure(self) -> Iterator[None]:
+        try:
+            with self._errors():
+                yield
+        except BaseException:
+            with suppress(OSError):
+                self.close()
+            raise
+
     @contextmanager
     def _transaction(self) -> Iterator[None]:
         with self._errors(), self._connection:
@@ -155,11 +183,12 @@ class Database:
         return 0
 
     def _verified(self, table: str) -> Iterator[bytes]:
-        rows = self._connection.execute(f"SELECT id, checksum, data FROM {table} ORDER BY id")
-        for expected, (number, checksum, data) in enumerate(rows, 1):
-            if number != expected or not isinstance(data, bytes) or checksum != crc32(data):
-                raise Damaged(errno.EIO, f"row {expected} of the {table} is missing or fails its checksum", str(self._path))
-            yield data
+        # An unfinished query would keep the file open after close().
+        with closing(self._connection.execute(f"SELECT id, checksum, data FROM {table} ORDER BY id")) as rows:
+            for expected, (number, checksum, data) in enumerate(rows, 1):
+                if number != expected or not isinstance(data, bytes) or checksum != crc32(data):
+                    raise Damaged(errno.EIO, f"row {expected} of the {table} is missing or fails its checksum", str(self._path))
+                yield data
 
     @contextmanager
     def _errors(self) -> Iterator[None]:

@@ -109,12 +109,9 @@ class StateDirectory:
         from libcpg.replication.database import SUFFIXES, Damaged, Database  # Only replicas with a directory need SQLite.
 
         try:
-            self._database = Database(path, VERSION)
-            snapshot, rows = self._database.read()
+            self._database, snapshot, rows = Database.load(path, VERSION)
         except Damaged as error:
             logger.error("this replica has lost its state and its epoch, and keeps the file as %s.damaged: %s", path.name, error)
-            with suppress(AttributeError, OSError):
-                self._database.close()
             for suffix in SUFFIXES:
                 with suppress(FileNotFoundError):
                     os.replace(f"{path}{suffix}", f"{path}.damaged{suffix}")

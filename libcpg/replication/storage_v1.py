@@ -38,8 +38,8 @@ class EarlierFiles:
         """Read the ledger. Raises NotSupported if it is from a later format than ``version``."""
         self._stem, self._current = stem, version
         self._ledger, self._snapshot = folder / f"{stem}.epoch", folder / f"{stem}.snapshot"
-        self.exists = self._ledger.exists()
-        data = self._ledger.read_bytes() if self.exists else b""
+        ledger = _read_if_present(self._ledger)
+        self.exists, data = ledger is not None, ledger or b""
         copies = (self._unframe(b"RSME", data[at : at + _FRAME.size + _LEDGER.size]) for at in _SLOTS)
         self.version, self._body = next(filter(None, copies), (0, memoryview(bytes(_LEDGER.size))))
         """The format of the directory; 0 if the ledger is missing or damaged."""
@@ -47,7 +47,7 @@ class EarlierFiles:
     def read(self, replicas: Collection[int]) -> Record | None:
         """Return what the files of version 1 hold, if anything. The history is 0 if the state may be stale."""
         epoch, seal = _LEDGER.unpack(self._body)
-        data = self._snapshot.read_bytes() if self._snapshot.exists() else b""
+        data = _read_if_present(self._snapshot) or b""
         if (found := self._unframe(b"RSMS", data)) is None:
             if data:
                 logger.error("ignoring %s, which is damaged", self._snapshot)
@@ -89,6 +89,14 @@ class EarlierFiles:
         if version > self._current:
             raise NotSupported(f"{self._ledger} has format version {version}, and this library reads up to {self._current}")
         return version, body
+
+
+def _read_if_present(path: Path) -> bytes | None:
+    """From Python 3.14 on, ``Path.exists`` would take an I/O error for a missing file."""
+    try:
+        return path.read_bytes()
+    except FileNotFoundError:
+        return None
 
 
 def sync_directory(folder: Path) -> None:
