@@ -3,6 +3,9 @@
 CONFIGURATION=/etc/corosync/corosync.conf
 YAML=/etc/corosync/corosync.yaml
 UNIT=/lib/systemd/system/corosync.service
+LINK=/etc/systemd/system/multi-user.target.wants/corosync.service
+RECORDS=/var/lib/systemd/deb-systemd-helper-enabled
+RECORD=$RECORDS/corosync.service.dsh-also
 HOLD=/run/systemd/system/corosync.service.d/corosyncd-upgrade.conf
 
 has_systemd() {
@@ -16,6 +19,11 @@ reload_units() {
 # Whether the unit's process is upstream's daemon. Ours is a Python interpreter.
 corosync_runs() {
     has_systemd && readlink "/proc/$(systemctl show --property=MainPID --value corosync.service)/exe" | grep -q /sbin/corosync
+}
+
+# Whether the package corosync has been configured once, and not purged since.
+has_corosync_state() {
+    dpkg-query --show --showformat='${db:Status-Status} ${Config-Version}' corosync 2>/dev/null | grep -Eq '^(installed|triggers)| .'
 }
 
 # Whether this version of our package conflicts with corosync, and so knows nothing of these diversions.
@@ -98,6 +106,21 @@ restore_configuration() {
     rm -f $CONFIGURATION.distrib.dpkg-*
     [ -e /usr/sbin/corosync ] || rm -f $CONFIGURATION.distrib
     dpkg-divert --quiet --package corosyncd --rename --remove $CONFIGURATION
+}
+
+# A purge of corosync deletes the links in this record, which would disable our unit. The file itself must exist, or an update of
+# corosync enables the unit, as a first installation does. Versions up to 1.1.0 deleted it.
+empty_record() {
+    if [ -e $RECORD ] || has_corosync_state; then
+        mkdir -p $RECORDS
+        : >$RECORD
+    else
+        rm -f $RECORDS/multi-user.target.wants/corosync.service # The purge has missed this, too.
+    fi
+}
+
+restore_record() {
+    if [ -e $RECORD ] && [ ! -s $RECORD ]; then echo $LINK >$RECORD; fi
 }
 
 # Until release_unit, keep the postinst of corosync from starting, restarting or enabling the daemon.
