@@ -20,6 +20,8 @@ UNPUBLISHED: Final = "corosyncd before 1.0.0rc4"
 """The description of a running daemon that does not publish its version."""
 _UNPUBLISHING: Final = re.compile(r"corosyncd (0\..*|1\.0\.0rc[1-3])")
 _UPSTREAM_COMMAND: Final = "/usr/sbin/corosync"
+_UPSTREAM_NAMES: Final = ("corosync", "corosync.distrib")
+"""Our Debian package renames the executable, even while it runs."""
 _PID_FILE: Final = Path("/run/corosync.pid")
 _OPENRC_SCRIPT: Final = Path("/etc/init.d/corosync")
 _START_SECONDS: Final = 20.0
@@ -46,7 +48,7 @@ def _running_upstream() -> str:
     with suppress(OSError, ValueError):
         program = Path(f"/proc/{int(_PID_FILE.read_text())}/exe")
         # The pid may be stale. The link still leads to the program after an upgrade has replaced the file.
-        if program.lstat().st_uid == 0 and program.readlink().name in ("corosync", "corosync (deleted)"):
+        if program.lstat().st_uid == 0 and program.readlink().name.removesuffix(" (deleted)") in _UPSTREAM_NAMES:
             return _described(str(program)) or UPSTREAM
     return UPSTREAM
 
