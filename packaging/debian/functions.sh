@@ -16,9 +16,13 @@ reload_units() {
     if has_systemd; then systemctl --system daemon-reload || true; fi
 }
 
+running_program() {
+    echo "/proc/$(systemctl show --property=MainPID --value corosync.service)/exe"
+}
+
 # Whether the unit's process is upstream's daemon. Ours is a Python interpreter.
 corosync_runs() {
-    has_systemd && readlink "/proc/$(systemctl show --property=MainPID --value corosync.service)/exe" | grep -q /sbin/corosync
+    has_systemd && readlink "$(running_program)" | grep -q /sbin/corosync
 }
 
 # Whether the package corosync has been configured once, and not purged since.
@@ -53,7 +57,14 @@ divert_files() {
         if is_diverted "$path"; then continue; fi
         # Unlike --rename, a link leaves the command usable until ours replaces it. A resource agent may call it at any time.
         if [ -e "$path" ] && dpkg-query --listfiles corosync 2>/dev/null | grep -qFx "$path"; then
-            ln -f "$path" "$place"
+            if [ "$path" = /usr/sbin/corosync ]; then
+                # A process follows a rename. If dpkg replaced the name that it runs under, needrestart would find it outdated.
+                rm -f "$place"
+                mv "$path" "$place"
+                ln "$place" "$path"
+            else
+                ln -f "$path" "$place"
+            fi
         fi
         dpkg-divert --quiet --package corosyncd --no-rename --divert "$place" --add "$path"
     done
@@ -68,6 +79,23 @@ restore_files() {
         fi
         dpkg-divert --quiet --package corosyncd --no-rename --remove "$path"
     done
+}
+
+# 1.1.0 let dpkg replace that name, which cannot be undone. Our rule for needrestart lapses now, so leave one for this process.
+defer_false_restart() {
+    corosync_runs && [ -x /usr/sbin/needrestart ] || return 0
+    program=$(running_program)
+    readlink "$program" | grep -q '(deleted)$' && cmp -s "$program" /usr/sbin/corosync || return 0
+    rule=/etc/needrestart/conf.d/corosyncd-removed.conf
+    mkdir -p ${rule%/*}
+    cat >$rule <<END
+# corosyncd 1.1.0 made the running Corosync look outdated. This file deletes itself once that process has exited.
+if ((readlink('$program') // '') eq '$(readlink "$program")') {
+    \$nrconf{override_rc}{qr/^corosync(\.service)?\$/} = 0;
+} else {
+    unlink '$rule';
+}
+END
 }
 
 # Hand the paths over to a conflicting version. If dpkg has yet to remove Debian 12's unit, that must not hit ours.
