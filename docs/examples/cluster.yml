@@ -7,6 +7,15 @@
     cluster_name: web
     corosyncd_packages: [corosyncd, corosyncd-compiled]
   tasks:
+    - name: Look for corosync.yaml
+      ansible.builtin.stat: {path: /etc/corosync/corosync.yaml}
+      register: yaml_file
+    - name: Refuse a cluster that has one, since a node does not start with two files that differ
+      ansible.builtin.fail:
+        msg: >-
+          This node has /etc/corosync/corosync.yaml. Put the settings that `corosyncctl config convert /etc/corosync/corosync.yaml`
+          prints into this playbook, and replace that file with the converted corosync.conf on every node.
+      when: yaml_file.stat.exists
     - name: Copy the output of make deb
       ansible.builtin.copy: {src: dist/, dest: /srv/corosyncd/, mode: "0644", directory_mode: "0755"}
     - name: Make it an apt source

@@ -10,8 +10,8 @@ from tests.release.cache import CHECKOUT
 PACKAGES = ("ansible-core", "python3-apt")
 
 
-def play(cluster, transcript):
-    """Run the playbook with the pure package, and return the number of changes on each node."""
+def play(cluster, transcript, status=0):
+    """Run the playbook with the pure package, check its exit status, and return the number of changes on each node."""
     folder = cluster[1].root / "root/play"
     if not folder.exists():
         (folder / "dist").mkdir(parents=True)
@@ -23,5 +23,5 @@ def play(cluster, transcript):
         shell(cluster[1], "umask 077; head -c 256 /dev/urandom >play/authkey")
     line = "ansible-playbook -u root -i play/inventory -e corosyncd_packages=corosyncd play/cluster.yml"
     command = Command(cluster[1], line, transcript, len(cluster.nodes) * COMMAND_SECONDS)
-    assert command.wait() == 0, command.output()
+    assert command.wait() == status, command.output()
     return [int(count) for count in re.findall(r"changed=(\d+)", command.output())]

@@ -1,6 +1,7 @@
 """The manual's migration, playbook, upgrade and rollback on booted hosts, under a PostgreSQL that a client keeps writing to."""
 
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -72,6 +73,13 @@ def test_the_playbook_creates_a_cluster(release, tmp_path):
         cluster.settle()
         check_daemons(cluster, cluster.current_package)
         assert playbook.play(cluster, tmp_path / "second.txt") == [0, 0, 0]
+
+
+def test_the_playbook_changes_no_node_if_one_has_a_yaml_file(release: str, tmp_path: Path) -> None:
+    with hosts(release, None, tmp_path) as cluster:
+        shell(cluster[3], f"./corosyncctl config new node3={cluster.address(3)} --output /etc/corosync/corosync.yaml")
+        assert playbook.play(cluster, tmp_path / "play.txt", status=2) == [0, 0, 0]
+        assert "corosyncctl config convert" in (tmp_path / "play.txt").read_text()
 
 
 @pytest.mark.parametrize("mode", ["--maintenance", ""], ids=["maintenance", "moving"])
