@@ -6,6 +6,8 @@ from tests.release.cache import CHECKOUT, build, commit, debian, source_files
 RELEASE = "bookworm"
 EARLIER = "5be302e9"
 """The previous release, 1.0.0, whose package conflicts with Corosync's."""
+INTRUSIVE = "953650fe"
+"""1.1.0, whose package deletes Debian's record of the unit, and makes a running Corosync's executable look deleted."""
 SINGLE = ("a56503e3", "15c73cd8")
 """Builds of 1.0.0rc1 and 1.0.0rc4, whose one package is tied to a minor version of Python."""
 _EARLIER_TIME, _CURRENT_TIME = 1_780_000_000, 1_790_000_000

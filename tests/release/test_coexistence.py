@@ -15,6 +15,9 @@ from tests.release.test_database import root_file_system
 from tests.release.test_restart import FORMER_ROLL_BACK, ROLL_BACK, check_daemons, check_rolled_back
 
 PREPARE = f"""
+apt-get update
+mkdir -p /root/needrestart/partial
+apt-get install -y --download-only -o Dir::Cache::Archives=/root/needrestart needrestart
 echo 'deb [trusted=yes] file:/srv/debian ./' >/etc/apt/sources.list
 apt-get update
 cp /srv/debian/corosync_*.deb /root/corosync.deb
@@ -33,11 +36,17 @@ STEPS = {
     "both": "dpkg --install corosync.deb corosyncd.deb",
     "upgrade": "apt-get install -y --install-recommends ./corosyncd.deb",  # As is Debian's default, unlike this host's.
     "1.0.0": "apt-get install -y --allow-downgrades ./earlier.deb",
+    "1.1.0": "apt-get install -y ./intrusive.deb",
 }
 """A reinstallation runs the same scripts as an upgrade."""
 SETUP = f"systemctl stop corosync; corosyncctl setup --name web {NAME}=127.0.0.1"
 RENAME = "sed -i 's/cluster_name: debian/cluster_name: web/' /etc/corosync/corosync.conf; systemctl restart corosync"
 PIDS = "systemctl show --value --property=MainPID corosync pacemaker"
+DEBIANS_STATE = """
+find /var/lib/systemd/deb-systemd-helper-* /etc/systemd/system /etc/rc?.d /etc/needrestart -name '*corosync*' \\
+    -printf '%p %l\\n' -type f -exec cat {} + | sort
+stat --format='%n %A %U %G' /var/lib/corosync /var/log/corosync
+"""
 
 
 @pytest.fixture(scope="module", params=["bookworm", "trixie"])
@@ -49,7 +58,8 @@ def release(request):
 def tree(release):
     with Machine(root_file_system(release)) as machine:
         files = {"corosyncd.deb": packages.current_package(), "earlier.deb": packages.earlier_package()}
-        for name, file in (files | {"corosyncctl": packages.portable_tool()}).items():
+        files |= {"intrusive.deb": packages.earlier_package(packages.INTRUSIVE), "corosyncctl": packages.portable_tool()}
+        for name, file in files.items():
             shutil.copy(file, machine.root / "root" / name)
         shutil.copytree(packages.corosync_archive(release), machine.root / "srv/debian")
         machine.prepare(PREPARE, CHECKOUT)
@@ -140,6 +150,58 @@ def test_our_commands_and_daemon_survive_the_coming_and_going_of_corosync(node):
     do(node, "purge-theirs")
     shell(node, "test -d /var/lib/corosync; test -d /var/log/corosync; corosyncctl reload")
     assert (running(node), enabled(node)) == (daemon, "enabled")
+
+
+@pytest.mark.parametrize(
+    ("verb", "steps"),
+    [
+        ("disable", "ours theirs theirs purge-ours theirs"),
+        ("disable", "ours remove-theirs theirs"),
+        ("disable", "1.1.0 ours theirs"),
+        ("disable", "1.1.0 both"),
+        ("disable", "1.1.0 purge-ours ours purge-ours theirs"),
+        ("disable", "1.0.0 upgrade theirs"),
+        ("mask", "ours theirs purge-ours theirs"),
+        ("mask", "1.1.0 ours theirs"),
+    ],
+)
+def test_a_node_that_is_out_of_service_stays_so(node: Machine, verb: str, steps: str) -> None:
+    shell(node, f"{RENAME}; systemctl disable --now corosync; systemctl {verb} corosync")
+    for step in steps.split():
+        do(node, step)
+        if step != "remove-theirs":
+            assert node.run("systemctl", "is-active", "corosync", check=False).stdout == "inactive\n", step
+            assert enabled(node) == {"disable": "disabled", "mask": "masked"}[verb], step
+    shell(node, "systemctl unmask corosync")
+    assert enabled(node) == "disabled"
+
+
+@pytest.mark.parametrize("steps", ["ours", "1.1.0 ours", "ours remove-theirs"])
+def test_a_purge_leaves_debians_package_as_it_was(node: Machine, steps: str) -> None:
+    shell(node, f"{RENAME}; systemctl stop corosync; dpkg -i needrestart/*.deb; chmod 750 /var/log/corosync")
+    before = shell(node, DEBIANS_STATE)
+    do(node, steps)
+    shell(node, "systemd-tmpfiles --create")  # As at a boot.
+    do(node, "purge-ours")
+    assert shell(node, DEBIANS_STATE) == before
+    do(node, "purge-theirs")
+    assert shell(node, "find /etc/systemd /var/lib/systemd -name 'corosync.service*'") == ""
+
+
+@pytest.mark.parametrize("steps", ["ours remove-ours", "ours ours purge-ours", "1.1.0 ours purge-ours"])
+def test_an_abandoned_trial_gives_needrestart_no_reason_to_restart_the_stack(node: Machine, steps: str) -> None:
+    shell(node, f"{RENAME}; dpkg -i needrestart/*.deb; systemctl start pacemaker")
+    pids, needrestart = shell(node, PIDS), "needrestart -l -r a 2>&1"
+    do(node, steps)
+    assert ("corosync.service" in shell(node, needrestart)) == ("1.1.0" in steps)  # There, it is listed as deferred.
+    assert shell(node, PIDS) == pids
+
+    # Control: the next process is needrestart's business again.
+    shell(node, f"systemctl stop pacemaker; systemctl restart corosync; {needrestart}")
+    pids = shell(node, PIDS)
+    shell(node, f"cp -p /usr/sbin/corosync /usr/sbin/new; mv /usr/sbin/new /usr/sbin/corosync; {needrestart}")
+    assert shell(node, PIDS) != pids
+    assert shell(node, "find /etc/needrestart -name '*corosync*' ! -name corosyncd.conf") == ""
 
 
 @pytest.mark.parametrize("leftover", ["", "purge-theirs"], ids=["removed", "purged"])
