@@ -5,7 +5,7 @@
   visit.
 - The member itself gives up the ring no later, if it hears nothing. A timeout that expires during a pause is due when the node
   resumes. If a quarantined node echoes its probe during the gather, it may wait one more consensus timeout for that vote
-  (docs/internals/quarantine.md, rule 4).
+  (docs/internals/quarantine.md, rule 4). A slow host whose CPU is busy once its token is due runs its timers late, and is exempt.
 
 This is not a lease: a node that exchanges joins with others may keep its ring for longer. The checker uses only the frames that
 were received and the rings that were installed. Source: docs/internals/membership.md.
@@ -52,12 +52,15 @@ class _Node:
     ring: _Members
     token_due: float = inf
     token_seq: int = -1
+    recovery_seqs: dict[RingId, int] = field(default_factory=dict)
+    """The highest ``token_seq`` received for each later ring. A copy of that token is not fresh after the installation."""
     hears_others: bool = False
     """Whether the node has received a join, a foreign frame, or another node's commit token for a later ring."""
     echoed: bool = False
     """Whether a non-member has echoed the node's probe since the token was lost."""
     resumed_at: float = -inf
     withdrawn: bool = False
+    overloaded: bool = False
 
 
 class ExclusionDeadlines:
@@ -82,6 +85,11 @@ class ExclusionDeadlines:
             if paused_at <= node.token_due:
                 node.token_due = max(node.token_due, clock)
 
+    def busy(self, node_id: int, until: float) -> None:
+        """Record that a slow host can run no timer before ``until`` on its own clock."""
+        if (node := self._nodes.get(node_id)) is not None:
+            node.overloaded |= until >= node.token_due
+
     def jumped(self, node_id: int, seconds: float) -> None:
         """Record that a node's clock has jumped ahead, which shortens its timeouts."""
         if (node := self._nodes.get(node_id)) is not None:
@@ -102,6 +110,8 @@ class ExclusionDeadlines:
             if token.ring_id == node.ring_id and token.token_seq > node.token_seq:
                 node.token_seq = token.token_seq
                 self._renew(node_id, now, clock)
+            elif token.ring_id.sequence > node.ring_id.sequence:
+                node.recovery_seqs[token.ring_id] = max(token.token_seq, node.recovery_seqs.get(token.ring_id, -1))
         elif kind == wiretap.JOIN:
             self._join(node, wiretap.join(frame), now, clock)
         elif kind == wiretap.COMMIT:
@@ -141,7 +151,8 @@ class ExclusionDeadlines:
         if node is not None and len(node.ring.nodes) > 1 and not node.withdrawn and node_id not in self.odd_nodes:
             self._check_not_early(node_id, node.ring, members, now)
             self._check_not_late(node_id, node, now, clock)
-        self._nodes[node_id] = _Node(ring_id, self._rings.setdefault(ring, _Members(members)))
+        token_seq = node.recovery_seqs.get(ring_id, -1) if node else -1
+        self._nodes[node_id] = _Node(ring_id, self._rings.setdefault(ring, _Members(members)), token_seq=token_seq)
         self._renew(node_id, now, clock)
 
     def _check_not_early(self, node_id: int, ring: _Members, members: tuple[int, ...], now: float) -> None:
@@ -158,5 +169,5 @@ class ExclusionDeadlines:
         timers = self._parameters
         late = clock - max(node.token_due + timers.consensus, node.resumed_at) - (timers.consensus if node.echoed else 0.0)
         # A lone node forms its ring on receiving its own join, and drops the first one after a pause.
-        if not node.hears_others and late > timers.join + timers.send_join + PACING:
+        if not (node.hears_others or node.overloaded) and late > timers.join + timers.send_join + PACING:
             self.violations.append(PROPERTY.broken(node_id, now, f"the ring should have been given up {late:.3f} s earlier"))

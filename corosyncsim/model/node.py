@@ -327,12 +327,18 @@ class SimulatedNode:
             if self._sockets.waiting and self._listening:
                 self._drive(Driver.datagrams_ready, self.now())
             elif self.upper.has_work():
-                self._busy_until = self._kernel.now + self.step_cost
+                self._charge_step()
                 self.upper.work(self.now())
                 self.step()
             else:
                 self._expire()
                 return
+
+    def _charge_step(self) -> None:
+        """Occupy the simulated CPU for one datagram or one piece of the ring user's work."""
+        self._busy_until = max(self._busy_until, self._kernel.now) + self.step_cost
+        if self.step_cost:
+            self._recorder.deadlines.busy(self.node_id, self._busy_until + self.clock_ahead)
 
     def _expire(self) -> None:
         """Run the timers that are due, unless input is still pending."""
@@ -398,7 +404,7 @@ class SimulatedNode:
         for _ in range(RECEIVE_BATCH if sockets.waiting > RECEIVE_BATCH else sockets.waiting):
             buffer, segment_size, source, link = sockets.take()
             if self.step_cost:
-                self._busy_until = max(self._busy_until, self._kernel.now) + self.step_cost
+                self._charge_step()
             if self.links is None:
                 received.append((buffer, segment_size, source))
             else:

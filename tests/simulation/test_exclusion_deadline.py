@@ -4,7 +4,9 @@ import pytest
 
 from corosyncd.totem.guards.guards import Guards
 from corosyncd.totem.guards.quarantine import Quarantine
+from corosyncsim.__main__ import CAMPAIGN, _parser, _plan
 from corosyncsim.injection.sick_plans import OUTAGE
+from corosyncsim.run import execute
 from tests.simulation.test_quarantine import ROUND, held, holding, inject, members
 
 pytestmark = pytest.mark.extensive
@@ -50,3 +52,9 @@ def test_waiting_longer_than_one_more_consensus_timeout_is_caught(monkeypatch):
     monkeypatch.setattr(Guards, "consensus_not_before", later)
     _, [violation] = cut_off(DURING_GATHER)
     assert "should have been given up" in violation
+
+
+@pytest.mark.parametrize("seed", [pytest.param(103, id="copy of the installing token"), pytest.param(127, id="slow host")])
+def test_a_sick_node_raises_no_false_alarm(seed):
+    report, _ = execute(_plan(_parser().parse_args(["run", *CAMPAIGN]), seed))
+    assert report.violations == ()
