@@ -322,7 +322,7 @@ def recurring(fault, down, up):
 def suffer(ring, fault, seconds):
     """Return the stalls of node 2's messages, of which every fifth is large and safe, and the seconds to recover."""
     cluster, waits = ring.cluster, []
-    if fault.every:  # End with an OUTAGE.
+    if fault.every:  # End with an outage.
         seconds = (seconds // fault.every - 1) * fault.every + fault.duration
     repaired = cluster.kernel.now + seconds
     ring.strike(fault)

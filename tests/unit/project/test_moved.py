@@ -66,3 +66,15 @@ def test_split_module_keeps_its_names(package):
     names = {"events": "Event read since", "explain": "explain gather answer last_incident in_words", "doctor": "doctor examine"}
     for module, expected in names.items():
         assert set(expected.split()) <= vars(import_module(f"{package}.{module}")).keys()
+
+
+@pytest.mark.extensive
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+def test_former_harnesses_of_the_simulator_still_measure():
+    sickness, lossy_node = import_module("corosyncsim.sickness"), import_module("corosyncsim.lossy_node")
+    outcome = sickness.VotingRing.form(3).suffer(sickness.Sickness(sickness.heavy_loss), 3, 10.0)
+    assert (outcome.stalls > 0, outcome.back_after < 5) == (True, True)
+    loaded = lossy_node.LoadedCluster(3, {})
+    loaded.lose(lossy_node.Loss(3, 85))
+    loaded.cluster.run(20)
+    assert (len(loaded.impact([3]).evictions), loaded.is_reported(3), loaded.repair() < 10) == (1, True, True)
