@@ -34,7 +34,8 @@ with needs("daemon"):
     from corosyncsim.record.mechanisms import Mechanism
     from corosyncsim.run import Report, execute
     from corosyncsim.sampled_run import execute_sampled
-    from corosyncsim.scenarios.scenario import BadScenario
+    from corosyncsim.scenarios.comparison import COMPARE
+    from corosyncsim.scenarios.scenario import BadScenario, blocks
     from corosyncsim.scenarios.scenario_runner import format_violations, perform
     from corosyncsim.scenarios.shrink import shrink
     from corosyncsim.search_command import search
@@ -315,7 +316,10 @@ def _play(options: argparse.Namespace) -> int:
     """Run a scenario file, and print it with the actual output of each block."""
     path = Path(options.seed)
     try:
-        played, runner = perform(path.read_text("utf-8"), print if options.frames else None, frames=options.frames)
+        text = path.read_text("utf-8")
+        if options.html and any(each.verb == COMPARE for block in blocks(text) for each in block.commands()):
+            raise BadScenario(f"--html cannot draw the many runs of {COMPARE}; --frames prints the trace of the first")
+        played, runner = perform(text, print if options.frames else None, frames=options.frames)
     except (BadScenario, OSError) as error:
         print(f"{path}: {error}", file=sys.stderr)
         return EXIT_WRONG

@@ -47,6 +47,8 @@ def world_of(commands: Sequence[Command]) -> World:
     plan, defect = plan_of(first)
     if plan.services is None or defect or (plan.knet and plan.knet.encrypted):
         raise BadScenario(f"{first}: {COMPARE} needs a cluster with services=yes, and without a defect or encryption")
+    if last.words or last.at:
+        raise BadScenario(f"{last}: {COMPARE} takes no nodes and no start time; for= sets its length")
     last.allow(("for", "size", "period"))
     usual, length = Probes(), last.option("for", seconds, 0.0)
     probes = Probes(last.option("size", int, usual.size), last.option("period", seconds, usual.period))

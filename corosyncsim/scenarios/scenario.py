@@ -83,11 +83,17 @@ _COUNTS: Final = (
 _FIXED_CONDITIONS: Final = frozenset(("rate", "queue", "backpressure", "far", "distance"))
 """The conditions that a storm cannot change."""
 _USUAL: Final = {"token": 1.0, "join": 0.05, "merge": 0.2}
+_SHORTEST_CYCLE: Final = 0.001
+"""The shortest ``every`` and ``burst``, in seconds. Each cycle costs the simulator a step."""
 CONSENSUS_FACTOR: Final = 1.2
 
 
 class BadScenario(ValueError):
     """An invalid scenario. The message gives the line, the problem and the valid alternatives."""
+
+
+class _BadValue(ValueError):
+    """An invalid value, with a message that tells the user what is valid."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +124,8 @@ class Command:
         try:
             return read(self.options[name])
         except ValueError as error:
-            raise BadScenario(f"{self}: {name} cannot be {self.options[name]!r}") from error
+            hint = f"; {error}" if isinstance(error, _BadValue) else ""
+            raise BadScenario(f"{self}: {name} cannot be {self.options[name]!r}{hint}") from error
 
     def allow(self, allowed: Iterable[str]) -> None:
         """Raise BadScenario if the command has an option that is not in ``allowed``."""
@@ -153,7 +160,7 @@ def seconds(text: str) -> float:
         return float(text[:-2]) / 1000
     if text.endswith("s"):
         return float(text[:-1])
-    raise ValueError(f"a time needs a unit, as in {text}ms or {text}s")
+    raise _BadValue(f"a time needs a unit, as in {text}ms or {text}s")
 
 
 def duration(time: float) -> str:
@@ -166,7 +173,7 @@ def duration(time: float) -> str:
 
 def _yes(text: str) -> bool:
     if text not in ("yes", "no"):
-        raise ValueError("yes or no")
+        raise _BadValue("expected yes or no")
     return text == "yes"
 
 
@@ -176,15 +183,27 @@ def _numbers(text: str) -> tuple[int, ...]:
 
 def _length(text: str) -> float:
     if not 0 <= (length := seconds(text)) < math.inf:
-        raise ValueError("a finite time that is not negative")
+        raise _BadValue("expected a finite time that is not negative")
     return length
+
+
+def _up_to(most: int, text: str) -> int:
+    if not text.isdecimal() or int(text) > most:
+        raise _BadValue(f"expected a whole number from 0 to {most}")
+    return int(text)
+
+
+def _direction(text: str) -> str:
+    if text not in faults.DIRECTIONS:
+        raise _BadValue("expected both, inbound or outbound")
+    return text
 
 
 _READERS: Final[Mapping[type, Callable[[str], Any]]] = {bool: _yes, tuple: _numbers}
 _NUMBER_READERS: Final[Mapping[str, Callable[[str], int]]] = {
     faults.MUTE: TYPE_NAMES.index,
-    faults.LOSS: lambda text: range(101).index(int(text)),
-    faults.RATE_LIMIT: lambda text: range(1 << 32).index(int(text)),
+    faults.LOSS: lambda text: _up_to(100, text),
+    faults.RATE_LIMIT: lambda text: _up_to(10**9, text),
 }
 
 
@@ -337,14 +356,8 @@ def fault_of(given: Command, time: float, plan: Plan) -> Fault:
     kind = KIND_OF_VERB[given.verb]
     nodes = given.nodes() or plan.node_ids
     peers = given.option("peers", _numbers, ())
-    stranger = {*nodes, *peers} - set(plan.node_ids)
-    if stranger:
-        raise BadScenario(f"{given}: no node {min(stranger)} in the cluster of {list(plan.node_ids)}")
-    lasting, every = given.option("for", seconds, math.inf), given.option("every", seconds, 0.0)
-    if "every" in given.options and not 0 < lasting < every:
-        raise BadScenario(f"{given}: every= must be longer than for=")
-    if not set(nodes).isdisjoint(peers):
-        raise BadScenario(f"{given}: peers must be other nodes than those that the fault strikes")
+    _check_nodes(given, nodes, peers, plan)
+    lasting, every = _times(given)
     if kind == faults.MULTICAST_OUTAGE and not plan.multicast:
         raise BadScenario(f"{given}: this needs a cluster with multicast=yes")
     if kind == service_faults.ROTATE_KEY and not (plan.services and plan.knet and plan.knet.encrypted):
@@ -368,12 +381,39 @@ def fault_of(given: Command, time: float, plan: Plan) -> Fault:
         raise BadScenario(f"{given}: {given.verb} needs {needed}=")
     number = given.option(number_name, _NUMBER_READERS.get(kind, int), 0) if number_name else 0
     length = given.option(seconds_name, _length, 0.0) if seconds_name else 0.0
-    direction = faults.DIRECTIONS[given.option("direction", faults.DIRECTIONS.index, 0)]
+    direction = given.option("direction", _direction, faults.BOTH)
     conditions = _values(given, plan.conditions) if kind == faults.STORM else None
     link = given.option("link", int, None)
     if link is not None and not 0 <= link < links:
         raise BadScenario(f"{given}: no link {link}; this cluster has 0 to {links - 1}")
     return Fault(time, kind, lasting, nodes, number, conditions, link, peers, direction, length, every)
+
+
+def _check_nodes(given: Command, nodes: tuple[int, ...], peers: tuple[int, ...], plan: Plan) -> None:
+    kind = KIND_OF_VERB[given.verb]
+    if stranger := {*nodes, *peers} - set(plan.node_ids):
+        raise BadScenario(f"{given}: no node {min(stranger)} in the cluster of {list(plan.node_ids)}")
+    if not set(nodes).isdisjoint(peers):
+        raise BadScenario(f"{given}: peers must be other nodes than those that the fault strikes")
+    if kind in faults.PATH_KINDS and len({*nodes, *peers}) < len(nodes) + len(peers):
+        raise BadScenario(f"{given}: a node is listed twice")
+    if kind in (faults.ONE_WAY, faults.NOT_TRANSITIVE, faults.REJECT) and len(set(nodes[:2])) < 2:
+        raise BadScenario(f"{given}: {given.verb} needs two different nodes")
+    if kind == faults.BLACK_HOLE and len(nodes) > 1 and (peers or "direction" in given.options):
+        raise BadScenario(f"{given}: peers= and direction= need a single node")
+
+
+def _times(given: Command) -> tuple[float, float]:
+    """Return how long a fault lasts, and the interval at which it recurs, or 0."""
+    lasting, every = given.option("for", seconds, math.inf), given.option("every", seconds, 0.0)
+    if not lasting >= 0:
+        raise BadScenario(f"{given}: for= must not be negative")
+    if "every" in given.options and not 0 < lasting < every:
+        raise BadScenario(f"{given}: every= must be longer than for=")
+    for name in ("every", "burst"):
+        if 0 < given.option(name, seconds, 0.0) < _SHORTEST_CYCLE:
+            raise BadScenario(f"{given}: {name}= must be at least {duration(_SHORTEST_CYCLE)}")
+    return lasting, every
 
 
 def _missing_option(given: Command, kind: str) -> str:

@@ -28,6 +28,7 @@ from dataclasses import replace
 
 from corosyncsim.checkers.violation import Violation
 from corosyncsim.cluster import Cluster
+from corosyncsim.formed import RETURN_LIMIT
 from corosyncsim.injection.injector import Injector
 from corosyncsim.injection.mutations import NAMES, changes, current_name, needs_links, needs_services
 from corosyncsim.model.load import Programs
@@ -102,6 +103,10 @@ class ScenarioRunner:
 
     def _compare(self, commands: Sequence[Command]) -> list[str]:
         world = world_of(commands)
+        trial = cluster_for(world, DEFAULTS, world.plan.seed)
+        trial.start()
+        if not trial.run_until(lambda: not trial.still_apart(), RETURN_LIMIT):
+            raise BadScenario(f"{commands[0]}: the nodes did not form a ring, even without the faults")
         if self._sink is not None:
             measure(world, cluster_for(world, DEFAULTS, world.plan.seed, self._sink, frames=self._frames))
         output = compare(Comparison(world))

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from corosyncsim.__main__ import CAMPAIGN, _parser, _plan
+from corosyncsim.__main__ import CAMPAIGN, _parser, _plan, main
 from corosyncsim.cluster import Cluster
 from corosyncsim.injection.injector import Injector
 from corosyncsim.injection.sick_plans import KINDS
@@ -122,6 +122,16 @@ def test_multicast_outage_lets_tokens_pass():
         ("isolate 3 direction=inbound", "no option direction"),
         ("rate-limit 3 per_second=-1", "per_second cannot be"),
         ("multicast-outage", "multicast=yes"),
+        ("loss 3 percent=40%", "expected a whole number from 0 to 100"),
+        ("loss 3 percent=1 direction=in", "expected both, inbound or outbound"),
+        ("delay 3 by=40", "needs a unit"),
+        ("loss 3 percent=1 for=-1s", "for= must not be negative"),
+        ("loss 3 percent=1 burst=1e-20s", "at least 1ms"),
+        ("isolate 3 for=1e-20s every=2e-20s", "at least 1ms"),
+        ("loss 3 3 percent=1", "listed twice"),
+        ("cut 1", "two different nodes"),
+        ("cut 1 1", "two different nodes"),
+        ("size-limit 1 2 bytes=500 direction=inbound", "need a single node"),
     ],
 )
 def test_wrong_fault_is_refused(line, why):
@@ -149,3 +159,17 @@ def test_shrinking_removes_a_node_from_sites_and_peers():
     script = Script(plan, None, tuple(steps), 1.0).without(4)
     assert [str(step) for step in script.steps] == ["loss 3 percent=5", "loss 1 peers=2 percent=5"]
     assert script.plan.conditions.far == (3,)
+
+
+@pytest.mark.parametrize(
+    ("cluster", "compare", "flags", "why"),
+    [
+        pytest.param("loss=1", "compare for=1s", [], "did not form a ring", marks=pytest.mark.extensive),
+        ("", "@5s compare for=1s", [], "takes no nodes and no start time"),
+        ("", "compare for=1s", ["--html", "run.html"], "--html cannot draw"),
+    ],
+)
+def test_comparison_that_cannot_run_is_a_usage_error(cluster, compare, flags, why, tmp_path, capsys):
+    (path := tmp_path / "world.txt").write_text(f"cluster nodes=1,2 services=yes {cluster}\n{compare}\n")
+    assert main(["replay", str(path), *flags]) == 2
+    assert why in capsys.readouterr().err
