@@ -76,7 +76,7 @@ def sickness(random: Random, plan: Plan, node: int, kind: str) -> Fault:
 def paced(random: Random, fault: Fault, timeouts: float, recurs: float) -> Fault:
     """Make a fault recur with the given probability, and otherwise last or end. ``timeouts`` is token plus consensus."""
     if random.random() < recurs:
-        down, up = (round(random.uniform(0.05, longest) * timeouts, 1) for longest in (1.1, 0.8))
+        down, up = (max(0.1, round(random.uniform(0.05, longest) * timeouts, 1)) for longest in (1.1, 0.8))
         return replace(fault, duration=down, every=round(down + up, 1))
     return replace(fault, duration=random.choice((inf, inf, inf, round(random.uniform(0.1, 2.5) * timeouts, 1))))
 

@@ -173,3 +173,10 @@ def test_comparison_that_cannot_run_is_a_usage_error(cluster, compare, flags, wh
     (path := tmp_path / "world.txt").write_text(f"cluster nodes=1,2 services=yes {cluster}\n{compare}\n")
     assert main(["replay", str(path), *flags]) == 2
     assert why in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("seed", [80, 536])
+def test_flapping_under_short_timeouts_can_be_written_as_a_scenario(seed):
+    plan = _plan(_parser().parse_args(["run", "--sick"]), seed)
+    (fault,) = (fault for fault in plan.faults if fault.every)
+    assert fault_of(fault_command(fault, plan.conditions), fault.time, plan) == fault
