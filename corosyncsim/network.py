@@ -184,6 +184,10 @@ class Network:
         """The bottleneck for each host's outgoing datagrams."""
         self.ingress: dict[int, Bottleneck] = {}
         """The bottleneck for each host's incoming datagrams."""
+        self.host_loss: dict[int, float] = {}
+        """The share of each host's datagrams that are lost, in both directions. Plans use ``impair`` instead of these three."""
+        self.inbound_loss: dict[int, LossyPort] = {}
+        self.outbound_loss: dict[int, LossyPort] = {}
         self._multicast_cuts: list[tuple[int, int]] = []
         self._backpressure = conditions.backpressure
         self._damaged = damaged or _damaged
@@ -320,7 +324,7 @@ class Network:
         random = self._kernel.random.random
         impaired = conditions.loss + conditions.duplication + conditions.detour + conditions.damage + conditions.replay > 0.0
         straight: list[bytes] = []
-        for dropper in path.droppers:
+        for dropper in self._droppers(path) if self.host_loss or self.inbound_loss or self.outbound_loss else path.droppers:
             counters.lost += len(frames)
             frames = [frame for frame in frames if not dropper.drops()]
             counters.lost -= len(frames)
@@ -363,6 +367,11 @@ class Network:
             for segment_size, train in trains(straight, ETHERNET_SEGMENT):
                 self._send(path, destination, b"".join(train), segment_size, detour=False)
 
+    def _droppers(self, path: _Path) -> list[Dropper]:
+        share = max(self.host_loss.get(path.source, 0.0), self.host_loss.get(path.destination, 0.0))
+        ports = (self.outbound_loss.get(path.source), self.inbound_loss.get(path.destination))
+        return [*([LossyPort(self._kernel, share)] if share else []), *filter(None, ports), *path.droppers]
+
     def _send(self, path: _Path, destination: int, buffer: bytes, segment_size: int, *, detour: bool) -> None:
         departure = self._kernel.now
         segment_size = segment_size or max(1, len(buffer))
@@ -375,10 +384,11 @@ class Network:
             return
         conditions = self.conditions
         random = self._kernel.random
-        delay = (conditions.delay * path.factor + path.distance) * (1.0 + conditions.jitter * random.random())
+        jitter = 1.0 + conditions.jitter * random.random()
+        delay = conditions.delay * path.factor * jitter
         if conditions.tail_probability and random.random() < conditions.tail_probability:
             delay *= 1.0 + conditions.tail_factor * random.expovariate(1.0)
-        arrival = departure + delay
+        arrival = departure + delay + path.distance * jitter  # With the tail, a longer route would pause for seconds.
         if detour:
             arrival += conditions.delay * 3.0 * random.expovariate(1.0)
         else:

@@ -20,6 +20,7 @@ from corosyncsim.record.history import History, InjectedFault, Installed
 
 BYSTANDERS = Property(32, "healthy nodes stay")
 ONE_EVICTION = Property(33, "one eviction")
+STOPS: Final = (faults.CRASH, faults.HOST_DOWN, faults.LEAVE)
 LOSING: Final = (faults.LOSS, faults.RATE_LIMIT)
 
 
@@ -75,9 +76,10 @@ def split(history: History, healthy: Collection[int], since: float) -> dict[int,
 
 
 def _sicknesses(injected: Sequence[InjectedFault], timeouts: float) -> int:
-    """Count the faults, taking those that are less than the timeouts apart for one."""
+    """Count the faults, taking those that are less than the timeouts apart for one. Each stop counts on its own."""
     count, until = 0, -inf
     for fault in injected:
-        count += fault.time - until >= timeouts
-        until = max(until, fault.until)
+        count += fault.kind in STOPS or fault.time - until >= timeouts
+        if fault.kind not in STOPS:
+            until = max(until, fault.until)
     return count

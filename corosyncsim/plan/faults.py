@@ -113,7 +113,8 @@ class Fault:
     def struck(self, node_ids: Collection[int]) -> tuple[int, ...]:
         """Return the nodes at which the fault may lie. If it leaves a single path broken, either end may be to blame."""
         if self.kind != HALF_HEARD:
-            return (*self.nodes, *self.peers)
+            whole_port = len(self.peers) > 1 and len(self.nodes) + len(self.peers) == len(node_ids)
+            return self.nodes if whole_port else (*self.nodes, *self.peers)
         unheard = [node for node in node_ids if node not in (*self.nodes, *self.peers)]
         return (*self.nodes, *unheard) if len(unheard) == 1 and self.seconds < self.duration else self.nodes
 

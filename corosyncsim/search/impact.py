@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from math import inf
+from itertools import product
+from math import ceil, inf
 from typing import Final, NamedTuple
 
 from corosyncsim.checkers.quorum import Belief
-from corosyncsim.checkers.spare_node import evictions, harmed
+from corosyncsim.checkers.spare_node import STOPS, evictions, harmed
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Fault, Plan
 
@@ -15,7 +17,6 @@ STALL: Final = 1.0
 """Seconds that a message must wait for its delay to count as a stall."""
 USELESS: Final = 0.25
 """The share of its packets, or of the time, from which a port's loss leaves TCP no useful throughput."""
-STOPS: Final = (faults.CRASH, faults.HOST_DOWN, faults.LEAVE)
 
 Span = tuple[float, float]
 
@@ -60,7 +61,7 @@ def healthy_nodes(plan: Plan) -> set[int]:
     """Return the nodes that no fault singles out. Nobody is to blame for delay, or for a fault of a site or the network."""
     blamed = [fault for fault in plan.faults if fault.kind == faults.NOT_TRANSITIVE or len(fault.nodes) == 1]
     sick = {node for fault in blamed if fault.kind != faults.DELAY for node in fault.struck(plan.node_ids)}
-    return set(plan.node_ids) - sick or set(plan.node_ids) - _stopped(plan)
+    return set(plan.node_ids) - sick or set(plan.node_ids) - _stops(plan).keys()
 
 
 def impact_of(observed: Observed, plan: Plan, healthy: Collection[int]) -> Impact:
@@ -74,20 +75,25 @@ def impact_of(observed: Observed, plan: Plan, healthy: Collection[int]) -> Impac
     outages = [_union([*stalls[node], *spans(node, quorate=False)]) for node in healthy]
     return Impact(
         harmed=len(harmed(beliefs, healthy)),
-        evictions=sum(node not in _stopped(plan) for _, node in evictions(beliefs)),
+        evictions=(Counter(node for _, node in evictions(beliefs)) - _stops(plan)).total(),
         inquorate=max((_length(spans(node, quorate=False)) for node in healthy), default=0.0),
         two_quorums=_two_quorums([belief for belief in beliefs if belief.quorate]),
         stall=max((end - start for each in outages for start, end in each), default=0.0),
         stalled=max(map(_length, outages), default=0.0),
-        starved=max(_overlap(each, spans(node, quorate=True)) for node, each in stalls.items()),
+        starved=max(_length(_intersection(each, spans(node, quorate=True))) for node, each in stalls.items()),
         useless=max(_useless(beliefs, plan, node) for node in plan.node_ids),
         packets=observed.packets,
         back=observed.back,
     )
 
 
-def _stopped(plan: Plan) -> set[int]:
-    return {node for fault in plan.faults if fault.kind in STOPS for node in fault.nodes}
+def _stops(plan: Plan) -> Counter[int]:
+    """Return how often each node is stopped. Each stop excuses one eviction."""
+    stops: Counter[int] = Counter()
+    for fault in plan.faults:
+        if fault.kind in STOPS:
+            stops.update(fault.nodes * (ceil((plan.duration - fault.time) / fault.every) if fault.every else 1))
+    return stops
 
 
 def _two_quorums(quorate: Sequence[Belief]) -> float:
@@ -97,15 +103,16 @@ def _two_quorums(quorate: Sequence[Belief]) -> float:
 
 def _useless(beliefs: Sequence[Belief], plan: Plan, node: int) -> float:
     """Return the time for which a quorate peer counted the node as a member while all of its links were useless."""
-    one_link = plan.knet is None or plan.knet.links == 1
-    at_port = [fault for fault in plan.faults if fault.struck(plan.node_ids) == (node,) and (one_link or fault.link is None)]
-    useless = [
-        (fault.time, min(fault.time + (inf if fault.every else fault.duration), plan.duration))
-        for fault in at_port
-        if _share_lost(fault) >= USELESS
-    ]
+    at_port = [fault for fault in plan.faults if fault.struck(plan.node_ids) == (node,) and _share_lost(fault) >= USELESS]
+    useless = [(0.0, plan.duration)]
+    for link in range(plan.knet.links if plan.knet else 1):
+        useless = _intersection(useless, [_span(fault) for fault in at_port if fault.link in (None, link)])
     member = [(each.begins, each.ends) for each in beliefs if each.quorate and each.node_id != node and node in each.members]
-    return _overlap(useless, member)
+    return _length(_intersection(useless, member))
+
+
+def _span(fault: Fault) -> Span:
+    return fault.time, fault.time + (inf if fault.every else fault.duration)
 
 
 def _share_lost(fault: Fault) -> float:
@@ -127,6 +134,6 @@ def _length(spans: Iterable[Span]) -> float:
     return sum(end - start for start, end in spans)
 
 
-def _overlap(some: Iterable[Span], others: Iterable[Span]) -> float:
-    merged = _union(others)
-    return sum(max(0.0, min(end, until) - max(start, since)) for start, end in _union(some) for since, until in merged)
+def _intersection(some: Iterable[Span], others: Iterable[Span]) -> list[Span]:
+    pairs = product(_union(some), _union(others))
+    return [(max(start, since), min(end, until)) for (start, end), (since, until) in pairs if start < until and since < end]

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from corosyncd.totem.config import EXTENSIONS
 from corosyncsim.checkers import spare_node
-from corosyncsim.search.impact import Impact
+from corosyncsim.search.impact import Impact, healthy_nodes
 from corosyncsim.search.trial import BASELINE, DEFAULTS, Trial, Variant, run_trial
 from corosyncsim.search.worlds import World
 
@@ -45,11 +45,15 @@ DIFFERENCES: Final = (*EXTENSIONS, "knet_fast_ping", EARLY_LINK_UP)
 """What corosyncd has and the baseline lacks."""
 
 
-def worse(one: Impact, other: Impact, timeouts: float) -> set[str]:
-    """Return the figures in which ``one`` is clearly worse. ``timeouts`` is ``token`` plus ``consensus``, in seconds."""
+def worse(one: Impact, other: Impact, timeouts: float, sick: int = 1) -> set[str]:
+    """Return the figures in which ``one`` is clearly worse, in a world with this number of ``sick`` nodes.
+
+    ``timeouts`` is ``token`` plus ``consensus``, in seconds.
+    """
+    other = other._replace(starved=max(other.starved, other.stalled))  # Having no quorum is no better than waiting.
     found = {name for name in SLACK if _is_longer(one, other, name, timeouts)}
-    # One eviction is the price of ending a stall, or of moving the services off a useless port.
-    price = one.evictions == 1 and max(other.stalled, other.starved, other.useless) >= timeouts
+    # One eviction for each sick node is the price of ending a stall, or of moving the services off a useless port.
+    price = one.evictions <= max(sick, 1) and max(other.starved, other.useless) >= timeouts
     counts = {
         "harmed": one.harmed > other.harmed,
         "evictions": one.evictions > other.evictions and not price,
@@ -77,6 +81,7 @@ class Comparison:
 
     def __init__(self, world: World) -> None:
         self._world = world
+        self._sick = len(world.plan.node_ids) - len(healthy_nodes(world.plan))
         self._trials: dict[str, dict[int, Trial]] = {}
 
     def verdict(self, screening: int = 1) -> Verdict:
@@ -131,10 +136,10 @@ class Comparison:
 
     def _harms(self, run: int, variant: Variant = DEFAULTS) -> set[str]:
         ours, theirs = self._trial(variant, run), self._trial(BASELINE, run)
-        return worse(ours.impact, theirs.impact, self._world.timeouts) | {violation.name for violation in ours.missed}
+        return worse(ours.impact, theirs.impact, self._world.timeouts, self._sick) | {violation.name for violation in ours.missed}
 
     def _gains(self, run: int) -> set[str]:
-        return worse(self._trial(BASELINE, run).impact, self._trial(DEFAULTS, run).impact, self._world.timeouts)
+        return worse(self._trial(BASELINE, run).impact, self._trial(DEFAULTS, run).impact, self._world.timeouts, self._sick)
 
     def _figures(self, harm: str) -> str:
         def values(variant: Variant) -> Iterator[float]:

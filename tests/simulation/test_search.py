@@ -60,10 +60,12 @@ def test_time_without_quorum_is_a_stall_and_harms_a_healthy_node():
         (1, "isolate 3 for=1s every=5s", 0),
         (2, "loss 3 percent=90", 40),
         (2, "loss 3 percent=90 link=0", 0),
+        (2, "loss 3 percent=90 link=0 for=30s; @10s loss 3 percent=90 link=1", 20),
+        (1, "loss 3 percent=90 peers=1,2", 40),
     ],
 )
 def test_when_a_port_is_useless(links, line, seconds):
-    plan = world(line, cluster=f"links={links}").plan
+    plan = world(*line.split("; "), cluster=f"links={links}").plan
     assert impact_of(Observed([belief(1, 0, 50, (1, 2, 3))], {1: []}), plan, {1}).useless == seconds
 
 
@@ -92,12 +94,23 @@ def test_who_is_healthy(line, healthy):
         (Impact(evictions=1), Impact(stalled=8), set()),
         (Impact(evictions=1), Impact(useless=8), set()),
         (Impact(evictions=2), Impact(stalled=40), {"evictions"}),
+        (Impact(starved=30), Impact(starved=8, stalled=40), set()),
+        (Impact(starved=30), Impact(starved=8, stalled=10), {"starved"}),
         (Impact(packets=200), Impact(packets=10), {"packets"}),
         (Impact(packets=200), Impact(stalled=20), set()),
     ],
 )
 def test_what_is_worse(ours, theirs, figures):
     assert worse(ours, theirs, TIMEOUTS) == figures
+
+
+def test_each_sick_node_may_cost_one_eviction():
+    assert [worse(Impact(evictions=count), Impact(stalled=40), TIMEOUTS, sick=2) for count in (2, 3)] == [set(), {"evictions"}]
+
+
+def test_a_crash_excuses_only_one_eviction():
+    beliefs = [belief(1, 10 * turn, 10 * turn + 10, (1, 2) if turn % 2 else (1, 2, 3)) for turn in range(4)]
+    assert impact_of(Observed(beliefs, {1: []}), world("crash 3 for=1s").plan, {1}).evictions == 1
 
 
 def script(monkeypatch, outcome):
@@ -220,11 +233,15 @@ def test_goal_catches_its_defect_and_holds_without_it(goal):
 @pytest.mark.extensive
 @pytest.mark.parametrize(
     ("cluster", "line"),
-    [("links=1 votes=1,1,2", "isolate 3"), ("links=1", "host-down 3 for=10s every=20s")],
-    ids=["its vote is needed", "each reboot is a sickness of its own"],
+    [
+        ("links=1 votes=1,1,2", "isolate 3"),
+        ("links=1", "host-down 3 for=10s every=20s"),
+        ("links=1", "crash 3 for=1s; @8s isolate 3"),
+    ],
+    ids=["its vote is needed", "each reboot is a sickness of its own", "and so is a crash"],
 )
 def test_goals_excuse_what_nobody_can_prevent(cluster, line):
-    trial = run_trial(world(line, cluster=cluster), DEFAULTS, 1)
+    trial = run_trial(world(*line.split("; "), cluster=cluster), DEFAULTS, 1)
     assert trial.impact.stalled > 7
     assert trial.missed == ()
 
