@@ -5,6 +5,8 @@ Source: docs/protocol/knet.md §2.4 to §2.6.
 
 from __future__ import annotations
 
+from collections import deque
+from math import inf
 from typing import Final
 
 from corosyncd.knet.packets import LARGEST_MESSAGE, NUMBER_AT, PAYLOAD_AT
@@ -24,6 +26,8 @@ PARTIAL_TICKS: Final = 5
 
 ``PARTIAL_WINDOW`` alone is not enough, because a receiver can miss a whole cycle of sequence numbers.
 """
+FIRST_PINGS: Final = 64
+"""How many pings with sequence 0 are remembered, so that their replay does not pass for a restart."""
 _MASK: Final = 0xFFFF
 
 
@@ -47,17 +51,30 @@ class _Partial:
 class Defragmenter:
     """The defragmentation buffers and duplicate filter for one peer."""
 
-    __slots__ = ("_data_since_counter", "_heartbeat_at", "_heartbeat_sequence", "_latest", "_partial", "_ping_sequence", "_seen")
+    __slots__ = (
+        "_data_since_counter",
+        "_first_pings",
+        "_heartbeat_at",
+        "_heartbeat_sequence",
+        "_latest",
+        "_partial",
+        "_ping_sequence",
+        "_seen",
+        "_stale_ticks",
+    )
 
     def __init__(self) -> None:
         self._ping_sequence = -1
         self._data_since_counter = False
+        self._first_pings: deque[float] = deque(maxlen=FIRST_PINGS)
         self.forget()
 
     def forget(self) -> None:
         """Reset the sequence state, after the peer has restarted or been unreachable."""
         self._latest = self._heartbeat_sequence = 0
         self._heartbeat_at = 0.0
+        self._stale_ticks = 0
+        """Ticks since a packet last showed that the peer's counter has reached ``_latest``."""
         self._seen = bytearray(WINDOW)
         self._partial: dict[int, _Partial] = {}
 
@@ -94,22 +111,30 @@ class Defragmenter:
         return partial.join()
 
     def tick(self) -> None:
-        """Age the incomplete messages by one heartbeat tick."""
+        """Age the sequence state and the incomplete messages by one heartbeat tick."""
+        self._stale_ticks += 1
         for sequence, partial in list(self._partial.items()):
             partial.idle_ticks += 1
             if partial.idle_ticks >= PARTIAL_TICKS:
                 del self._partial[sequence]
 
-    def ping(self, sequence: int, timed: bool, sent_at: float = 0.0) -> None:
-        """Track the sequence number in a ping. ``sent_at`` is on the peer's clock.
+    def ping(self, sequence: int, timed: bool, sent_at: float = 0.0, timeout_ticks: float = inf) -> None:
+        """Track the sequence number in a ping. ``sent_at`` is on the peer's clock, and ``timeout_ticks`` is the ping timeout.
 
         A periodic (``timed``) ping can reveal a restart. An extra ping advances the duplicate detection window.
         """
         if timed:
+            if not sequence:
+                if sent_at in self._first_pings:
+                    return
+                self._first_pings.append(sent_at)
             # The few pings with sequence 0 can be lost. Then a later ping with an earlier number shows the restart.
             is_newest = sent_at > self._heartbeat_at
             went_back = self._heartbeat_sequence > 0 and 0 < (self._heartbeat_sequence - sequence) & _MASK < WINDOW
-            if self._latest and (sequence == 0 or (is_newest and went_back)):
+            # A reverted virtual machine's clock goes back too. Unlike a replay, it comes with no current packets.
+            if not 0 < (self._latest - sequence) & _MASK < WINDOW:
+                self._stale_ticks = 0
+            if self._latest and (sequence == 0 or (is_newest and went_back) or self._stale_ticks > timeout_ticks):
                 self.forget()
             if is_newest:
                 self._heartbeat_at, self._heartbeat_sequence = sent_at, sequence
@@ -129,7 +154,7 @@ class Defragmenter:
             self._latest = sequence
         elif 0 < ahead < WINDOW:
             self._clear(self._latest + 1, ahead)
-            self._latest = sequence
+            self._latest, self._stale_ticks = sequence, 0
             if self._partial:
                 self._drop_overtaken()
         return not self._seen[sequence % WINDOW]

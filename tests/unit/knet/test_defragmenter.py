@@ -52,6 +52,49 @@ def test_a_restart_is_noticed_although_its_first_pings_were_lost(sent_at, delive
     assert feed(defragmenter, 20, NEW) == delivered
 
 
+TIMEOUT_TICKS = 10
+
+
+def running_since(started_at):
+    """A filter that has seen a peer's start, and its messages 20 and 900."""
+    defragmenter = Defragmenter()
+    defragmenter.ping(0, True, started_at, TIMEOUT_TICKS)
+    for sequence in (20, 900):
+        feed(defragmenter, sequence, OLD)
+        defragmenter.ping(sequence, True, started_at + sequence, TIMEOUT_TICKS)
+    return defragmenter
+
+
+@pytest.mark.parametrize(("ticks", "delivered"), [(TIMEOUT_TICKS, []), (TIMEOUT_TICKS + 1, [NEW])])
+def test_peer_whose_clock_and_counter_have_gone_back_is_accepted_after_the_ping_timeout(ticks, delivered):
+    defragmenter = running_since(5.0)
+    for tick in range(ticks):
+        defragmenter.tick()
+        defragmenter.ping(19, True, 24.0 + tick, TIMEOUT_TICKS)
+    assert feed(defragmenter, 20, NEW) == delivered
+
+
+@pytest.mark.parametrize(("sequence", "sent_at"), [(0, 5.0), (20, 25.0)], ids=["the first ping", "a later one"])
+@pytest.mark.parametrize("idle", [False, True], ids=["busy", "idle"])
+def test_replayed_ping_does_not_let_old_data_in_again(sequence, sent_at, idle):
+    defragmenter = running_since(5.0)
+    for turn in range(1, 10):
+        for _ in range(TIMEOUT_TICKS // 2):
+            defragmenter.tick()
+            defragmenter.ping(sequence, True, sent_at, TIMEOUT_TICKS)
+            assert feed(defragmenter, 20, OLD) == []
+        if idle:
+            defragmenter.ping(900, True, 905.0 + turn, TIMEOUT_TICKS)
+        else:
+            feed(defragmenter, 900 + turn, NEW)
+
+
+def test_reboot_is_noticed_immediately_although_the_clock_has_gone_back():
+    defragmenter = running_since(5.0)
+    defragmenter.ping(0, True, 4.9, TIMEOUT_TICKS)
+    assert feed(defragmenter, 20, NEW) == [NEW]
+
+
 def test_fragments_of_different_sizes_are_not_combined():
     defragmenter = missing_first_fragment(7)
     assert feed(defragmenter, 7, NEW, slice(1), payload=11) == []
