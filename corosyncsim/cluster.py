@@ -6,6 +6,8 @@ from collections.abc import Callable, Collection
 from dataclasses import replace
 from typing import Final
 
+from corosyncd.config.totem_keys import totem_settings
+from corosyncd.icmap.values import text
 from corosyncd.knet.knet import Knet
 from corosyncd.totem.config import TotemConfig, derive
 from corosyncd.totem.events import RingId
@@ -44,7 +46,8 @@ class Cluster:
         checks_packets: bool = True,
     ) -> None:
         self.plan = plan
-        settings = {**({} if plan.knet is None else {"netmtu": NETMTU}), **plan.timeouts}
+        defaults = totem_settings([("totem.transport", text("udp"))]) if plan.multicast else {}
+        settings = {**(defaults if plan.knet is None else {"netmtu": NETMTU}), **plan.timeouts}
         self.parameters: TotemConfig = derive(settings, len(plan.node_ids), HEADERS if plan.knet is None else 0)
         if plan.aged:
             self.parameters = replace(self.parameters, first_sequence=ageing.first_sequence(plan.seed))

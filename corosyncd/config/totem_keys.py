@@ -18,6 +18,9 @@ def totem_settings(keys: Iterable[tuple[str, Value]]) -> dict[str, int]:
     for key, value in keys:
         if key == DEVICE_KEY and value.python():
             settings.setdefault("fast_failover", 0)
+        if key == "totem.transport" and value.python() == "udp":
+            # A stall there usually means that multicast has failed. Joins need it too, so a gather would leave every node alone.
+            settings.setdefault("stall_recovery", 0)
         section, _, name = key.partition(".")
         if section != "totem" or name not in SETTINGS:
             continue

@@ -369,6 +369,14 @@ def test_a_quorum_device_turns_fast_failover_off_unless_it_is_set(line, in_force
     assert settings["totem"]["fast_failover"] == in_force
 
 
+@pytest.mark.parametrize(
+    ("transport", "line", "in_force"), [("udp", "token: 3000", 0), ("udp", "stall_recovery: yes", 1), ("udpu", "token: 3000", 1)]
+)
+def test_multicast_turns_stall_recovery_off_unless_it_is_set(transport, line, in_force, tmp_path):
+    text = with_totem(line).replace("transport: udpu", f"transport: {transport}")
+    assert load_text(tmp_path, text).settings["totem"]["stall_recovery"] == in_force
+
+
 def test_sched_rr_auto_means_yes(tmp_path):
     assert load_text(tmp_path, MINIMAL + "system: {sched_rr: auto}\n").settings["sched_rr"] == "yes"
 
