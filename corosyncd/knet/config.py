@@ -49,6 +49,6 @@ class KnetConfig:
     names: Mapping[int, str] = field(default_factory=dict)
     """Node names, for log messages."""
     fast_ping: bool = True
-    """Whether to ping on every tick after an unanswered ping or the loss of a host's last link."""
+    """Whether to ping more often after an unanswered ping or the loss of a host's last link."""
     eviction: float = 6.6
     """Seconds after which the ring continues without a silent host: the token and consensus timeouts."""

@@ -24,7 +24,7 @@ class KnetHost:
         self.by_address = {link.address: link for _number, link in sorted(links.items(), reverse=True)}
 
     def reconnects(self, link: Link, eviction: float, now: float) -> bool:
-        """Return whether to ping the link on every tick and to use it as soon as one tick's pings are answered.
+        """Return whether to ping the link more often, and to use it as soon as one tick's pings are answered.
 
         The ping interval and the pong count normally keep a flapping link from displacing a good one. If the host has just lost
         its last link, they would only use up the time that remains until the ring evicts it, ``eviction`` seconds after it fell

@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from typing import Final
 
+from corosyncd.backoff import backoff
 from corosyncd.knet.packets import HEADER_SIZE, LARGEST_PACKET, SMALLEST_PATH, UDP_HEADER, Overhead
 
 TRIES: Final = 3
@@ -30,7 +31,7 @@ class PathMtu:
         self._interval = interval
         self._fixed = fixed
         self._found = 0
-        self._probed_at = now
+        self._probed_at = self._verified_at = now
         self.due: float
         self.restart(overhead, now)
 
@@ -69,7 +70,7 @@ class PathMtu:
         This interrupts a search. The search resumes afterwards only if it has already changed the MTU.
         """
         if not self._fixed and not self._verify_timeout and self.mtu > SMALLEST_PATH + self._headers:
-            self._verify_timeout = VERIFY_TIMEOUT + 4 * round_trip
+            self._verify_timeout, self._verified_at = VERIFY_TIMEOUT + 4 * round_trip, now
             if self._found == self.mtu:
                 self._lost = self.mtu + 1
             self._try(self.mtu)
@@ -100,7 +101,8 @@ class PathMtu:
             self._try((self._arrived + self._lost) // 2)
         self._tries += 1
         self._probed_at = now
-        self.due = now + (self._verify_timeout or max(timeout, PROBE_TIMEOUT))
+        timeout = max(timeout, PROBE_TIMEOUT)
+        self.due = now + (backoff(self._verify_timeout, now - self._verified_at, timeout) if self.verifying else timeout)
         return self._size, self._overhead.largest_payload(self._size - self._headers) + HEADER_SIZE
 
     def answered(self, size: int, now: float) -> bool:

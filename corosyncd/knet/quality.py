@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 BURST: Final = 8
-"""Pings per link and burst; the replies are counted at the next heartbeat tick."""
+"""Pings per link and burst."""
 LOSSY_BURSTS: Final = 3
 """Consecutive bursts in which a link must lose pings while another loses none."""
 CLEAN_BURSTS: Final = 5
@@ -24,6 +24,10 @@ class LinkQuality:
         self.unanswered = 0
         """Unanswered pings of the last burst."""
         self._streak = 0
+
+    def in_doubt(self, now: float) -> bool:
+        """Return whether another burst may change the verdict."""
+        return self._streak > 0 or (self.lossy and now >= self.retest_at)
 
     def evaluate(self, others: Sequence[LinkQuality], now: float) -> bool:
         """Evaluate a burst against the peer's other links; return whether ``lossy`` has changed."""

@@ -1,18 +1,29 @@
-"""Schedules the ping bursts of ``quality``: only while the ring reports loss, and within a fixed budget."""
+"""Schedules the ping bursts of ``quality``: one for each host when the ring reports loss, and more while its links differ."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Mapping
 from math import inf
 from typing import Final
 
+from corosyncd.backoff import Episode
 from corosyncd.knet.host import KnetHost
 from corosyncd.knet.link import Link
 from corosyncd.knet.quality import BURST
 
-SURVEY_SECONDS: Final = 2.0
-"""How long links are tested after a reported loss."""
+LONGEST_WAIT: Final = 5.0
+"""The most seconds between two surveys while the loss lasts, and for which the replies to a burst are awaited."""
+REST: Final = 8
+"""A burst lasts this many times as long as its latest reply took, so a slow host spends little of its time replying."""
 HOSTS_PER_TICK: Final = 2
+
+
+class _Burst:
+    def __init__(self, links: list[Link], stamp: int, now: float) -> None:
+        self.links = links
+        self.stamp = stamp
+        self.sent_at = now
+        self.ends_at = now + LONGEST_WAIT
 
 
 class Survey:
@@ -20,31 +31,42 @@ class Survey:
 
     def __init__(self) -> None:
         self.stamp = 0
-        """Identifies the current burst's pings: a negative time, which no heartbeat has."""
-        self._until = -inf
-        self._turn = 0
-        self._tested: list[list[Link]] = []
+        """Identifies the latest burst's pings: a negative time, which no heartbeat has."""
+        self._loss = Episode()
+        self._requested_at = -inf
+        self._bursts: dict[int, _Burst] = {}
+        self._tested_at: dict[int, float] = {}
 
     def loss_seen(self, now: float) -> None:
-        """Start or prolong the survey."""
-        self._until = now + SURVEY_SECONDS
+        """Test every host again, unless that has been tried recently."""
+        if self._loss.reacts(LONGEST_WAIT, now):
+            self._requested_at = now
+
+    def pong(self, link: Link, stamp: int, now: float) -> None:
+        """Count a reply to a burst."""
+        burst = self._bursts.get(link.host)
+        if burst is not None and burst.stamp == stamp and link.quality.unanswered:
+            link.quality.unanswered -= 1
+            burst.ends_at = burst.sent_at + min(REST * (now - burst.sent_at), LONGEST_WAIT)
 
     def evaluate(self, now: float) -> list[Link]:
-        """Evaluate the previous burst; returns the links whose verdict has changed."""
-        return [link for links in self._tested for link in links if link.quality.evaluate([each.quality for each in links], now)]
+        """Evaluate the bursts that have ended; return the links whose verdict has changed."""
+        ended = [self._bursts.pop(node).links for node, burst in list(self._bursts.items()) if now >= burst.ends_at]
+        return [link for links in ended for link in links if link.quality.evaluate([each.quality for each in links], now)]
 
-    def next_burst(self, hosts: Collection[KnetHost], now: float) -> list[Link]:
+    def next_burst(self, hosts: Mapping[int, KnetHost], now: float) -> list[Link]:
         """Return the links on which to send a burst of pings now."""
+        tested_at = self._tested_at = {node: self._tested_at.get(node, -inf) for node in hosts}
         candidates = []
-        for host in hosts:
-            links = [link for link in host.links.values() if link.connected]
-            retest = any(link.quality.lossy and now >= link.quality.retest_at for link in links)
-            if len(links) > 1 and (retest or now < self._until):
-                candidates.append(links)
-        self._turn = (self._turn + HOSTS_PER_TICK) % max(len(candidates), 1)
-        self._tested = (candidates[self._turn :] + candidates[: self._turn])[:HOSTS_PER_TICK]
+        for node in sorted(hosts.keys() - self._bursts.keys(), key=tested_at.__getitem__):
+            links = [link for link in hosts[node].links.values() if link.connected]
+            if len(links) > 1 and (tested_at[node] < self._requested_at or any(link.quality.in_doubt(now) for link in links)):
+                candidates.append((node, links))
         self.stamp -= 1
-        burst = [link for links in self._tested for link in links]
+        burst = []
+        for node, links in candidates[:HOSTS_PER_TICK]:
+            self._bursts[node], tested_at[node] = _Burst(links, self.stamp, now), now
+            burst += links
         for link in burst:
             link.quality.unanswered = BURST
         return burst

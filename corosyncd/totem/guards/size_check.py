@@ -31,6 +31,10 @@ class SizeCheck:
         self._sent.update(targets)
         return targets
 
+    def surplus(self) -> int:
+        """Return how many more probes than a verdict needs have gone to each node that has not passed."""
+        return min((count - LEAST_PROBES for node, count in self._sent.items() if node not in self._passed), default=0)
+
     def echoed(self, node: int, large: bool) -> None:
         """Record an echo."""
         if node not in self._sent:

@@ -7,14 +7,15 @@ import pytest
 
 from corosyncd.knet.config import LinkMode
 from corosyncd.knet.packets import PING, TIME, PacketType
-from corosyncd.knet.survey import Survey
+from corosyncd.knet.quality import BURST
+from corosyncd.knet.survey import LONGEST_WAIT, Survey
 from tests.support.knet_network import Network, frame
 
 
 def hosts(count=1, links=2):
     """The peers of a node, with every link connected."""
-    peers = list(Network(nodes=count + 1, links=links).nodes[1].hosts.values())
-    for host in peers:
+    peers = Network(nodes=count + 1, links=links).nodes[1].hosts
+    for host in peers.values():
         for link in host.links.values():
             link.connected = True
     return peers
@@ -26,50 +27,70 @@ def surveying(now=10.0):
     return survey
 
 
-def burst(survey, peers, now=10.0):
-    return [(link.host, link.number) for link in survey.next_burst(peers, now)]
+def burst(survey, peers, now=10.0, answering=(0, 1, 2), latency=0.001):
+    """Run a heartbeat tick, in which these links answer all pings, and return the links that it tests."""
+    survey.evaluate(now)
+    links = survey.next_burst(peers, now)
+    for link in links:
+        for _ in range(BURST * (link.number in answering)):
+            survey.pong(link, survey.stamp, now + latency)
+    return [(link.host, link.number) for link in links]
 
 
-def test_links_are_tested_for_two_seconds_after_a_loss():
+def ticks(seconds, start=10.0):
+    return [start + count / 5 for count in range(round(seconds * 5))]
+
+
+def test_links_that_do_not_differ_are_tested_once_after_a_loss():
     survey, peers = Survey(), hosts()
-    assert survey.evaluate(9.0) == []
     assert burst(survey, peers, 9.0) == []
     survey.loss_seen(10.0)
-    assert [burst(survey, peers, now) for now in (11.9, 12.0)] == [[(2, 0), (2, 1)], []]
+    assert [burst(survey, peers, now) for now in ticks(0.6)] == [[(2, 0), (2, 1)], [], []]
+
+
+def test_surveys_back_off_while_the_loss_lasts():
+    survey, peers, tested = Survey(), hosts(), []
+    for now in ticks(60):
+        survey.loss_seen(now)
+        tested += [now] * bool(burst(survey, peers, now))
+    gaps = [later - earlier for earlier, later in pairwise(tested)]
+    assert (gaps[0], gaps[-1]) == (pytest.approx(0.2), pytest.approx(LONGEST_WAIT, abs=0.21))
+
+
+@pytest.mark.parametrize(("answering", "latency", "rest"), [((0,), 0.3, 2.4), ((), 0.0, LONGEST_WAIT)], ids=["slow", "silent"])
+def test_host_gets_time_to_answer_before_the_next_burst(answering, latency, rest):
+    survey, peers, tested = Survey(), hosts(), []
+    for now in ticks(6):
+        survey.loss_seen(now)
+        tested += [now] * bool(burst(survey, peers, now, answering, latency))
+    assert tested[1] - tested[0] == pytest.approx(rest, abs=0.21)
 
 
 def test_only_connected_links_are_compared_and_one_alone_is_not():
-    survey, peers = surveying(), hosts(links=3)
-    peers[0].links[1].down(10.0)
-    assert burst(survey, peers) == [(2, 0), (2, 2)]
-    peers[0].links[2].down(10.0)
-    assert burst(survey, peers) == []
+    peers = hosts(links=3)
+    peers[2].links[1].down(10.0)
+    assert burst(surveying(), peers) == [(2, 0), (2, 2)]
+    peers[2].links[2].down(10.0)
+    assert burst(surveying(), peers) == []
 
 
 def test_each_tick_tests_the_next_two_hosts():
     survey, peers = surveying(), hosts(5)
-    order = [host for _ in range(5) for host, link in burst(survey, peers) if link == 0]
-    assert sorted(order) == [2, 2, 3, 3, 4, 4, 5, 5, 6, 6]
-    assert set(pairwise(order)) == {(2, 3), (3, 4), (4, 5), (5, 6), (6, 2)}
+    assert [[host for host, link in burst(survey, peers, now) if link == 0] for now in ticks(0.8)] == [[2, 3], [4, 5], [6], []]
 
 
-def test_every_burst_has_a_negative_stamp_of_its_own():
-    survey, peers, stamps = surveying(), hosts(), []
-    for _ in range(3):
-        survey.next_burst(peers, 10.0)
-        stamps.append(survey.stamp)
-    assert stamps == [-1, -2, -3]
+def test_reply_to_an_earlier_burst_does_not_count():
+    survey, peers = surveying(), hosts()
+    _, link = survey.next_burst(peers, 10.0)
+    survey.pong(link, survey.stamp + 1, 10.1)
+    assert (survey.stamp < 0, link.quality.unanswered) == (True, BURST)
 
 
 def test_a_lossy_link_is_tested_again_after_thirty_seconds_without_a_report():
-    survey, peers, changed = surveying(), hosts(), []
-    for _ in range(3):
-        clean, lossy = survey.next_burst(peers, 10.0)
-        assert (clean.quality.unanswered, lossy.quality.unanswered) == (8, 8)
-        clean.quality.unanswered = 0
-        changed.append(survey.evaluate(10.0))
-    assert changed == [[], [], [lossy]]
-    assert [burst(survey, peers, now) for now in (39.9, 40.0)] == [[], [(2, 0), (2, 1)]]
+    survey, peers = surveying(), hosts()
+    assert [bool(burst(survey, peers, now, answering=(0,))) for now in ticks(0.8)] == [True, True, True, False]
+    assert [link.quality.lossy for link in peers[2].links.values()] == [False, True]
+    assert [burst(survey, peers, now) for now in (40.5, 40.7)] == [[], [(2, 0), (2, 1)]]
 
 
 def is_survey_ping(packet):
