@@ -16,13 +16,13 @@ from setuptools.command.build_ext import build_ext
 # engines/engine.py is omitted: plug-in engines subclass Engine, and an interpreted class cannot inherit from a compiled one.
 HOT = {
     # Token handling, membership, message ordering and packing.
-    "corosyncd": "wire_layout",
+    "corosyncd": "backoff link_loss wire_layout",
     "corosyncd/totem": "config effects ring sequence statistics wire",
     "corosyncd/totem/srp": "commit gather mcast membership operational ordering recovery state timers token",
     "corosyncd/totem/messages": "assembly delivery packing runs sort_queue",
-    "corosyncd/totem/traffic": "congestion control loss pacing spacing",
-    "corosyncd/totem/guards": "early_gather exclusion guards join_flood list_mismatch lossy merge_wait node_list stall "
-    "stall_clock view",
+    "corosyncd/totem/traffic": "congestion control loss pacing spacing suspension",
+    "corosyncd/totem/guards": "accusers early_gather exclusion guards join_flood list_mismatch lossy merge_wait node_list "
+    "stall view",
     # Packet handling, encryption and sockets.
     "corosyncd/knet": "compression crypto defragmenter host keyring knet link loss_meter loss_watch monitor packets "
     "path_mtu quality spacer survey",

@@ -8,6 +8,7 @@ from __future__ import annotations
 from math import inf
 from typing import Final
 
+from corosyncd.backoff import backoff
 from corosyncd.knet.config import LinkConfig
 from corosyncd.knet.loss_meter import LossMeter
 from corosyncd.knet.path_mtu import PathMtu
@@ -17,6 +18,8 @@ TOLERANCE: Final = 10
 """Initial multiplier of a new link's ping timeout (libknet's pong timeout backoff). It decreases by 1 per second."""
 REFUSED: Final = 0.5
 """Seconds for which a link stays up after an ICMP error, waiting for a pong. A firewall may reject packets while it reloads."""
+FAST_PINGS: Final = 4
+"""The fewest repeats of an unanswered ping per ping interval."""
 NO_LATENCY: Final = 0xFFFFFFFF
 
 KINDS: Final = ("data", "ping", "pong", "pmtu")
@@ -42,6 +45,8 @@ class Link:
         self.quality = LinkQuality()
         self.loss = LossMeter()
         self.connected = False
+        self.steady = True
+        """Whether few pings were being lost when the link last worked."""
         self.refused_at = inf
         """When the first ICMP error arrived; infinite if a pong or data has arrived since."""
         self.ping_at = now
@@ -98,11 +103,19 @@ class Link:
 
     @property
     def in_doubt(self) -> bool:
-        """Whether a ping is unanswered or an ICMP error has arrived, so that the link should be pinged on every tick.
+        """Whether a ping is unanswered or an ICMP error has arrived, so that the link should be pinged again soon.
 
         At the default interval, a single lost ping would otherwise take the link down.
         """
         return self.connected and (self.refused_at < inf or self.seen_at < self.pinged_at)
+
+    def silence(self, now: float) -> float:
+        """Return the seconds for which pings have gone unanswered. The count restarts when the peer's own pings return."""
+        return min(self.loss.silence(now), now - self._heard_since if self._heard_since < inf else inf)
+
+    def repeat_at(self, now: float) -> float:
+        """Return when to repeat an unanswered ping."""
+        return self.pinged_at + backoff(0.0, self.silence(now), self.config.ping_interval / FAST_PINGS)
 
     @property
     def reliable_until(self) -> float:
@@ -150,7 +163,8 @@ class Link:
     def pong(self, sent_at: float, now: float) -> bool:
         """Record the pong for a ping sent at ``sent_at``; return whether it brought the link up."""
         latency = now - sent_at
-        self.loss.pong(sent_at, now)
+        if self.connected:
+            self.steady = not self.loss.losing
         self.seen_at = now
         self.refused_at = inf
         if not 0 <= latency <= self.config.ping_timeout:
@@ -198,7 +212,7 @@ class Link:
     def _up(self) -> bool:
         if self._delay and self.seen_at < self._first_ping_at + self._delay:
             return False
-        self.connected = True
+        self.connected, self.steady = True, not self.loss.losing
         self._up_at = self.seen_at
         self.up_count += 1
         return True

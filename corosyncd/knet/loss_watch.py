@@ -1,4 +1,4 @@
-"""Measures the loss to the hosts that the ring watches, with extra pings, and keeps the last link of a lossy member up."""
+"""Measures the loss to the hosts that the ring watches, with extra pings, and keeps the last link of a carried host up."""
 
 from __future__ import annotations
 
@@ -6,60 +6,72 @@ from collections.abc import Mapping
 from math import inf
 from typing import Final
 
+from corosyncd.backoff import Episode, backoff
 from corosyncd.knet.host import KnetHost
 from corosyncd.knet.link import Link
-from corosyncd.knet.loss_meter import LOSSY, SUSPECT, WINDOW
+from corosyncd.knet.loss_meter import WINDOW
+from corosyncd.link_loss import Loss, Watch
 
-INTERVAL: Final = 0.05
-"""Seconds between two rounds of extra pings."""
-PINGS_PER_ROUND: Final = 5
-"""If more hosts than this lose pings, they take turns."""
+PINGS: Final = 80
+"""Extra pings to a link per ``token`` plus ``consensus``. More would cause the loss behind a rate limiter."""
+SHORTEST_INTERVAL: Final = 0.05
+SLOWDOWN: Final = 4
+"""The factor by which the extra pings back off."""
+REPAIRED: Final = 4
+"""Consecutive replies after which a quarantined host is pinged at the full rate, until it loses a ping."""
 
 
 class LossWatch:
-    """A host is as good as its best link, so one with a clean link gets no extra pings and is never reported."""
+    """A host is as good as its best link, so one with a clean link gets no extra pings and is reported as clean."""
 
     def __init__(self) -> None:
         self.due = inf
-        self._watched: Mapping[int, bool] = {}
-        self._suspects: list[Link] = []
+        self._watch = Watch()
+        self._suspects: list[KnetHost] = []
+        self._episode = Episode()
         self._turn = 0
 
-    def report(
-        self, hosts: Mapping[int, KnetHost], watched: Mapping[int, bool], *, fast_ping: bool
-    ) -> tuple[dict[int, float], dict[int, float]]:
-        """Return the share of lost round trips for each lossy host, and 1 for any other that is unreachable.
+    def report(self, hosts: Mapping[int, KnetHost], watch: Watch, timeouts: float, now: float) -> dict[int, Loss]:
+        """Follow ``watch`` from now on. Return every host's loss, or nothing if no host loses pings or is quarantined."""
+        self._watch, self._suspects = watch, []
+        if not watch.held and not any(link.loss.lost for host in hosts.values() for link in host.links.values()):
+            return {}
+        links = {node: link for node, host in hosts.items() if (link := host.best_link()) is not None}
+        for node, link in links.items():
+            suspect = node in watch.held or (node in watch.judged and link.loss.suspect)
+            if suspect and link.loss.silence(now) < timeouts:
+                self._suspects.append(hosts[node])
+        return {node: link.loss.measure(now, timeouts) for node, link in links.items()}
 
-        If a host is lossy, also return every host's share of unanswered pings.
-        ``watched`` maps the hosts that may get extra pings to whether the ring carries them.
-        """
-        links = [link for host in hosts.values() if (link := host.best_link()) is not None]
-        self._watched = watched
-        unreachable = {link.host: 1.0 for link in links if not link.connected}
-        lossy = {link.host: link.loss.lost / WINDOW for link in links if link.loss.lost >= LOSSY}
-        self._suspects = [link for link in links if link.host in watched and self._is_suspect(link, fast_ping, bool(lossy))]
-        unanswered = {link.host: link.loss.unanswered() / WINDOW for link in links} if lossy else {}
-        return unreachable | lossy, unanswered
-
-    def _is_suspect(self, link: Link, fast_ping: bool, comparing: bool) -> bool:
-        if not (link.connected or fast_ping):  # After a mere outage, extra pings would act as fast pings.
-            return link.loss.lost >= LOSSY
-        losses = link.loss.missed if comparing else link.loss.lost  # A comparison must not rest on pings from before the fault.
-        return losses >= SUSPECT or (self._watched[link.host] and not link.connected)
-
-    def due_pings(self, now: float) -> list[Link]:
-        """Return the links on which to send an extra ping now."""
-        suspects = self._suspects
-        if not suspects:
+    def due_pings(self, hosts: Mapping[int, KnetHost], timeouts: float, now: float) -> list[Link]:
+        """Return the links on which to send an extra ping now: those of the suspects, and one of a reference."""
+        if not self._suspects:
             self.due = inf
-        if not suspects or now < self.due < inf:
+        if not self._suspects or now < self.due < inf:
             return []
-        self.due = now + INTERVAL
-        self._turn = (self._turn + PINGS_PER_ROUND) % len(suspects)
-        return (suspects[self._turn :] + suspects[: self._turn])[:PINGS_PER_ROUND]
+        self.due = now + min([self._interval(host, timeouts, now) for host in self._suspects])
+        links = [link for host in self._suspects for link in host.links.values()]
+        references = [hosts[node] for node in self._watch.references if node in hosts]
+        self._turn = (self._turn + 1) % max(len(references), 1)
+        reference = references[self._turn].best_link() if references else None
+        return links if reference is None else [*links, reference]
+
+    def _interval(self, host: KnetHost, timeouts: float, now: float) -> float:
+        """Return the seconds between two pings. They slow down if they have decided nothing, or the host answers late."""
+        meters = [link.loss for link in host.links.values()]
+        if host.node_id in self._watch.held:
+            fruitless = 0.0 if any(REPAIRED <= meter.run() < WINDOW for meter in meters) else inf
+        else:
+            fruitless = self._episode.prolong(now) - 2 * timeouts
+        shortest = max(SHORTEST_INTERVAL, timeouts / PINGS)
+        return backoff(shortest, max(fruitless, min([meter.round_trip for meter in meters])), SLOWDOWN * shortest)
+
+    def is_carried(self, node: int) -> bool:
+        """Return whether the ring carries this host, should it lose packets."""
+        return node in self._watch.carried
 
     def carries(self, host: KnetHost, link: Link) -> bool:
-        """Return whether this link is lossy, and all that is left to a carried host. Taking it down would only stall the ring."""
-        if link.loss.lost < LOSSY or not self._watched.get(host.node_id):
+        """Return whether this link loses pings, and is all that is left to a carried host. Its loss would stall the ring."""
+        if not link.loss.suspect or not self.is_carried(host.node_id):
             return False
         return not any(other.connected for other in host.links.values() if other is not link)

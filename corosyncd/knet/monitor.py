@@ -5,10 +5,11 @@ Source: docs/protocol/knet.md §3 (heartbeat), §4 (path MTU).
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from math import inf
 from typing import Final, NamedTuple
 
+from corosyncd.backoff import Episode
 from corosyncd.knet.config import KnetConfig, LinkMode
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.host import KnetHost
@@ -31,6 +32,7 @@ from corosyncd.knet.packets import (
 from corosyncd.knet.path_mtu import PRECISE, PathMtu
 from corosyncd.knet.quality import BURST
 from corosyncd.knet.survey import Survey
+from corosyncd.link_loss import Loss, Watch
 from corosyncd.log.api import make_logger
 from corosyncd.log.event import LogEvent
 from corosyncd.named_tuples import maker
@@ -38,7 +40,7 @@ from corosyncd.named_tuples import maker
 TICK: Final = 0.2
 """Seconds between heartbeat ticks, at which pings are sent and link timeouts are checked."""
 RECONNECT_PINGS: Final = 3
-"""Pings per tick to a host that has just become unreachable, all of which must be answered.
+"""Pings that are sent together to a host that has just become unreachable, all of which must be answered.
 
 A single reply would keep bringing up a link that loses most packets, over which no ring can form.
 """
@@ -80,6 +82,7 @@ class LinkMonitor:
         self._payload = 0
         """The largest fragment payload that all connected links can carry."""
         self._survey = Survey()
+        self._persistent_loss = Episode()
         self._watch = LossWatch()
         self._links: list[Link] = []
         self._keyring = Keyring(crypto, self._is_clear_packet)
@@ -123,9 +126,9 @@ class LinkMonitor:
         """Return the time shortly before the last link to any of these nodes can time out; infinite if none is connected."""
         return max((link.reliable_until for link in self._links if link.connected and link.host in nodes), default=inf)
 
-    def losses(self, watched: Mapping[int, bool]) -> tuple[dict[int, float], dict[int, float]]:
+    def losses(self, watch: Watch, now: float) -> dict[int, Loss]:
         """Measure the loss to these nodes from now on, and return the results so far; see ``LossWatch.report``."""
-        return self._watch.report(self.hosts, watched, fast_ping=self.config.fast_ping)
+        return self._watch.report(self.hosts, watch, self.config.eviction, now)
 
     @property
     def _overhead(self) -> Overhead:
@@ -149,15 +152,15 @@ class LinkMonitor:
             link.count("rx_ping", [packet])
             link.heard(now)
             seconds, nanoseconds = TIME.unpack_from(packet, 7)
-            host.defragmenter.ping(sequence, bool(timed), seconds + nanoseconds / 1e9)
+            host.defragmenter.ping(sequence, bool(timed), seconds + nanoseconds / 1e9, link.config.ping_timeout / TICK)
             self._answer(link, PacketType.PONG, packet, "tx_pong")
         elif kind == PacketType.PONG and len(packet) == PING.size:
             seconds, nanoseconds = TIME.unpack_from(packet, 7)
             link.count("rx_pong", [packet])
             if seconds < 0:
-                link.quality.unanswered -= int(seconds == self._survey.stamp and link.quality.unanswered > 0)
-            elif link.pong(seconds + nanoseconds / 1e9, now) or self._returns_early(host, link, now):
-                self._up(host, link, now)
+                self._survey.pong(link, seconds, now)
+            else:
+                self._pong(host, link, seconds + nanoseconds / 1e9, now)
         elif kind == PacketType.PMTUD and len(packet) >= PMTUD.size:
             link.count("rx_pmtu", [packet])
             self._answer(link, PacketType.PMTUD_REPLY, packet[: PMTUD.size], "")
@@ -170,13 +173,27 @@ class LinkMonitor:
         else:  # Keep it for a later key: without its key, an authenticated but unencrypted heartbeat looks too long.
             self._keyring.keep([packet], address, now)
 
+    def _pong(self, host: KnetHost, link: Link, sent_at: float, now: float) -> None:
+        """An extra ping only measures, unless its host is carried. Otherwise it would keep up a link that Corosync gives up."""
+        extra = link.loss.pong(sent_at, now, self.config.eviction)
+        if link.loss.suspect and link.loss.run() == 1:  # The ring reports only lost frames, and may be losing just tokens.
+            self._survey.loss_seen(now)
+        if extra and not self._watch.is_carried(host.node_id):
+            return
+        if link.pong(sent_at, now) or self._returns_early(host, link, now):
+            self._up(host, link, now)
+
     def _returns_early(self, host: KnetHost, link: Link, now: float) -> bool:
         if self._watch.carries(host, link):
             return link.fast_up(1)
         return self._reconnects(host, link, now) and link.fast_up(RECONNECT_PINGS)
 
     def _reconnects(self, host: KnetHost, link: Link, now: float) -> bool:
-        return self.config.fast_ping and host.reconnects(link, self.config.eviction, now)
+        return self._has_fast_pings(link) and host.reconnects(link, self.config.eviction, now)
+
+    def _has_fast_pings(self, link: Link) -> bool:
+        """Fast pings bridge one outage. On a link that keeps failing, they would only keep a sick node in the ring."""
+        return self.config.fast_ping and (link.steady or self._watch.is_carried(link.host))
 
     def _answer(self, link: Link, kind: PacketType, packet: bytes, what: str) -> None:
         """Echo a ping or probe with the reply type and this node's id."""
@@ -189,19 +206,19 @@ class LinkMonitor:
             link.count(what, packets)
         self.datagrams.append(make_datagrams((link.number, link.address, packets)))
 
-    def _ping(self, link: Link, now: float, *, timed: bool) -> None:
+    def _ping(self, link: Link, now: float, *, timed: bool, extra: bool = False) -> None:
         time = TIME.pack(int(now), int(now % 1 * 1e9))
         packet = PING.pack(VERSION, PacketType.PING, self.config.node_id, link.number, time, self._sequence, timed)
         self._put_control(link, "tx_ping", packet)
         if now > 0:  # Other pings do not carry the time.
-            link.loss.ping(now)
+            link.loss.ping(now, self.config.eviction, extra=extra)
 
     def handle_timer(self, now: float) -> None:
         """Send the pings and probes that are due, and take down links that have timed out."""
         if now >= self._tick_at:
             self._tick(now)
-        for link in self._watch.due_pings(now):
-            self._ping(link, now, timed=True)
+        for link in self._watch.due_pings(self.hosts, self.config.eviction, now):
+            self._ping(link, now, timed=True, extra=True)
         for link in self._links:
             if link.connected and now >= link.path.due:
                 self._probe(link, now)
@@ -215,19 +232,19 @@ class LinkMonitor:
             for link in host.links.values():
                 if link.silent(now, self.config.eviction if self._watch.carries(host, link) else 0.0):
                     self._down(host, link, now)
-                if self._reconnects(host, link, now):
-                    link.pongs = 0
+                reconnects = self._reconnects(host, link, now)
+                urgent = reconnects or (link.in_doubt and self._has_fast_pings(link))
+                if now >= link.ping_at or (urgent and now + TICK > link.repeat_at(now)):
+                    if reconnects:
+                        link.pongs = 0
                     link.ping(now)
-                    for _ in range(RECONNECT_PINGS):
+                    for _ in range(RECONNECT_PINGS if reconnects else 1):
                         self._ping(link, now, timed=True)
-                elif now >= link.ping_at or (self.config.fast_ping and link.in_doubt):
-                    link.ping(now)
-                    self._ping(link, now, timed=True)
 
     def _check_links(self, persistent: bool, now: float) -> None:
         """React to loss on the ring: look for a better link and, if the loss is persistent, verify the path MTU."""
         self._survey.loss_seen(now)
-        if persistent:
+        if persistent and self._persistent_loss.reacts(min(each.ping_interval for each in self.config.links.values()), now):
             for host in self.hosts.values():
                 for link in host.active_links:
                     link.path.verify(link.latency / 1e6, now)
@@ -242,14 +259,14 @@ class LinkMonitor:
                     peer.warning("link_lossy")
                 else:
                     peer.notice("link_clean")
-        for link in self._survey.next_burst(self.hosts.values(), now):
+        for link in self._survey.next_burst(self.hosts, now):
             for _ in range(BURST):
                 self._ping(link, float(self._survey.stamp), timed=True)
 
     def _probe(self, link: Link, now: float) -> None:
         link.path.excuse(link.seen_at)
         # Random loss must not pass for a small MTU: more fragments would lose even more frames.
-        extra_tries = link.loss.lost // 2 if self._watch.carries(self.hosts[link.host], link) else 0
+        extra_tries = 2 * link.loss.recent if self._watch.carries(self.hosts[link.host], link) else 0
         size, plain = link.path.probe(now, link.config.ping_timeout, extra_tries)
         if not link.path.usable:
             self._select_links(self.hosts[link.host])

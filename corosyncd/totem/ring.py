@@ -10,13 +10,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
+from corosyncd.link_loss import NO_LOSS, Loss, Watch
 from corosyncd.log.api import Logger
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import GatherReason, Group, Output, Queue, RingId
 from corosyncd.totem.guards.connectivity import PairStatus
-from corosyncd.totem.guards.lossy import Losses
 from corosyncd.totem.guards.quarantine import Majority, QuarantineStatus
-from corosyncd.totem.guards.stall_clock import Progress
 from corosyncd.totem.sequence import precedes
 from corosyncd.totem.srp import commit, gather, mcast, operational, pause
 from corosyncd.totem.srp.state import RingState, State
@@ -137,24 +136,18 @@ class Ring:
         """Count "port unreachable" errors. ICMP never changes the membership: a firewall or a forger can send it."""
         self._state.statistics.port_refused += count
 
-    def check_losses(self, measure: Callable[[Mapping[int, bool]], Losses], now: float) -> None:
-        """Carry or quarantine lossy nodes. Call this several times per second if the transport measures loss.
-
-        ``measure`` takes the nodes to watch, each with whether the ring carries it.
-        """
+    def check_losses(self, measure: Callable[[Watch, float], Mapping[int, Loss]], now: float) -> None:
+        """Carry or quarantine lossy nodes. Call this several times per second if the transport measures loss."""
         if self._silent:
             return
         self._begin(now)
         state = self._state
-        view, packer, queue = state.view(), state.packer, state.queue
-        synchronized = view.operational and packer.in_use is not Queue.SYNC
-        progress = Progress(synchronized, packer.backlog() > 0, state.ordering.this_seqno, queue.high_seq, queue.high_delivered)
-        watched = state.guards.watched(view, now)
-        gather.regather(state, state.guards.check_losses(view, measure(watched), progress, state.spared(), now), now)
-        repeated = frozenset(node for node in state.guards.lossy.lossy if watched.get(node))
-        if state.memb_state is State.COMMIT and state.guards.lossy.leaving(view, now):
-            repeated = repeated.union(state.new_members)  # An accuser drops the commit token until the lossy node has reported.
-        state.token.repeat_to(repeated, now)
+        view, guards = state.view(), state.guards
+        losses = measure(guards.watch(view, view.operational and state.packer.in_use is not Queue.SYNC, now), now)
+        gather.regather(state, guards.check_losses(view, losses, state.spared(), now), now)
+        state.traffic.suspension.pings_measured(losses.get(state.token.successor, NO_LOSS).losing)
+        # An accuser drops the commit token until the lossy node has reported.
+        state.token.repeat(state.memb_state is State.COMMIT and bool(guards.lossy.leaving(view, now)), now)
         self._end()
 
     def handle_timer(self, now: float) -> None:
@@ -223,8 +216,8 @@ class Ring:
         state = self._state
         state.packer.submit(group, messages, queue, tag)
         state.traffic.pacing.count(len(messages))
-        if state.ordering.held and not self._silent:
-            operational.cancel_hold(state)
+        if not self._silent:
+            operational.want_token(state)
 
     def deliver_runs(self) -> None:
         """From now on, deliver consecutive small messages together, as ``Group.RUN``."""
@@ -249,8 +242,8 @@ class Ring:
         if not state.delivery.installing:  # Otherwise this was the previous ring's round.
             state.guards.merge_wait.round_ended()
             state.guards.quarantine.synchronized(state.membership.members)
-        if state.ordering.held and state.packer.backlog() and not self._silent:
-            operational.cancel_hold(state)
+        if state.packer.backlog() and not self._silent:
+            operational.want_token(state)
 
     def leave(self, now: float) -> None:
         """Send a leave and stop the protocol."""
@@ -439,7 +432,7 @@ def _expire(state: RingState, now: float) -> None:
     if (deferred := state.token.take_due(now)) is not None:
         operational.visit_deferred(state, deferred, now)
     state.token.send_due(now)
-    if state.token.late_at <= now:
+    if state.token.is_late(now):
         operational.token_late(state, now)
     if timers.merge_detect_due(now):
         gather.detect_merge(state)

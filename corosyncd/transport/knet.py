@@ -19,6 +19,7 @@ from corosyncd.knet.config import KnetConfig
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.knet import Knet
 from corosyncd.knet.monitor import LINKS, Datagrams
+from corosyncd.link_loss import Loss, Watch
 from corosyncd.log.api import make_logger
 from corosyncd.log.event import LogEvent
 from corosyncd.transport.backlog import Destination, SendBacklog
@@ -224,9 +225,9 @@ class KnetTransport:
         self.knet.handle_timer(max(now, self._clock()))
         self._flush()
 
-    def losses(self, watched: Mapping[int, bool]) -> tuple[dict[int, float], dict[int, float]]:
+    def losses(self, watch: Watch, now: float) -> dict[int, Loss]:
         """Measure the loss to the nodes that the ring watches."""
-        return self.knet.losses(watched)
+        return self.knet.losses(watch, now)
 
     def packet_loss(self, persistent: bool, now: float, spacing: float = 0.0) -> None:
         """Report loss on the ring to knet, and suspend segmentation offload if it is persistent."""

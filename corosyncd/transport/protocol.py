@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Protocol
 
+from corosyncd.link_loss import Loss, Watch
 from corosyncd.log.event import LogEvent
 from corosyncd.transport.datagrams import Counters, SegmentOffload
 from corosyncd.transport.exit_notice import Route
@@ -48,7 +49,7 @@ class Transport(Protocol):
     def packet_loss(self, persistent: bool, now: float, spacing: float = 0.0) -> None:
         """React to packet loss that the ring has detected; see ``PacketLoss``."""
 
-    def losses(self, watched: Mapping[int, bool]) -> tuple[dict[int, float], dict[int, float]]:
+    def losses(self, watch: Watch, now: float) -> dict[int, Loss]:
         """Measure the loss to the nodes that the ring watches; see ``Ring.check_losses``."""
 
     def notices(self) -> list[LogEvent]:

@@ -15,6 +15,7 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Final
 
+from corosyncd.link_loss import Loss, Watch
 from corosyncd.log.event import LogEvent
 from corosyncd.transport.datagrams import (
     ETHERNET_SEGMENT,
@@ -171,9 +172,9 @@ class UdpuTransport:
     def handle_timer(self, now: float) -> None:
         """Do nothing: this transport has no timers."""
 
-    def losses(self, watched: Mapping[int, bool]) -> tuple[dict[int, float], dict[int, float]]:
+    def losses(self, watch: Watch, now: float) -> dict[int, Loss]:
         """Return nothing: this transport has no pings."""
-        return {}, {}
+        return {}
 
     def packet_loss(self, persistent: bool, now: float, spacing: float = 0.0) -> None:
         """Suspend segmentation offload if the ring reports persistent loss."""

@@ -36,7 +36,7 @@ class Inspector:
         operational = state.memb_state is State.OPERATIONAL
         if retries := state.traffic.rotation.retries:
             self._recorder.reached(Mechanism.FAST_RETRANSMIT if retries == 1 else Mechanism.RETRANSMIT_BACKOFF)
-        if state.token.successor in state.token._lossy:
+        if state.traffic.suspension.loses_pings and state.guards.quarantine.enforcing:
             self._recorder.reached(Mechanism.CARRYING)
         if state.token.visit_at == state.traffic.pacing.until:
             self._recorder.reached(Mechanism.PACING)

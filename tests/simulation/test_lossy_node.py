@@ -1,10 +1,11 @@
-"""The ring carries a lossy node, or the node leaves once. With knet, votequorum and the default timers."""
+"""A node that loses few packets stays, and one that loses many leaves once. With knet, votequorum and the default timers."""
 
 from dataclasses import replace
 from typing import NamedTuple
 
 import pytest
 
+from corosyncd.link_loss import Loss
 from corosyncd.totem.events import GatherReason
 from corosyncd.totem.guards.health_wire import FAILING, Cause, Report, encode
 from corosyncd.totem.guards.view import Regather
@@ -12,10 +13,12 @@ from corosyncd.totem.srp.gather import regather
 from corosyncd.totem.wire import Reason, encode_memb_join, memb_join
 from corosyncsim.checkers.spare_node import evictions, harmed, split
 from corosyncsim.injection.sick_plans import HEAVY_LOSS, OUTAGE, PAUSE
+from corosyncsim.plan.faults import RATE_LIMIT
 from corosyncsim.plan.options import Options
 from corosyncsim.run import violations_of
 from corosyncsim.search.impact import impact_of
 from corosyncsim.search.probed import ProbedCluster
+from tests.support.series import series
 
 pytestmark = pytest.mark.extensive
 
@@ -70,42 +73,82 @@ def ever_quarantined(loaded):
 
 
 def carried(loaded, node=2):
-    return {host for host, is_carried in loaded.cluster.nodes[node].links.knet._watch._watched.items() if is_carried}
+    return set(loaded.cluster.nodes[node].links.knet._watch._watch.carried)
+
+
+def warnings(loaded, text):
+    """The nodes that have logged this text."""
+    return {int(note.who.split(".")[0]) for note in loaded.cluster.recorder.history.notes if text in note.text}
+
+
+@pytest.mark.parametrize("seconds", [120, pytest.param(3600, marks=pytest.mark.exhaustive)])
+@pytest.mark.parametrize("loss", [loss_at(3, 10), loss_at(1, 18, "inbound")], ids=str)
+def test_node_that_loses_few_packets_stays(loss, seconds):
+    loaded = losing(loss, seconds=seconds)
+    impact = effect(loaded, loss.nodes)
+    assert (impact.harmed, impact.evictions, violations_of(loaded.cluster)) == ((), [], ())
+    assert impact.delivering > 0.98
+
+
+@pytest.mark.parametrize("seed", series(range(1, 11), in_ci=2))
+@pytest.mark.parametrize("percent", [15, 18])
+def test_node_between_the_limits_leaves_at_most_once(percent, seed):
+    impact = effect(losing(loss_at(3, percent), seconds=90, seed=seed), [3])
+    assert (impact.harmed, len(impact.evictions) <= 1) == ((), True)
 
 
 @pytest.mark.parametrize(
-    "loss",
+    ("nodes", "loss"),
     [
-        loss_at(3, 25),
-        loss_at(1, 40),
-        loss_at(3, 55),
-        loss_at(1, 70, "inbound"),
-        loss_at(3, 60, "outbound"),
-        loss_at(3, 80, burst=0.1),
+        *((3, loss) for loss in (loss_at(3, 25), loss_at(1, 40), loss_at(3, 60), loss_at(3, 80))),
+        *((3, loss) for loss in (loss_at(1, 70, "inbound"), loss_at(3, 60, "outbound"), loss_at(3, 80, burst=0.1))),
+        (4, loss_at(3, 50)),
     ],
     ids=str,
 )
-def test_ring_carries_a_lossy_node(loss):
-    loaded = losing(loss, seconds=40)
-    impact = effect(loaded, loss.nodes)
-    assert (impact.harmed, impact.evictions, violations_of(loaded.cluster)) == ((), [], ())
-    assert impact.delivering > 0.9
+def test_node_that_loses_many_packets_leaves_once_and_returns_after_the_repair(nodes, loss):
+    loaded = losing(loss, seconds=45, nodes=nodes)
+    impact, timers = effect(loaded, loss.nodes), loaded.cluster.parameters
+    timeouts = timers.token + timers.consensus
+    (evicted_at,) = impact.evictions
+    assert timeouts - HOLD < evicted_at < 2 * timeouts
+    assert impact.longest_stall < 1.25 * timeouts
+    assert (impact.harmed, held(loaded)) == ((), {loss.nodes[0]: Cause.LOSSY})
+    assert (loaded.is_reported(*loss.nodes), loaded.is_reported(2)) == (True, False)
+    assert loaded.heal() < 1.25 * timeouts
+    assert not loaded.is_reported(*loss.nodes)
+    assert (held(loaded), violations_of(loaded.cluster)) == ({}, ())
 
 
-@pytest.mark.parametrize(
-    "loss", [loss_at(3, 85), loss_at(1, 90), loss_at(1, 95, "outbound"), loss_at(3, 93, "outbound")], ids=str
-)
-def test_node_that_cannot_be_carried_leaves_once_and_returns_after_the_repair(loss):
+@pytest.mark.parametrize("loss", [loss_at(1, 90), loss_at(1, 95, "outbound"), loss_at(3, 93, "inbound")], ids=str)
+def test_node_that_loses_nearly_all_packets_costs_as_much_as_a_lost_host(loss):
     loaded = losing(loss, seconds=60)
     impact = effect(loaded, loss.nodes)
     (evicted_at,) = impact.evictions
     assert evicted_at > TIMEOUTS - HOLD
-    assert impact.longest_stall < 1.5 * TIMEOUTS
-    assert (impact.harmed, held(loaded)) == ((), {loss.nodes[0]: Cause.LOSSY})
-    assert (loaded.is_reported(*loss.nodes), loaded.is_reported(2)) == (True, False)
+    assert (impact.harmed, impact.longest_stall < 1.5 * TIMEOUTS) == ((), True)
     assert loaded.heal() < 10
-    assert not loaded.is_reported(*loss.nodes)
     assert (held(loaded), violations_of(loaded.cluster)) == ({}, ())
+
+
+@pytest.mark.parametrize(("down", "every"), [(4.8, 6.0), (2.0, 4.0), (6.0, 12.0)])
+def test_node_with_a_flapping_port_leaves_once(down, every):
+    loaded = losing(replace(OUTAGE, nodes=(3,), duration=down, every=every), seconds=60)
+    impact = effect(loaded, [3])
+    (evicted_at,) = impact.evictions
+    assert (impact.harmed, held(loaded), evicted_at > TIMEOUTS) == ((), {3: Cause.LOSSY}, True)
+    assert impact.delivering > 1 - 2 * TIMEOUTS / 60
+
+
+def test_outages_that_are_a_minute_apart_evict_nobody():
+    assert effect(losing(replace(OUTAGE, nodes=(3,), duration=6.0, every=60.0), seconds=200), []).harmed == ()
+
+
+@pytest.mark.parametrize("direction", ["inbound", "outbound"])
+@pytest.mark.parametrize("nodes", [3, 5])
+def test_measuring_does_not_cause_the_loss_behind_a_rate_limiter(nodes, direction):
+    limiter = replace(loss_at(3, 50, direction), kind=RATE_LIMIT)
+    assert effect(losing(limiter, seconds=60, nodes=nodes), []).harmed == ()
 
 
 @pytest.mark.parametrize("seed", range(1, 5))
@@ -138,20 +181,25 @@ def test_lossy_node_does_not_take_a_peer_with_late_replies_for_a_clean_one(delay
     assert (ever_quarantined(loaded) - {3}, effect(loaded, [3]).harmed) == (set(), ())
 
 
-def test_carried_node_is_named_until_the_repair():
-    loaded = losing(loss_at(3, 45), seconds=4 + TIMEOUTS)
+@pytest.mark.parametrize("percent", [25, 40, 60])
+def test_lossy_node_reports_its_own_port_until_the_repair(percent):
+    loaded = losing(loss_at(3, percent), seconds=30)
     cluster = loaded.cluster
-    assert [record[:5] for record in cluster.nodes[1].core.quarantined(cluster.kernel.now)] == [(3, False, Cause.LOSSY, 0, 0)]
-    assert any("to or from node 3 are being lost" in note.text for note in cluster.recorder.history.notes)
+    assert warnings(loaded, "to or from every other node") == {3}
+    assert (3, Cause.LOSSY) in [(each.node, each.cause) for each in cluster.nodes[3].core.quarantined(cluster.kernel.now)]
     loaded.heal()
-    cluster.run(5)
-    assert cluster.nodes[1].core.quarantined(cluster.kernel.now) == []
+    cluster.run(TIMEOUTS)
+    assert cluster.nodes[3].core.quarantined(cluster.kernel.now) == []
+
+
+@pytest.mark.parametrize("faults", [[replace(OUTAGE, nodes=(3,), duration=6.0)], [loss_at(3, 10)]], ids=["outage", "10 %"])
+def test_healthy_port_is_not_reported(faults):
+    assert warnings(losing(*faults, seconds=40), "Check its cable and its switch port") == set()
 
 
 @pytest.mark.parametrize("seed", range(1, 5))
-def test_carried_node_that_gets_worse_leaves_before_the_others_continue(seed):
+def test_lossy_node_leaves_before_the_others_continue(seed):
     loaded = losing(loss_at(3, 45), seconds=5, seed=seed)
-    lose(loaded, loss_at(3, 88))
     nodes = loaded.cluster.nodes
     assert loaded.cluster.run_until(lambda: nodes[1].core.members == (1, 2), 60)
     assert nodes[3].core.members == (3,)
@@ -220,22 +268,24 @@ def test_lossy_node_still_reports_after_a_join_that_predates_its_quarantine():
     assert continues_without_node_3(cluster, 2)
 
 
-def test_stall_before_the_loss_is_measured_counts_towards_the_timeouts():
-    loaded = losing(loss_at(3, 90), seconds=30, nodes=16, seed=190)
-    impact, timers = effect(loaded, [3]), loaded.cluster.parameters
+def test_lossy_node_leaves_a_large_ring_as_soon():
+    loaded = ProbedCluster.on_lan(12, {"token": 3650, "token_coefficient": 0})
+    lose(loaded, loss_at(3, 40))
+    loaded.cluster.run(2 * TIMEOUTS)
+    impact = effect(loaded, [3])
     (evicted_at,) = impact.evictions
-    assert (impact.harmed, evicted_at > timers.token + timers.consensus) == ((), True)
+    assert (impact.harmed, evicted_at > TIMEOUTS) == ((), True)
 
 
-def prolong_stall(node, seconds):
-    node.core._state.guards.lossy._clock._since = node.now() - seconds
-    node.core.check_losses(node.links.knet.losses, node.now())
+def convict(node, lossy):
+    """Let a member measure lasting loss to another."""
+    node.core.check_losses(lambda watch, now: {lossy: Loss(0.9, 0.9, losing=True, lasting=True)}, node.now())
     node.step()
 
 
 @pytest.mark.parametrize("accuser", [1, 2])
 def test_lossy_node_is_not_accused_while_only_some_members_have_installed_the_ring(accuser):
-    loaded = losing(loss_at(3, 60), seconds=8)
+    loaded = losing(seconds=0)
     cluster, nodes = loaded.cluster, loaded.cluster.nodes
     old = nodes[1].configuration
     nodes[1].force_gather()
@@ -244,35 +294,38 @@ def test_lossy_node_is_not_accused_while_only_some_members_have_installed_the_ri
             break
         cluster.run(0.00005)
     assert nodes[1].configuration is old is not None
-    prolong_stall(nodes[accuser], TIMEOUTS + 0.1)
-    cluster.run(10)
-    impact = effect(loaded, [3])
-    assert (impact.harmed, len(impact.evictions)) == ((), 1)
+    convict(nodes[accuser], 3)
+    cluster.run(1)
+    assert effect(loaded, [3]).harmed == ()
+    convict(nodes[accuser], 3)
+    cluster.run(1)
+    assert len(effect(loaded, [3]).evictions) == 1
 
 
 def test_accusation_does_not_postpone_the_consensus_timeout():
-    loaded = losing(loss_at(3, 60), seconds=8)
+    loaded = losing(replace(OUTAGE, nodes=(3,)), seconds=TIMEOUTS - 2)
     cluster = loaded.cluster
-    loaded.strike(OUTAGE, 3)
-    cluster.run(TIMEOUTS - 2)
-    prolong_stall(cluster.nodes[1], 1.5 * TIMEOUTS)
+    convict(cluster.nodes[1], 3)
     assert cluster.run_until(lambda: cluster.nodes[1].core.members == (1, 2), 2.2)
 
 
-def test_healthy_node_restarts_beside_a_carried_one():
-    cluster = losing(loss_at(3, 60), seconds=8, nodes=5).cluster
-    cluster.nodes[2].crash()
+@pytest.mark.parametrize("restarting", [2, 3])
+def test_node_restarts_while_one_loses_few_packets(restarting):
+    cluster = losing(loss_at(3, 10), seconds=8, nodes=5).cluster
+    cluster.nodes[restarting].crash()
     cluster.run(3)
-    cluster.nodes[2].start()
+    cluster.nodes[restarting].start()
     assert cluster.run_until(lambda: not cluster.still_apart(), 8)
 
 
-def test_carried_node_returns_after_its_own_restart():
-    cluster = losing(loss_at(3, 25), seconds=5).cluster
+def test_lossy_node_stays_out_after_its_reboot():
+    loaded = losing(loss_at(3, 30), seconds=20)
+    cluster = loaded.cluster
     cluster.nodes[3].crash()
-    cluster.run(3)
+    cluster.run(40)
     cluster.nodes[3].start()
-    assert cluster.run_until(lambda: not cluster.still_apart(), 30)
+    assert not cluster.run_until(lambda: 3 in cluster.nodes[1].core.members, 40)
+    assert loaded.heal() < 1.25 * TIMEOUTS
 
 
 def test_two_lossy_nodes_of_five_cost_no_healthy_one():
@@ -297,7 +350,7 @@ def test_burst_of_loss_within_the_timeouts_evicts_nobody(percent):
     assert effect(loaded, []).harmed == ()
 
 
-@pytest.mark.parametrize(("seconds", "seed"), [(2.6, 1), (3.0, 1), (2.3, 2)])
+@pytest.mark.parametrize(("seconds", "seed"), [(1.0, 1), (1.0, 2), (1.0, 3)])
 def test_node_gets_time_to_catch_up_if_its_outage_ends_in_brief_loss(seconds, seed):
     loaded = losing(seconds=0, seed=seed)
     loaded.strike(OUTAGE, 3)
@@ -310,7 +363,7 @@ def test_node_gets_time_to_catch_up_if_its_outage_ends_in_brief_loss(seconds, se
     assert effect(loaded, []).harmed == ()
 
 
-@pytest.mark.parametrize("percent", [30, 60])
+@pytest.mark.parametrize("percent", [20, 30, 60])
 def test_loss_at_all_nodes_evicts_nobody(percent):
     loaded = losing(*(loss_at(node, percent, "inbound") for node in (1, 2, 3)), seconds=40)
     assert effect(loaded, []).harmed == ()
@@ -324,15 +377,15 @@ def test_starved_node_is_not_lossy():
     assert effect(loaded, []).harmed == ()
 
 
-def test_carried_node_is_not_blamed_for_a_lost_host():
-    loaded = losing(loss_at(3, 45), seconds=5, nodes=5)
+def test_node_that_loses_few_packets_is_not_blamed_for_a_lost_host():
+    loaded = losing(loss_at(3, 10), seconds=5, nodes=5)
     loaded.strike(OUTAGE, 5)
     loaded.cluster.run(20)
     assert effect(loaded, [5]).harmed == ()
 
 
 @pytest.mark.parametrize("percent", [85, 92])
-def test_lost_host_and_a_node_that_cannot_be_carried_share_one_timeout(percent):
+def test_lost_host_and_a_lossy_node_share_one_timeout(percent):
     loaded = losing(loss_at(3, 45), seconds=5, nodes=5, seed=4)
     lose(loaded, loss_at(3, percent))
     loaded.strike(OUTAGE, 4)
@@ -370,7 +423,7 @@ def test_lost_reports_do_not_pass_for_a_node_without_the_health_check(monkeypatc
 def test_operator_can_readmit_a_node_that_still_loses_packets():
     loaded = losing(loss_at(3, 85), seconds=30)
     cluster = loaded.cluster
-    lose(loaded, loss_at(3, 65, "outbound"))
+    lose(loaded, loss_at(3, 25, "outbound"))
     cluster.run(15)
     assert held(loaded) == {3: Cause.LOSSY}
     cluster.nodes[2].core.release(3, cluster.kernel.now)
@@ -383,16 +436,16 @@ def test_operator_can_readmit_a_node_that_still_loses_packets():
     ids=["two_node", "device", "needed vote", "last_man_standing"],
 )
 def test_ring_that_cannot_hold_the_node_does_not_carry_it(nodes, options):
-    assert carried(losing(loss_at(1, 70), seconds=5, nodes=nodes, options=options)) == set()
+    assert 1 not in carried(losing(loss_at(1, 40), seconds=5, nodes=nodes, options=options))
 
 
 def test_ring_carries_nobody_unless_every_member_takes_part():
-    loaded = losing(seconds=0)
-    assert carried(loaded) == {1, 2, 3}
+    loaded = losing(loss_at(3, 10), seconds=20)
+    assert carried(loaded) == {3}
     other = loaded.cluster.nodes[1]
     other.core.set_parameters(replace(other.core.config, stall_recovery=False))
     other.force_gather()
-    loaded.cluster.run(1)
+    loaded.cluster.run(TIMEOUTS)
     assert carried(loaded) == set()
 
 

@@ -147,9 +147,9 @@ TOTEM: Final[Templates] = {
     ),
     # Events about the quarantine.
     "outsider_excluded": "This node is quarantined, and leaves its ring with node {node}.",
-    "node_lossy": (
-        "Many packets to or from node {node} are being lost. It stays a member unless it stalls the ring. "
-        "Check its cable and its switch port."
+    "node_lossy": "Many packets to or from node {node} are being lost. Check its cable and its switch port.",
+    "local_node_lossy": (
+        "Node {node} (this node) loses many packets to or from every other node. Check its cable and its switch port."
     ),
     "member_accused": "Node {node} stalls the ring, and is left out of the next one.",
     "node_quarantined": (

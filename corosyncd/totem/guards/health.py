@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import Final
 
+from corosyncd.backoff import backoff
 from corosyncd.totem.effects import EffectQueue, Silence
 from corosyncd.totem.events import GatherReason
 from corosyncd.totem.guards import health_wire
@@ -28,7 +29,9 @@ from corosyncd.totem.wire import Reason
 ANNOUNCERS: Final = 2
 """Number of members (those with the lowest ids) that send the periodic notices. A quarantined node may not hear a single one."""
 URGENT_TICK: Final = 0.025
-"""Seconds between notices, and between reports, while a lossy node is leaving."""
+"""Seconds between the first notices, and between the first reports, while a lossy node is leaving."""
+LONGEST_TICK: Final = NOTICE_LIFETIME / 3
+"""Seconds between the notices and probes for a node that has long been silent."""
 SMALL_PROBE: Final = 32
 ONE_PACKET: Final = 1200
 """A probe size that knet does not fragment on Ethernet."""
@@ -95,13 +98,17 @@ class Health:
         held = sorted(quarantine.held())
         for node in held if quarantine.enforcing else ():
             self._send_probe(node, SMALL_PROBE)  # The echo shows whether to wait for the node if its vote is needed.
-        due = now + TICK if held or quarantine.released else inf
-        if self._lossy.leaving(view, now):
-            due = now + URGENT_TICK
+        due = now + TICK if quarantine.released else inf
+        leaving = self._lossy.leaving(view, now)
+        for node in held:
+            record = quarantine.records[node]
+            due = min(due, now + backoff(TICK, now - max(record.held_at, record.answered_at), LONGEST_TICK))
+            if node in leaving:
+                due = min(due, now + backoff(URGENT_TICK, now - record.held_at, TICK))
         check = self.check
         if check is not None and check.notice.cause is Cause.LOSSY and check.ticks * TICK < view.config.consensus:
             self._report(view, check, now)
-            due = now + URGENT_TICK
+            due = min(due, now + backoff(URGENT_TICK, (check.ticks - 1) * TICK))
         quarantine.wake_at(due if check is None else min(due, check.due))
 
     def schedule_size_check(self, at: float) -> None:
@@ -110,7 +117,7 @@ class Health:
 
     def check_sizes(self, view: View, now: float) -> None:
         """Probe the candidates, because no ring has formed within the timeouts."""
-        self.size_check_at = now + TICK
+        self.size_check_at = now + backoff(TICK, self.size_check.surplus() * TICK, LONGEST_TICK)
         for node in self.size_check.probe(view.candidates()):
             self._send_probe(node, SMALL_PROBE)
             self._send_probe(node, self._large_probe_size(view))
@@ -139,7 +146,7 @@ class Health:
             self._effects.multicast([health_wire.encode(report)])  # Its link to a member that waits for this may be down.
         if self._quarantine.holds_for_loss(report.sender):
             self._early_gather.gave_up(report.sender)
-            if self._lossy.stands_out(view, report.sender) and report.healthy != LONGEST_TIME:
+            if not self._lossy.is_clean(view, report.sender) and report.healthy != LONGEST_TIME:
                 report = report._replace(healthy=FAILING)
         self._quarantine.reported(report, now)
 
@@ -162,11 +169,10 @@ class Health:
         self._quarantine.release(node, Release.OPERATOR, now)
 
     def statuses(self, now: float) -> list[QuarantineStatus]:
-        """Return this node's quarantine records and its lossy members, plus its own status if it is quarantined."""
+        """Return this node's quarantine records, plus its own status if it is quarantined or lossy."""
         found, check = self._quarantine.statuses(now), self.check
-        named = self._lossy.named - self._quarantine.held()
-        found = [status for status in found if status.node not in named]
-        found += [QuarantineStatus(node, False, Cause.LOSSY, 0, 0, 0.0, FAILING, 0.0) for node in sorted(named)]
+        if check is None and self._lossy.own_port_is_lossy:
+            found.append(QuarantineStatus(self._node_id, False, Cause.LOSSY, 0, 0, 0.0, FAILING, 0.0))
         if check is not None:
             notice = check.notice
             healthy = min(self._healthy(check, now), notice.hold)
@@ -267,7 +273,7 @@ class Health:
 
     def _healthy(self, check: HealthCheck, now: float) -> float:
         """Any member can readmit this node, so it must tell them if it still loses packets to another."""
-        lossy = check.notice.cause is Cause.LOSSY and not self._lossy.heavy.isdisjoint(check.notice.members)
+        lossy = check.notice.cause is Cause.LOSSY and not self._lossy.losing().isdisjoint(check.notice.members)
         return FAILING if lossy and not check.waived else check.healthy(now)
 
     def _report(self, view: View, check: HealthCheck, now: float) -> None:

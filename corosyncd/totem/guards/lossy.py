@@ -1,41 +1,29 @@
-"""Decides whether the ring carries a node that loses packets, or quarantines it. See docs/internals/quarantine.md.
+"""Finds the node whose port loses packets, so that it leaves the ring once. See docs/internals/quarantine.md, "Lossy nodes".
 
-While a member is *carried*, knet keeps its last link up and tokens to it are repeated quickly. That alone would only move the
-rate of loss at which the ring stalls. So a ring carries members only if it can also hold one that stalls it anyway.
+Each member *judges* the nodes from itself to its successor, so a node gets the extra pings of only one member.
+Until the verdict, the members *carry* a node that can be spared: knet keeps its last link up.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from math import inf
 from typing import Final
 
+from corosyncd.link_loss import NO_LOSS, Loss, Watch
 from corosyncd.log.api import Logger
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.guards.quarantine import Quarantine
-from corosyncd.totem.guards.stall_clock import STALL, Progress, StallClock
 from corosyncd.totem.guards.view import View
 from corosyncd.totem.sequence import MASK
-from corosyncd.totem.wire import CommitToken, MembJoin
+from corosyncd.totem.wire import CommitToken
 
-HEAVY: Final = 0.55
-"""The share of lost round trips from which a node can be blamed."""
-EVIDENT: Final = 0.37
-"""The share from which a member is reported, and a node that the timeouts have just dropped is blamed. It takes two long gaps."""
-HOPELESS: Final = 0.85
-"""The share from which a node is kept out although it has not stalled the ring, as after a restart."""
-MARGIN: Final = 0.33
-"""How much larger a node's share must be than another's, so that equal loss at all nodes blames nobody."""
-NAMING_DELAY: Final = 4.0
-"""Minimum seconds for which a member must stand out to be reported."""
+MARGIN: Final = 0.3
+"""How much larger a node's share of lost pings must be than another's, so that equal loss at all nodes blames nobody."""
+CLEAN: Final = 0.1
+"""How much larger than the members' its share may be when it returns."""
 OVERDUE: Final = 2.0
-"""The length of a stall, as a multiple of ``token`` plus ``consensus``, after which nobody is carried."""
-SILENT: Final = 1.0
-"""The loss that the transport reports for a node that is unreachable, but not known to be lossy."""
-TOLERATED: Final = 15.0
-"""Total seconds of recent stalls that cost no member, provided that each is shorter than the timeouts."""
-
-Losses = tuple[Mapping[int, float], Mapping[int, float]]
-"""The share of lost round trips for each node that is lossy or SILENT; and, if any is lossy, each node's of unanswered pings."""
+"""The time without a working ring, as a multiple of ``token`` plus ``consensus``, after which nobody is carried."""
 
 
 def takes_part(config: TotemConfig) -> bool:
@@ -53,17 +41,10 @@ class LossyNodes:
         self._supporters: set[int] = set()
         """The nodes whose last ring with this one had only members that take part."""
         self._dropped: dict[int, float] = {}
-        """The nodes that the timeouts have dropped and that have not returned, and until when that counts as recent."""
-        self._clock = StallClock()
-        self._silent_until: dict[int, float] = {}
-        """Until when a stall is due to each silent member. This includes the time to form and synchronise a ring without it."""
-        self._losses: Mapping[int, float] = {}
-        self._unanswered: Mapping[int, float] = {}
-        self.lossy: frozenset[int] = frozenset()
-        self.heavy: frozenset[int] = frozenset()
-        self._worst_since: dict[int, float] = {}
-        self.named: set[int] = set()
-        """The lossy members that are reported to the operator."""
+        """The nodes that have left unannounced and not returned, and until when they may still have quorum."""
+        self._synchronized_at = -inf
+        self._losses: Mapping[int, Loss] = {}
+        self.own_port_is_lossy = False
 
     def mark(self, config: TotemConfig, token: CommitToken) -> CommitToken:
         """Count this node in the commit token's first rotation, as one extra hop."""
@@ -72,8 +53,7 @@ class LossyNodes:
     def installed(self, config: TotemConfig, token: CommitToken, lost: Sequence[int], now: float) -> None:
         """Record whether every member of the ring that ``token`` has formed takes part."""
         members = token.addresses
-        waited_for = lost if self._clock.current(now) > STALL else ()  # The others' leave or exit notice reached some member.
-        dropped = self._dropped | dict.fromkeys(waited_for, now + config.token + config.consensus)
+        dropped = self._dropped | dict.fromkeys(lost, now + config.token + config.consensus)
         self._dropped = {node: until for node, until in dropped.items() if node not in members}
         hops = len(members) + members.index(self._node_id)
         if self._quarantine.supported and token.token_seq & 0xFFFF == hops + len(members):
@@ -84,99 +64,93 @@ class LossyNodes:
     def _applies(self, view: View) -> bool:
         return self._quarantine.enforcing and takes_part(view.config) and self._supporters.issuperset(view.members)
 
-    def watched(self, view: View, now: float) -> dict[int, bool]:
-        """Return the nodes whose loss the transport is to measure closely, and whether the ring carries each."""
-        if not self._applies(view):
-            return dict.fromkeys(view.candidates(), True) if self._is_joining(view, now) else {}
-        majority, members = self._quarantine.majority, {*view.members, *view.candidates()}
-        troubled = members.intersection(self._losses) or {min(members, key=lambda node: majority.votes.get(node, 0))}
-        # Either side of the loss must be able to hold the other. If neither has done so in time, leave them to the timeouts.
-        decidable = majority.held_by(members - troubled) or majority.held_by(troubled)
+    # What to measure
+
+    def watch(self, view: View, synchronized: bool, now: float) -> Watch:
+        """Return whose loss matters. ``synchronized`` means that a ring is installed and has completed its sync round."""
+        if synchronized:
+            self._synchronized_at = now
+        quarantine = self._quarantine
+        if not (self._losses or quarantine.records) or not self._applies(view):
+            return Watch()
+        members = set(view.members) - view.failed - quarantine.held()
+        judged, losing = self._judged(members), self.losing()
+        held = [node for node in judged if quarantine.holds_for_loss(node)]
+        references = tuple(sorted(members.difference(judged, [self._node_id])))
+        if not quarantine.majority.held_by(members - losing):
+            judged = []  # No verdict is possible, and the fault may be this node's.
         carried = self.leaving(view, now)
-        if decidable and not self._is_overdue(view, now):
-            carried |= self._supporters.intersection(view.proc)
-        return dict.fromkeys(self._supporters - members, False) | dict.fromkeys(carried, True)
+        if now - self._synchronized_at < OVERDUE * (view.config.token + view.config.consensus):
+            carried.update([node for node in members if self._loss(node).overall and quarantine.can_exclude((node,), members)])
+        return Watch(judged, held, references, carried)
 
-    def _is_overdue(self, view: View, now: float) -> bool:
-        return self._clock.current(now) > OVERDUE * (view.config.token + view.config.consensus)
-
-    def _is_joining(self, view: View, now: float) -> bool:
-        """Return whether this node is entering a ring that may be carrying a member, or this node. It knows no votes yet."""
-        candidates = set(view.candidates())
-        mostly_clean = 2 * len(candidates.difference(self._losses)) > len(candidates)
-        may_carry = len(candidates) > 2 and (mostly_clean or candidates <= self._supporters)
-        forming = self._clock.current(now) > 0 and not self._quarantine.majority.quorate and not self._is_overdue(view, now)
-        return may_carry and forming and takes_part(view.config) and self._supporters.issuperset(view.members)
+    def _judged(self, members: set[int]) -> list[int]:
+        """Return this node's successor, and the absent nodes whose place in the ring is before it."""
+        judged = []
+        for node in sorted(self._supporters.union(self._quarantine.held()), key=lambda node: (node <= self._node_id, node)):
+            judged.append(node)
+            if node in members:
+                break
+        return judged
 
     def leaving(self, view: View, now: float) -> set[int]:
         """Return the nodes that are held for loss, and may still have quorum. They need a link, to learn of it."""
         recent = [*view.members, *(node for node, until in self._dropped.items() if now < until)]
         return {node for node in recent if self._quarantine.holds_for_loss(node)}
 
-    def measured(self, view: View, report: Losses, progress: Progress, now: float) -> list[int]:
-        """Take the loss of each node that is not clean. Hold heavily lossy outsiders, and return the candidates to hold."""
-        quarantine, config = self._quarantine, view.config
-        losses, self._unanswered = report
-        self._losses = losses
-        quarantine.excuse_reports(losses)
-        self.lossy = frozenset(node for node, share in losses.items() if share < SILENT)
-        dropped = {node for node, until in self._dropped.items() if now < until}
-        self.heavy = frozenset(node for node in self.lossy if losses[node] >= (EVIDENT if node in dropped else HEAVY))
-        members = set(view.members) - view.failed
-        self._clock.sample(progress, now)
-        self._attribute_stalls(members.intersection(losses), now + max(2 * STALL, config.token / 2), now)
-        self._name(view, now)
-        if not self.heavy or not self._applies(view):
+    # What follows from it
+
+    def measured(self, view: View, losses: Mapping[int, Loss], now: float) -> list[int]:
+        """Take the transport's report. Hold the outsiders with lasting loss, and return the candidates to hold."""
+        quarantine, self._losses = self._quarantine, losses
+        quarantine.excuse_reports([node for node, loss in losses.items() if loss.current])
+        self._check_own_port(now)
+        culprits = {node for node, loss in losses.items() if loss.lasting and node in self._supporters}
+        if not culprits or not self._applies(view):
             return []
-        culprits = {node for node in self.heavy & self._supporters if self._is_to_blame(view, node, max(losses[node], HEAVY))}
-        if not quarantine.can_exclude(culprits, members):
+        culprits = {node for node in culprits if self.stands_out(view, node)}
+        if not quarantine.can_exclude(culprits, set(view.members) - view.failed):
             return []
+        for node in sorted(culprits - quarantine.held()):
+            self._logger.throttled(now, node).warning("node_lossy", node=node)
         for node in sorted(culprits.difference(view.candidates())):
-            if node in self._dropped or quarantine.holds(node) or losses[node] >= HOPELESS:
-                quarantine.loses_packets(node, now)
-        timeout = config.token + config.consensus
-        stalled = not self._silent_until and self._clock.exceeds(timeout, max(TOLERATED, config.token), now)
-        return sorted(culprits.intersection(view.candidates())) if stalled else []
+            quarantine.loses_packets(node, now)
+        return sorted(culprits.intersection(view.candidates()))
 
-    def _attribute_stalls(self, troubled: set[int], until: float, now: float) -> None:
-        """Forget the stalls that the lossy members have not caused. One that is not yet measured seems silent at first."""
-        lossy = troubled & self.lossy
-        silent = self._silent_until | dict.fromkeys(troubled - lossy, until)
-        self._silent_until = {node: end for node, end in silent.items() if now < end}
-        if not troubled or any(end <= now and lossy != {node} for node, end in silent.items()):
-            self._clock.forget()
+    def _check_own_port(self, now: float) -> None:
+        """Warn if the links to several nodes are lossy, and none is clean."""
+        lossy = [node for node, loss in self._losses.items() if loss.repeated]
+        if all(loss.overall == 1 for loss in self._losses.values()) or any(not loss.current for loss in self._losses.values()):
+            self.own_port_is_lossy = False
+        elif len(lossy) > 1 and not self.own_port_is_lossy and all(each.current >= MARGIN for each in self._losses.values()):
+            self.own_port_is_lossy = True
+            self._logger.throttled(now).warning("local_node_lossy", node=self._node_id)
 
-    def _name(self, view: View, now: float) -> None:
-        """Warn of a lossy member. Carrying it hides the link failures that would otherwise show the fault."""
-        lossy = self.lossy.intersection(view.members if self._applies(view) else ())
-        self._worst_since = {node: self._worst_since.get(node, now) for node in sorted(lossy) if self.stands_out(view, node)}
-        self.named.intersection_update(self._worst_since)
-        # A node whose own port is lossy measures one peer before another, and the ping interval grows with the token timeout.
-        delay = max(NAMING_DELAY, view.config.token + view.config.consensus)
-        for node, since in self._worst_since.items():
-            evident = self._losses[node] >= EVIDENT and now - since >= delay
-            if node not in self.named and evident and self._is_to_blame(view, node, self._losses[node]):
-                self.named.add(node)
-                self._logger.throttled(now, node).warning("node_lossy", node=node)
+    def losing(self) -> set[int]:
+        """Return the nodes that have lost many of their last few pings."""
+        return {node for node, loss in self._losses.items() if loss.losing}
 
     def stands_out(self, view: View, node: int) -> bool:
-        """Return whether a node is lossy, and clearly worse than a majority of the members."""
-        return self._quarantine.majority.held_by([member for member in view.members if self._is_worse(node, member)])
+        """Return whether a node loses clearly more pings than a majority of the members."""
+        return self._most_members(view, lambda member: self._is_worse(node, member))
 
-    def _is_to_blame(self, view: View, node: int, share: float) -> bool:
-        """Return whether a node that loses this share stands out even if the members' unanswered pings are all lost.
+    def is_clean(self, view: View, node: int) -> bool:
+        """Return whether a node has answered enough pings to return. Only its judge sends that many."""
+        latest = self._loss(node).latest
+        return not self._most_members(view, lambda member: self._loss(member).overall + CLEAN < latest)
 
-        If this node's own port is lossy, the peers that have replied least have had the fewest losses counted.
-        """
-        responsive = [member for member in view.members if self._unanswered.get(member, 0.0) + MARGIN <= share]
-        return self._quarantine.majority.held_by([member for member in responsive if self._is_worse(node, member)])
+    def loses_more(self, view: View, node: int, others: Iterable[int]) -> bool:
+        """Return whether a node is losing pings, and this one reaches any of the others far better."""
+        loss = self._loss(node)
+        return loss.losing and any(self._loss(other).current + MARGIN <= loss.current for other in others) and self._applies(view)
 
     def _is_worse(self, node: int, other: int) -> bool:
-        return node in self.lossy and (other not in self._losses or self._losses[other] + MARGIN <= self._losses[node])
+        """The current share is too noisy alone, and the overall one still counts the pings from before a fault."""
+        loss, reference = self._loss(node), self._loss(other)
+        return reference.current + MARGIN <= loss.current and reference.overall + MARGIN <= loss.overall
 
-    def distrusts(self, view: View, join: MembJoin) -> bool:
-        """Return whether a lossy node's join fails a member that this node reaches far better."""
-        sender = join.system_from
-        if sender not in self.lossy or view.node_id in join.failed or not join.nodeid or not self._applies(view):
-            return False
-        return any(node in view.members and node not in view.failed and self._is_worse(sender, node) for node in join.failed)
+    def _most_members(self, view: View, test: Callable[[int], bool]) -> bool:
+        return self._quarantine.majority.held_by([member for member in view.members if test(member)])
+
+    def _loss(self, node: int) -> Loss:
+        return self._losses.get(node, NO_LOSS)

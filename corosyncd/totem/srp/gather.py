@@ -35,7 +35,7 @@ def enter_gather(state: RingState, reason: GatherReason, now: float, cause: Memb
     state.close_ring()
     for node in state.guards.gather_began(state.view(), reason, cause, state.token.lost_at(), now):
         membership.add(node)
-    _fail_excluded(state)
+    _fail_excluded(state, now)
     timeout = min(config.consensus, PARTING_JOINS * config.join) if membership.failed_to_receive else config.consensus
     state.shift_to_gather(now + timeout)
     schedule_join(state, now)
@@ -54,9 +54,9 @@ def regather(state: RingState, decision: Regather | None, now: float) -> bool:
     return True
 
 
-def _fail_excluded(state: RingState, join: MembJoin | None = None) -> bool:
+def _fail_excluded(state: RingState, now: float, join: MembJoin | None = None) -> bool:
     """Add the nodes that the guards exclude to the failed set; return whether it changed."""
-    return state.membership.add_failed(state.guards.excluded(state.view(), join))
+    return state.membership.add_failed(state.guards.excluded(state.view(), join, now))
 
 
 def schedule_join(state: RingState, now: float) -> None:
@@ -129,6 +129,11 @@ def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin
     return join if state.guards.admits_join(view, join, now) else None
 
 
+def _defers_merge(state: RingState) -> bool:
+    """Return whether to ignore other rings until the token returns. A node that was just dropped asks to merge right then."""
+    return state.just_installed() and state.guards.protects_members()
+
+
 def join_operational(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     """Enter GATHER on a join, unless the join is stale or lists this node as failed."""
     join = _join(state, frame, swapped, now)
@@ -137,7 +142,7 @@ def join_operational(state: RingState, frame: bytes, swapped: bool, now: float) 
     membership = state.membership
     known = join.system_from in membership.members
     # Ignore a leave from a non-member, which changes nothing, and a member's join that predates this ring.
-    stale = join.ring_seq < state.ring_id.sequence if known else not join.nodeid
+    stale = join.ring_seq < state.ring_id.sequence if known else not join.nodeid or _defers_merge(state)
     if state.node_id in join.failed or stale:
         state.statistics.drop(Reason.JOIN_IGNORED)
         return
@@ -150,13 +155,13 @@ def join_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> No
     """Process a join in GATHER."""
     join = _join(state, frame, swapped, now)
     if join is None:
-        if _fail_excluded(state):
+        if _fail_excluded(state, now):
             enter_gather(state, GatherReason.JOIN_CHANGED_SETS, now)
         return
     if _overtakes_consensus_timeout(state, join, now):
         state.membership.add_failed(state.membership.silent())
     verdict = state.membership.process_join(join)
-    if _fail_excluded(state, join) or verdict is Verdict.CHANGED:
+    if _fail_excluded(state, now, join) or verdict is Verdict.CHANGED:
         _gather_with(state, join, GatherReason.JOIN_CHANGED_SETS, now)
     else:
         state.guards.early_gather.follow_mark(join, state.membership.members, state.ring_id.sequence)
@@ -187,6 +192,8 @@ def _gather_with(state: RingState, join: MembJoin, reason: GatherReason, now: fl
 def follow(state: RingState, verdict: Verdict, now: float) -> None:
     """Create the commit token and enter COMMIT if ``verdict`` calls for a new ring and no accused member delays it."""
     if verdict is Verdict.CREATE_RING and not state.guards.early_gather.delays_commit(now):
+        if now < state.guards.exclusion.no_join_before:
+            send_join(state)  # Otherwise a node that hears only this one would not learn of its eviction, and keep its quorum.
         if state.membership.failed_to_receive:
             state.membership.reset_to_self()
         enter_commit(state, state.membership.create_commit_token(), now)
@@ -195,7 +202,7 @@ def follow(state: RingState, verdict: Verdict, now: float) -> None:
 def join_forming(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     """Process a join in COMMIT or RECOVERY: return to GATHER if a member of the forming ring is gathering again."""
     join = _join(state, frame, swapped, now)
-    if state.memb_state is State.COMMIT and _fail_excluded(state):
+    if state.memb_state is State.COMMIT and _fail_excluded(state, now):
         # The ring that is being formed needs a link that has just been found broken.
         enter_gather(state, GatherReason.JOIN_COMMIT, now)
         return
@@ -211,7 +218,7 @@ def join_forming(state: RingState, frame: bytes, swapped: bool, now: float) -> N
         state.statistics.drop(Reason.JOIN_IGNORED)
         return
     membership.process_join(join)
-    _fail_excluded(state, join)
+    _fail_excluded(state, now, join)
     if state.memb_state is State.RECOVERY:
         state.statistics.recovery_token_lost += 1
         enter_gather(state, GatherReason.JOIN_RECOVERY, now, join)
@@ -250,7 +257,7 @@ def foreign(state: RingState, node: int, ring: RingId, reason: GatherReason, now
     elif node in membership.members and ring.sequence < state.ring_id.sequence:
         # A member's ring sequence numbers only increase, so this is a stale frame from a ring that both nodes have left.
         state.statistics.drop(Reason.STALE_RING)
-    elif not state.guards.admits_foreign(state.view(), node, now):
+    elif _defers_merge(state) or not state.guards.admits_foreign(state.view(), node, now):
         return
     elif membership.add(node) or state.memb_state is State.OPERATIONAL:
         # The frame has the effect of a join from its sender.

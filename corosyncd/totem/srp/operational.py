@@ -16,7 +16,7 @@ from corosyncd.totem.sequence import MASK, precedes
 from corosyncd.totem.srp.commit import install
 from corosyncd.totem.srp.gather import detect_merge, enter_gather, regather
 from corosyncd.totem.srp.mcast import reform_after_forgery
-from corosyncd.totem.srp.ordering import FrameSource
+from corosyncd.totem.srp.ordering import QUIET_VISITS, FrameSource
 from corosyncd.totem.srp.state import RingState, State
 from corosyncd.totem.srp.timers import STOPPED
 from corosyncd.totem.traffic.control import Announcement
@@ -74,6 +74,7 @@ def _visit(state: RingState, arrived: OrfToken, queue: SortQueue, now: float) ->
     advanced = state.ordering.observe_seq(arrived.seq, queue.ring_id[0] == state.node_id)
     state.timers.visited(not advanced, now + state.config.merge)
     leaving = _send_frames(state, arrived, queue, now)
+    state.traffic.suspension.visited(state.ordering.aru_count > 0, state.token.was_late, now)
     if _check_progress(state, arrived, leaving, queue, now):
         _end_visit(state, leaving, queue, now)
 
@@ -96,7 +97,8 @@ def _send_frames(state: RingState, arrived: OrfToken, queue: SortQueue, now: flo
     """Multicast retransmits and new frames within the send budget (steps A to H); return the updated token."""
     ordering, recovery, traffic, successor = state.ordering, state.recovery, state.traffic, state.token.successor
     source: FrameSource = recovery if recovery is not None else NOTHING if state.delivery.installing else state.packer
-    budget = traffic.begin_visit(bool(arrived.rtr or ordering.missing), len(queue.senders), state.delivery.delivered, now)
+    distorted = bool(arrived.rtr or ordering.missing) or state.token.rested
+    budget = traffic.begin_visit(distorted, len(queue.senders), state.delivery.delivered, now)
     if state.packer.backlog_bytes():
         state.packer.resize(traffic.frame_size(budget, now))
     frames, leaving = ordering.visit(arrived, queue, source, successor, recovery is None, budget, traffic.copies)
@@ -165,6 +167,7 @@ def _end_visit(state: RingState, token: OrfToken, queue: SortQueue, now: float) 
         if not ordering.held:
             state.traffic.rotation.sent(now)
             _expect_token(state, now)
+        _spare_the_link(state)
     elif token.aru != token.seq and state.fragmenting and state.config.loss_adaptation:
         holds = ordering.seq_unchanged - state.config.seqno_unchanged_const
         if 0 < holds <= BRIEF_HOLDS:
@@ -174,6 +177,15 @@ def _end_visit(state: RingState, token: OrfToken, queue: SortQueue, now: float) 
         install(state, recovery, now)
     elif state.guards.early_gather.visits_left and state.guards.early_gather.visited():
         enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
+
+
+def _spare_the_link(state: RingState) -> None:
+    """Do not hurry a token that would gain nothing. Behind a rate limiter, it takes the packets that the next message needs."""
+    idle = state.ordering.is_idle() and state.recovery is None and state.config.adaptive_retransmit
+    if idle and not state.token.came_promptly():
+        state.ordering.end_idle_count()
+    elif idle or state.traffic.suspension.active:
+        state.token.rest()
 
 
 def request_gather(state: RingState, now: float) -> None:
@@ -203,8 +215,7 @@ def _expect_token(state: RingState, now: float) -> None:
 def token_late(state: RingState, now: float) -> None:
     """Retransmit a token that has taken much longer than a typical rotation."""
     cancels = state.traffic.rotation.retry()
-    state.traffic.report_loss(now)
-    state.token.transmit()
+    state.token.retransmit_early()
     _expect_token(state, now)
     if cancels and state.memb_state is State.OPERATIONAL:
         cancel_hold(state)
@@ -214,6 +225,15 @@ def token_discarded(state: RingState, frame: bytes, swapped: bool, now: float) -
     """Drop a token that arrives in GATHER or COMMIT, even if its ring id matches."""
     state.statistics.orf_token_rx += 1
     state.statistics.drop(Reason.TOKEN_DISCARDED)
+
+
+def want_token(state: RingState) -> None:
+    """Get the token moving for a new message: now if it is held, and as soon as it is late if a member may let it rest."""
+    if state.ordering.held:
+        cancel_hold(state)
+    elif state.ordering.seq_unchanged >= QUIET_VISITS and not state.traffic.suspension.active:
+        state.traffic.rotation.hold_cancelled()
+        state.token.end_rest()
 
 
 def cancel_hold(state: RingState) -> None:
@@ -235,5 +255,7 @@ def hold_cancel(state: RingState, frame: bytes, swapped: bool, now: float) -> No
         return
     state.ordering.restart_idle_count()
     state.token.end_idle_hold(now)
+    if not state.traffic.suspension.active:
+        state.token.end_rest()
     if state.token.late_at == STOPPED and state.token.is_away() and state.memb_state is State.OPERATIONAL:
         _expect_token(state, now)

@@ -121,6 +121,14 @@ class Ordering:
         self.held = seq_unchanged > limit if representative else seq_unchanged >= limit
         return False
 
+    def is_idle(self) -> bool:
+        """Return whether, at the last visit, every member had every frame and nothing had been sent for a full rotation."""
+        return self.seq_unchanged > QUIET_VISITS and self._last_aru == self.last_seq and not self.backlog_reported
+
+    def end_idle_count(self) -> None:
+        """Skip to the last idle rotation, in which the members learn that the representative will hold the token."""
+        self.seq_unchanged = max(self.seq_unchanged, self.config.seqno_unchanged_const - 1)
+
     def restart_idle_count(self) -> None:
         """Postpone the representative's next hold of the token."""
         self.seq_unchanged = 0

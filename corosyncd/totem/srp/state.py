@@ -147,8 +147,11 @@ class RingState:
         if self.memb_state is State.GATHER:
             return self.membership.silent()
         completing = self.recovery is not None and self.recovery.completing
-        just_installed = self.memb_state is State.OPERATIONAL and not self.ordering.visited_since_installation()
-        return self.new_members if completing or just_installed else ()
+        return self.new_members if completing or self.just_installed() else ()
+
+    def just_installed(self) -> bool:
+        """Return whether some members may not have installed this node's ring yet. A gather would report them as failed."""
+        return self.memb_state is State.OPERATIONAL and not self.ordering.visited_since_installation()
 
     def view(self) -> View:
         """Return all that the guards may know of this state."""

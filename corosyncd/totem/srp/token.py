@@ -15,6 +15,9 @@ A gather that begins for another reason, such as a join, abandons the token imme
   executive's throttle. A hold cancel ends the former, and the Token Retransmission timeout cuts it short.
   On knet, the first few holds are brief while a member lacks frames.
 
+**Two deadlines retransmit it** before Corosync would: ``late_at``, unless the token *rests*, and the repeats of a commit
+token that a member drops until a lossy node has left.
+
 Source: Amir et al. 1995, sections 5.2 and 6.2; docs/protocol/totem.md §3.3, §3.9.
 """
 
@@ -22,6 +25,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from corosyncd.backoff import backoff
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.srp.timers import STOPPED
@@ -30,7 +34,9 @@ from corosyncd.totem.wire import OrfToken
 LONGEST_DELAY: Final = 0.25
 """Upper limit for the throttle, as a fraction of ``token_retransmit``. A longer delay would cause token retransmits."""
 REPEAT: Final = 0.01
-"""Seconds between the retransmits of a token that the successor is likely to miss. Backing off would only prolong the stall."""
+"""Seconds between the first retransmits of a commit token that the successor is likely to drop."""
+FEWEST_REPEATS: Final = 50
+"""Those retransmits slow down to this many per token timeout."""
 
 
 class TokenSlot:
@@ -50,8 +56,10 @@ class TokenSlot:
         self._idle = False
         self.delay = 0.0
         """The throttle, in seconds."""
-        self._lossy: frozenset[int] = frozenset()
-        self._repeat_at = STOPPED
+        self._repeat_at = self._repeating_since = STOPPED
+        self._rests_until = self._visited_at = self._absence = 0.0
+        self.rested = self.was_late = False
+        """Whether the token has rested, and whether it has been retransmitted early, since the last visit."""
 
     def configure(self, config: TotemConfig) -> None:
         """Apply new parameters. Running timers keep their deadlines; those of disabled features are stopped."""
@@ -72,8 +80,9 @@ class TokenSlot:
         config = self._config
         self._timeout_at = now + config.token
         self._retransmit_at = now + config.token_retransmit
-        self.late_at = STOPPED
-        self._repeat_at = now + REPEAT if self.successor in self._lossy else STOPPED
+        self._rests_until, self._visited_at, self._absence = 0.0, now, now - self._visited_at
+        self.rested = self.was_late = False
+        self.late_at = self._repeat_at = STOPPED
         if config.token_warning:
             self._warn_at = now + config.token_warning
 
@@ -157,23 +166,46 @@ class TokenSlot:
         self.transmit()
         self._retransmit_at = now + self._config.token_retransmit
 
-    def repeat_to(self, lossy: frozenset[int], now: float) -> None:
-        """Set the nodes to which a token is retransmitted every REPEAT seconds."""
-        self._lossy = lossy
-        repeats = self.successor in lossy and self._retransmit_at != STOPPED
-        self._repeat_at = min(self._repeat_at, now + REPEAT) if repeats else STOPPED
+    def retransmit_early(self) -> None:
+        """Retransmit before the Token Retransmission timeout."""
+        self.was_late = True
+        self.transmit()
+
+    def repeat(self, wanted: bool, now: float) -> None:
+        """Start or stop repeating the token that has been sent."""
+        if not wanted or self._retransmit_at == STOPPED:
+            self._repeat_at = STOPPED
+        elif self._repeat_at == STOPPED:
+            self._repeat_at, self._repeating_since = now + REPEAT, now
 
     def expect(self, seconds: float, now: float) -> None:
         """Set ``late_at``, the time of an early retransmit, unless the regular one comes as soon."""
         self.late_at = now + seconds if seconds < self._config.token_retransmit else STOPPED
+
+    def is_late(self, now: float) -> bool:
+        """Return whether ``late_at`` has expired."""
+        return max(self.late_at, self._rests_until) <= now
+
+    def came_promptly(self) -> bool:
+        """Return whether the last rotation had no rest or hold. Several in one rotation could add up to the token timeout."""
+        return self._absence < self._config.token_retransmit / 2
+
+    def rest(self) -> None:
+        """Leave the first retransmit of the token that has just been forwarded to Corosync's timer."""
+        self._rests_until, self.rested = self._retransmit_at + REPEAT, True
+
+    def end_rest(self) -> None:
+        """Resume the early retransmits, because a member has a message."""
+        self._rests_until = 0.0
 
     # Timers
 
     def nearest(self) -> float:
         """Return the earliest deadline."""
         # mypyc compiles a two-argument min() without boxing the floats.
-        loss = min(min(self._timeout_at, self._heartbeat_at), min(self._warn_at, self._repeat_at))
-        return min(min(loss, min(self.visit_at, self.forward_at)), min(self._retransmit_at, self.late_at))
+        loss = min(min(self._timeout_at, self._heartbeat_at), self._warn_at)
+        early = min(max(self.late_at, self._rests_until), self._repeat_at)
+        return min(min(loss, min(self.visit_at, self.forward_at)), min(self._retransmit_at, early))
 
     def send_due(self, now: float) -> None:
         """Forward a delayed token, and handle the Token Retransmission timeout."""
@@ -183,9 +215,8 @@ class TokenSlot:
         if self._retransmit_at <= now:
             self._retransmit(now)
         if self._repeat_at <= now:
-            self._repeat_at = now + REPEAT
-            if self.is_away():
-                self.transmit()
+            self.transmit()
+            self._repeat_at = now + backoff(REPEAT, now - self._repeating_since, self._config.token / FEWEST_REPEATS)
 
     def warn_if_late(self, now: float) -> None:
         """Log once that the token has been away for ``token_warning``."""

@@ -12,6 +12,7 @@ from corosyncd.totem.traffic.congestion import SINGLETON_BYTES, SendBudget, Sing
 from corosyncd.totem.traffic.loss import FrameLoss, FrameSizer, RotationTimer
 from corosyncd.totem.traffic.pacing import FULL_BATCH, Pacing
 from corosyncd.totem.traffic.spacing import Spacing, longest_spacing
+from corosyncd.totem.traffic.suspension import Suspension
 from corosyncd.totem.wire import RetransmitRequest, originator
 
 
@@ -32,6 +33,7 @@ class Traffic:
         self._effects = effects
         self.pacing: Final = Pacing()
         self.rotation: Final = RotationTimer()
+        self.suspension: Final = Suspension()
         self._budget = SendBudget()
         self._singleton = SingletonTraffic()
         self._loss = FrameLoss()
@@ -76,8 +78,8 @@ class Traffic:
         self.copies = 2 if loss.persistent else 1
         if loss.persistent:
             self._sizer.retransmits_lost(now)
-        if requested:
-            self.report_loss(now)
+        if requested and loss.should_report(now):
+            self._effects.packet_loss(loss.persistent)
         return requested
 
     def space(self, requests: tuple[RetransmitRequest, ...], frames: list[bytes], retransmits: int, members: int) -> None:
@@ -108,11 +110,6 @@ class Traffic:
     def late_timeout(self, successor: int) -> float:
         """Return the seconds after which a token that was sent to ``successor`` counts as late."""
         return self.rotation.timeout() if self._config.adaptive_retransmit and successor != self._node_id else inf
-
-    def report_loss(self, now: float) -> None:
-        """Tell the transport that a frame or the token seems to be lost."""
-        if self._loss.should_report(now):
-            self._effects.packet_loss(self._loss.persistent)
 
     def peer_retransmitted(self, size: int, now: float) -> None:
         """Count one of this node's frames that a peer has retransmitted before the request reached this node."""

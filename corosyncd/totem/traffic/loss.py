@@ -42,7 +42,7 @@ class RotationTimer:
     def __init__(self) -> None:
         self.retries = 0
         self.cancelling = False
-        """Whether this node has sent a hold cancel and still waits for the token."""
+        """Whether this node has a message for an idle ring, and still waits for the token."""
         self._mean = -1.0
         self._sent_at = -1.0
 

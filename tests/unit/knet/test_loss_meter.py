@@ -1,67 +1,91 @@
-"""The loss meter counts lasting loss, and not an outage, a pause, congestion or a closed port."""
+"""The loss meter counts lasting loss and flapping, and not an outage, a pause or a closed port."""
 
 import pytest
 
-from corosyncd.knet.loss_meter import LOSSY, LossMeter
+from corosyncd.knet.loss_meter import HEAVY, LossMeter
 
-STEP = 0.05
+STEP = 0.1
+TIMEOUTS = 8.0
+CLEAN = "." * 64
 
 
-def measure(pattern):
+def metered(pattern):
     """Each character is a ping: answered promptly (.) or late (s), lost (x), or refused (r)."""
     meter = LossMeter()
     for index, outcome in enumerate(pattern, 1):
-        meter.ping(index * STEP)
+        meter.ping(index * STEP, TIMEOUTS)
         if outcome in ".s":
-            meter.pong(index * STEP, index * STEP + (0.2 if outcome == "s" else 0.001))
+            meter.pong(index * STEP, index * STEP + (0.2 if outcome == "s" else 0.001), TIMEOUTS)
         elif outcome == "r":
             meter.refused()
     return meter
 
 
+def measure(pattern):
+    return metered(pattern).measure(len(pattern) * STEP, TIMEOUTS)
+
+
 @pytest.mark.parametrize(
     ("pattern", "expected"),
     [
-        pytest.param(".x" * 50 + ".", 32, id="half"),
-        pytest.param(".xxx" * 50 + ".", 48, id="three quarters"),
-        pytest.param(".xxx" * 50 + "." * 64, 0, id="repaired"),
-        pytest.param(".xxx" * 50 + "x" * 1300, 0, id="gone for a minute"),
+        pytest.param(".x" * 100 + ".", 64, id="half"),
+        pytest.param(".xxx" * 50 + ".", 96, id="three quarters"),
+        pytest.param(".xxx" * 50 + "." * 128, 0, id="repaired"),
+        pytest.param(".xxx" * 50 + "x" * 330, 0, id="gone for four times the timeouts"),
         pytest.param("x" * 50 + ".", 0, id="not yet started"),
-        pytest.param("." + "sxxx" * 50 + ".", 0, id="full queue"),
-        pytest.param("." + "sx" * 2000 + "s", 32, id="longer route"),
+        pytest.param("." + "sxxx" * 50 + "s", 96, id="behind a queue"),
         pytest.param(".xxr" * 50 + ".", 0, id="crash loop"),
+        pytest.param("." + "x" * 15 + ".", 12, id="short outage"),
+        pytest.param("." + "x" * 200 + ".", HEAVY // 2, id="long outage"),
     ],
 )
 def test_lost_pings(pattern, expected):
-    assert measure(pattern).lost == expected
+    assert metered(pattern).lost == expected
 
 
 @pytest.mark.parametrize(
-    ("pattern", "lost", "unanswered"),
+    ("pattern", "lasting"),
     [
-        pytest.param("x" * 30, 0, 30, id="no reply yet"),
-        pytest.param(("x" * 40 + ".") * 2, 24, 62, id="rare replies"),
-        pytest.param("x" * 100 + "." * 64, 0, 0, id="past outage"),
-        pytest.param("sxxx" * 50 + ".", 0, 48, id="late replies"),
+        pytest.param("x.x.xx..." * 13, True, id="25 % in each direction"),
+        pytest.param("x...." * 100, False, id="10 % in each direction"),
+        pytest.param("xxxx." * 17, True, id="heavy"),
+        pytest.param("xxxx." * 15, False, id="heavy, within the timeouts"),
+        pytest.param("x" + "." * 30 + "xxxx." * 15, False, id="the same after an unrelated loss"),
+        pytest.param("xxxx." * 15 + "." * 12, False, id="ended"),
+        pytest.param("x" * 200 + ".", False, id="one outage"),
+        pytest.param(("x" * 48 + "." * 12) * 2 + "x" * 48 + ".", True, id="flapping"),
     ],
 )
-def test_unanswered_pings_include_every_gap(pattern, lost, unanswered):
-    meter = measure("." * 64 + pattern)
-    assert (meter.lost, meter.unanswered()) == (lost, unanswered)
+def test_which_loss_is_lasting(pattern, lasting):
+    assert measure(CLEAN + pattern).lasting is lasting
 
 
-def test_pings_before_the_peer_has_started_are_not_missed():
-    assert measure("x" * 50 + ".").unanswered() == 0
+@pytest.mark.parametrize(
+    ("pattern", "latest"),
+    [
+        pytest.param("xx." * 30 + CLEAN, 0, id="repaired"),
+        pytest.param("x..." * 16, 0.25, id="still lossy"),
+        pytest.param("x" * 20 + CLEAN, 1, id="soon after an outage"),
+        pytest.param("x" * 20 + "." * 82, 0, id="the timeouts after an outage"),
+    ],
+)
+def test_what_proves_a_link_clean(pattern, latest):
+    assert measure(CLEAN + pattern).latest == latest
 
 
-def test_one_outage_of_any_length_is_not_loss():
-    assert 0 < measure("." + "x" * 2000 + ".").lost < LOSSY
+def test_few_pings_prove_nothing():
+    assert measure("." * 63).latest == 1
+
+
+def test_unanswered_pings_count_against_a_reference_but_do_not_make_it_a_suspect():
+    meter = metered(CLEAN + "x" * 40)
+    assert (meter.measure(10.4, TIMEOUTS).current > 0.3, meter.suspect, meter.losing) == (True, False, False)
 
 
 def test_paused_peer_and_duplicate_replies_lose_nothing():
     meter = LossMeter()
     for index in range(1, 100):
-        meter.ping(index * STEP)
+        meter.ping(index * STEP, TIMEOUTS)
     for index in range(2, 200):
-        meter.pong(index // 2 * STEP, 10.0)
+        meter.pong(index // 2 * STEP, 10.0, TIMEOUTS)
     assert meter.lost == 0

@@ -151,9 +151,9 @@ def test_the_absence_of_the_other_end_readmits_nobody_while_a_ring_forms(phase):
 
 def test_an_excluded_node_fails_as_soon_as_it_is_proposed():
     state = excluding_three()
-    assert _fail_excluded(state) is False
+    assert _fail_excluded(state, NOW) is False
     state.membership.add(3)
-    assert _fail_excluded(state) is True
+    assert _fail_excluded(state, NOW) is True
     assert list(state.membership.failed) == [3]
 
 
@@ -161,9 +161,9 @@ def test_an_unlisted_node_fails_immediately_only_if_it_has_the_address_of_anothe
     state = node_in()
     state.guards.node_list.replace(addresses({1: 1, 2: 2}))
     state.membership.add(7)
-    assert not _fail_excluded(state)
+    assert not _fail_excluded(state, NOW)
     state.guards.node_list.misnamed[2] = 7
-    assert _fail_excluded(state)
+    assert _fail_excluded(state, NOW)
     assert list(state.membership.failed) == [7]
 
 
@@ -184,7 +184,7 @@ def test_a_reported_failure_is_adopted_only_for_an_outsider_that_was_never_heard
     state.membership.process_join(join_of(4, (3, 4, 5, 6)))
     state.membership.add_failed([6])
     admits_frame(state, 5, NOW)
-    assert _fail_excluded(state, join) is bool(adopted)
+    assert _fail_excluded(state, NOW, join) is bool(adopted)
     assert list(state.membership.failed) == [6, *adopted]
 
 

@@ -258,7 +258,7 @@ def test_a_removed_member_is_left_to_the_timeouts_without_a_warning(phase):
     ring.set_nodes(addresses({1: 1, 2: 2}), NOW)
     assert accepts(state, 2, (1, 2, 3))
     assert (state.memb_state, list(state.membership.proc)) == (phase, [1, 2, 3])
-    assert state.guards.excluded(state.view(), None) == set()
+    assert state.guards.excluded(state.view(), None, NOW) == set()
     assert logged(state) == []
 
 

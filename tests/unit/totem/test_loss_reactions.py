@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from corosyncd.totem.traffic.suspension import SHORTEST
 from corosyncd.totem.wire import OrfToken, TokenHoldCancel
 from tests.support.totem_frames import Mcast
 from tests.unit.totem.scripted_ring import Member
@@ -108,19 +109,65 @@ def until_next_token(member):
     raise AssertionError("the token is not retransmitted")
 
 
-def test_late_token_reports_are_rate_limited():
-    member = Member()
+def busy():
+    """A member that has just sent a message."""
+    return with_frames_sent(1)
+
+
+def test_late_token_is_retransmitted_at_doubling_intervals_and_starts_no_survey():
+    member = busy()
     token = member.token
     first, *others = member.wait(0.09)
     assert 0.004 < first < 0.005
     assert others == pytest.approx([3 * first, 7 * first, 15 * first])
     assert member.sent(OrfToken) == [token] * 4
-    assert member.loss_reports() == [False]
+    assert member.loss_reports() == []
 
 
 def test_the_third_retransmit_of_a_token_and_every_later_one_cancels_a_hold():
-    member = Member()
+    member = busy()
     assert [until_next_token(member) for _ in range(4)] == [0, 0, 1, 1]
+
+
+def test_idle_token_is_retransmitted_no_sooner_than_by_corosync():
+    member = Member()
+    assert member.wait(member.config.token_retransmit - 0.001) == []
+    assert len(member.wait(0.002)) == 1
+
+
+def test_own_message_gets_a_lost_idle_token_moving():
+    member = Member()
+    member.wait(0.05)
+    member.send(b"work")
+    assert member.wait(0.001)
+    assert member.sent(TokenHoldCancel)
+
+
+def test_another_members_message_gets_a_lost_idle_token_moving():
+    member = Member()
+    member.wait(0.05)
+    member.receive(TokenHoldCancel(0, 3, 0, *member.ring.ring_id))
+    assert member.wait(0.001)
+
+
+def behind_a_limiter(member, seconds):
+    """Return every token late, while node 3 keeps lacking a frame. Return the early retransmits of the last one."""
+    for _ in range(round(seconds / 0.05)):
+        member.visit_lacking(1)
+        early = member.wait(0.05)
+    return len(early)
+
+
+def test_early_retransmits_stop_for_a_while_if_no_missing_frame_arrives():
+    member = with_frames_sent(1, stall_recovery=0, seqno_unchanged_const=1000)
+    assert behind_a_limiter(member, 0.5) > 0
+    assert behind_a_limiter(member, 1.0) == 0
+    for _ in range(3):
+        member.visit(aru=member.base + 1, aru_addr=0, rtr=())
+    member.now += SHORTEST
+    member.send(b"work")
+    member.visit()
+    assert member.wait(member.config.token_retransmit - 0.001)
 
 
 def test_a_hold_cancel_is_repeated_with_the_first_retransmit_of_the_token():
