@@ -64,8 +64,13 @@ class Quarantine(NamedTuple):
 
     @property
     def is_carried(self) -> bool:
-        """Whether the node is a member that is losing packets now."""
+        """Whether the node is losing packets now, and is not known to be quarantined."""
         return not self.held and self.cause == "lossy" and not self.faults
+
+    @property
+    def is_lossy(self) -> bool:
+        """Whether the node is losing packets now."""
+        return self.is_carried or (self.held and self.cause == "lossy")
 
     @property
     def is_problem(self) -> bool:
@@ -85,7 +90,7 @@ class Quarantine(NamedTuple):
         """Return the node's state and its cause as a sentence."""
         because = reason(self.cause, name_of(self.peer))
         if self.is_carried:
-            return f"{self.headline(name)}, and will be quarantined if it stalls the ring."
+            return f"{self.headline(name)}."
         if not self.held:
             return f"{self.headline(name)}; last cause: {because}."
         faults = f" after {self.faults} recent faults" if self.faults > 1 else ""

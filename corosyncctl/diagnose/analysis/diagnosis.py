@@ -19,10 +19,9 @@ from corosyncctl.tool import listed
 
 _ROOT_CAUSES: Final = ("address-missing", "no-carrier", "name-unresolved", "duplicate-address", "path-mtu")
 """The findings that account for any other fault on their links."""
-_LIKE_LOST_MULTICAST: Final = (
-    *("firewall", "network-failed", "node-flapping", "node-missing", "node-silent", "node-unresponsive"),
-    *("quarantined", "ring-stalled"),
-)
+_LIKE_LOSS: Final = ("firewall", "network-failed", "node-flapping", "node-missing", "node-silent", "node-unresponsive")
+_LIKE_LOST_MULTICAST: Final = (*_LIKE_LOSS, "quarantined", "ring-stalled")
+_LIKE_OWN_LOSS: Final = (*_LIKE_LOSS, "link-blocked", "link-down", "packet-loss", "path-mtu")
 _OF_ONE_END: Final = _ROOT_CAUSES[:2]
 """The findings that affect a node's link to every peer."""
 
@@ -51,6 +50,9 @@ def diagnose(case: Case) -> Diagnosis:
         absences += [why(ring_case, node) for node in ring_case.absent if node not in case.absent]
     if ring_case.snapshot:
         found += _peers(ring_case, [each for each in absences if case.snapshot or each.node not in case.absent], found)
+    for seen in case.vantages.values():
+        if any(node.id == seen.view.node and node.quarantine and node.quarantine.is_lossy for node in seen.view.nodes):
+            found = [each for each in found if each.observer != seen.view.node or each.id not in _LIKE_OWN_LOSS]
     for ring_rule in (ring.quarantines, ring.flapping, ring.stall, ring.unstable, ring.device, ring.expected_votes):
         found += _once_each(each for seen in case.witnesses for each in ring_rule(seen, found))
     found += [each for seen in case.vantages.values() for each in ring.unlisted_members(seen)]

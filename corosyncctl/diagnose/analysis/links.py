@@ -161,7 +161,7 @@ def _loss(seen: Vantage, links: Links, names: Sequence[str], events: list[Event]
 
 def _is_lossy(seen: Vantage, peer: ObservedNode) -> bool:
     """Return whether either end is known to lose small packets too, which makes any probe of the MTU fail."""
-    return any(end.quarantine and end.quarantine.is_carried for end in seen.view.nodes if end.id in (peer.id, seen.view.node))
+    return any(end.quarantine and end.quarantine.is_lossy for end in seen.view.nodes if end.id in (peer.id, seen.view.node))
 
 
 def _concerns(signs: Sequence[Event], link: ObservedLink) -> bool:

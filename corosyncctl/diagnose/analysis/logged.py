@@ -25,7 +25,7 @@ COVERED: Final = {
     "nodelist-mismatch": "local_node_list_differs peer_node_list_differs node_id_mismatch sender_mismatch",
     "broken-pair": "pair_unreachable",
     "quarantined": "node_quarantined local_node_quarantined node_not_responding health_check_blocked",
-    "node-unstable": "node_lossy",
+    "node-unstable": "node_lossy local_node_lossy",
     "node-silent": "node_unreachable",
     "node-missing": "node_isolated",
     "packet-loss": "link_lossy frames_retransmitted",

@@ -417,9 +417,16 @@ def test_a_few_probes_make_no_finding_certain(name):
     assert [(each.id, bool(each.candidates)) for each in diagnose(observed).findings] == [(id, True) for id in expected.split()]
 
 
-@pytest.mark.parametrize("lossy", [1, 3])
-def test_the_mtu_is_not_blamed_where_small_packets_are_lost_too(lossy):
+@pytest.mark.parametrize(("state", "finding"), [("watched", "node-unstable"), ("held", "quarantined")])
+def test_a_node_with_a_lossy_port_does_not_blame_its_peers(state, finding):
+    alone = case(changed(ALONE, 1, quarantine=Quarantine(state, "lossy")), *ISOLATION, LOSSY, network=pings(2, 3))
+    found = diagnose(alone).findings
+    assert [(each.id, each.nodes) for each in found if each.id != "no-quorum"] == [(finding, (1,))]
+
+
+@pytest.mark.parametrize(("lossy", "found"), [(1, ["node-unstable"]), (3, ["packet-loss", "node-unstable"])])
+def test_the_mtu_is_not_blamed_where_small_packets_are_lost_too(lossy, found):
     snapshot = changed(view(), 3, links=(ObservedLink(0, "10.0.0.3", True, mtu=900),))
     snapshot = changed(snapshot, lossy, quarantine=Quarantine("watched", "lossy"))
     observed = case(snapshot, LOSSY, (20, "link_mtu_low", {"node": 3, "link": 0}), network=LARGE_PINGS_LOST)
-    assert ids(observed) == ["packet-loss", "node-unstable"]
+    assert ids(observed) == found
