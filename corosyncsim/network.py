@@ -143,6 +143,7 @@ class _Path:
     """Seconds that the route adds to the network's delay."""
     offered: int = 0
     """The number of datagrams sent, including those that were lost."""
+    arrived: int = 0
     last_arrival: float = 0.0
     in_flight: int = 0
     epoch: int = 0
@@ -290,6 +291,10 @@ class Network:
         """Return the number of datagrams that have been sent to a host, whether or not they arrived."""
         return sum(path.offered for path in self._paths.values() if path.destination == destination)
 
+    def arrived_from(self, source: int) -> int:
+        """Return the number of a host's datagrams and trains that have reached other hosts."""
+        return sum(path.arrived for path in self._paths.values() if path.source == source)
+
     def accepts(self, source: int, count: int) -> int:
         """Return how many of ``count`` datagrams the host's queue would accept now."""
         if not self._backpressure or source not in self.egress:
@@ -424,6 +429,7 @@ class Network:
                 self._refuse(path, path.rejecters[-1] if path.rejecters else destination)
             return
         self.counters.delivered += 1
+        path.arrived += 1
         self._arrive(destination, buffer, segment_size, path.source)
 
     def _refuse(self, path: _Path, offender: int) -> None:

@@ -5,6 +5,7 @@ A crash can occur between any two outputs of a step. The ring's user is either `
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping
 from enum import Enum
 from functools import partial
@@ -25,6 +26,7 @@ from corosyncd.totem.events import (
 )
 from corosyncd.totem.guards.node_list import contradictions
 from corosyncd.totem.ring import Ring
+from corosyncd.totem.wire import FrameType
 from corosyncd.transport.datagrams import RECEIVE_BATCH, ends_with_token
 from corosyncsim.kernel import Kernel
 from corosyncsim.model.inspector import Inspector
@@ -32,7 +34,7 @@ from corosyncsim.model.knet import KnetLinks
 from corosyncsim.model.recorder import Recorder
 from corosyncsim.model.ring_user import RefusalObserver, RingCore, RingUser
 from corosyncsim.model.socket_buffer import SocketBuffer
-from corosyncsim.network import Network
+from corosyncsim.network import FRAME_TYPE_OFFSET, Network
 from corosyncsim.plan.listing import Listing
 from corosyncsim.record.history import Process
 
@@ -86,6 +88,8 @@ class SimulatedNode:
         self.storage_losses = 0
         self.stored_sequence = 0
         self.step_cost = 0.0
+        self.control_frames: Counter[int] = Counter()
+        """The number of tokens, hold cancels and health frames for each node id; 0 stands for all nodes."""
         self.core: RingCore | None = None
         self.upper: RingUser | None = None
         self.links: KnetLinks | None = None
@@ -418,6 +422,9 @@ class SimulatedNode:
 
     def send(self, frames: list[bytes], target: int, token: bytes | None) -> None:
         self._crash_point()
+        self.control_frames[target] += token is not None
+        for frame in frames:
+            self.control_frames[0] += frame[FRAME_TYPE_OFFSET] == FrameType.TOKEN_HOLD_CANCEL
         if self.links is not None:
             self.links.send(frames, target, token)
             return

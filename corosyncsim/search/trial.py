@@ -11,6 +11,7 @@ from corosyncsim.checkers import Violation, spare_node
 from corosyncsim.cluster import Cluster
 from corosyncsim.search.impact import Impact, healthy_nodes, impact_of
 from corosyncsim.search.probed import ProbedCluster
+from corosyncsim.search.silence import SilenceWatch
 from corosyncsim.search.worlds import World
 
 RETURN_ROUNDS: Final = 4
@@ -72,11 +73,12 @@ def measure(world: World, cluster: Cluster) -> Trial:
     cluster.run(random.uniform(0.0, world.probes.period))
     probed.began = kernel.now
     probed.schedule()
+    silence = SilenceWatch(cluster)
     rates = _rates(cluster, plan.duration)
     back = probed.heal(RETURN_ROUNDS * world.timeouts)
     excess = max(0.0, *(rate - before for rate, before in zip(rates, usual, strict=True)))
     impact = impact_of(probed.observed()._replace(packets=excess, back=back), plan, healthy_nodes(plan))
-    return Trial(impact, tuple(spare_node.check(cluster.recorder.history)), kernel.now)
+    return Trial(impact, (*spare_node.check(cluster.recorder.history), *silence.violations), kernel.now)
 
 
 def _rates(cluster: Cluster, seconds: float) -> list[float]:

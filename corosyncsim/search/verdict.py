@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from corosyncd.totem.config import EXTENSIONS
 from corosyncsim.checkers import spare_node
 from corosyncsim.search.impact import Impact, healthy_nodes
+from corosyncsim.search.silence import BACKING_OFF
 from corosyncsim.search.trial import BASELINE, DEFAULTS, Trial, Variant, run_trial
 from corosyncsim.search.worlds import World
 
@@ -19,7 +20,7 @@ HARMS: Final = (
     "inquorate",
     "evictions",
     spare_node.ONE_EVICTION.name,
-    *("stall", "stalled", "starved", "useless", "packets", "back"),
+    *("stall", "stalled", "starved", "useless", BACKING_OFF.name, "packets", "back"),
 )
 """The figures of ``Impact`` and the fixed goals, the gravest first."""
 SLACK: Final = {
@@ -29,7 +30,7 @@ SLACK: Final = {
     "stalled": 5 / 8,
     "starved": 5 / 8,
     "useless": 1,
-    "back": 5 / 8,
+    "back": 9 / 8,  # Property 33 allows no earlier return after flapping.
 }
 """A time is worse if it exceeds the other by a quarter, plus this multiple of ``token`` plus ``consensus``."""
 PACKETS_SLACK: Final = 50.0

@@ -15,17 +15,6 @@ from tests.support.series import series
 FILES = sorted((Path(__file__).parent / "scenarios").glob("*.txt"))
 COMPARISONS = [path for path in FILES if path.name.startswith("harm_")]
 SCENARIOS = [path for path in FILES if path not in COMPARISONS]
-OPEN_HARMS = {
-    "harm_carried_node",
-    "harm_delay_hides_loss",
-    "harm_flapping_port",
-    "harm_half_heard_node",
-    "harm_multicast_outage",
-    "harm_pings_swamp_slow_host",
-    "harm_rate_limiter",
-}
-"""The comparisons in which corosyncd still does harm; see docs/reference/known_problems.md."""
-STILL_OPEN = pytest.mark.xfail(strict=True, raises=AssertionError, reason="a known harm")
 
 
 @pytest.mark.parametrize("path", series(SCENARIOS, 6), ids=lambda path: path.stem)
@@ -42,9 +31,7 @@ def test_a_scenario_shows_what_it_says(path: Path) -> None:
     assert runner.report.violations == ()
 
 
-@pytest.mark.parametrize(
-    "path", [pytest.param(path, id=path.stem, marks=[STILL_OPEN] * (path.stem in OPEN_HARMS)) for path in COMPARISONS]
-)
+@pytest.mark.parametrize("path", COMPARISONS, ids=lambda path: path.stem)
 @pytest.mark.extensive
 def test_a_comparison_confirms_no_harm(path: Path) -> None:
     assert perform(path.read_text("utf-8"))[0].endswith("----\nno harm\n")

@@ -17,6 +17,7 @@ from corosyncsim.scenarios.scenario import BadScenario, blocks, command
 from corosyncsim.scenarios.scenario_runner import perform
 from corosyncsim.search import verdict
 from corosyncsim.search.impact import Impact, Observed, healthy_nodes, impact_of
+from corosyncsim.search.silence import BACKING_OFF
 from corosyncsim.search.trial import BASELINE, DEFAULTS, NO_EXTENSIONS, Trial, cluster_for, measure, run_trial
 from corosyncsim.search.verdict import Comparison, worse
 from corosyncsim.search.worlds import HOST_FAULTS, draw_world
@@ -96,6 +97,8 @@ def test_who_is_healthy(line, healthy):
         (Impact(evictions=2), Impact(stalled=40), {"evictions"}),
         (Impact(starved=30), Impact(starved=8, stalled=40), set()),
         (Impact(starved=30), Impact(starved=8, stalled=10), {"starved"}),
+        (Impact(back=9), Impact(), set()),
+        (Impact(back=14), Impact(back=3), {"back"}),
         (Impact(packets=200), Impact(packets=10), {"packets"}),
         (Impact(packets=200), Impact(stalled=20), set()),
     ],
@@ -215,9 +218,17 @@ def forgets_the_quarantine(cluster):
     cluster.kernel.after(2.0, forgets_the_quarantine, cluster)
 
 
+def keeps_pinging(cluster):
+    """Node 1 pings node 3 at the full rate of the loss meter, whether or not it answers."""
+    if (node := cluster.nodes[1]).links:
+        node.links.knet._ping(node.links.knet.hosts[3].links[0], node.now(), timed=True)
+    cluster.kernel.after(0.05, keeps_pinging, cluster)
+
+
 GOALS = {
+    BACKING_OFF: (world("loss 3 percent=40 for=5s", "@5s isolate 3", seconds=25), keeps_pinging),
     BYSTANDERS: (world("isolate 3", cluster="nodes=1,2,3,4,5 links=1", seconds=15), accuses_a_healthy_node),
-    ONE_EVICTION: (world("loss 3 percent=85", seconds=60), forgets_the_quarantine),
+    ONE_EVICTION: (world("loss 3 percent=30", seconds=60), forgets_the_quarantine),
 }
 
 
