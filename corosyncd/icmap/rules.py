@@ -67,7 +67,7 @@ VOTEQUORUM_READ_ONLY_KEYS = frozenset(
 )
 
 PROTECTION_KEY = "system.protect_settings"
-"""If ``no``, any client can change the keys that ``is_setting`` matches (docs/howto/security.md)."""
+"""If ``no``, any client can change the keys that ``is_setting`` matches (docs/internals/hardening.md)."""
 _SETTINGS = (
     "cfg.",
     "config.",

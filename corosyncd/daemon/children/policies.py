@@ -1,4 +1,4 @@
-"""The confinement policy of each daemon process. docs/howto/security.md shows them as a table."""
+"""The confinement policy of each daemon process. docs/internals/hardening.md shows them as a table."""
 
 from __future__ import annotations
 
