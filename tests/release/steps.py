@@ -91,7 +91,7 @@ GATE = {
         GUESTS,
     ),
 }
-"""What a release must pass, in about three hours on two cores. It needs only packages from Debian, PyPI and conda-forge."""
+"""What a release must pass, in three to four hours on two cores. It needs only packages from Debian, PyPI and conda-forge."""
 
 CAMPAIGNS = {
     "barriers": Step(release("test_barriers.py"), ("herd7",)),
