@@ -123,12 +123,12 @@ incidents: $(STAMP)
 # The cluster commands under traffic, interrupted, and in random order under faults. Needs the interop setup and openssh-server.
 changes: $(STAMP)
 	$(BIN)/python -m pytest -p tests.release.shard --shard=$(PART) tests/interop/test_cluster_changes.py tests/interop/test_device_commands.py tests/interop/test_random_changes.py
-	$(BIN)/python -m tests.changes $(STEPS:%=--steps %) --seed $(or $(SEED),1) --part $(PART)
+	$(BIN)/python -m tests.campaigns.changes $(STEPS:%=--steps %) --seed $(or $(SEED),1) --part $(PART)
 
 # Check the diagnosis on every node for generated incidents and healthy clusters. Needs the compare setup and iputils-ping.
 diagnosis: $(STAMP)
-	$(BIN)/python -m pytest tests/diagnosis
-	$(BIN)/python -m tests.diagnosis --count $(or $(SCENARIOS),100) --healthy $(or $(HEALTHY),20) --seed $(or $(SEED),1) --jobs $(or $(JOBS),3) --part $(PART)
+	$(BIN)/python -m pytest tests/campaigns/diagnosis
+	$(BIN)/python -m tests.campaigns.diagnosis --count $(or $(SCENARIOS),100) --healthy $(or $(HEALTHY),20) --seed $(or $(SEED),1) --jobs $(or $(JOBS),3) --part $(PART)
 
 # The alert rules, the dashboard and the live page. Needs the interop setup, prometheus and chromium.
 monitoring: $(STAMP)
@@ -136,11 +136,11 @@ monitoring: $(STAMP)
 
 # Real daemons under random faults, verified by the property checkers. Needs the interop setup.
 chaos: $(STAMP)
-	$(BIN)/python -m tests.chaos $(MINUTES:%=--minutes %) --corosyncd $(NODES) --upstream $(UPSTREAM) --transport $(TRANSPORT) $(if $(SEED),--seed $(SEED))
+	$(BIN)/python -m tests.campaigns.chaos $(MINUTES:%=--minutes %) --corosyncd $(NODES) --upstream $(UPSTREAM) --transport $(TRANSPORT) $(if $(SEED),--seed $(SEED))
 
 # Five encrypted nodes under load, packet loss and kills; BUILD=build/compiled selects that build. Needs the interop setup.
 soak: $(STAMP) $(filter $(COMPILED),$(BUILD))
-	$(BIN)/python -m tests.chaos.soak $(MINUTES:%=--minutes %) --seed $(or $(SEED),1) $(if $(BUILD),--build $(BUILD))
+	$(BIN)/python -m tests.campaigns.chaos.soak $(MINUTES:%=--minutes %) --seed $(or $(SEED),1) $(if $(BUILD),--build $(BUILD))
 
 # The replicated dictionary: the model, simulated seeds, then a mixed ring under faults. Needs the interop setup.
 replication: $(STAMP)
@@ -148,11 +148,11 @@ replication: $(STAMP)
 
 # Generated scenarios on corosyncd, Corosync and mixed rings; fails if corosyncd does worse. Needs the interop setup.
 compare: $(STAMP)
-	$(BIN)/python -m tests.compare --scenarios $(or $(SCENARIOS),200) --seed $(or $(SEED),1) --jobs $(or $(JOBS),3) --part $(PART)
+	$(BIN)/python -m tests.campaigns.compare --scenarios $(or $(SCENARIOS),200) --seed $(or $(SEED),1) --jobs $(or $(JOBS),3) --part $(PART)
 
 # The same comparison for every single fault, or those that match a pattern in ONLY. Also needs the cpu cgroup controller.
 single-faults: $(COMPILED)
-	$(BIN)/python -m tests.compare --single $(patsubst %,'%',$(or $(ONLY),*)) --packages $(COMPILED) --jobs $(or $(JOBS),5) --resume
+	$(BIN)/python -m tests.campaigns.compare --single $(patsubst %,'%',$(or $(ONLY),*)) --packages $(COMPILED) --jobs $(or $(JOBS),5) --resume
 
 # Search simulated worlds for harm that the extensions do. The compiled build is about twice as fast.
 search: $(COMPILED)
@@ -161,11 +161,11 @@ search: $(COMPILED)
 # Compare the effects of random reloads on corosyncd, Corosync and mixed rings. Needs the interop setup.
 reconfigure: $(STAMP)
 	$(BIN)/python -m pytest -p tests.release.shard --shard=$(PART) -m extensive tests/interop/test_reconfiguration.py
-	$(BIN)/python -m tests.reconfigure.differential $(STEPS:%=--steps %) --seed $(or $(SEED),1) --part $(PART)
+	$(BIN)/python -m tests.campaigns.reconfigure.differential $(STEPS:%=--steps %) --seed $(or $(SEED),1) --part $(PART)
 
 # Two real nodes with each numeric setting at its bounds. Needs the interop setup.
 bounds: $(STAMP)
-	$(BIN)/python -m tests.reconfigure.bounds
+	$(BIN)/python -m tests.campaigns.reconfigure.bounds
 
 # Fuzz every decoder, with coverage guidance if atheris is installed. BUILD=build/compiled selects that build, without guidance.
 fuzz: $(STAMP) $(filter $(COMPILED),$(BUILD))

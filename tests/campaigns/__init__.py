@@ -1,1 +1,1 @@
-"""What the campaigns on real daemons share: planned faults, and their timeline."""
+"""Long runs on real daemons, one package each. ``plan`` and ``timeline`` hold the planned faults that several of them share."""

@@ -13,7 +13,7 @@ from typing import Final
 
 from corosynclab import DEADLINE, Lab, faults
 from corosynclab.faults import ActiveFault
-from tests.campaign.plan import Fault, Kind
+from tests.campaigns.plan import Fault, Kind
 
 GAVE_UP: Final = 15
 """Exit status of a daemon that shuts down after repeated engine deaths."""

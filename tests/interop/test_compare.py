@@ -15,12 +15,12 @@ import pytest
 from corosynclab import DEADLINE, Lab, wait_until
 from corosynclab.node import PACKAGES
 from corosynclab.shaping import DELAY_LINE, Cable, compile_program, shape
-from tests.campaign.plan import Fault, Kind
-from tests.compare.build import Build
-from tests.compare.campaign import decide, play_rings
-from tests.compare.metrics import Metric
-from tests.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario
-from tests.compare.verdict import Tolerance
+from tests.campaigns.compare.build import Build
+from tests.campaigns.compare.campaign import decide, play_rings
+from tests.campaigns.compare.metrics import Metric
+from tests.campaigns.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario
+from tests.campaigns.compare.verdict import Tolerance
+from tests.campaigns.plan import Fault, Kind
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 

@@ -1,8 +1,8 @@
-"""Three steps of ``python -m tests.changes``, with real daemons and sshd."""
+"""Three steps of ``python -m tests.campaigns.changes``, with real daemons and sshd."""
 
 import pytest
 
-from tests.changes.run import run
+from tests.campaigns.changes.run import run
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
 

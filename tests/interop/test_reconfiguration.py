@@ -9,11 +9,11 @@ from random import Random
 import pytest
 
 from corosynclab import Lab, wait_until
+from tests.campaigns.reconfigure import bounds, differential
+from tests.campaigns.reconfigure.edits import PERMANENT, Configuration
+from tests.campaigns.reconfigure.ring import started, write
 from tests.interop.labs import wait_links_up
 from tests.interop.test_pacemaker import pacemaker_on
-from tests.reconfigure import bounds, differential
-from tests.reconfigure.edits import PERMANENT, Configuration
-from tests.reconfigure.ring import started, write
 from tests.support.series import series
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.chaos.leaks import Ledger
-from tests.chaos.memory import Usage, allocated_bytes, measure, violations
+from tests.campaigns.chaos.leaks import Ledger
+from tests.campaigns.chaos.memory import Usage, allocated_bytes, measure, violations
 
 CHILD = """
 import sys

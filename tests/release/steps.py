@@ -6,7 +6,7 @@ Every test belongs to a step: see tests/unit/project/test_gates.py.
 
 from typing import NamedTuple
 
-from tests.compare.single_faults import FAULTS
+from tests.campaigns.compare.single_faults import FAULTS
 
 COMPILER = ("gcc", "libc6-dev", "make")
 LAB = ("corosync", "iproute2", "nftables")
@@ -150,9 +150,9 @@ CAMPAIGNS = {
     "overlap": Step(release("test_device_overlap.py", 4), (*LAB, *DEVICE, "openssh-server")),
     "replication": Step(
         [
-            "python -m tests.replication.model",
-            *seeds("tests.replication --first {first} --seeds {count}", 1, 2000, 250),
-            "python -m tests.replication.chaos",
+            "python -m tests.simulation.replication.model",
+            *seeds("tests.simulation.replication --first {first} --seeds {count}", 1, 2000, 250),
+            "python -m tests.campaigns.replication.chaos",
         ],
         LAB,
     ),

@@ -1,4 +1,4 @@
-"""Random histories of the replicated dictionary, and the checker that judges them. `python -m tests.replication` runs more."""
+"""Random histories of the replicated dictionary, and their checker. `python -m tests.simulation.replication` runs more."""
 
 import math
 from contextlib import suppress
@@ -9,14 +9,14 @@ import pytest
 
 from libcpg.replication import Core
 from libcpg.replication.dictionary_state import write_command
-from tests.replication.budgets import Budgets
-from tests.replication.defects import DEFECTS
-from tests.replication.deployments import Deployments
-from tests.replication.healthy import Healthy
-from tests.replication.linearizability import Grant, Operation, is_linearizable, step, token_violations
-from tests.replication.previous import previous
-from tests.replication.simulation import DurableSimulation, Simulation
-from tests.replication.world import World
+from tests.simulation.replication.budgets import Budgets
+from tests.simulation.replication.defects import DEFECTS
+from tests.simulation.replication.deployments import Deployments
+from tests.simulation.replication.healthy import Healthy
+from tests.simulation.replication.linearizability import Grant, Operation, is_linearizable, step, token_violations
+from tests.simulation.replication.previous import previous
+from tests.simulation.replication.simulation import DurableSimulation, Simulation
+from tests.simulation.replication.world import World
 from tests.support.series import series
 from tests.unit.libraries.test_replication_core import begin, submit
 
@@ -28,7 +28,7 @@ SEEDS_OF_DEFECTS = {
     "GapsAreIgnored": 49,
     "ReadsAreLocal": 1,
 }
-"""Where each search starts. These only save time; `python -m tests.replication --defect NAME` finds current ones."""
+"""Where each search starts. These only save time; `python -m tests.simulation.replication --defect NAME` finds current ones."""
 
 
 def put(start, end, value):

@@ -7,7 +7,7 @@ import pytest
 from libcpg.replication import Core, State
 from libcpg.replication.dictionary_state import write_command
 from libcpg.replication.managed_state import ManagedState
-from tests.replication.simulation import RESUME_SECONDS
+from tests.simulation.replication.simulation import RESUME_SECONDS
 
 STEP = 0.05
 

@@ -7,8 +7,8 @@ from libcpg.replication import CommandFailed, Entry, State
 from libcpg.replication.dictionary_state import Operation, extended_command, write_command
 from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.transfer import Sizes
-from tests.replication.previous import RC1, RC6, RC9
-from tests.replication.world import FAILURE_TIMEOUT, World
+from tests.simulation.replication.previous import RC1, RC6, RC9
+from tests.simulation.replication.world import FAILURE_TIMEOUT, World
 from tests.unit.libraries.test_replication_core import begin, read, states, submit
 from tests.unit.libraries.test_replication_locks import ask, write
 

@@ -7,7 +7,7 @@ from collections import Counter
 from functools import partial
 
 from corosynclab import runner
-from tests.changes.run import run
+from tests.campaigns.changes.run import run
 
 STEPS_PER_LAB = 10
 
@@ -26,7 +26,7 @@ def summarise(records):
 
 
 def main():
-    parser = runner.parser("tests.changes", __doc__, "build/changes", jobs=3)
+    parser = runner.parser("tests.campaigns.changes", __doc__, "build/changes", jobs=3)
     parser.add_argument("--steps", type=runner.positive, default=200, help=f"in total; each cluster gets {STEPS_PER_LAB} (200)")
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6), help="of the first cluster (random)")
     options = parser.parse_args()

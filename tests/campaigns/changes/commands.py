@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from tests.changes import files
+from tests.campaigns.changes import files
 
 HOSTS = range(1, 6)
 SERVER = 6

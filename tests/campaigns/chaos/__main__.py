@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from corosynclab import runner
-from tests.chaos.trial import TOTEM, Outcome, Plan, Trial
+from tests.campaigns.chaos.trial import TOTEM, Outcome, Plan, Trial
 
 NODES_LIMIT = 16
 SHOWN_LIMIT = 8
@@ -43,7 +43,7 @@ def _report(outcome: Outcome) -> Iterator[str]:
 
 
 def main() -> int:
-    parser = runner.parser("tests.chaos", __doc__, "chaos-results")
+    parser = runner.parser("tests.campaigns.chaos", __doc__, "chaos-results")
     parser.add_argument("--minutes", type=runner.minutes, default=30.0, help="duration of the random faults (30)")
     parser.add_argument("--seed", type=int, default=secrets.randbits(32), help="of the faults and the load (random)")
     parser.add_argument("--corosyncd", type=int, default=5, help="corosyncd nodes (5)")

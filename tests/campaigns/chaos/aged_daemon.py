@@ -1,4 +1,4 @@
-"""Run the daemon with its counters close to overflow: ``python -m tests.chaos.aged_daemon OPTIONS``.
+"""Run the daemon with its counters close to overflow: ``python -m tests.campaigns.chaos.aged_daemon OPTIONS``.
 
 The constructors are patched before the daemon forks, so engines inherit the change. Compiled classes cannot be patched.
 Totem's frame and token numbers restart with every ring and must agree with upstream nodes, so they are left alone.

@@ -11,7 +11,7 @@ from corosyncsim.checkers.quorum import Belief
 from corosyncsim.checkers.violation import Violation
 from corosyncsim.record import groups
 from corosyncsim.record.history import History, Installed, Message, Process, Quiet, Ring
-from tests.chaos.workload import Member
+from tests.campaigns.chaos.workload import Member
 
 STALE_REPLY_SECONDS: Final = 1.0
 

@@ -9,7 +9,7 @@ from enum import Enum
 from typing import Final
 
 from corosyncsim.checkers.violation import Violation
-from tests.chaos.workload import Member
+from tests.campaigns.chaos.workload import Member
 
 
 class Where(Enum):

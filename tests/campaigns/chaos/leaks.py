@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from corosynclab import Node
 from corosynclab.processes import shared_files
-from tests.chaos.memory import Usage, measure
+from tests.campaigns.chaos.memory import Usage, measure
 
 DESCRIPTORS_GROWTH: Final = 4
 MEASURES: Final = ("resident", "in use")

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from random import Random
 from typing import Final
 
-from tests.campaign.plan import Fault, Kind
+from tests.campaigns.plan import Fault, Kind
 
 WEIGHTS: Final = {
     Kind.KILL_NODE: 4,

@@ -15,10 +15,10 @@ from random import Random
 from typing import Final
 
 from corosynclab import Lab, Node, runner
-from tests.campaign.plan import Fault, Kind
-from tests.chaos import memory
-from tests.chaos.__main__ import play
-from tests.chaos.trial import ROUND_SECONDS, SMALL_NETMTU, TOTEM, WARM_UP_SECONDS, Plan, Round, Trial
+from tests.campaigns.chaos import memory
+from tests.campaigns.chaos.__main__ import play
+from tests.campaigns.chaos.trial import ROUND_SECONDS, SMALL_NETMTU, TOTEM, WARM_UP_SECONDS, Plan, Round, Trial
+from tests.campaigns.plan import Fault, Kind
 
 CYCLES_PER_HOUR: Final = 20
 """knet sequence cycles that every node must complete."""
@@ -124,7 +124,7 @@ class Soak(Trial):
 
 
 def main() -> int:
-    parser = runner.parser("tests.chaos.soak", __doc__, "chaos-results")
+    parser = runner.parser("tests.campaigns.chaos.soak", __doc__, "chaos-results")
     parser.add_argument("--minutes", type=runner.minutes, default=60.0, help="duration (60)")
     parser.add_argument("--seed", type=int, default=1, help="of the faults and the load (1)")
     runner.add_build_option(parser)

@@ -23,14 +23,14 @@ from corosyncsim.checkers.overlap import longest_overlap
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.checkers.violation import Violation
 from corosyncsim.record.history import Quiet
-from tests.campaign.plan import Fault, Kind
-from tests.campaign.timeline import Timeline
-from tests.chaos import checks, known_upstream_bugs
-from tests.chaos.knet_cycles import CycleCounter
-from tests.chaos.leaks import Ledger, left_in_shared_memory
-from tests.chaos.plan import ISOLATION_PERIOD, draw, isolations
-from tests.chaos.transcripts import Transcript, around, beliefs
-from tests.chaos.workload import KINDS, Member, Workload
+from tests.campaigns.chaos import checks, known_upstream_bugs
+from tests.campaigns.chaos.knet_cycles import CycleCounter
+from tests.campaigns.chaos.leaks import Ledger, left_in_shared_memory
+from tests.campaigns.chaos.plan import ISOLATION_PERIOD, draw, isolations
+from tests.campaigns.chaos.transcripts import Transcript, around, beliefs
+from tests.campaigns.chaos.workload import KINDS, Member, Workload
+from tests.campaigns.plan import Fault, Kind
+from tests.campaigns.timeline import Timeline
 from tests.interop.transcripts import compile_participant
 
 TOTEM: Final[dict[str, dict[str, object]]] = {
@@ -119,7 +119,7 @@ class Watcher:
         self.replies: list[tuple[float, float]] = []
         """The send and reply times of each quorum poll. The trial removes those it has checked."""
         with path.open("w") as output:
-            command = (sys.executable, "-m", "tests.chaos.watcher")
+            command = (sys.executable, "-m", "tests.campaigns.chaos.watcher")
             self.process = node.popen(*command, stdout=output, stderr=subprocess.STDOUT)
 
     def beliefs(self, origin: float, now: float) -> list[Belief]:
@@ -196,7 +196,7 @@ class Trial:
         if node.upstream:
             lab.configure(node, system=NO_REAL_TIME)
         elif self._plan.packages == PACKAGES:
-            command = [sys.executable, "-m", "tests.chaos.aged_daemon", "-c", str(node.file)]
+            command = [sys.executable, "-m", "tests.campaigns.chaos.aged_daemon", "-c", str(node.file)]
             node.command = lambda *options: [*command, *options]  # type: ignore[method-assign]
 
     def _rounds(self, lab: Lab) -> Iterator[Round]:

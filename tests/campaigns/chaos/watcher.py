@@ -1,4 +1,4 @@
-"""Records a node's quorum notifications: ``python -m tests.chaos.watcher``, run on the node.
+"""Records a node's quorum notifications: ``python -m tests.campaigns.chaos.watcher``, run on the node.
 
 Each line has the monotonic time in seconds, then ``quorum yes|no NODE.SEQUENCE MEMBER ...``, or ``lost`` if the daemon is
 unreachable. The watcher reconnects indefinitely. It also polls for quorum, and records each reply as ``answered SECONDS`` with

@@ -19,8 +19,8 @@ from corosyncd.totem.events import RingId
 from corosynclab import DEADLINE, Node, faults
 from corosynclab.faults import ActiveFault
 from corosyncsim.record.group_views import Address, Changed, DeliveredMessage, Program, RingChange
-from tests.campaign.plan import Fault, Kind
-from tests.chaos.transcripts import Transcript, told
+from tests.campaigns.chaos.transcripts import Transcript, told
+from tests.campaigns.plan import Fault, Kind
 
 KINDS: Final = ("c", "python")
 LOST: Final = 3

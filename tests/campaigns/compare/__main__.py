@@ -10,11 +10,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from corosynclab import runner
-from tests.compare import single_faults
-from tests.compare.build import Build
-from tests.compare.campaign import decide, play_rings
-from tests.compare.generator import draw
-from tests.compare.scenario import Scenario
+from tests.campaigns.compare import single_faults
+from tests.campaigns.compare.build import Build
+from tests.campaigns.compare.campaign import decide, play_rings
+from tests.campaigns.compare.generator import draw
+from tests.campaigns.compare.scenario import Scenario
 
 
 def summarise(records: runner.Records) -> str | None:
@@ -26,7 +26,7 @@ def summarise(records: runner.Records) -> str | None:
 
 
 def main() -> int:
-    parser = runner.parser("tests.compare", __doc__, "build/compare", jobs=3)
+    parser = runner.parser("tests.campaigns.compare", __doc__, "build/compare", jobs=3)
     which = parser.add_mutually_exclusive_group()
     which.add_argument("--single", nargs="+", metavar="PATTERN", help="run the single faults whose names match, such as '*'")
     which.add_argument("--seed", type=int, nargs="+", default=[1], help="the first seed, or several (1)")

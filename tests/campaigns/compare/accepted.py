@@ -9,10 +9,10 @@ from collections.abc import Callable
 from itertools import pairwise, permutations
 from typing import Final, NamedTuple
 
-from tests.campaign.plan import Kind
-from tests.compare.metrics import Figures, Metric
-from tests.compare.record import Record
-from tests.compare.scenario import BLOCKS_RING, CRASHES, INTERRUPTS, Ring, Scenario
+from tests.campaigns.compare.metrics import Figures, Metric
+from tests.campaigns.compare.record import Record
+from tests.campaigns.compare.scenario import BLOCKS_RING, CRASHES, INTERRUPTS, Ring, Scenario
+from tests.campaigns.plan import Kind
 
 NOTICE_SECONDS: Final = 2.0
 """From a planned crash until its exit notice has taken effect, on a busy host."""

@@ -7,11 +7,11 @@ import pickle
 import shutil
 from pathlib import Path
 
-from tests.compare import ring
-from tests.compare.build import Build
-from tests.compare.metrics import measure
-from tests.compare.scenario import Ring, Scenario
-from tests.compare.verdict import LAG_LIMIT
+from tests.campaigns.compare import ring
+from tests.campaigns.compare.build import Build
+from tests.campaigns.compare.metrics import measure
+from tests.campaigns.compare.scenario import Ring, Scenario
+from tests.campaigns.compare.verdict import LAG_LIMIT
 
 
 def run(archive: Path, scenario: Scenario, name: Ring, build: Build, logs: Path) -> ring.Outcome:

@@ -18,7 +18,7 @@ from corosyncctl.cluster.timers import FAILURE_TIMERS, LINK_TIMERS
 from corosynclab import LabError
 from corosynclab.shaping import DELAY_LINE, compile_program
 from corosynclab.waiting import execute
-from tests.compare.scenario import TOKEN_SECONDS, Timers
+from tests.campaigns.compare.scenario import TOKEN_SECONDS, Timers
 
 FAST_TIMERS: Final = FAILURE_TIMERS | {"interface": [LINK_TIMERS]}
 

@@ -11,12 +11,12 @@ from pathlib import Path
 
 from corosynclab import runner
 from corosynclab.workers import in_parallel
-from tests.compare import archive, ring, verdict
-from tests.compare.accepted import Evidence, accepted
-from tests.compare.build import Build
-from tests.compare.metrics import Metric
-from tests.compare.scenario import Ring, Scenario
-from tests.compare.verdict import TOLERANCES, Control, Difference, Run, Tolerance
+from tests.campaigns.compare import archive, ring, verdict
+from tests.campaigns.compare.accepted import Evidence, accepted
+from tests.campaigns.compare.build import Build
+from tests.campaigns.compare.metrics import Metric
+from tests.campaigns.compare.scenario import Ring, Scenario
+from tests.campaigns.compare.verdict import TOLERANCES, Control, Difference, Run, Tolerance
 
 
 @dataclass(frozen=True, slots=True)

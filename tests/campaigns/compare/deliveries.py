@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from itertools import combinations
 
-from tests.compare.record import Event, Record
+from tests.campaigns.compare.record import Event, Record
 
 
 def violations(record: Record, upstream: Collection[int]) -> Iterator[str]:

@@ -12,10 +12,9 @@ from random import Random
 from typing import Final, TypeVar
 
 from corosynclab.shaping import Cable
-from tests.campaign.plan import Fault, Kind
-from tests.chaos.plan import ENGINES
-from tests.compare import ordeals
-from tests.compare.scenario import (
+from tests.campaigns.chaos.plan import ENGINES
+from tests.campaigns.compare import ordeals
+from tests.campaigns.compare.scenario import (
     DEGRADES,
     ENDS_DAEMON,
     INTERRUPTS,
@@ -27,6 +26,7 @@ from tests.compare.scenario import (
     Scenario,
     Timers,
 )
+from tests.campaigns.plan import Fault, Kind
 
 T = TypeVar("T")
 

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Final
 
 from corosynclab import Node
-from tests.campaign.timeline import Timeline
-from tests.chaos.transcripts import Transcript
-from tests.compare.metrics import BURST_SECONDS, PROBE_SIZE
-from tests.compare.record import Event, NodeRecord
-from tests.compare.scenario import Scenario
+from tests.campaigns.chaos.transcripts import Transcript
+from tests.campaigns.compare.metrics import BURST_SECONDS, PROBE_SIZE
+from tests.campaigns.compare.record import Event, NodeRecord
+from tests.campaigns.compare.scenario import Scenario
+from tests.campaigns.timeline import Timeline
 
 OWN_SESSION: Final = "setsid"
 """Runs each client in its own session. Linux shares CPU time between sessions, so clients in one session would starve."""

@@ -13,9 +13,9 @@ from enum import StrEnum
 from itertools import pairwise, permutations
 from typing import Final, NamedTuple
 
-from tests.campaign.plan import Fault, Kind
-from tests.compare.record import Event, NodeRecord, Record
-from tests.compare.scenario import BLOCKS_RING, CRASHES, ENDS_DAEMON, INTERRUPTS, Ring, Scenario, separates
+from tests.campaigns.compare.record import Event, NodeRecord, Record
+from tests.campaigns.compare.scenario import BLOCKS_RING, CRASHES, ENDS_DAEMON, INTERRUPTS, Ring, Scenario, separates
+from tests.campaigns.plan import Fault, Kind
 
 PROBE_SIZE: Final = 16
 """As in observer.c."""

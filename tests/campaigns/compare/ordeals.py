@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator
 from random import Random
 from typing import Final
 
-from tests.campaign.plan import Fault, Kind
-from tests.compare.scenario import Cluster, Load, Network, Quorum, Scenario, Timers
+from tests.campaigns.compare.scenario import Cluster, Load, Network, Quorum, Scenario, Timers
+from tests.campaigns.plan import Fault, Kind
 
 Ordeal = Callable[[Random, Cluster, int, int], Iterator[Fault]]
 

@@ -16,15 +16,15 @@ from corosynclab.lab import merged
 from corosynclab.namespaces import Namespaces
 from corosynclab.overrides import FEW_IDLE_ROTATIONS, NO_REAL_TIME
 from corosynclab.shaping import shape
-from tests.campaign.plan import Kind
-from tests.campaign.timeline import Timeline
-from tests.compare import deliveries
-from tests.compare.build import Build
-from tests.compare.host import OWN_SESSION, Host
-from tests.compare.metrics import Figures, measure
-from tests.compare.record import Record
-from tests.compare.scenario import Ring, Scenario, Timers
-from tests.compare.staging import Staging
+from tests.campaigns.compare import deliveries
+from tests.campaigns.compare.build import Build
+from tests.campaigns.compare.host import OWN_SESSION, Host
+from tests.campaigns.compare.metrics import Figures, measure
+from tests.campaigns.compare.record import Record
+from tests.campaigns.compare.scenario import Ring, Scenario, Timers
+from tests.campaigns.compare.staging import Staging
+from tests.campaigns.plan import Kind
+from tests.campaigns.timeline import Timeline
 
 STEP_SECONDS: Final = 0.04
 STEPS_PER_LOOK: Final = 5

@@ -9,7 +9,7 @@ from itertools import permutations
 from typing import Any, Final
 
 from corosynclab.shaping import Cable
-from tests.campaign.plan import Fault, Kind
+from tests.campaigns.plan import Fault, Kind
 
 PROMISED_SECONDS: Final = 2.5
 """The manual promises that the fast timers survive an interruption of this length..."""

@@ -9,10 +9,10 @@ from typing import Final, NamedTuple
 
 from corosynclab.shaping import Cable
 from corosyncsim.plan import listing
-from tests.campaign.plan import Fault, Kind
-from tests.compare.generator import DEVICE_SECONDS
-from tests.compare.ordeals import SYNC_TIMEOUT_SECONDS
-from tests.compare.scenario import Cluster, Load, Network, Quorum, Scenario
+from tests.campaigns.compare.generator import DEVICE_SECONDS
+from tests.campaigns.compare.ordeals import SYNC_TIMEOUT_SECONDS
+from tests.campaigns.compare.scenario import Cluster, Load, Network, Quorum, Scenario
+from tests.campaigns.plan import Fault, Kind
 
 CLUSTERS: Final = {
     "three": Cluster((1, 1, 1), upstream=(1, 3)),

@@ -13,8 +13,8 @@ from corosynclab.faults import ActiveFault
 from corosynclab.waiting import execute
 from corosyncsim.plan import listing
 from corosyncsim.plan.faults import TYPE_NAMES
-from tests.campaign.plan import Fault, Kind
-from tests.compare.host import OWN_SESSION
+from tests.campaigns.compare.host import OWN_SESSION
+from tests.campaigns.plan import Fault, Kind
 
 CLIENT_FAULTS: Final = frozenset({Kind.KILL_PROGRAM, Kind.PAUSE_PROGRAM, Kind.END_PROGRAM, Kind.STREAM})
 UNUSED_ID: Final = 60

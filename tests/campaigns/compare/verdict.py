@@ -13,9 +13,9 @@ from dataclasses import dataclass, field, replace
 from statistics import median
 from typing import Final, NamedTuple
 
-from tests.compare import rates
-from tests.compare.metrics import Figures, Metric
-from tests.compare.scenario import Ring
+from tests.campaigns.compare import rates
+from tests.campaigns.compare.metrics import Figures, Metric
+from tests.campaigns.compare.scenario import Ring
 
 RUNS: Final = 3
 """A difference is a finding only if it appears in this many consecutive runs. Timers race, so one run proves little."""

@@ -21,11 +21,11 @@ from typing import Final, NamedTuple
 
 from corosynclab import Lab, LabError, runner
 from corosynclab.node import PACKAGES
-from tests.compare.build import Build
-from tests.diagnosis import advice, incidents, views
-from tests.diagnosis.incidents import Incident
-from tests.diagnosis.judge import Judge, Shortcoming, Verdict
-from tests.diagnosis.stage import Observed, staged
+from tests.campaigns.compare.build import Build
+from tests.campaigns.diagnosis import advice, incidents, views
+from tests.campaigns.diagnosis.incidents import Incident
+from tests.campaigns.diagnosis.judge import Judge, Shortcoming, Verdict
+from tests.campaigns.diagnosis.stage import Observed, staged
 
 SAMPLE_INCIDENTS = 15
 """A run of this many incidents must exercise every check. Fewer may be the replay of a failure."""
@@ -150,7 +150,7 @@ def summarise(records: runner.Records) -> str | None:
 
 
 def main() -> int:
-    parser = runner.parser("tests.diagnosis", __doc__, "build/diagnosis", jobs=3)
+    parser = runner.parser("tests.campaigns.diagnosis", __doc__, "build/diagnosis", jobs=3)
     parser.add_argument("--seed", type=int, nargs="+", default=[1], help="the first seed, or several (1)")
     parser.add_argument("--count", type=int, default=1, help="incidents to run from each seed (1)")
     parser.add_argument("--healthy", type=int, default=0, help="healthy clusters from each seed; 20 cover every layout")

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from libvotequorum import InfoFlag
-from tests.diagnosis.causes import Mistake, Trace
-from tests.diagnosis.stage import Observed, Stage, State
-from tests.diagnosis.views import EXPLAIN
+from tests.campaigns.diagnosis.causes import Mistake, Trace
+from tests.campaigns.diagnosis.stage import Observed, Stage, State
+from tests.campaigns.diagnosis.views import EXPLAIN
 
 Remedy = dict[str, Any]
 

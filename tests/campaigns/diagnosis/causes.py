@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum, StrEnum, auto
 from typing import Final, NamedTuple
 
-from tests.campaign.plan import Kind
+from tests.campaigns.plan import Kind
 
 
 class Mistake(StrEnum):

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Any, Final
 
-from tests.campaign.plan import Fault, Kind
-from tests.compare import generator
-from tests.compare.scenario import Cluster, Network, Quorum, Ring, Scenario, Timers
-from tests.diagnosis.causes import NATURES, Cause, Mistake, Situation, Trace
+from tests.campaigns.compare import generator
+from tests.campaigns.compare.scenario import Cluster, Network, Quorum, Ring, Scenario, Timers
+from tests.campaigns.diagnosis.causes import NATURES, Cause, Mistake, Situation, Trace
+from tests.campaigns.plan import Fault, Kind
 
 FOREVER: Final = 1e6
 SICK_EVERY: Final = 10

@@ -8,11 +8,11 @@ from enum import StrEnum
 from itertools import combinations
 from typing import Any, Final, NamedTuple
 
-from tests.campaign.plan import Kind
-from tests.diagnosis.causes import ENDS_DAEMON, Cause, Mistake, Situation, Trace
-from tests.diagnosis.incidents import Incident
-from tests.diagnosis.stage import Observed
-from tests.diagnosis.views import EXPLAIN, PAGE, SCRAPE, View
+from tests.campaigns.diagnosis.causes import ENDS_DAEMON, Cause, Mistake, Situation, Trace
+from tests.campaigns.diagnosis.incidents import Incident
+from tests.campaigns.diagnosis.stage import Observed
+from tests.campaigns.diagnosis.views import EXPLAIN, PAGE, SCRAPE, View
+from tests.campaigns.plan import Kind
 
 Finding = dict[str, Any]
 

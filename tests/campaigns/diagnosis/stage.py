@@ -25,16 +25,16 @@ from corosynclab.overrides import FEW_IDLE_ROTATIONS, NO_REAL_TIME
 from corosynclab.shaping import shape
 from libquorum import Quorum, QuorumNotification, Track
 from libvotequorum import Info, InfoFlag, Votequorum
-from tests.campaign.plan import Kind
-from tests.campaign.timeline import Timeline
-from tests.compare.build import Build
-from tests.compare.generator import DEVICE_SECONDS
-from tests.compare.host import OWN_SESSION
-from tests.compare.ring import WARM_UP_SECONDS
-from tests.diagnosis import views
-from tests.diagnosis.causes import CUTS_NETWORK, ENDS_DAEMON, Cause, Mistake, Situation, Trace
-from tests.diagnosis.incidents import Incident
-from tests.diagnosis.views import Command, View
+from tests.campaigns.compare.build import Build
+from tests.campaigns.compare.generator import DEVICE_SECONDS
+from tests.campaigns.compare.host import OWN_SESSION
+from tests.campaigns.compare.ring import WARM_UP_SECONDS
+from tests.campaigns.diagnosis import views
+from tests.campaigns.diagnosis.causes import CUTS_NETWORK, ENDS_DAEMON, Cause, Mistake, Situation, Trace
+from tests.campaigns.diagnosis.incidents import Incident
+from tests.campaigns.diagnosis.views import Command, View
+from tests.campaigns.plan import Kind
+from tests.campaigns.timeline import Timeline
 from tests.interop.operated import Operated
 
 STEP_SECONDS: Final = 0.05

@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.campaign.plan import Fault, Kind
-from tests.compare.scenario import Cluster, Network
-from tests.diagnosis import incidents
-from tests.diagnosis.causes import Cause, Mistake, Situation
-from tests.diagnosis.judge import Judge, Verdict
-from tests.diagnosis.stage import Observed, State
-from tests.diagnosis.views import EXPLAIN, View
+from tests.campaigns.compare.scenario import Cluster, Network
+from tests.campaigns.diagnosis import incidents
+from tests.campaigns.diagnosis.causes import Cause, Mistake, Situation
+from tests.campaigns.diagnosis.judge import Judge, Verdict
+from tests.campaigns.diagnosis.stage import Observed, State
+from tests.campaigns.diagnosis.views import EXPLAIN, View
+from tests.campaigns.plan import Fault, Kind
 
 KILLED = (Fault(0, Kind.KILL_NODE, (3,), incidents.FOREVER),)
 

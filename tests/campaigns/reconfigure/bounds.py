@@ -1,6 +1,6 @@
 """Property: a configuration that passes validation starts, reloads and carries a 1 MB message, with any number at its bounds.
 
-``python -m tests.reconfigure.bounds [TEXT ...]`` tries each numeric setting (whose name contains a TEXT) alone.
+``python -m tests.campaigns.reconfigure.bounds [TEXT ...]`` tries each numeric setting (whose name contains a TEXT) alone.
 """
 
 import copy
@@ -118,7 +118,7 @@ def play(key, _folder):
 
 
 def main():
-    parser = runner.parser("tests.reconfigure.bounds", __doc__, "build/bounds", jobs=2)
+    parser = runner.parser("tests.campaigns.reconfigure.bounds", __doc__, "build/bounds", jobs=2)
     parser.add_argument("texts", nargs="*", default=[""], metavar="TEXT")
     options = parser.parse_args()
     keys = [key for key in NUMERIC if any(text in key for text in options.texts)] or parser.error("no setting matches")

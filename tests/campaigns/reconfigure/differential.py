@@ -1,6 +1,6 @@
 """Applies the same random edits to a corosyncd ring, an upstream ring and a mixed ring, and compares them after each step.
 
-``python -m tests.reconfigure.differential --steps 300 --seed 1``. What is not compared is listed under
+``python -m tests.campaigns.reconfigure.differential --steps 300 --seed 1``. What is not compared is listed under
 docs/reference/differences.md "Reloads".
 """
 
@@ -13,8 +13,8 @@ from random import Random
 
 from coroipc.errors import CorosyncError
 from corosynclab import runner
-from tests.reconfigure import edits
-from tests.reconfigure.ring import Split, started
+from tests.campaigns.reconfigure import edits
+from tests.campaigns.reconfigure.ring import Split, started
 
 UPSTREAM_NODES = {"corosyncd": (), "upstream": (1, 2, 3, 4), "mixed": (2, 4)}
 SETTLE_SECONDS = 40
@@ -166,7 +166,7 @@ def case(seed, start, end):
 
 
 def main():
-    parser = runner.parser("tests.reconfigure.differential", __doc__, "build/reconfigure")
+    parser = runner.parser("tests.campaigns.reconfigure.differential", __doc__, "build/reconfigure")
     parser.add_argument("--steps", type=runner.positive, default=300)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--start", type=runner.positive, default=1, help="skip to this step, to reproduce a failure")

@@ -14,8 +14,8 @@ from libcfg import Cfg
 from libcmap import Cmap
 from libcpg import ConfigurationChange, Cpg, Deliver
 from libvotequorum import Votequorum
-from tests.reconfigure.bounds import succeeds
-from tests.reconfigure.edits import NETWORKS, OPTIONAL, PERMANENT
+from tests.campaigns.reconfigure.bounds import succeeds
+from tests.campaigns.reconfigure.edits import NETWORKS, OPTIONAL, PERMANENT
 
 MAP_PREFIXES = ("totem.", "nodelist.", "quorum.", "runtime.config.")
 

@@ -13,7 +13,7 @@ from random import Random
 
 from corosynclab import Lab, faults, runner, wait_until
 from corosynclab.overrides import NO_REAL_TIME, SHORT_TOKEN
-from tests.replication.linearizability import Grant, Operation, token_violations, violations
+from tests.simulation.replication.linearizability import Grant, Operation, token_violations, violations
 
 RESUME_SECONDS = 2.0
 
@@ -33,7 +33,7 @@ class Chaos:
             self.start_client(node, "create" if node == 1 else "join")
 
     def start_client(self, node, role="join"):
-        command = [sys.executable, "-Xfaulthandler", "-m", "tests.replication.client", len(self.nodes), self.origin]
+        command = [sys.executable, "-Xfaulthandler", "-m", "tests.campaigns.replication.client", len(self.nodes), self.origin]
         self.restarted.add(node)
         command += [self.folder / "state", role]
         with (self.folder / f"{node}.history").open("a") as history, (self.folder / f"{node}.log").open("a") as log:
@@ -204,7 +204,7 @@ def play(options, folder):
 
 
 def main():
-    parser = runner.parser("tests.replication.chaos", __doc__, "build/replication")
+    parser = runner.parser("tests.campaigns.replication.chaos", __doc__, "build/replication")
     parser.add_argument("--minutes", type=runner.minutes, default=10)
     parser.add_argument("--nodes", type=runner.positive, default=3)
     parser.add_argument("--upstream", type=int, default=1, help="how many of the nodes run Corosync (1)")

@@ -1,1 +1,1 @@
-"""Verification of libcpg.replication: a linearizability checker, a simulator and a chaos run."""
+"""Verification of libcpg.replication in virtual time: a linearizability checker, a model and a simulator."""

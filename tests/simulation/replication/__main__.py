@@ -1,4 +1,4 @@
-"""Simulate the replicated dictionary under faults: python -m tests.replication --seeds 2000"""
+"""Simulate the replicated dictionary under faults: python -m tests.simulation.replication --seeds 2000"""
 
 import argparse
 import logging
@@ -8,11 +8,11 @@ from collections import Counter
 
 from corosynclab.runner import positive
 from libcpg.replication import Core
-from tests.replication.budgets import Budgets
-from tests.replication.defects import DEFECTS
-from tests.replication.deployments import Deployments
-from tests.replication.healthy import Healthy
-from tests.replication.simulation import DurableSimulation, Simulation
+from tests.simulation.replication.budgets import Budgets
+from tests.simulation.replication.defects import DEFECTS
+from tests.simulation.replication.deployments import Deployments
+from tests.simulation.replication.healthy import Healthy
+from tests.simulation.replication.simulation import DurableSimulation, Simulation
 
 SCENARIOS = {
     "faults": Simulation,
@@ -25,7 +25,7 @@ EXPECTED_ERRORS = re.compile("stops voting|is not deterministic|applied other co
 
 
 def main():
-    parser = argparse.ArgumentParser(prog="python -m tests.replication", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tests.simulation.replication", description=__doc__)
     parser.add_argument("--seeds", type=positive, default=2000, help="how many (2000)")
     parser.add_argument("--first", type=int, default=1, help="the first seed (1)")
     parser.add_argument("--defect", choices=DEFECTS, help="run with a deliberate defect")

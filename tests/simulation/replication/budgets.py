@@ -8,8 +8,8 @@ from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.dictionary_state import write_command
 from libcpg.replication.transfer import Sizes
 from libcpg.replication.wire import ENTRY, HEADER, NUMBER, Kind, unpack_list
-from tests.replication.simulation import RESUME_SECONDS
-from tests.replication.world import World
+from tests.simulation.replication.simulation import RESUME_SECONDS
+from tests.simulation.replication.world import World
 
 FAULTS = ("partition", "restart", "disconnect", "pause")
 KEYS = 16

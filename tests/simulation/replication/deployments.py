@@ -18,8 +18,8 @@ from tempfile import TemporaryDirectory
 
 from libcpg.replication import Core, Diverged, State
 from libcpg.replication.transfer import Sizes
-from tests.replication.simulation import MEMORY
-from tests.replication.world import FAILURE_TIMEOUT, TINY, World
+from tests.simulation.replication.simulation import MEMORY
+from tests.simulation.replication.world import FAILURE_TIMEOUT, TINY, World
 
 ROUNDS = 2
 REMEDIES = 10

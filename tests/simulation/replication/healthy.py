@@ -15,10 +15,10 @@ from tempfile import TemporaryDirectory
 
 from libcpg.replication import CommandFailed, Core, Diverged, State
 from libcpg.replication.transfer import Sizes
-from tests.replication.previous import RC6, RC9
-from tests.replication.programs import PROGRAMS, STABLE
-from tests.replication.simulation import MEMORY, RESUME_SECONDS
-from tests.replication.world import FAILURE_TIMEOUT, TINY, World
+from tests.simulation.replication.previous import RC6, RC9
+from tests.simulation.replication.programs import PROGRAMS, STABLE
+from tests.simulation.replication.simulation import MEMORY, RESUME_SECONDS
+from tests.simulation.replication.world import FAILURE_TIMEOUT, TINY, World
 
 ROUNDS = 3
 

@@ -6,8 +6,8 @@ from itertools import count
 
 from libcpg.replication.dictionary_state import Operation, extended_command, write_command
 from libcpg.replication.wire import NUMBER
-from tests.replication.linearizability import Grant
-from tests.replication.previous import FIRST
+from tests.simulation.replication.linearizability import Grant
+from tests.simulation.replication.previous import FIRST
 
 
 def expiry_of(owner):

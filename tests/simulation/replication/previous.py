@@ -21,7 +21,7 @@ MODULES = (
 @cache
 def previous(release=FIRST):
     """Return that version's ``Core``, its dictionary's state machine, and its ``StateDirectory`` if it has one."""
-    path, prefix, found = Path(__file__).parents[1] / f"data/replication-{release}.tar.gz", f"v{release.replace('.', '_')}_", {}
+    path, prefix, found = Path(__file__).parents[2] / f"data/replication-{release}.tar.gz", f"v{release.replace('.', '_')}_", {}
     with tarfile.open(path) as archive:
         names = [name for name in MODULES if f"{name}.py" in archive.getnames()]
         for name in names:

@@ -9,10 +9,10 @@ from tempfile import TemporaryDirectory
 from libcpg.replication import Core, NotApplied, OutcomeUnknown, State, StateLost
 from libcpg.replication.dictionary_state import SUCCEEDED, swap_command, write_command
 from libcpg.replication.managed_state import ManagedState
-from tests.replication.linearizability import Operation, token_violations, violations
-from tests.replication.owners import Owners
-from tests.replication.previous import FIRST, RC1, RC6, RC9
-from tests.replication.world import FAILURE_TIMEOUT, World
+from tests.simulation.replication.linearizability import Operation, token_violations, violations
+from tests.simulation.replication.owners import Owners
+from tests.simulation.replication.previous import FIRST, RC1, RC6, RC9
+from tests.simulation.replication.world import FAILURE_TIMEOUT, World
 
 FAULTY_SECONDS = 6.0
 CALM_SECONDS = 20.0

@@ -18,7 +18,7 @@ from libcpg.replication import Core, State, StateDirectory
 from libcpg.replication.dictionary_state import DictionaryState
 from libcpg.replication.journal import write_now
 from libcpg.replication.transfer import Sizes
-from tests.replication.previous import FIRST, RC6, RC9, previous
+from tests.simulation.replication.previous import FIRST, RC6, RC9, previous
 
 FAILURE_TIMEOUT = 0.6
 TINY = Sizes(batch=64, chunk=48, catch_up=192, window=144, log=400, log_during_transfer=4000, part=16)

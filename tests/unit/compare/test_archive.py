@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.compare import archive, ring
-from tests.compare.build import Build
-from tests.compare.generator import draw
-from tests.compare.record import NodeRecord, Record
-from tests.compare.scenario import Ring
+from tests.campaigns.compare import archive, ring
+from tests.campaigns.compare.build import Build
+from tests.campaigns.compare.generator import draw
+from tests.campaigns.compare.record import NodeRecord, Record
+from tests.campaigns.compare.scenario import Ring
 
 BUILD = Build(Path(), {}, Path(), Path(), "ours", "theirs", None)
 

@@ -4,12 +4,12 @@ from itertools import cycle
 
 import pytest
 
-from tests.compare.campaign import decide
-from tests.compare.generator import draw
-from tests.compare.metrics import Metric
-from tests.compare.rates import Rates
-from tests.compare.ring import Outcome
-from tests.compare.scenario import Ring
+from tests.campaigns.compare.campaign import decide
+from tests.campaigns.compare.generator import draw
+from tests.campaigns.compare.metrics import Metric
+from tests.campaigns.compare.rates import Rates
+from tests.campaigns.compare.ring import Outcome
+from tests.campaigns.compare.scenario import Ring
 
 
 @pytest.mark.parametrize(("rates", "chance"), [(Rates(3, 1, 4), 17 / 70), (Rates(4, 0, 4), 1 / 70), (Rates(0, 0, 4), 1)])

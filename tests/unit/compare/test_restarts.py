@@ -6,9 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from corosynclab.faults import ActiveFault
-from tests.campaign import timeline
-from tests.campaign.plan import Fault, Kind
-from tests.compare import generator
+from tests.campaigns import timeline
+from tests.campaigns.compare import generator
+from tests.campaigns.plan import Fault, Kind
 
 COROSYNC_LEAVE_SECONDS = 0.25
 

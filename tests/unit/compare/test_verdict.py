@@ -6,13 +6,13 @@ from pathlib import Path
 import pytest
 
 from corosynclab.shaping import Cable
-from tests.campaign.plan import Fault, Kind
-from tests.compare import generator, ordeals
-from tests.compare.__main__ import summarise
-from tests.compare.campaign import Result
-from tests.compare.metrics import Metric
-from tests.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario, Timers
-from tests.compare.verdict import TOLERANCES, Difference, Run, differences, findings, is_decided, is_doubtful
+from tests.campaigns.compare import generator, ordeals
+from tests.campaigns.compare.__main__ import summarise
+from tests.campaigns.compare.campaign import Result
+from tests.campaigns.compare.metrics import Metric
+from tests.campaigns.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario, Timers
+from tests.campaigns.compare.verdict import TOLERANCES, Difference, Run, differences, findings, is_decided, is_doubtful
+from tests.campaigns.plan import Fault, Kind
 
 EVEN = dict.fromkeys(Metric, 10.0)
 

@@ -9,7 +9,7 @@ import pytest
 from libcpg.replication import State
 from libcpg.replication.dictionary_state import write_command
 from libcpg.replication.managed_state import ManagedState
-from tests.replication.world import World
+from tests.simulation.replication.world import World
 from tests.unit.libraries.test_replication_core import formed, states, submit
 from tests.unit.libraries.test_replication_locks import ask
 from tests.unit.libraries.test_replication_storage import data, restart

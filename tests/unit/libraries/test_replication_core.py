@@ -7,7 +7,7 @@ import pytest
 from libcpg import BadHandle, BadOperation, Deliver, InvalidParameter, TooBig, TryAgain
 from libcpg.replication import CommandFailed, Core, NotApplied, OutcomeUnknown, State, StateLost, submissions
 from libcpg.replication.wire import HEADER, Kind
-from tests.replication.world import FAILURE_TIMEOUT, World
+from tests.simulation.replication.world import FAILURE_TIMEOUT, World
 
 
 class Journal:

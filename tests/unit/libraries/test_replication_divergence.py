@@ -8,8 +8,8 @@ from libcpg import BadOperation
 from libcpg.replication import Diverged, NotApplied, State, digests
 from libcpg.replication.dictionary_state import write_command
 from libcpg.replication.transfer import Sizes
-from tests.replication.previous import RC9
-from tests.replication.world import World
+from tests.simulation.replication.previous import RC9
+from tests.simulation.replication.world import World
 from tests.unit.libraries.test_replication_core import Journal, begin, formed, raising, read, states, submit
 from tests.unit.libraries.test_replication_storage import data, restart
 

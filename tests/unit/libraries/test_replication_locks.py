@@ -8,7 +8,7 @@ from libcpg import NotSupported, QueueFull
 from libcpg.replication import Entry, State, StateLost, managed_state, wire
 from libcpg.replication.dictionary_state import NOT_HELD, SUCCEEDED, Operation, extended_command, write_command
 from libcpg.replication.managed_state import ManagedState
-from tests.replication.world import FAILURE_TIMEOUT, World
+from tests.simulation.replication.world import FAILURE_TIMEOUT, World
 from tests.unit.libraries.test_replication_core import begin, states, submit
 
 

@@ -16,8 +16,8 @@ from libcpg.replication.log import Log
 from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.transfer import Sizes
 from libcpg.replication.wire import ENTRY, pack_list
-from tests.replication.previous import RC1, RC6, RC9, previous
-from tests.replication.world import World
+from tests.simulation.replication.previous import RC1, RC6, RC9, previous
+from tests.simulation.replication.world import World
 from tests.unit.libraries.test_replication_core import Journal, begin, formed, read, states, submit
 from tests.unit.libraries.test_replication_locks import ask
 

@@ -7,8 +7,8 @@ import pytest
 
 from libcpg.replication import State
 from libcpg.replication.managed_state import ManagedState
-from tests.replication.previous import RC6, RC9
-from tests.replication.world import World
+from tests.simulation.replication.previous import RC6, RC9
+from tests.simulation.replication.world import World
 from tests.unit.libraries.test_replication_locks import ask, release
 from tests.unit.libraries.test_replication_storage import restart
 

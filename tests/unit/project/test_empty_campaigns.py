@@ -8,8 +8,8 @@ from corosyncsim import __main__ as simulator
 from corosyncsim.plan.faults import draw
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import execute
-from tests.changes import __main__ as changes
-from tests.diagnosis import __main__ as diagnosis
+from tests.campaigns.changes import __main__ as changes
+from tests.campaigns.diagnosis import __main__ as diagnosis
 
 
 @pytest.mark.parametrize(("outcome", "reason"), [("done", None), ("rerun", None), ("refused", "no command succeeded")])

@@ -78,7 +78,7 @@ def test_every_test_is_in_a_gate_and_at_most_once_in_ci(gates, tmp_path):
 
 def test_every_long_run_is_in_a_gate(gates):
     runs = set(re.findall(r"python -m (tests\.[\w.]+)", (ROOT / "Makefile").read_text()))
-    runs |= {f"tests.{path.parent.name}" for path in ROOT.glob("tests/*/__main__.py")}
+    runs |= {".".join(path.parent.relative_to(ROOT).parts) for path in ROOT.glob("tests/**/__main__.py")}
     assert runs - NOT_TESTS - {module for module, *_ in gates} == set()
 
 
