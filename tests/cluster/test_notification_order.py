@@ -1,7 +1,6 @@
 """The order of notifications that dlm_controld and pmxcfs rely on."""
 
-from contextlib import ExitStack, contextmanager
-from pathlib import Path
+from contextlib import ExitStack
 from select import select
 
 import pytest
@@ -11,26 +10,9 @@ from libcmap import Cmap, Map
 from libcpg import Deliver
 from libquorum import NodeListNotification, QuorumNotification
 from tests.cluster.steps import joined_cpg, wait_group
+from tests.support.trackers import tracker
 
 pytestmark = pytest.mark.extensive
-
-
-@contextmanager
-def process_named(name):
-    file = Path("/proc/self/comm")
-    former = file.read_text().rstrip("\n")
-    file.write_text(name)
-    try:
-        yield
-    finally:
-        file.write_text(former)
-
-
-def tracker(stack, node, name, members):
-    with process_named(name):
-        quorum = stack.enter_context(node.quorum())
-    node.next_membership(quorum, members, quorate=True)
-    return quorum
 
 
 def events_sent(node, name):

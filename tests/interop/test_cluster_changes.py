@@ -3,9 +3,7 @@
 ``make changes`` runs the tests with OpenSSH's server; the one in CI uses a stand-in for ssh.
 """
 
-import json
 import re
-import signal
 import sys
 import tarfile
 
@@ -13,6 +11,7 @@ import pytest
 
 from corosynclab import wait_until
 from corosynclab.waiting import execute
+from tests.interop.commands import QUORUM_WATCH, finish, kill_after, run
 from tests.interop.labs import wait_links_up
 from tests.interop.operated import operated, unconfigured_hosts
 
@@ -40,36 +39,6 @@ with libcpg.Cpg() as cpg:
             last[event.nodeid] = int(event.data)
 print(json.dumps({"sent": sent, "gaps": gaps, "senders": sorted(last)}))
 """
-QUORUM_WATCH = """import libquorum, select, sys
-with libquorum.Quorum() as quorum:
-    quorum.trackstart(libquorum.Track.CHANGES)
-    lost = 0
-    while not select.select([sys.stdin], [], [], 0.1)[0]:
-        lost += sum(getattr(event, "quorate", True) is False for event in quorum.events(timeout=0))
-print(lost)
-"""
-
-
-def run(cluster, line, number=1, status=0):
-    found, text = cluster.ctl(number, line)
-    print(f"node{number}# corosyncctl {line}\n{text}")
-    assert found == status
-    return text
-
-
-def kill_after(cluster, line, step):
-    """Run a command on node1, and kill it as soon as one node has finished this step."""
-    command = cluster[1].popen(*cluster.command(line))
-    seen = next((each for each in command.stdout if each.startswith(step)), None)
-    command.send_signal(signal.SIGKILL)
-    command.wait()
-    assert seen, f"{line} ended before the step {step}"
-
-
-def finish(client):
-    client.stdin.write("\n")
-    client.stdin.flush()
-    return json.loads(client.stdout.read())
 
 
 @pytest.fixture

@@ -13,6 +13,7 @@ from corosynclab import Lab, wait_until
 from libcfg import Cfg
 from libcmap import Cmap, Map
 from libcpg import Cpg
+from tests.interop.privileges import status
 from tests.support.confinement import OF_AN_ENGINE, PERMITTED, WATCHDOG, attempts, prepare, secrets_in, successes
 
 pytestmark = pytest.mark.interop
@@ -48,10 +49,6 @@ def node():
 def in_force(node):
     with node.connect(Cmap, Map.STATS) as statistics:
         return {each.process: each for each in confinement(statistics)}
-
-
-def status(pid):
-    return dict(line.split(":\t", 1) for line in Path(f"/proc/{pid}/status").read_text().splitlines())
 
 
 def holders(node, keys):

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from corosynclab import wait_until
+from tests.interop.commands import QUORUM_WATCH, finish, kill_after, run
 from tests.interop.operated import DAEMON_PID, DEVICE_PID, PROGRAMS, SERVER_PID, end, operated, pid_in, unconfigured_hosts
 from tests.interop.service_manager import RUNTIME, service_manager
-from tests.interop.test_cluster_changes import QUORUM_WATCH, finish, kill_after, run
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(1200)]
 

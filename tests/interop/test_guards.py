@@ -14,7 +14,7 @@ from corosynclab import Node, wait_until
 from libsam import Policy
 from tests.cluster.supervised import Supervised
 from tests.interop.labs import new_lab, running_lab
-from tests.interop.test_tools import CMAP, dump
+from tests.interop.tool_output import CMAP, dump
 from tests.support.series import series
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]

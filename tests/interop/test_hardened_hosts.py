@@ -10,8 +10,8 @@ import pytest
 
 from corosynclab import Lab
 from libcmap import Cmap, Map
-from tests.cluster.test_notification_order import tracker
-from tests.interop.test_confinement import status
+from tests.interop.privileges import status
+from tests.support.trackers import tracker
 
 pytestmark = pytest.mark.interop
 HIDEPID, SUBSET = "hidepid=2,gid=4400", "subset=pid"

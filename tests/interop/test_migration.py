@@ -6,7 +6,7 @@ import pytest
 
 from tests.interop.clients import NODES
 from tests.interop.labs import running_lab
-from tests.interop.test_pacemaker import LOCATE, TOTEM, Cluster, located, pacemaker_on
+from tests.interop.pacemaker_cluster import LOCATE, TOTEM, Cluster, located, pacemaker_on
 from tests.support.series import series
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]

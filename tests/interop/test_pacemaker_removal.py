@@ -8,7 +8,7 @@ import pytest
 
 from tests.interop.labs import running_lab
 from tests.interop.pacemaker import Pacemaker
-from tests.interop.test_pacemaker import MONITOR, online
+from tests.interop.pacemaker_cluster import MONITOR, online
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 

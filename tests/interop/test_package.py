@@ -11,13 +11,22 @@ from pathlib import Path
 
 import pytest
 
-from bench.pacemaker.hosts import SEED
-from corosynclab import wait_until
-from tests.interop.machine import NAME, Machine, debian, missing_programs
+from tests.interop.machine import Machine, debian, missing_programs
+from tests.interop.packaged import (
+    DEBIAN,
+    SERVICES,
+    STOCK,
+    check_nothing_is_left,
+    check_unit,
+    enabled,
+    install,
+    migrate,
+    running,
+    wait_online,
+)
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(900)]
 
-DEBIAN = ("systemd-sysv", "dbus", "procps", "python3-venv", "corosync", "pacemaker", "pacemaker-cli-utils")
 CHECKOUT = Path(__file__).parents[2]
 BUILD = """
 apt-get update
@@ -26,31 +35,6 @@ rm -rf dist
 COROSYNCD_COMPILE=0 packaging/debian/build
 mv dist/corosyncd_*.deb /root/corosyncd.deb
 """
-STOCK = f"""
-cd /root
-dpkg-deb --raw-extract corosyncd.deb next
-sed -i "s/$(dpkg-deb --field corosyncd.deb Version)/1:&/g" next/DEBIAN/control
-dpkg-deb -Znone --build next corosyncd-next.deb
-rm -r next
-apt-get install --yes --reinstall --download-only corosync
-apt-get install --yes --download-only ./corosyncd.deb
-install --owner=hacluster --group=haclient --mode=600 /dev/stdin /var/lib/pacemaker/cib/cib.xml <<END
-{SEED}
-END
-"""
-"""Make the same package with a higher version, and fetch what a machine without a network will install."""
-CONFIGURE = f"""
-corosyncctl config new {NAME}=127.0.0.1 --output /root/corosync.yaml
-corosyncctl config convert /root/corosync.yaml --output /etc/corosync/corosync.conf
-"""
-OLD_UNIT = """
-unit=/etc/systemd/system/corosync.service
-sed '1i# Installed by corosyncctl.
-/^Type=/aRestart=on-failure' /lib/systemd/system/corosync.service >$unit
-systemctl reenable corosync
-"""
-"""A unit such as `corosyncctl install` of 0.1.0 left behind."""
-SERVICES = ("corosync.service", "pacemaker.service")
 
 
 @pytest.fixture(scope="module")
@@ -65,56 +49,12 @@ def installed() -> Iterator[Machine]:
         yield machine
 
 
-def restart_policy(machine: Machine) -> str:
-    return machine.run("systemctl", "show", "--property=Restart", "--value", "corosync").stdout.strip()
-
-
-def migrate(machine: Machine, *packages: str, previous: bool = False) -> None:
-    """Install our package while the distribution's corosync and Pacemaker run, configure it, and power off."""
-    machine.boot()
-    machine.run("systemctl", "enable", "--now", *SERVICES)
-    if previous:  # The previous release neither replaces an outdated unit nor leaves a failed daemon down.
-        install(machine, *packages)
-    else:
-        machine.run("sh", "-euc", OLD_UNIT)
-        install(machine, *packages)
-        assert restart_policy(machine) == "no"
-        machine.run("rm", "/etc/systemd/system/corosync.service.dpkg-old")
-    machine.run("sh", "-euc", CONFIGURE)
-    machine.power_off()
-
-
 @pytest.fixture
 def node(installed: Machine) -> Iterator[Machine]:
     """A copy of that machine, which has booted."""
     with Machine(installed.root) as machine:
         machine.boot()
         yield machine
-
-
-def wait_online(node: Machine) -> None:
-    """Until Pacemaker has the node."""
-    wait_until(
-        lambda: f"* Online: [ {NAME} ]" in node.run("crm_mon", "-1", check=False).stdout,
-        "Pacemaker online",
-        explain=lambda: node.run("journalctl", "--no-pager", "--lines=100").stdout,
-    )
-
-
-def install(machine: Machine, *packages: str) -> str:
-    """Install packages, by name or file, and return what apt has said."""
-    return machine.run("apt-get", "install", "--yes", *packages).stdout
-
-
-def running(machine: Machine) -> str:
-    """The process of corosync.service, by id and command line."""
-    pid = machine.run("systemctl", "show", "--property=MainPID", "--value", "corosync").stdout.strip()
-    return machine.run("ps", "-o", "pid=,args=", "--pid", pid).stdout.strip()
-
-
-def enabled(machine: Machine) -> str:
-    """Whether the daemon starts at boot, in systemd's word."""
-    return machine.run("systemctl", "is-enabled", "corosync", check=False).stdout.strip()
 
 
 def test_pacemaker_comes_online_on_corosyncd_when_the_machine_boots(node: Machine) -> None:
@@ -170,16 +110,6 @@ def test_removal_brings_corosync_back(node: Machine) -> None:
     check_nothing_is_left(node)
 
 
-def check_unit(node, package):
-    """Check that a package has all of its files, and that the unit starts its daemon."""
-    assert "missing" not in node.run("dpkg", "--verify", package).stdout
-    if package == "corosync":
-        assert [path.name for path in node.root.glob("usr/lib/systemd/system/corosync.service*")] == ["corosync.service"]
-    node.run("systemctl", "restart", "corosync")
-    assert running(node).endswith("/usr/sbin/corosync -f") == (package == "corosync")
-    assert enabled(node) == "enabled"
-
-
 def test_a_purge_leaves_the_cluster_s_configuration_and_nothing_else(node: Machine) -> None:
     node.run("apt-get", "purge", "--yes", "corosync", "pacemaker*")
     node.run("apt-get", "purge", "--yes", "corosyncd")
@@ -189,12 +119,3 @@ def test_a_purge_leaves_the_cluster_s_configuration_and_nothing_else(node: Machi
     of_no_package = "find /etc /run /usr -name '*corosync*' -exec dpkg-query --search {} + 2>&1 >/dev/null | sed 's/.* //'"
     assert node.run("sh", "-c", of_no_package).stdout.split() == ["/etc/corosync", "/etc/corosync/corosync.conf"]
     check_nothing_is_left(node)
-
-
-def check_nothing_is_left(node: Machine) -> None:
-    """No file and no diversion of our package."""
-    assert node.run("dpkg-divert", "--list", "*corosync*").stdout == ""
-    assert node.run("find", "/etc", "/usr", "-name", "corosync*.distrib*").stdout == ""
-    marked = node.run("grep", "-rl", "Installed by corosyncctl", "/etc", "/usr/lib/systemd", "/usr/share/man", check=False)
-    assert marked.stdout == ""
-    assert node.run("ls", "-d", "/usr/lib/corosyncd", "/usr/lib/python3/dist-packages/libcpg", check=False).stdout == ""

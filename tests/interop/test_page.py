@@ -1,6 +1,5 @@
 """The live page in headless Chromium, against real daemons (``make monitoring``). Screenshots go to build/screenshots."""
 
-import sys
 import time
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -10,21 +9,13 @@ import pytest
 from corosynclab import Lab, wait_until
 from corosynclab.overrides import NO_REAL_TIME
 from tests.interop.browser import chromium
+from tests.interop.live_page import serve, shows
 from tests.interop.operated import operated
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(400)]
 
 SCREENSHOTS = Path("build/screenshots")
 BESIDE_ITS_COMMAND = "(it) => it.getBoundingClientRect().left >= it.previousSibling.getBoundingClientRect().right"
-
-
-def serve(node, port=0):
-    server = node.popen(sys.executable, "-m", "corosyncctl", "serve", "--listen", f"127.0.0.1:{port}", "--config", node.file)
-    return server, server.stdout.readline().split()[1]
-
-
-def shows(page, *texts):
-    wait_until(lambda: all(text in page.text() for text in texts), f"{texts} on the page", page.text)
 
 
 def picture(page, name, width=1280, height=420):

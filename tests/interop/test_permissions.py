@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import os
-import select
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -18,18 +16,13 @@ from corosynclab import Lab, Node, wait_until
 from libcfg import Cfg
 from libcmap import Cmap, ValueType
 from libcpg import Cpg
+from tests.interop.privileges import become, cut_own_files
 
 pytestmark = pytest.mark.interop
 
 STRANGER = 4711
 """A user and group that no account has."""
 CONNECTIONS = 3
-
-
-def become(uid: int, gid: int, supplementary: list[int]) -> None:
-    os.setgroups(supplementary)
-    os.setresgid(gid, gid, gid)
-    os.setresuid(uid, uid, uid)
 
 
 def status_for(instance: str, uid: int, gid: int, supplementary: tuple[int, ...] = ()) -> Status:
@@ -138,23 +131,6 @@ def test_one_user_cannot_take_all_connections_of_a_service() -> None:
             with held(node.instance, 0, 0, CONNECTIONS + 1):
                 pass
         wait_until(lambda: status_for(node.instance, STRANGER, STRANGER) is Status.OK, "the end of its connections", node.log)
-
-
-def cut_own_files(instance: str, uid: int, gid: int) -> None:
-    """A process of that user and group cuts the files that it shares with the engine, and says that there is a request."""
-    child = os.fork()
-    if child == 0:
-        try:
-            become(uid, gid, [])
-            cpg = Cpg(instance=instance)
-            for folder in Path("/dev/shm").glob(f"qb-*-{os.getpid()}-*"):
-                for file in folder.iterdir():
-                    os.truncate(file, 0)
-            os.write(cpg.fileno(), b"!")
-            select.select([cpg], [], [])
-        finally:
-            os._exit(0)
-    os.waitpid(child, 0)
 
 
 def test_a_user_whose_program_killed_an_engine_is_named_and_not_let_in_again() -> None:

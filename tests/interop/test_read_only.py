@@ -24,7 +24,7 @@ from corosynclab import Lab, wait_until
 from libcfg import Cfg
 from libcmap import Cmap, Map
 from libcpg import Cpg, Deliver, messages
-from tests.interop.test_permissions import become, cut_own_files
+from tests.interop.privileges import become, cut_own_files
 from tests.support.groups import join_when_synchronised
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(120)]

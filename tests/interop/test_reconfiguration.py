@@ -13,7 +13,7 @@ from tests.campaigns.reconfigure import bounds, differential
 from tests.campaigns.reconfigure.edits import PERMANENT, Configuration
 from tests.campaigns.reconfigure.ring import started, write
 from tests.interop.labs import wait_links_up
-from tests.interop.test_pacemaker import pacemaker_on
+from tests.interop.pacemaker_cluster import pacemaker_on
 from tests.support.series import series
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]

@@ -22,12 +22,12 @@ from corosynclab import DEADLINE, Lab, Node, wait_until
 from libvotequorum import ExpectedVotesNotification, Track, Votequorum
 from tests.interop.clients import NODES
 from tests.interop.labs import running_lab
+from tests.interop.tool_output import CFG, CMAP, CPG, QUORUM, dump, mask
 from tests.interop.transcripts import Member
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
 TOKEN_MS = 1000
-CMAP, CFG, QUORUM, CPG = "corosync-cmapctl", "corosync-cfgtool", "corosync-quorumtool", "corosync-cpgtool"
 SCRIPTS = Path(sys.executable).parent
 KEYS_OF_A_CONNECTION = 13
 LONG_KEY = "lab." + "k" * 252
@@ -70,14 +70,6 @@ def groups(pair: Pair, program: Path) -> Iterator[dict[int, str]]:
                 member.wait_joined()
                 names[member.process.pid] = f"pid{position}"
         yield names
-
-
-def mask(text: str, lab: Lab) -> str:
-    """Take out what two rings cannot have in common."""
-    text = text.replace(lab[1].address.removesuffix("1"), "10.82.LAB.")
-    text = re.sub(r"^(Date:  +).*$", r"\1…", text, flags=re.MULTILINE)
-    text = re.sub(r"^(Ring ID: +[0-9a-f]+)\.[0-9a-f]+$", r"\1.…", text, flags=re.MULTILINE)
-    return re.sub(r"(stats\.ipcs\.service\d+)\.\d+\.0x[0-9a-f]+\.", r"\1.PID.POINTER.", text)
 
 
 def outcome(done: subprocess.CompletedProcess[str], lab: Lab) -> str:
@@ -501,18 +493,6 @@ RELOADED = {
     r"totem\.interface\.0\.bindnetaddr$": "upstream forgets what it derived from the node list at the first reload",
     r"runtime\.reload\.": "each node's result",
 }
-_KEY = re.compile(r"(\S+) \((\w+)\)(?: = (.*))?")
-
-
-def dump(node: Node, *options: str) -> dict[str, tuple[str, str]]:
-    """Every key with its type and value, as corosync-cmapctl prints them."""
-    lines = mask(node.run(CMAP, *options).stdout, node.lab).splitlines()
-    found = {}
-    for line in lines:
-        match = _KEY.fullmatch(line)
-        assert match is not None, line
-        found[match[1]] = (match[2], match[3])
-    return found
 
 
 def without(keys: dict[str, tuple[str, str]], exceptions: dict[str, str]) -> dict[str, tuple[str, str]]:

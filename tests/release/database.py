@@ -5,6 +5,7 @@ Replication is asynchronous, so only an orderly switchover keeps every confirmed
 
 from typing import NamedTuple
 
+from tests.release import packages, playbook
 from tests.release.booted import shell
 
 PACKAGES = ("postgresql", "resource-agents-paf", "python3-psycopg2")
@@ -159,3 +160,7 @@ class Database:
         scores = "cibadmin --query --xpath '//nvpair[@name=\"master-database\"][@value>0]'"
         self.cluster.wait(lambda: shell(self.cluster[1], scores).count("<nvpair") == 3, "three promotion scores")
         self.cluster.settle()
+
+
+def root_file_system(release):
+    return packages.root_file_system("database", (*PACKAGES, *playbook.PACKAGES), release)

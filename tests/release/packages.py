@@ -1,6 +1,6 @@
 """The software of booted machines: a cluster's root file system, and the packages that they migrate between."""
 
-from tests.interop.test_package import DEBIAN
+from tests.interop.packaged import DEBIAN
 from tests.release.cache import CHECKOUT, build, commit, debian, source_files
 
 RELEASE = "bookworm"

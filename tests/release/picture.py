@@ -4,8 +4,8 @@ import tempfile
 import time
 
 from tests.interop.browser import chromium
+from tests.interop.live_page import serve, shows
 from tests.interop.operated import operated
-from tests.interop.test_page import serve, shows
 from tests.release.cache import CHECKOUT
 
 SCENE_SECONDS = 25

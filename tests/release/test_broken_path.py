@@ -7,7 +7,7 @@ import pytest
 from bench.pacemaker.cluster import CLUSTERS, booted
 from bench.pacemaker.hosts import history, now
 from corosynclab.node import PACKAGES
-from tests.release.test_pauses import runs_compiled, set_up
+from tests.release.default_cluster import runs_compiled, set_up
 
 pytestmark = pytest.mark.timeout(1800)
 

@@ -7,12 +7,12 @@ import pytest
 
 from bench.pacemaker.hosts import SEED
 from tests.interop.machine import NAME, Machine
-from tests.interop.test_package import check_nothing_is_left, check_unit, enabled, running, wait_online
+from tests.interop.packaged import check_nothing_is_left, check_unit, enabled, running, wait_online
 from tests.release import packages
 from tests.release.booted import booted_cluster, shell
 from tests.release.cache import CHECKOUT
-from tests.release.test_database import root_file_system
-from tests.release.test_restart import FORMER_ROLL_BACK, ROLL_BACK, check_daemons, check_rolled_back
+from tests.release.database import root_file_system
+from tests.release.restarts import FORMER_ROLL_BACK, ROLL_BACK, check_daemons, check_rolled_back
 
 PREPARE = f"""
 apt-get update

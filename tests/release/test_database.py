@@ -6,19 +6,15 @@ from pathlib import Path
 import pytest
 
 from bench.pacemaker.hosts import now
-from tests.release import packages, playbook
+from tests.release import playbook
 from tests.release.booted import COMMAND_SECONDS, Command, booted_cluster, shell
-from tests.release.database import PACKAGES, VERSIONS, Database
-from tests.release.test_restart import PORTABLE, ROLL_BACK, check_daemons, check_rolled_back, restart, rolling_restart, succeed
+from tests.release.database import VERSIONS, Database, root_file_system
+from tests.release.restarts import PORTABLE, ROLL_BACK, check_daemons, check_rolled_back, restart, rolling_restart, succeed
 
 
 @pytest.fixture(scope="module", params=VERSIONS)
 def release(request):
     return request.param
-
-
-def root_file_system(release):
-    return packages.root_file_system("database", (*PACKAGES, *playbook.PACKAGES), release)
 
 
 def hosts(release, origin, folder):

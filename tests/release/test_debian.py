@@ -9,18 +9,8 @@ import pytest
 
 from corosynclab import wait_until
 from tests.interop.machine import NAME, Machine
+from tests.interop.packaged import DEBIAN, SERVICES, STOCK, enabled, install, migrate, restart_policy, running, wait_online
 from tests.interop.test_package import *  # noqa: F403 - its tests, which use the fixture ``installed`` of this module
-from tests.interop.test_package import (
-    DEBIAN,
-    SERVICES,
-    STOCK,
-    enabled,
-    install,
-    migrate,
-    restart_policy,
-    running,
-    wait_online,
-)
 from tests.release import packages
 from tests.release.cache import CHECKOUT, PREVIOUS, TIME_LIMIT, build, commit, debian
 

@@ -8,8 +8,8 @@ import pytest
 
 from corosyncctl.device.timing import HEARTBEAT_FACTOR
 from corosynclab import wait_until
+from tests.interop.commands import run
 from tests.interop.operated import unconfigured_hosts
-from tests.interop.test_cluster_changes import run
 
 CUTS = 10
 """For each node."""

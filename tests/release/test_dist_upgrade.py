@@ -7,7 +7,7 @@ import pytest
 from bench.pacemaker.hosts import SEED
 from corosynclab import wait_until
 from tests.interop.machine import NAME, Machine
-from tests.interop.test_package import DEBIAN, check_nothing_is_left, check_unit, running, wait_online
+from tests.interop.packaged import DEBIAN, check_nothing_is_left, check_unit, running, wait_online
 from tests.release import packages
 from tests.release.booted import shell
 from tests.release.cache import CHECKOUT, TIME_LIMIT, debian

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.interop.machine import NAME, Machine
-from tests.interop.test_package import running, wait_online
+from tests.interop.packaged import running, wait_online
 from tests.release.booted import shell
 from tests.release.fresh_host import INSTALL, PACEMAKER, fresh_host
 

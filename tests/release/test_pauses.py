@@ -3,10 +3,8 @@
 Run it on an idle machine. ``-k compiled`` selects the compiled build, which is made if it is out of date.
 """
 
-import shutil
 import subprocess
 import time
-from pathlib import Path
 
 import pytest
 
@@ -14,7 +12,7 @@ from bench.pacemaker.cluster import CLUSTERS, booted
 from bench.pacemaker.hosts import history
 from corosynclab import faults
 from corosynclab.node import PACKAGES
-from tests.interop.operated import Operated
+from tests.release.default_cluster import runs_compiled, set_up
 
 pytestmark = pytest.mark.timeout(1800)
 
@@ -29,24 +27,6 @@ def packages(request):
         return PACKAGES
     subprocess.run(["make", "build/compiled"], cwd=PACKAGES, check=True)
     return PACKAGES / "build/compiled"
-
-
-def set_up(cluster):
-    """Replace the lab's configuration and key with those of ``setup``, which also starts the units."""
-    operator = Operated(cluster.lab)
-    operator.stand_in_for_ssh()
-    operator.install("systemctl", f'XDG_RUNTIME_DIR=/run exec {shutil.which("systemctl")} --user "$@"')
-    for host in cluster.hosts:
-        host.node.file.unlink()
-        host.node.key_file.unlink()
-        host.wait_booted()
-    status, output = operator.ctl(1, "setup " + " ".join(f"{host.name}={host.node.address}" for host in cluster.hosts))
-    print(output)
-    assert status == 0
-
-
-def runs_compiled(host):
-    return "/corosyncd/totem/ring." in Path(f"/proc/{host.main_pid()}/maps").read_text()
 
 
 def ring_id(host):

@@ -15,19 +15,24 @@ import pytest
 from bench.pacemaker.cluster import CLUSTERS
 from bench.pacemaker.hosts import now
 from corosynclab import DEADLINE
-from corosynclab.waiting import execute
-from tests.release import packages
 from tests.release.booted import Command, booted_cluster, shell
 from tests.release.cache import TIME_LIMIT
+from tests.release.restarts import (
+    FORMER_ROLL_BACK,
+    PORTABLE,
+    ROLL_BACK,
+    check_daemons,
+    check_rolled_back,
+    check_safe,
+    restart,
+    rolling_restart,
+    succeed,
+)
 
 pytestmark = pytest.mark.timeout(2 * TIME_LIMIT)
 
 IN_VENV = "/opt/corosyncd/bin/corosyncctl"
 """The working tree's command, whichever package is installed."""
-PORTABLE = "/root/corosyncctl"
-ROLL_BACK = "apt-get remove -y corosyncd"
-FORMER_ROLL_BACK = "apt-get install -y -o Dpkg::Options::=--force-confold corosync"
-"""The command for 1.0.0 and earlier."""
 STEPS = ("guard", "stop", "run", "start", "ready")
 RECORD = "hostname >>/lab/ran"
 STANDBY = {
@@ -107,54 +112,14 @@ def type_in(clusters, tmp_path):
     return lambda line: Command(clusters.current[1], line, tmp_path / f"transcript-{next(numbers)}.txt")
 
 
-def restart(program, mode, command=None):
-    return shlex.join([*program.split(), "restart", "--all", *mode.split(), *(("--run", command) if command else ())])
-
-
 def restart_beside_standby(program, mode, command):
     """With STANDBY, the resource has nowhere to move while node1 restarts."""
     return restart(program, mode or "--allow-outage service", command)
 
 
-def succeed(command):
-    assert command.wait() == 0, command.output()
-    return command.output()
-
-
 def progress(output, step, node=r"\w+"):
     """Return whether the output has a progress line for this step and node."""
     return re.search(rf"(?m)^{step} +{node}  ", output) is not None
-
-
-def check_daemons(cluster, package):
-    """Check that every node runs the daemon of a package file."""
-    expected = execute("dpkg-deb", "--show", "--showformat=${Package}=${Version}", package).stdout
-    assert cluster.daemons() == {cluster.name(number): expected for number in cluster.numbers}
-
-
-def check_rolled_back(cluster):
-    check_daemons(cluster, *packages.corosync_archive(cluster.release).glob("*.deb"))
-
-
-def check_safe(cluster, since):
-    assert cluster.events("off", "quorum-lost", since=since) == [], cluster.history()
-    assert cluster.most_down(since) <= 1, cluster.history()
-
-
-@contextlib.contextmanager
-def rolling_restart(cluster, mode):
-    """Check that the block restarts every node safely, and leaves the cluster as it was. Yields the time of its start."""
-    settings, hosts, since = cluster.settings(), cluster.resource_hosts(), now()
-    yield since
-    for node in cluster.nodes:  # Without waiting: the command must not return before the nodes are ready.
-        assert node.run("systemctl", "is-active", *cluster.units, check=False).stdout.split() == ["active"] * len(cluster.units)
-    cluster.settle()
-    check_safe(cluster, since)
-    assert {host for host, _ in cluster.events("daemon-down", since=since)} == {node.name for node in cluster.nodes}
-    assert cluster.settings() == settings
-    assert len(cluster.resource_hosts()) == len(hosts) == 1
-    if mode:
-        assert cluster.events("start", "stop", since=since) == [], cluster.history()
 
 
 @contextlib.contextmanager
