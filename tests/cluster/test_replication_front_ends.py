@@ -26,7 +26,7 @@ from libcpg.replication import (
     State,
 )
 from libcpg.replication.dictionary_state import write_command
-from tests.unit.libraries.test_replication_core import Journal
+from tests.simulation.replication.steps import Journal
 
 FORKING = """import os, libcpg
 from libcpg.replication import Lock, ReplicatedDictionary

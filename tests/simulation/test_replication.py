@@ -16,9 +16,9 @@ from tests.simulation.replication.healthy import Healthy
 from tests.simulation.replication.linearizability import Grant, Operation, is_linearizable, step, token_violations
 from tests.simulation.replication.previous import previous
 from tests.simulation.replication.simulation import DurableSimulation, Simulation
+from tests.simulation.replication.steps import begin, submit
 from tests.simulation.replication.world import World
 from tests.support.series import series
-from tests.unit.libraries.test_replication_core import begin, submit
 
 SEEDS_OF_DEFECTS = {
     "RestartedReplicaCounts": 4,

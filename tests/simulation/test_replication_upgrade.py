@@ -8,9 +8,8 @@ from libcpg.replication.dictionary_state import Operation, extended_command, wri
 from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.transfer import Sizes
 from tests.simulation.replication.previous import RC1, RC6, RC9
+from tests.simulation.replication.steps import ask, begin, read, states, submit, write
 from tests.simulation.replication.world import FAILURE_TIMEOUT, World
-from tests.unit.libraries.test_replication_core import begin, read, states, submit
-from tests.unit.libraries.test_replication_locks import ask, write
 
 
 def upgrade(world, node):

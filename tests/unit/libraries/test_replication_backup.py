@@ -9,10 +9,8 @@ import pytest
 from libcpg.replication import State
 from libcpg.replication.dictionary_state import write_command
 from libcpg.replication.managed_state import ManagedState
+from tests.simulation.replication.steps import ask, data, formed, restart, states, submit
 from tests.simulation.replication.world import World
-from tests.unit.libraries.test_replication_core import formed, states, submit
-from tests.unit.libraries.test_replication_locks import ask
-from tests.unit.libraries.test_replication_storage import data, restart
 
 
 @pytest.mark.parametrize(("replicas", "copies"), [(1, [1]), (2, [2]), (3, [2]), (3, [1, 2, 3])])

@@ -1,66 +1,12 @@
 """The replication protocol in scripted situations. tests/simulation/test_replication.py has the random ones."""
 
-import math
-
 import pytest
 
 from libcpg import BadHandle, BadOperation, Deliver, InvalidParameter, TooBig, TryAgain
 from libcpg.replication import CommandFailed, Core, NotApplied, OutcomeUnknown, State, StateLost, submissions
 from libcpg.replication.wire import HEADER, Kind
+from tests.simulation.replication.steps import Journal, begin, formed, kind_of, raising, read, states, submit
 from tests.simulation.replication.world import FAILURE_TIMEOUT, World
-
-
-class Journal:
-    def __init__(self):
-        self.data = []
-
-    def apply(self, command):
-        if command == b"bad":
-            raise KeyError("no such thing")
-        self.data.append(command)
-        return b"%d" % len(self.data)
-
-    def snapshot(self):
-        return b",".join(self.data)
-
-    def restore(self, snapshot):
-        self.data = snapshot.split(b",") if snapshot else []
-
-
-def formed(replicas=3, **options):
-    world = World(replicas, machine=Journal, **options)
-    assert world.run(5, world.ready)
-    return world
-
-
-def begin(world, node, command, timeout=math.inf):
-    outcomes = []
-    world[node].core.submit(command, outcomes.append, world.now + timeout)
-    world[node].wake()
-    return outcomes
-
-
-def submit(world, node, command, timeout=5):
-    outcomes = begin(world, node, command, timeout)
-    assert world.run(timeout + 1, lambda: outcomes)
-    return outcomes[0]
-
-
-def read(world, node):
-    outcomes = []
-    world[node].core.barrier(outcomes.append, world.now + 5)
-    world[node].wake()
-    assert world.run(6, lambda: outcomes)
-    return outcomes[0]
-
-
-def states(world):
-    world.run(3)
-    return [process.core.status.state for _, process in sorted(world.processes.items())]
-
-
-def kind_of(data):
-    return HEADER.unpack_from(data)[2]
 
 
 @pytest.mark.parametrize("replicas", [1, 2, 3, 9])
@@ -276,13 +222,6 @@ def test_exception_in_apply_fails_only_that_command():
 class Unprintable(Exception):
     def __str__(self):
         raise ValueError
-
-
-def raising(error):
-    def apply(command):
-        raise error
-
-    return apply
 
 
 @pytest.mark.parametrize("error", [PermissionError("held"), MemoryError(), RecursionError(), Unprintable()], ids=repr)

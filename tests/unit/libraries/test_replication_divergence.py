@@ -9,9 +9,8 @@ from libcpg.replication import Diverged, NotApplied, State, digests
 from libcpg.replication.dictionary_state import write_command
 from libcpg.replication.transfer import Sizes
 from tests.simulation.replication.previous import RC9
+from tests.simulation.replication.steps import Journal, begin, data, formed, raising, read, restart, states, submit, watch_stops
 from tests.simulation.replication.world import World
-from tests.unit.libraries.test_replication_core import Journal, begin, formed, raising, read, states, submit
-from tests.unit.libraries.test_replication_storage import data, restart
 
 
 class Fixed(Journal):
@@ -19,17 +18,6 @@ class Fixed(Journal):
 
     def apply(self, command):
         return super().apply(command.replace(b"bad", b"fixed"))
-
-
-def watch_stops(world):
-    stopped = {}
-
-    def on_failure(process, error):
-        stopped[process.node] = type(error)
-        world.kill(process.node)
-
-    world.on_failure = on_failure
-    return stopped
 
 
 @pytest.fixture(params=[False, True], ids=["default", "strict"])

@@ -8,32 +8,14 @@ from libcpg import NotSupported, QueueFull
 from libcpg.replication import Entry, State, StateLost, managed_state, wire
 from libcpg.replication.dictionary_state import NOT_HELD, SUCCEEDED, Operation, extended_command, write_command
 from libcpg.replication.managed_state import ManagedState
+from tests.simulation.replication.steps import ask, begin, release, states, submit, write
 from tests.simulation.replication.world import FAILURE_TIMEOUT, World
-from tests.unit.libraries.test_replication_core import begin, states, submit
 
 
 def formed(**options):
     world = World(3, machine=ManagedState, **options)
     assert states(world) == [State.READY] * 3
     return world
-
-
-def ask(world, node, name="lock", grace=FAILURE_TIMEOUT, waits=True):
-    request = world[node].state.request(name, grace, lambda _: None, waits=waits)
-    world[node].wake()
-    assert world.run(5, lambda: request.token or request.queued or request.ended)
-    return request
-
-
-def release(world, node, request):
-    request.ended = True
-    world[node].wake()
-
-
-def write(world, node, key, value, ephemeral=False, revision=None):
-    owner = world[node].core._owner if ephemeral else (0, 0)
-    command = extended_command(Operation.WRITE, owner, revision is not None, revision or 0, write_command(key, value))
-    return submit(world, node, command)
 
 
 def test_waiters_are_served_in_order_with_increasing_tokens():

@@ -9,10 +9,8 @@ from libcpg.replication.transfer import Sizes
 from libcpg.replication.wire import Kind
 from tests.simulation.replication.previous import RC6, RC9
 from tests.simulation.replication.programs import PROGRAMS, STABLE, VARYING, PickledNumber, PickledRecords, PlainJson
+from tests.simulation.replication.steps import data, formed, kind_of, raising, read, restart, states, submit, watch_stops
 from tests.simulation.replication.world import FAILURE_TIMEOUT, World
-from tests.unit.libraries.test_replication_core import formed, kind_of, raising, read, states, submit
-from tests.unit.libraries.test_replication_divergence import watch_stops
-from tests.unit.libraries.test_replication_storage import data, restart
 
 
 class Service(World):

@@ -17,24 +17,10 @@ from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.transfer import Sizes
 from libcpg.replication.wire import ENTRY, pack_list
 from tests.simulation.replication.previous import RC1, RC6, RC9, previous
+from tests.simulation.replication.steps import Journal, ask, begin, data, formed, read, restart, states, submit
 from tests.simulation.replication.world import World
-from tests.unit.libraries.test_replication_core import Journal, begin, formed, read, states, submit
-from tests.unit.libraries.test_replication_locks import ask
 
 DATA = Path(__file__).parents[2] / "data"
-
-
-def restart(world, nodes=(1, 2, 3), create=False, replicas=None):
-    """Cut the power of all replicas, and start some, perhaps with another list."""
-    for node in list(world.processes):
-        world.kill(node)
-    world.nodes = replicas or world.nodes
-    for node in nodes:
-        world.start(node, create=create)
-
-
-def data(world):
-    return [process.state.data for process in world.processes.values()]
 
 
 @pytest.fixture

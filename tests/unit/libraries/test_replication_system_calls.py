@@ -20,7 +20,7 @@ from libcpg.replication import StateDirectory
 from libcpg.replication.database import Database
 from libcpg.replication.log import Log
 from libcpg.replication.storage import VERSION
-from tests.unit.libraries.test_replication_core import Journal, formed, submit
+from tests.simulation.replication.steps import Journal, formed, submit
 
 LIBC = ctypes.CDLL(None, use_errno=True)
 OPEN = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_char_p, ctypes.c_int, ctypes.c_int, use_errno=True)

@@ -8,9 +8,8 @@ import pytest
 from libcpg.replication import State
 from libcpg.replication.managed_state import ManagedState
 from tests.simulation.replication.previous import RC6, RC9
+from tests.simulation.replication.steps import ask, release, restart
 from tests.simulation.replication.world import World
-from tests.unit.libraries.test_replication_locks import ask, release
-from tests.unit.libraries.test_replication_storage import restart
 
 
 def token(world):
