@@ -7,7 +7,7 @@ from corosyncd.totem.guards.quarantine import Quarantine
 from corosyncsim.__main__ import CAMPAIGN, _parser, _plan
 from corosyncsim.injection.sick_plans import OUTAGE
 from corosyncsim.run import execute
-from tests.simulation.test_quarantine import ROUND, held, holding, inject, members
+from tests.simulation.quarantined_rings import ROUND, held, holding, inject, members
 
 pytestmark = pytest.mark.extensive
 

@@ -8,7 +8,7 @@ from corosyncd.totem.events import RingId
 from corosyncsim.record.group_views import Address, DeliveredMessage, Program
 from tests.campaigns.chaos import known_upstream_bugs
 from tests.campaigns.chaos.checks import of_programs
-from tests.simulation.test_group_histories import QUIET, R1, HistoryBuilder
+from tests.simulation.group_histories import QUIET, R1, HistoryBuilder
 
 ALL = (1, 2, 3, 4, 5, 6)
 

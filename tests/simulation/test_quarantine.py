@@ -33,46 +33,21 @@ from corosyncsim.run import violations_of
 from corosyncsim.sampled_run import execute_sampled
 from corosyncsim.search.impact import STALL
 from tests.simulation.failover_scenarios import configurations
+from tests.simulation.quarantined_rings import HOLDING, ROUND, held, holding, inject, members
 from tests.support.series import series
 
 pytestmark = pytest.mark.extensive
 
 ALL, HEALTHY = (1, 2, 3, 4, 5), (1, 2, 3, 4)
-ROUND = 4.2
-"""Seconds in which a lost node is removed."""
 PROMPTLY = 1.5
-HOLDING = SHORT_TIMERS | {"quarantine_hold": 30_000}
 BROKEN_PAIR = Fault(0.0, NOT_TRANSITIVE, inf, (1, 3))
 SOME_LOSS = replace(HEAVY_LOSS, number=30)
-
-
-def inject(ring, fault, nodes, down=5.0, up=2.0):
-    for act, seconds in ((ring.strike, down), (ring.repair, up)):
-        for node in nodes:
-            act(fault, node)
-        ring.cluster.run(seconds)
-
-
-def members(ring, node=1):
-    return ring.ring(node).members
-
-
-def held(ring, node=1):
-    return [status.node for status in ring.ring(node).quarantined(ring.cluster.kernel.now) if status.held]
 
 
 def rings(ring, node=1):
     """The memberships that a node has had since the ring first formed."""
     installed = configurations(ring.cluster, node)
     return installed[installed.index(tuple(ring.cluster.nodes)) :]
-
-
-def holding(nodes=5, fault=OUTAGE, **options):
-    """A ring with hold-downs whose highest node has failed twice, and is healthy again."""
-    ring = FormedCluster.bare(nodes, HOLDING, **options)
-    inject(ring, fault, [nodes])
-    inject(ring, fault, [nodes])
-    return ring
 
 
 def the_first_fault_is_free():
