@@ -14,22 +14,7 @@ from corosyncd.config.problems import Outcome, Place, Problems
 from corosyncd.config.tree import Mapping, Node, Scalar
 from corosyncd.icmap.values import text, uint32
 from tests.support.config_files import errors, load_text, warnings
-
-NODES = """\
-nodelist {
-  node {
-    ring0_addr: 10.84.0.1
-    name: node1
-    nodeid: 1
-  }
-  node {
-    ring0_addr: 10.84.0.2
-    name: node2
-    nodeid: 2
-  }
-}
-"""
-QUORUM = "quorum {\n  provider: corosync_votequorum\n}\n"
+from tests.unit.config.files import NODES, QUORUM, conf
 
 
 def plain(node: Node) -> object:
@@ -46,11 +31,6 @@ def tree(content: str) -> object:
     root = parse("f", content.encode(), problems)
     assert problems.errors == []
     return plain(root)
-
-
-def conf(totem: str = "", more: str = QUORUM, nodes: str = NODES) -> str:
-    """A good file with more lines of totem, which begin in line 4."""
-    return f"totem {{\n  version: 2\n  transport: udpu\n{totem}}}\n" + nodes + more
 
 
 def load(tmp_path: Path, content: str) -> Outcome:

@@ -9,11 +9,11 @@ from corosyncd.config import packaged_example, source
 from corosyncd.config.load import load
 from tests.support.config_files import MINIMAL
 from tests.support.packaged_example import EXAMPLE, record_in_dpkg
-from tests.unit.config.test_source import defaults, host  # noqa: F401 - a fixture
+from tests.unit.config.files import host
 
 
 @pytest.fixture
-def conf(defaults, tmp_path, monkeypatch):  # noqa: F811
+def conf(defaults, tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
     defaults[0].write_text(MINIMAL)
     defaults[1].write_text(EXAMPLE)

@@ -6,19 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from corosyncd.config import source
-from corosyncd.config.load import HostFacts, load
+from corosyncd.config.load import load
 from corosyncd.config.source import FILE_VARIABLE, choose, is_corosync_conf
-from tests.support.config_files import MINIMAL, FakeResolver, errors
-from tests.unit.config.test_conf_file import conf
-
-
-@pytest.fixture
-def defaults(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Path, Path]:
-    monkeypatch.delenv(FILE_VARIABLE, raising=False)
-    files = (tmp_path / "corosync.yaml", tmp_path / "corosync.conf")
-    monkeypatch.setattr(source, "DEFAULT_FILES", tuple(map(str, files)))
-    return files
+from tests.support.config_files import MINIMAL, errors
+from tests.unit.config.files import conf, host
 
 
 def test_a_named_file_decides_then_the_environment_then_what_exists(
@@ -48,16 +39,6 @@ def test_a_named_file_decides_then_the_environment_then_what_exists(
 )
 def test_the_name_tells_the_format_else_the_content(path: str, content: str, expected: bool) -> None:
     assert is_corosync_conf(path, content.encode()) is expected
-
-
-def host(tmp_path: Path) -> HostFacts:
-    return HostFacts(
-        name=lambda: "node1",
-        addresses=list,
-        is_elsewhere=lambda _address: False,
-        resolver=lambda _ip_version: FakeResolver(),
-        state_directory=lambda: str(tmp_path),
-    )
 
 
 def test_two_files_that_say_the_same_are_fine(defaults: tuple[Path, Path], tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from coroipc.errors import BadHandle, InheritedConnection, TimedOut, TooBig, Try
 from coroipc.messages import request, response
 from tests.data.coroipc_process import PATIENCE, SERVICE, running_server
 from tests.data.coroipc_server import COUNT, ECHO, EVENTS, FLOW
-from tests.unit.coroipc.test_life_cycle import library, stopped, succeeds_in_child
+from tests.unit.coroipc.connections import library, stopped, succeeds_in_child
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
 

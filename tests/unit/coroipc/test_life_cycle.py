@@ -7,17 +7,17 @@ import signal
 import struct
 import threading
 import time
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from coroipc.channel import Channel
 from coroipc.errors import BadHandle, BadOperation, InheritedConnection, TimedOut
-from coroipc.library import BlockingLibrary, Call
+from coroipc.library import Call
 from coroipc.messages import request, response
 from tests.data.coroipc_process import PATIENCE, SERVICE, running_server
 from tests.data.coroipc_server import COUNT, ECHO, EVENTS, SILENCE
+from tests.unit.coroipc.connections import library, steps, stopped, succeeds_in_child
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
 
@@ -28,42 +28,8 @@ def server():
         yield running
 
 
-@contextmanager
-def stopped(server):
-    os.kill(server.pid, signal.SIGSTOP)
-    os.waitid(os.P_PID, server.pid, os.WSTOPPED)
-    try:
-        yield
-    finally:
-        os.kill(server.pid, signal.SIGCONT)
-
-
 def mapped_rings(server, pid="self"):
     return Path(f"/proc/{pid}/maps").read_text().count(server.directory)
-
-
-def steps(*them):
-    for step in them:  # noqa: UP028 - a tuple iterator has no send()
-        yield step
-
-
-def library(server, **options):
-    return BlockingLibrary(
-        SERVICE, bytes, closing=lambda: steps(Call(request(ECHO))), socket_directory=server.directory, **options
-    )
-
-
-def succeeds_in_child(work):
-    if (pid := os.fork()) == 0:
-        status = 1
-        try:
-            signal.signal(signal.SIGALRM, signal.SIG_DFL)
-            signal.alarm(int(PATIENCE))
-            work()
-            status = 0
-        finally:
-            os._exit(status)
-    return os.waitpid(pid, 0)[1] == 0
 
 
 def test_child_can_neither_use_nor_close_the_connection(server):

@@ -16,8 +16,8 @@ from corosyncctl.diagnose.checks.catalog import RULES
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.diagnose.model.case import Files
 from corosyncctl.diagnose.model.findings import IDS
+from tests.support.log_calls import calls
 from tests.unit.corosyncctl.observations import ALL, BACK, EXIT, LEFT, START, UNANNOUNCED, case, changed, record, view
-from tests.unit.log.test_catalog import calls
 
 REMOVE = "corosyncctl device remove --assume-down n2"
 

@@ -10,7 +10,7 @@ from corosyncctl.cluster.units import Dependent
 from corosyncctl.commands import administration, local_guard, quorum
 from corosyncctl.guard.facts import Dependents
 from tests.unit.corosyncctl.test_quorum_guard import FFSPLIT, device_view, keys, with_device
-from tests.unit.engines.test_votequorum_device import poll
+from tests.unit.engines.device_requests import poll
 
 
 @pytest.fixture

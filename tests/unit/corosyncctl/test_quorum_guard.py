@@ -15,7 +15,7 @@ from corosyncctl.tool import Failed
 from corosyncd.engines.votequorum import wire
 from corosyncd.engines.votequorum.configuration import StaticKeys, read
 from tests.support.quorum_cluster import QuorumCluster, configuration
-from tests.unit.engines.test_votequorum_device import poll, register
+from tests.unit.engines.device_requests import poll, register
 
 OPTIONS = [
     {},

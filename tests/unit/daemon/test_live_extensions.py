@@ -13,7 +13,7 @@ from tests.support import knet_network
 from tests.support.executive_cluster import idle_node, let_time_pass
 from tests.support.live_settings import observes
 from tests.support.totem_cluster import addresses, formed, inject, last_token, voting
-from tests.unit.daemon.test_live_settings import File, link, reload_knet, sent, time_to_go_down
+from tests.unit.daemon.reloading import File, link, reload_knet, sent, time_to_go_down
 
 pytestmark = pytest.mark.extensive
 

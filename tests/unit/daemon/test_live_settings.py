@@ -10,64 +10,26 @@ from itertools import pairwise
 from unittest.mock import Mock
 
 import pytest
-import yaml
 
 from coroipc.layouts import encode
 from corosyncd.config import schema
 from corosyncd.config.setting import OnReload
-from corosyncd.daemon.runtime.knet_control import KnetControl
-from corosyncd.daemon.runtime.reload import file_keys, totem_settings
 from corosyncd.daemon.runtime.udp_control import UdpControl
-from corosyncd.executive.reload_plan import plan, refusals
+from corosyncd.executive.reload_plan import plan
 from corosyncd.icmap.values import text, uint64
 from corosyncd.log.levels import Priority
 from corosyncd.log.records import Record
 from corosyncd.log.settings import from_keys
 from corosyncd.log.sink import Sink
-from corosyncd.totem.config import derive
 from corosyncd.totem.ring import State
 from corosyncd.totem.wire import FrameType
 from corosyncd.transport.udp import MulticastConfig, UdpTransport
-from corosynclab.lab import merged
 from libvotequorum import messages
 from tests.support import knet_network, totem_cluster
-from tests.support.config_files import load_text
 from tests.support.live_settings import OBSERVED, observes
 from tests.support.quorum_cluster import QuorumCluster
-from tests.unit.engines.test_wd import Guarded
-
-
-def node(number, links=(0, 1)):
-    return {"nodeid": number, "name": f"node{number}"} | {f"ring{link}_addr": f"10.{link}.0.{number}" for link in links}
-
-
-BASE = {
-    "totem": {"version": 2, "crypto_cipher": "none"},
-    "nodelist": {"node": [node(1), node(2), node(3)]},
-    "quorum": {"provider": "corosync_votequorum"},
-}
-
-
-class File:
-    """A node's configuration file and its map."""
-
-    def __init__(self, folder):
-        self.folder = folder
-        self.outcome = self.load()
-        self.keys = dict(self.outcome.keys)
-
-    def load(self, **sections):
-        return load_text(self.folder, yaml.safe_dump(merged(BASE, sections)))
-
-    def refusals(self, outcome):
-        return refusals(outcome, self.keys, self.outcome.links, (1, 2, 3))
-
-    def reload(self, **sections):
-        outcome = self.load(**sections)
-        assert self.refusals(outcome) == []
-        self.keys = plan(self.keys, dict(outcome.keys)).applied_to(self.keys) | file_keys(outcome)
-        self.outcome = outcome
-        return derive(totem_settings(self.keys.items()), 3)
+from tests.unit.daemon.reloading import File, link, node, reload_knet, seconds_until, sent, time_to_go_down
+from tests.unit.engines.watchdog_bench import Guarded
 
 
 @pytest.fixture
@@ -115,10 +77,6 @@ def test_a_quorum_section_that_could_not_start_rejects_the_file(file):
 
 
 # Totem
-
-
-def sent(cluster, kind, number=1):
-    return [at for at, _receiver, frame in cluster[number].sent if frame[3] == kind]
 
 
 def longest_gap(times):
@@ -258,10 +216,6 @@ def test_totem(file, settings, measure, expected):
 # knet
 
 
-def link(network, number=0):
-    return network.nodes[1].hosts[2].links[number]
-
-
 def datagrams(network):
     """What node 1 sends to node 2 for a compressible frame of 9 kB, by link."""
     network.nodes[1].send([], 2, knet_network.frame(b"".join(b"%d," % (n * n % 97) for n in range(3000))))
@@ -276,18 +230,6 @@ def pings_in_ten_seconds(network):
     link(network).clear()
     network.run(10)
     return link(network).counters["tx_ping_packets"]
-
-
-def seconds_until(network, condition):
-    start = network.now
-    while not condition() and network.now < start + 60:
-        network.run(0.1)
-    return network.now - start
-
-
-def time_to_go_down(network):
-    network.lose = lambda *_: True
-    return seconds_until(network, lambda: not link(network).connected)
 
 
 def pongs_to_come_up(network):
@@ -326,12 +268,6 @@ LINK = [
     ({"knet_pong_count": 6}, pongs_to_come_up, 7, 7),
     ({"knet_ping_precision": 2}, latency_after_one_slow_pong, 0.05, 0.052),
 ]
-
-
-def reload_knet(file, network, totem):
-    published = file.reload(totem=totem).published
-    transport = Mock(configure=lambda config, *_: network.nodes[1].configure(config, network.now))
-    KnetControl(transport).apply_settings(file.outcome, file.keys, published)
 
 
 @observes("totem", *(name for settings, *_ in KNET for name in settings))

@@ -8,7 +8,7 @@ from corosyncd.engines.cpg.rejoin import MEMBERS_LIMIT
 from corosyncd.engines.testing import Cluster
 from corosyncd.icmap.values import uint32
 from libcpg.messages import LeaveRequest, Reason
-from tests.unit.engines.test_cpg_sync import change, changes, join, members
+from tests.unit.engines.cpg_members import change, changes, join, members
 
 PEER, OLD, NEW = 10, 20, 21
 

@@ -4,60 +4,23 @@ from __future__ import annotations
 
 import pytest
 
-from coroipc.errors import Status
-from coroipc.layouts import decode, encode
-from coroipc.messages import status_of
+from coroipc.layouts import encode
 from corosyncd.engines.cpg import wire
 from corosyncd.engines.cpg.engine import CpgEngine
 from corosyncd.engines.cpg.wire import Function
-from corosyncd.engines.engine import Client, MulticastClass
+from corosyncd.engines.engine import MulticastClass
 from corosyncd.engines.testing import Cluster, Node
 from corosyncd.totem.events import RingId
 from libcpg.messages import (
     LIST_LIMIT,
-    Address,
-    ConfigurationChange,
     Deliver,
     JoinRequest,
     LeaveRequest,
     McastRequest,
-    MembershipRequest,
-    MembershipResponse,
     TotemConfiguration,
-    WireEvent,
     decode_event,
 )
-
-Places = list[tuple[int, int]]
-
-
-def join(node: Node, pid: int, group: bytes = b"g") -> Client:
-    """A program that has asked to join."""
-    client = node.connect(pid)
-    (answer,) = node.request(client, encode(JoinRequest(group, pid)))
-    assert status_of(answer) == Status.OK
-    return client
-
-
-def events(node: Node, client: Client) -> list[WireEvent]:
-    return [decode_event(event) for event in node.host.take_events(client)]
-
-
-def changes(node: Node, client: Client) -> list[ConfigurationChange]:
-    return [event for event in events(node, client) if isinstance(event, ConfigurationChange)]
-
-
-def members(node: Node, group: bytes = b"g") -> Places:
-    """The group as the node's engine knows it."""
-    (answer,) = node.request(node.connect(), encode(MembershipRequest(group)))
-    return [(address.nodeid, address.pid) for address in decode(MembershipResponse, answer).members]
-
-
-def change(group: bytes, present: Places, *, joined: Places = (), left: Places = (), reason: int) -> ConfigurationChange:  # type: ignore[assignment]
-    entries = tuple(Address(*place) for place in present)
-    went = tuple(Address(*place, reason) for place in left)
-    came = tuple(Address(*place, reason) for place in joined)
-    return ConfigurationChange(group, entries, went, came)
+from tests.unit.engines.cpg_members import change, changes, events, join, members
 
 
 @pytest.fixture

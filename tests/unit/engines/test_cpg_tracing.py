@@ -7,7 +7,7 @@ from corosyncd.engines.engine import KeyChange
 from corosyncd.engines.testing import Cluster
 from corosyncd.icmap.values import text, uint32
 from libcpg.messages import Fragment
-from tests.unit.engines.test_cpg_groups import Program
+from tests.unit.engines.cpg_program import Program
 
 ADDRESS = "r(0) ip(10.0.0.2) "
 

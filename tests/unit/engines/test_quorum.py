@@ -18,39 +18,16 @@ from corosyncd.totem.events import RingId
 from libquorum import messages
 from libquorum.messages import Model, Provider, Request, Track
 from tests.support.quorum_cluster import QuorumCluster, configuration, quorum_engine
+from tests.unit.engines.quorum_rounds import PROVIDER, RING, connect, events, round_of
 
-PROVIDER = {"quorum.provider": text("corosync_votequorum")}
-RING = RingId(1, 0xD)
 PRIMARY = "This node is within the primary component and will provide service."
 NOT_PRIMARY = "This node is within the non-primary component and will NOT provide any services."
-
-
-def connect(engine: QuorumEngine, model: int | None = None, track: int = 0) -> Client:
-    """A client, its model asked for and its tracking started where wanted."""
-    client = Client(id(object()), 100, 0, 0)
-    engine.client_connected(client)
-    if model is not None:
-        engine.request(client, Request.MODEL_GETTYPE, encode(messages.ModelGettypeRequest(model)))
-    if track:
-        engine.request(client, Request.TRACKSTART, encode(messages.TrackstartRequest(track)))
-    return client
 
 
 def answers(engine: QuorumEngine, host: FakeHost, client: Client, body: bytes) -> bytes:
     host.take_responses(client)
     (response,) = testing.answers(engine, host, client, body)
     return response
-
-
-def events(host: FakeHost, client: Client) -> list[messages.Event]:
-    return [messages.decode_event(event) for event in host.take_events(client)]
-
-
-def round_of(engine: QuorumEngine, members: tuple[int, ...], transitional: tuple[int, ...] = (), ring: RingId = RING) -> None:
-    """A configuration and its round, up to the quorum engine's activation."""
-    engine.configuration_changed(transitional, members, ring)
-    assert engine.sync_process()
-    assert engine.sync_activate()
 
 
 # Membership -----------------------------------------------------------------------------------------------------------------

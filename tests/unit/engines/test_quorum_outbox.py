@@ -6,7 +6,7 @@ from corosyncd.engines.quorum.engine import QuorumEngine
 from corosyncd.engines.quorum.outbox import DISPATCH_SECONDS, HELD_LIMIT
 from corosyncd.engines.testing import FakeHost
 from libquorum.messages import Model, Track
-from tests.unit.engines.test_quorum import PROVIDER, RING, connect, events, round_of
+from tests.unit.engines.quorum_rounds import PROVIDER, RING, connect, events, round_of
 
 LIST, DECISION = "NodeListNotification", "QuorumNotification"
 

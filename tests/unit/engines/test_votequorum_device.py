@@ -17,30 +17,13 @@ from corosyncd.totem.events import RingId
 from libvotequorum import messages
 from libvotequorum.messages import InfoFlag, QdeviceRegisterRequest, Track
 from tests.support.quorum_cluster import QuorumCluster, cluster
+from tests.unit.engines.device_requests import ask, poll, register
 
 DEVICE: dict[str, Any] = {"device_model": "net"}
 
 
-def ask(ring: QuorumCluster, body: bytes, node: int = 1) -> Status:
-    """The status of one request, waiting for the ring where the answer does."""
-    client = ring[node].connect()
-    responses = ring[node].request(client, body)
-    ring.run()
-    (response,) = responses or ring[node].host.take_responses(client)
-    return Status(status_of(response))
-
-
-def register(ring: QuorumCluster, name: str = "qd", node: int = 1) -> Status:
-    return ask(ring, encode(messages.QdeviceRegisterRequest(name)), node)
-
-
 def unregister(ring: QuorumCluster, name: str = "qd", node: int = 1) -> Status:
     return ask(ring, encode(messages.QdeviceUnregisterRequest(name)), node)
-
-
-def poll(ring: QuorumCluster, vote: bool = True, name: str = "qd", node: int = 1, ring_id: RingId | None = None) -> Status:
-    representative, sequence = ring_id or ring.vote_count(node).votes.ring_id
-    return ask(ring, encode(messages.QdevicePollRequest(name, vote, representative, sequence)), node)
 
 
 def master_wins(ring: QuorumCluster, allow: bool, node: int = 1) -> Status:

@@ -4,7 +4,7 @@ import pytest
 
 from corosyncd.engines.engine import Client
 from corosyncd.link.messages import ConfigurationChanged, SyncAbort, SyncActivate, SyncActivated
-from tests.unit.engines.test_host_core import Bench, ToyEngine
+from tests.unit.engines.host_bench import Bench, ToyEngine
 
 CLIENTS = (Client(1, 10, 0, 0), Client(2, 20, 0, 0))
 

@@ -1,10 +1,7 @@
 """The catalog agrees with every logging call, including those on error paths that no other test reaches."""
 
-import ast
 import re
 from contextlib import suppress
-from functools import cache
-from pathlib import Path
 from string import Formatter
 
 import pytest
@@ -13,31 +10,10 @@ from corosyncctl.logs.levels import level_of
 from corosyncctl.logs.texts import PATTERNS, recognise
 from corosyncd.log.catalog import CATALOG, SECTIONS
 from corosyncd.log.event import RESERVED
-from corosyncd.log.levels import WORDS
 from corosyncd.log.template import fill
+from tests.support.log_calls import SOURCE, calls
 
-SOURCE = Path(__file__).parents[3] / "corosyncd"
 DIAGNOSED = {name: set(re.compile(pattern.source).groupindex) for name, pattern in PATTERNS if name != "node_killed"}
-
-
-@cache
-def calls():
-    """The event name, the field names and the level of each logging call."""
-    found = []
-    for path in SOURCE.rglob("*.py"):
-        source = path.read_text()
-        bound = {}
-        for node in ast.walk(ast.parse(source)) if "log" in source else ():
-            match node:
-                case ast.Assign([ast.Name(variable)], ast.Call(ast.Attribute(attr="bind"), [], keywords)):
-                    bound[variable] = keywords
-                case ast.Call(ast.Attribute(receiver, method), [*_, name], keywords) if method in (*WORDS, "log"):
-                    logger = ast.unparse(receiver)
-                    fields = {keyword.arg for keyword in keywords + bound.get(logger, [])} - {"subsystem"}
-                    if ("log" in logger or logger in bound) and "message" not in fields:
-                        names = [name.body, name.orelse] if isinstance(name, ast.IfExp) else [name]
-                        found += [(each.value, fields, method) for each in names]
-    return found
 
 
 def placeholders(name, given=None):

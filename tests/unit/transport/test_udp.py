@@ -13,7 +13,7 @@ from corosyncd.config.addresses import BROADCAST
 from corosyncd.transport import udp
 from corosyncd.transport.datagrams import BindError
 from corosyncd.transport.udp import MulticastConfig, UdpTransport
-from tests.unit.transport.test_udpu import free_port, read, refusals
+from tests.unit.transport.sockets import free_port, read, refusals
 
 MEMBERS = {1: "127.0.0.1", 2: "127.0.0.2", 3: "127.0.0.3"}
 

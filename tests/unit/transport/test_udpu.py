@@ -14,15 +14,9 @@ import pytest
 
 from corosyncd.transport.datagrams import BindError, trains
 from corosyncd.transport.udpu import UdpuTransport
+from tests.unit.transport.sockets import free_port, read, refusals
 
 Pair = tuple[UdpuTransport, UdpuTransport]
-
-
-def free_port() -> int:
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-        sock.bind(("127.0.0.1", 0))
-        port: int = sock.getsockname()[1]
-        return port
 
 
 def require_ipv6() -> None:
@@ -42,18 +36,6 @@ def pair() -> Iterator[Pair]:
     yield one, two
     one.close()
     two.close()
-
-
-def read(transport: UdpuTransport, count: int) -> list[tuple[bytes, int]]:
-    """Datagrams as they were on the wire, with who sent them, once ``count`` have come."""
-    datagrams: list[tuple[bytes, int]] = []
-    while len(datagrams) < count:
-        readable, _, _ = select.select([transport], [], [], 5)
-        assert readable, f"only {len(datagrams)} of {count} datagrams came"
-        for content, segment, source in transport.receive():
-            step = segment or len(content)
-            datagrams += [(content[start : start + step], source) for start in range(0, len(content), step)]
-    return datagrams
 
 
 def everything(transport: UdpuTransport, count: int) -> list[bytes]:
@@ -156,12 +138,6 @@ def test_an_address_that_no_interface_has_yet_is_bound_all_the_same() -> None:
     with closing(UdpuTransport(1, {1: "192.0.2.1", 2: "127.0.0.1"}, free_port())) as transport:
         transport.send([b"frame"])
         assert transport.counters.send_unreachable == 1
-
-
-def refusals(transport: UdpuTransport) -> int:
-    """What the error queues tell, once they tell anything."""
-    assert select.select([transport.errors_fileno()], [], [], 5)[0]
-    return transport.refusals()
 
 
 @pytest.mark.parametrize(
