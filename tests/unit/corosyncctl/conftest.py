@@ -1,15 +1,27 @@
-"""Fixtures for the tests of ``explain``."""
+"""Fixtures for the tests of ``explain``, and of the commands that change a cluster."""
 
 import os
 import time
+from contextlib import nullcontext
 from datetime import datetime
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import MagicMock
 
 import pytest
 
+from corosyncctl import terminal
 from corosyncctl.__main__ import main
+from corosyncctl.change import rollout
+from corosyncctl.change.file_keys import all_keys_of
+from corosyncctl.commands import administration, dry_run, key, key_rotation, local_guard, quorum
+from corosyncctl.commands import map as map_command
 from corosyncctl.diagnose.collect import observe
+from corosyncctl.guard.facts import Dependents, Sbd
 from corosyncctl.logs import system_log
+from corosyncctl.ssh import TargetHost
+from tests.unit.corosyncctl.scripted_cluster import FILE, PATH, Cluster, scripted
+from tests.unit.corosyncctl.scripted_stack import Stacks
 
 
 @pytest.fixture(autouse=True)
@@ -38,3 +50,39 @@ def explain(tmp_path, capsys):
         time.tzset()
         yield run
     time.tzset()
+
+
+@pytest.fixture
+def cluster(monkeypatch):
+    return scripted(monkeypatch, Cluster)
+
+
+@pytest.fixture
+def changes(monkeypatch, tmp_path):
+    """Give the local commands a node with diskless sbd. Return a mock that records what they change."""
+    keys, done, cmap = all_keys_of({PATH: FILE}), MagicMock(), MagicMock()
+    view = scripted(monkeypatch, Cluster).view(1, keys)
+    for module in (administration, local_guard, quorum):
+        monkeypatch.setattr(module, "take", lambda: view)
+    monkeypatch.setattr(local_guard, "keys_in_force", lambda: keys)
+    monkeypatch.setattr(local_guard.dependents, "read", lambda: Dependents(sbd=Sbd(timeout=15)))
+    monkeypatch.setattr(dry_run, "planned_keys", lambda _path: keys)
+    for name in ("Cfg", "shut_down", "reload_cluster"):
+        monkeypatch.setattr(administration, name, done)
+    monkeypatch.setattr(quorum, "Votequorum", done)
+    values = [(name, SimpleNamespace(value=value.python())) for name, value in keys.items()]
+    cmap.__enter__.return_value = SimpleNamespace(items=lambda _prefix: values, set=done, delete=done)
+    monkeypatch.setattr(map_command, "_connect", lambda _: cmap)
+    (tmp_path / "key").write_bytes(b"key")
+    monkeypatch.setattr(key, "_hosts", lambda: [TargetHost(f"n{node}", node, "", node == 1) for node in (1, 2, 3)])
+    monkeypatch.setattr(key, "_rotatable", lambda _: (f"{tmp_path}/key", SimpleNamespace(knet_key=b"key"), []))
+    monkeypatch.setattr(key_rotation, "_prepare", done)
+    monkeypatch.setattr(key_rotation, "_INTERRUPTS", ())
+    return done
+
+
+@pytest.fixture
+def new_cluster(monkeypatch):
+    monkeypatch.setattr(rollout, "POLL_SECONDS", 0)
+    monkeypatch.setattr(terminal, "progress", lambda *_: nullcontext(lambda *line: print(*line)))  # rich is slow.
+    return lambda: scripted(monkeypatch, Stacks)

@@ -4,9 +4,12 @@ from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import NODES, settings_of
 from corosyncctl.change.file_keys import keys_of
 from corosyncctl.tool import Failed
-from tests.unit.corosyncctl.test_rollout import PATH, Cluster
+from tests.unit.corosyncctl.scripted_cluster import PATH, Cluster
 
 OLD, NEW = "corosyncd 1.0.0rc4", "corosyncd 2.0.0"
+UPGRADE = ["restart", "--all", "--run", NEW]
+READDRESS = ["node", "set", "n2=192.0.2.22,198.51.100.22"]
+ONLINE = {node: ["pacemaker"] for node in (1, 2, 3)}
 
 
 class Stacks(Cluster):
@@ -177,3 +180,8 @@ class Stacks(Cluster):
         if not request["backup"]:
             self.previous = previous
         return {}
+
+
+def take_down(cluster, node):
+    cluster.members.discard(node)
+    cluster.services[node] = []

@@ -9,7 +9,7 @@ from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.commands.set_setting import assign, parse
 from corosyncd.config import schema
 from corosyncd.config.setting import OnReload
-from tests.unit.corosyncctl.test_rollout import FILE, PATH, cluster  # noqa: F401
+from tests.unit.corosyncctl.scripted_cluster import FILE, PATH
 
 CHANGED = FILE.replace("token: 3650", "token: 9000")
 
@@ -40,7 +40,7 @@ def test_assignment_changes_one_setting_and_can_be_undone(name, setting):
     assert key not in settings_of(name, file.text)
 
 
-def test_config_set_edits_each_nodes_own_file(cluster, capsys):  # noqa: F811
+def test_config_set_edits_each_nodes_own_file(cluster, capsys):
     cluster.files[3] += "# Mine.\n"
     cluster.checked = {node: {"needs_restart": ["totem.netmtu"]} for node in (1, 2, 3)}
     assert main(["config", "set", "totem.token=9000", "totem.netmtu=1400"]) == 0
@@ -68,13 +68,13 @@ def test_config_set_edits_each_nodes_own_file(cluster, capsys):  # noqa: F811
         ("uidgid.uid=0", "cannot address one entry"),
     ],
 )
-def test_config_set_refuses(cluster, capsys, setting, reason):  # noqa: F811
+def test_config_set_refuses(cluster, capsys, setting, reason):
     assert main(["config", "set", setting]) == 1
     assert (reason in capsys.readouterr().err, cluster.changes()) == (True, [])
 
 
 @pytest.mark.parametrize("line", ["config set totem.interface.0.mcastport=6000", "config sync", "link remove 1"])
-def test_a_port_changes_only_while_all_nodes_are_stopped(cluster, capsys, line):  # noqa: F811
+def test_a_port_changes_only_while_all_nodes_are_stopped(cluster, capsys, line):
     cluster.checked = {3: {"needs_restart": ["totem.interface.0.mcastport"]}}
     assert main(line.split()) == 1
     assert ("only while all nodes are stopped: n3 is running" in capsys.readouterr().err, cluster.changes()) == (True, [])
@@ -108,7 +108,7 @@ def test_every_ring_setting_that_needs_a_restart_has_a_scope():
     ],
     ids=["stopped", "stopped and edited", "a member again", "cut off", "all stopped"],
 )
-def test_a_stale_node_cannot_revert_the_others(cluster, capsys, state):  # noqa: F811
+def test_a_stale_node_cannot_revert_the_others(cluster, capsys, state):
     vars(cluster).update({"files": {1: FILE, 2: CHANGED, 3: CHANGED}} | state)
     assert main(["config", "sync"]) == 1
     assert "totem.token on n2. Run corosyncctl config sync on n2" in capsys.readouterr().err
@@ -125,14 +125,14 @@ def test_a_stale_node_cannot_revert_the_others(cluster, capsys, state):  # noqa:
     ],
     ids=["a member", "stopped", "all stopped"],
 )
-def test_a_current_node_updates_a_stale_one(cluster, state):  # noqa: F811
+def test_a_current_node_updates_a_stale_one(cluster, state):
     vars(cluster).update(state)
     assert main(["config", "sync"]) == 0
     assert cluster.files[3] == CHANGED
 
 
 @pytest.mark.parametrize(("token", "warned"), [(3000, False), (10000, True)])
-def test_a_token_that_outgrows_the_devices_timeout_is_reported(cluster, capsys, token, warned):  # noqa: F811
+def test_a_token_that_outgrows_the_devices_timeout_is_reported(cluster, capsys, token, warned):
     device = "quorum:\n  device: {model: net, votes: 1, timeout: 10700, net: {host: q}}"
     cluster.in_force = FILE.replace("quorum:", device)
     cluster.files = dict.fromkeys(cluster.files, cluster.in_force)

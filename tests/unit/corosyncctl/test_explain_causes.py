@@ -8,22 +8,15 @@ import pytest
 
 from corosyncctl.logs import files, formats, sieve
 from tests.support.journals import ALL, REST, Journals
-from tests.unit.corosyncctl.test_explain_files import journal
+from tests.unit.corosyncctl.explanations import ABORTED, EXPIRED, journal, summary
 
 MARKER = f"-- Boot {'a' * 32} --"
-EXPIRED = "client (PID 13) watchdog expired - disable watchdog updates"
-ABORTED = "corosync.service: Main process exited, code=killed, status=6/ABRT"
 BROKEN_OFF = "without a shutdown on fir at 2025-06-02 09:00:00"
 NOTHING = "No departure or fence is recorded."
 
 
 def quiet():
     return Journals().quiet()
-
-
-def summary(output):
-    """Return the answer, and the chain of events on the next line."""
-    return " ".join(re.match(r"(.*)(?:\n(?!This is|The cause is)(.+))?", output.out).groups("")).strip()
 
 
 def advice(output):

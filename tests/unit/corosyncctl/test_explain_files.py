@@ -25,6 +25,7 @@ from corosyncctl.diagnose.collect import observe
 from corosyncctl.diagnose.model.case import Case
 from corosyncctl.logs import archives, formats
 from tests.support.journals import ALL, REST, Journals
+from tests.unit.corosyncctl.explanations import journal
 from tests.unit.corosyncctl.observations import view
 
 SYSLOG = "%b %d %H:%M:%S"
@@ -66,12 +67,6 @@ def zipped(files, method=zipfile.ZIP_DEFLATED):
 
 def each_line(change):
     return {name: "".join(f"{change(line)}\n" for line in text.splitlines()) for name, text in FILES.items()}
-
-
-def journal(line):
-    stamp, host, program, pid, text = re.fullmatch(r"(\S+) (\S+) ([\w-]+)\[?(\d*)\]?: (.*)", line).groups()
-    microseconds = f"{datetime.fromisoformat(stamp).timestamp():.0f}000000"
-    return {"__REALTIME_TIMESTAMP": microseconds, "_HOSTNAME": host, "SYSLOG_IDENTIFIER": program, "_PID": pid, "MESSAGE": text}
 
 
 def under(folder, files):

@@ -4,39 +4,22 @@ from dataclasses import replace
 
 import pytest
 
-from corosyncctl.change.file_keys import all_keys_of
 from corosyncctl.cluster.prediction import keys_from
 from corosyncctl.cluster.timers import Timers
-from corosyncctl.guard.facts import Dependents, Dlm, Forecast, Node, Pacemaker, PacemakerNode, Role, Sbd
+from corosyncctl.guard.facts import Dlm, Forecast, Role, Sbd
 from corosyncctl.guard.judge import judge
 from corosyncctl.guard.sbd import seconds_of
 from corosyncctl.guard.steps import Continue, Expect, How, Reconfigure, Start, Stop
-from tests.unit.corosyncctl.test_rollout import PATH, Cluster
+from tests.unit.corosyncctl.guarded_nodes import ONLINE, cluster, expect
 
 DEVICE = {"quorum.device.model": "net", "quorum.device.votes": 1}
 GFS2 = Dlm(["shared"], [["/mnt"]])
-ONLINE = Pacemaker({node: PacemakerNode(f"n{node}", True, resources=1, directories=["/mnt"]) for node in (1, 2, 3)})
 WITH_DLM = replace(ONLINE, dlm_resources=["dlm"])
-
-
-def cluster(count=3, *, two_node=False, stopped=(), keys=None, **dependents):
-    scripted = Cluster()
-    scripted.form(*range(1, count + 1), two_node=two_node)
-    scripted.members -= set(stopped)
-    in_force = {**all_keys_of({PATH: scripted.in_force}), **keys_from(keys or {})}
-    views = {node: scripted.view(node, in_force) for node in scripted.members}
-    return {node: Node(f"n{node}", node in views, views.get(node), in_force, Dependents(**dependents)) for node in scripted.files}
 
 
 def change(nodes, keys=None, *, without="none"):
     planned = {key: value for key, value in nodes[1].keys.items() if not key.endswith(without)} | keys_from(keys or {})
     return judge(nodes, [Reconfigure(dict.fromkeys(nodes, planned))])
-
-
-def expect(verdict, reason):
-    """Require an objection with this text or, for "", that there is none."""
-    texts = "\n".join(each.text for each in verdict.objections)
-    assert reason in texts if reason else not texts
 
 
 @pytest.mark.parametrize(

@@ -1,24 +1,18 @@
 """No command changes a cluster without asking the guard."""
 
-import argparse
 import json
-from types import SimpleNamespace
-from unittest.mock import MagicMock
 
 import pytest
 
 from corosyncctl.__main__ import main, parser
-from corosyncctl.change import hosts, lock
-from corosyncctl.change.file_keys import all_keys_of
-from corosyncctl.commands import administration, dry_run, key, key_rotation, local_guard, quorum
-from corosyncctl.commands import map as map_command
+from corosyncctl.commands import local_guard
 from corosyncctl.device.server import Server
 from corosyncctl.guard import proxmox
-from corosyncctl.guard.facts import Dependents, Pacemaker, PacemakerNode, Sbd
-from corosyncctl.ssh import TargetHost
+from corosyncctl.guard.facts import Dependents, Pacemaker, PacemakerNode
+from tests.unit.corosyncctl.command_tree import commands
+from tests.unit.corosyncctl.scripted_cluster import Cluster, scripted
+from tests.unit.corosyncctl.scripted_device import DeviceCluster
 from tests.unit.corosyncctl.scripted_stack import Stacks
-from tests.unit.corosyncctl.test_device import DeviceCluster
-from tests.unit.corosyncctl.test_rollout import FILE, PATH, Cluster
 
 READ_ONLY = "status,groups,events,explain,doctor,report,metrics,serve,wait,quarantine,map list,map get,map watch"
 LOCAL_FILES = "config new,config check,config show,config convert,config diff,key generate,install,reopen-logs"
@@ -54,15 +48,6 @@ LOCAL = {
 }
 
 
-def commands(current, *words):
-    if current.get_default("run"):
-        yield " ".join(words)
-    for action in current._actions:
-        if isinstance(action, argparse._SubParsersAction):
-            for name, each in action.choices.items():
-                yield from commands(each, *words, name)
-
-
 def test_every_command_is_classified():
     assert set(commands(parser(None))) == {*UNGUARDED, *OVER_SSH, *LOCAL}
 
@@ -70,14 +55,6 @@ def test_every_command_is_classified():
 @pytest.fixture
 def veto(monkeypatch):
     monkeypatch.setattr(proxmox, "check", lambda _nodes, _step, verdict: verdict.refuse("the guard objects"))
-
-
-def scripted(monkeypatch, kind):
-    cluster = kind()
-    monkeypatch.delenv("COROSYNC_INSTANCE", raising=False)
-    monkeypatch.setattr(hosts.Agents, "ask", cluster.ask)
-    monkeypatch.setattr(lock.ClusterLock, "acquire", cluster.acquire)
-    return cluster
 
 
 @pytest.mark.parametrize("option", ["", "--dry-run"])
@@ -92,30 +69,6 @@ def test_an_objection_stops_a_cluster_command_before_any_change(veto, monkeypatc
         cluster.previous = {1: "quorum:\n  device:\n    model: net\n"}
     assert main(f"{command} {arguments} {option}".split()) == 1
     assert ("the guard objects" in capsys.readouterr().err, cluster.changes()) == (True, [])
-
-
-@pytest.fixture
-def changes(monkeypatch, tmp_path):
-    """Give the local commands a node with diskless sbd. Return a mock that records what they change."""
-    keys, done, cmap = all_keys_of({PATH: FILE}), MagicMock(), MagicMock()
-    view = scripted(monkeypatch, Cluster).view(1, keys)
-    for module in (administration, local_guard, quorum):
-        monkeypatch.setattr(module, "take", lambda: view)
-    monkeypatch.setattr(local_guard, "keys_in_force", lambda: keys)
-    monkeypatch.setattr(local_guard.dependents, "read", lambda: Dependents(sbd=Sbd(timeout=15)))
-    monkeypatch.setattr(dry_run, "planned_keys", lambda _path: keys)
-    for name in ("Cfg", "shut_down", "reload_cluster"):
-        monkeypatch.setattr(administration, name, done)
-    monkeypatch.setattr(quorum, "Votequorum", done)
-    values = [(name, SimpleNamespace(value=value.python())) for name, value in keys.items()]
-    cmap.__enter__.return_value = SimpleNamespace(items=lambda _prefix: values, set=done, delete=done)
-    monkeypatch.setattr(map_command, "_connect", lambda _: cmap)
-    (tmp_path / "key").write_bytes(b"key")
-    monkeypatch.setattr(key, "_hosts", lambda: [TargetHost(f"n{node}", node, "", node == 1) for node in (1, 2, 3)])
-    monkeypatch.setattr(key, "_rotatable", lambda _: (f"{tmp_path}/key", SimpleNamespace(knet_key=b"key"), []))
-    monkeypatch.setattr(key_rotation, "_prepare", done)
-    monkeypatch.setattr(key_rotation, "_INTERRUPTS", ())
-    return done
 
 
 @pytest.mark.parametrize("command", LOCAL)

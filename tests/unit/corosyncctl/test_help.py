@@ -6,7 +6,7 @@ import pytest
 
 from corosyncctl.__main__ import COMMANDS, main, parser
 from corosyncctl.commands.help import GROUPS
-from tests.unit.corosyncctl.test_guarded_commands import commands
+from tests.unit.corosyncctl.command_tree import commands
 
 
 def test_each_command_is_in_one_group():

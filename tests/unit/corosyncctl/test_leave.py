@@ -9,7 +9,7 @@ from corosyncctl.cluster.prediction import Partition
 from corosyncctl.cluster.units import Dependent
 from corosyncctl.commands import administration, local_guard, quorum
 from corosyncctl.guard.facts import Dependents
-from tests.unit.corosyncctl.test_quorum_guard import FFSPLIT, device_view, keys, with_device
+from tests.unit.corosyncctl.voting import FFSPLIT, device_view, keys, with_device
 from tests.unit.engines.device_requests import poll
 
 

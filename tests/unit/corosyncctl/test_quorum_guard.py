@@ -8,13 +8,14 @@ from contextlib import nullcontext
 import pytest
 
 from corosyncctl.cluster.prediction import Partition, weights
-from corosyncctl.cluster.snapshot import ObservedNode, Snapshot, Votes, _device, _votes
+from corosyncctl.cluster.snapshot import ObservedNode, Snapshot, Votes
 from corosyncctl.guard.split_brain import Electorate, find_split
 from corosyncctl.guard.vote_change import Participant, Plan, check
 from corosyncctl.tool import Failed
 from corosyncd.engines.votequorum import wire
 from corosyncd.engines.votequorum.configuration import StaticKeys, read
-from tests.support.quorum_cluster import QuorumCluster, configuration
+from tests.support.quorum_cluster import QuorumCluster
+from tests.unit.corosyncctl.voting import FFSPLIT, device_view, keys, view_of, with_device
 from tests.unit.engines.device_requests import poll, register
 
 OPTIONS = [
@@ -29,17 +30,6 @@ OPTIONS = [
     {"expected_votes": 5},
 ]
 LMS = {"device_model": "net", "device_net.algorithm": "lms"}
-FFSPLIT = {"device_model": "net", "device_votes": 1}
-
-
-def keys(count, votes=None, **options):
-    return configuration(range(1, count + 1), votes, **options)
-
-
-def view_of(cluster, node=1):
-    votes = cluster.vote_count(node).votes
-    nodes = tuple(ObservedNode(id, f"n{id}", id in votes.members, each.votes, ()) for id, each in sorted(votes.nodes.items()))
-    return Snapshot("test", node, votes.quorate, 1, 4, _votes(cluster.info(node)), nodes, 1, 0, 0)
 
 
 def partition_of(cluster):
@@ -280,21 +270,6 @@ def test_a_large_cluster_is_judged_in_seconds():
     started = time.process_time()
     assert judge(keys(48, votes), keys(47, votes), leaver=48) == ""
     assert time.process_time() - started < 5
-
-
-def with_device(count, voting, options=FFSPLIT):
-    """Return running engines, of which only those in ``voting`` have the device's vote."""
-    cluster = QuorumCluster(range(1, count + 1), keys(count, **options))
-    for node in voting:
-        register(cluster, node=node)
-        poll(cluster, node=node)
-    return cluster
-
-
-def device_view(cluster, node):
-    view = view_of(cluster, node)
-    nodes = tuple(each._replace(device=_device(cluster.info(each.id), True) if each.member else None) for each in view.nodes)
-    return view._replace(nodes=nodes)
 
 
 @pytest.mark.parametrize("asked", [1, 2, 4])

@@ -19,8 +19,7 @@ from corosyncctl.host import dependents, dlm, init_system, pacemaker, sbd, shutd
 from corosyncctl.stack import apt, operations
 from corosyncctl.stack import pacemaker as stack_pacemaker
 from corosyncctl.tool import Failed
-from tests.unit.corosyncctl.test_guard import ONLINE, cluster, expect
-from tests.unit.corosyncctl.test_guarded_commands import changes  # noqa: F401
+from tests.unit.corosyncctl.guarded_nodes import ONLINE, cluster, expect
 
 HANGS = "hangs"
 SOCKET = "0000000000000000: 00000002 00000000 00010000 0001 01 4711 @pacemakerd@@@\n"
@@ -60,7 +59,7 @@ def host(tmp_path, monkeypatch):
 
 
 @pytest.fixture
-def command(changes, host, monkeypatch):  # noqa: F811
+def command(changes, host, monkeypatch):
     """Return a function that runs a local command on that host. It returns the exit status, and whether anything changed."""
     monkeypatch.setattr(local_guard.dependents, "read", READ)
     monkeypatch.setattr(administration, "Cpg", MagicMock(), raising=False)

@@ -6,43 +6,20 @@ from itertools import count
 
 import pytest
 
-from corosyncctl import terminal
 from corosyncctl.__main__ import main
-from corosyncctl.change import hosts, lock, rollout
+from corosyncctl.change import rollout
 from corosyncctl.change.edits import settings_of
 from corosyncctl.stack import apt
 from corosyncctl.tool import Failed
-from tests.unit.corosyncctl.scripted_stack import NEW, OLD, Stacks
-from tests.unit.corosyncctl.test_rollout import FILE, PATH
+from tests.unit.corosyncctl.scripted_cluster import FILE, PATH
+from tests.unit.corosyncctl.scripted_stack import NEW, OLD, ONLINE, READDRESS, UPGRADE, take_down
 
-UPGRADE = ["restart", "--all", "--run", NEW]
-READDRESS = ["node", "set", "n2=192.0.2.22,198.51.100.22"]
 GFS2 = {3: {"dlm": {"lockspaces": ["gfs"]}}}
-ONLINE = {node: ["pacemaker"] for node in (1, 2, 3)}
-
-
-@pytest.fixture
-def new_cluster(monkeypatch):
-    def make():
-        scripted = Stacks()
-        monkeypatch.setattr(hosts.Agents, "ask", scripted.ask)
-        monkeypatch.setattr(lock.ClusterLock, "acquire", scripted.acquire)
-        return scripted
-
-    monkeypatch.delenv("COROSYNC_INSTANCE", raising=False)
-    monkeypatch.setattr(rollout, "POLL_SECONDS", 0)
-    monkeypatch.setattr(terminal, "progress", lambda *_: nullcontext(lambda *line: print(*line)))  # rich is slow.
-    return make
 
 
 @pytest.fixture
 def cluster(new_cluster):
     return new_cluster()
-
-
-def take_down(cluster, node):
-    cluster.members.discard(node)
-    cluster.services[node] = []
 
 
 @pytest.mark.parametrize(("line", "order"), [(["restart", "--all"], [1, 3, 2]), (UPGRADE, [3, 2, 1])])

@@ -5,13 +5,15 @@ import pytest
 from corosyncctl.__main__ import main
 from corosyncctl.change import rollout
 from corosyncctl.stack import resources
-from tests.unit.corosyncctl import test_stack
-from tests.unit.corosyncctl.scripted_stack import NEW, OLD
-from tests.unit.corosyncctl.test_stack import ONLINE, READDRESS, UPGRADE, take_down
+from tests.unit.corosyncctl.scripted_stack import NEW, OLD, ONLINE, READDRESS, UPGRADE, take_down
 
-cluster, new_cluster = test_stack.cluster, test_stack.new_cluster
 WEB, PRIMARY = ("web", False), ("db", True)
 STOPPING_N2 = [["stop", "n2"], ["restart", "n2"], READDRESS]
+
+
+@pytest.fixture
+def cluster(new_cluster):
+    return new_cluster()
 
 
 @pytest.fixture(autouse=True)

@@ -3,11 +3,8 @@
 import pytest
 
 from corosyncctl.__main__ import main
-from tests.unit.corosyncctl import test_stack
-from tests.unit.corosyncctl.scripted_stack import OLD
-from tests.unit.corosyncctl.test_stack import ONLINE, take_down
+from tests.unit.corosyncctl.scripted_stack import OLD, ONLINE, take_down
 
-new_cluster = test_stack.new_cluster
 WATCHDOG = {"stonith-watchdog-timeout": "40"}
 DISKLESS = {"sbd": {"timeout": 15}}
 DISK = {"sbd": {"diskless": False, "timeout": 15, "msgwait": 30}}
