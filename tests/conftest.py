@@ -9,6 +9,9 @@ from collections.abc import Generator
 import pytest
 from hypothesis import settings
 
+# pytest shows the values in a failed assertion only for test files and these helpers.
+pytest.register_assert_rewrite("tests.interop", "tests.unit", "tests.release.restarts", "tests.simulation.replication.steps")
+
 # A test must not fail merely because the machine is busy.
 settings.register_profile("corosyncd", deadline=None)
 settings.load_profile("corosyncd")
