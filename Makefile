@@ -38,11 +38,12 @@ unexport PYTHONDONTWRITEBYTECODE
 .DEFAULT_GOAL := help
 .PHONY: help setup demo lab test extensive pythons compiled lint types imports docs man samples check interop packages release-check release-status incidents changes monitoring chaos soak replication compare single-faults search reconfigure bounds fuzz mutate bench failover deb wheel format clean diagnosis
 
-# List the targets that have a ## comment, then the names of the others.
+# List the targets that have a ## comment, and the campaigns of tests/release/steps.py.
 help:
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 16
-	@printf '\nSpecialised test runs, described in the Makefile:\n'
-	@grep -hE '^[a-z-]+:[^#]*$$' $(MAKEFILE_LIST) | cut -d: -f1 | grep -vx help | xargs | fmt -w 80
+	@printf '\nCampaigns, for make release-check ONLY=NAME:\n'
+	@echo '  ring  operator  packaging  platforms  replication'
+	@echo 'The Makefile describes the targets that run a part of one, such as make chaos.'
 
 setup: $(STAMP)  ## create .venv with the development dependencies
 

@@ -1,4 +1,4 @@
-"""Run the release gate, or the named steps and campaigns. Needs root on a disposable Debian 12, PyPI and the git history.
+"""Run the release gate, or the named campaigns and steps. Needs root on a disposable Debian 12, PyPI and the git history.
 
 Results go to tests/release/ledger.jsonl. A piece that has passed runs again only with --again.
 Exit status: 0 if every selected piece has passed, 1 if one has failed, 2 for a missing requirement, 3 if some have yet to run.
@@ -22,7 +22,7 @@ from corosynclab.runner import minutes
 from corosynclab.workers import interrupt_once
 from tests.release.cache import CHECKOUT
 from tests.release.ledger import FAILED, Ledger, head
-from tests.release.steps import CAMPAIGNS, GATE, NOT_IN_DEBIAN, VARIABLES, current_name, pieces
+from tests.release.steps import CAMPAIGNS, GATE, NOT_IN_DEBIAN, OPTIONAL, VARIABLES, all_steps, current_name, pieces
 
 CLEANUP_SECONDS = 120
 MAKE_VARIABLES = re.findall(r"\$\(([A-Z]+)\b", (CHECKOUT / "Makefile").read_text())
@@ -92,18 +92,36 @@ def report(selected, ledger):
     return 1 if FAILED in map(ledger.result, selected) else 0 if passed == len(selected) else 3
 
 
+def select(name, gate, campaigns):
+    """Return the pieces of a campaign or a step, or a single piece."""
+    if name in campaigns:
+        return pieces(campaigns[name])
+    return [piece for piece in pieces(all_steps(gate, campaigns)) if f"{piece.name}/".startswith(f"{name}/")]
+
+
+def possible(due, required):
+    """Return the pieces, without those that lack an optional need and are not ``required``."""
+    kept = []
+    for piece in due:
+        absent = [need for need in piece.step.needs if need in OPTIONAL and not is_present(need)]
+        if absent and piece not in required:
+            print(f"{piece.name} is left out, because {absent[0]} is missing.")
+        else:
+            kept.append(piece)
+    return kept
+
+
 def main(root=CHECKOUT, gate=GATE, campaigns=CAMPAIGNS, version=VERSION):
-    choices = f"the gate's steps are {', '.join(gate)}; the campaigns are {', '.join(campaigns)}"
+    choices = f"the gate's steps are {', '.join(gate)}; the campaigns are {', '.join(campaigns)} (--status lists their steps)"
     parser = argparse.ArgumentParser(prog="python -m tests.release", description=__doc__)
-    parser.add_argument("names", nargs="*", type=current_name, metavar="STEP[/PIECE]", help=f"{choices} (default: the gate)")
+    parser.add_argument("names", nargs="*", type=current_name, metavar="NAME[/PIECE]", help=f"{choices}; default: the gate")
     parser.add_argument("--status", action="store_true", help="only print the results")
     parser.add_argument("--minutes", type=minutes, default=math.inf, help="stop after this time")
     parser.add_argument("--again", action="store_true", help="also run what has passed, as after a fix that can affect it")
     options = parser.parse_args()
-    known = pieces(gate | campaigns)
-    named = {name: [each for each in known if f"{each.name}/".startswith(f"{name}/")] for name in options.names or gate}
+    named = {name: select(name, gate, campaigns) for name in options.names or gate}
     if unknown := [name for name in named if not named[name]]:
-        parser.error(f"unknown step {unknown[0]}; {choices}")
+        parser.error(f"unknown campaign or step {unknown[0]}; {choices}")
     selected = {piece.name: piece for found in named.values() for piece in found}.values()
     ledger = Ledger(root, version, gate)
     try:
@@ -115,6 +133,7 @@ def main(root=CHECKOUT, gate=GATE, campaigns=CAMPAIGNS, version=VERSION):
         parser.exit(2, f"the release check needs a git checkout: {error.stderr}")
     if options.status:
         return report(selected, ledger)
+    due = possible(due, [piece for name in named if name not in campaigns for piece in named[name]])
     if advice := missing(due):
         parser.exit(2, "".join(f"{line}\n" for line in advice))
     if options.again:

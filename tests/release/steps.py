@@ -1,4 +1,4 @@
-"""The release gate and the campaigns. docs/internals/verification.md says why each step is in the gate, or when to run it.
+"""The release gate and the campaigns. docs/internals/verification.md explains the gate's steps, and when to run each campaign.
 
 A run that has a make target is defined only once: either the step calls the target, or the target calls the step.
 Every test belongs to a step: see tests/unit/project/test_gates.py.
@@ -93,8 +93,65 @@ GATE = {
 }
 """What a release must pass, in three to four hours on two cores. It needs only packages from Debian, PyPI and conda-forge."""
 
-CAMPAIGNS = {
-    "barriers": Step(release("test_barriers.py"), ("herd7",)),
+RING = {
+    # More seeds, and the variants of tests that CI leaves out.
+    "seeds": Step(seeds(f"corosyncsim run {SIMULATED} --jobs 2 --seeds {{first}}-{{last}}", 151, 1000, 125)),
+    "quarantine": Step(seeds("corosyncsim run --plans quarantine --seeds {first}-{last}", 1, 500, 125)),
+    "extensive": Step(
+        [
+            *pytest("--numprocesses 3 --dist loadfile tests/unit tests/fuzz"),
+            *pytest(f"{SLOW} tests/simulation", 5),
+            *pytest(f"{SLOW} --dist loadfile tests/cluster", 2),
+        ],
+        ("groff-base",),
+    ),
+    # The decoders of the pure build. Coverage guidance needs the fuzz extra.
+    "fuzz": Step(["make fuzz"]),
+    # The interop tests that CI leaves out, and mixed rings with the newest Corosync.
+    "interop": Step(
+        pytest(
+            f"{SLOW} --dist loadfile tests/interop" + "".join(f" --ignore=tests/interop/test_{name}.py" for name in OWN_STEP), 3
+        )
+        + release("test_newest_corosync.py"),
+        (*C_CLIENTS, *MACHINES, *CLUSTER_STACK, "libcfg-dev", "libsam-dev", "libqb-dev", "corosync-notifyd", "openssh-server"),
+    ),
+    # Order, leaks and overload on real daemons.
+    "chaos": Step(["make chaos SEED=2 NODES=3 UPSTREAM=2", "make chaos SEED=1 TRANSPORT=udpu"], C_CLIENTS),
+    "soak": Step(["make soak BUILD=build/compiled"], C_CLIENTS),
+    "load": Step(pytest("tests/interop/test_load.py"), C_CLIENTS),
+    # corosyncd does no worse than Corosync.
+    "compare": Step(make("compare", 14), (*C_CLIENTS, *DEVICE)),
+    "single-faults": Step([f"make single-faults ONLY={name}.*" for name in FAULTS], (*C_CLIENTS, *DEVICE)),
+    # A sick node or path costs one node, even if it boots again.
+    "compare-sick": Step(make("compare SEED=1000 SCENARIOS=20", 3), (*C_CLIENTS, *DEVICE)),
+    "broken-path": Step(release("test_broken_path.py", 3), (*LAB, *COMPILER, *CLUSTER_STACK)),
+    # Under Pacemaker, a resource never runs twice, and recovers in time; also with sbd and DLM on real kernels.
+    "fencing": Step(release("test_fencing.py", 6), (*LAB, *CLUSTER_STACK)),
+    "pauses": Step(release("test_pauses.py", 2), (*LAB, *COMPILER, *CLUSTER_STACK)),
+    "owners": Step(release("test_owners.py", 6), GUESTS),
+    # The benchmarks still run.
+    "bench": Step(pytest("tests/interop/test_bench.py"), C_CLIENTS),
+}
+OPERATOR = {
+    # Reloads act as on Corosync, and settings work at their bounds.
+    "reconfigure": Step(make("reconfigure", 4), (*C_CLIENTS, *CLUSTER_STACK)),
+    "bounds": Step(["make bounds"], LAB),
+    # Commands do no harm, even if they are interrupted.
+    "changes": Step(make("changes", 6), (*C_CLIENTS, *DEVICE, "openssh-server")),
+    "commands": Step(release("test_commands.py", 8), GUESTS),
+    # Restarts, migration and rollback cause no fence or loss of quorum.
+    "restart": Step(release("test_restart.py", 22), (*LAB, *MACHINES)),
+    "migration": Step(release("test_migration.py", 2), GUESTS),
+    # Pulled cables never give two quorums after `device add` on a new server.
+    "overlap": Step(release("test_device_overlap.py", 4), (*LAB, *DEVICE, "openssh-server")),
+    # The diagnosis is right, and its remedies work.
+    "incidents": Step(["make incidents"], (*LAB, "iputils-ping")),
+    "diagnosis": Step(make("diagnosis", 6), (*C_CLIENTS, *DEVICE, "iputils-ping")),
+    # The alert rules, the dashboard and the live page.
+    "monitoring": Step(["make monitoring"], (*LAB, "prometheus", "chromium")),
+}
+PACKAGING = {
+    # The Debian package, and the gate's packaging steps on Debian 13.
     "package": Step(pytest("tests/interop/test_package.py", 2), (*LAB, *MACHINES)),
     "debian13": Step(
         [
@@ -104,50 +161,27 @@ CAMPAIGNS = {
         ],
         (*LAB, *MACHINES, "dpkg-dev"),
     ),
+    # The other ways of installing.
     "fresh-host": Step([*release("test_fresh_host.py", 2), *release("test_sudo.py")], (*LAB, *MACHINES)),
-    "dist-upgrade": Step(release("test_dist_upgrade.py", 2), MACHINES),
     "install": Step(release("test_install.py -k 'not readme'", 2), (*COMPILER, *MACHINES, "python3-venv", "micromamba")),
+    # An upgrade from Debian 12 to 13.
+    "dist-upgrade": Step(release("test_dist_upgrade.py", 2), MACHINES),
+    # Failover and recovery under the shipped unit.
+    "systemd": Step(pytest("-m extensive tests/interop/test_systemd.py"), (*LAB, "systemd")),
+}
+PLATFORMS = {
+    # The supported versions of Python and of the dependencies.
     "pythons": Step(release("test_pythons.py -k conda", 5), (*COMPILER, "micromamba")),
     "oldest": Step(release("test_pythons.py -k oldest"), (*COMPILER, "micromamba")),
+    # A ring under QEMU, and the shared-memory rings against Arm's memory model.
     "aarch64": Step(release("test_emulated.py -k aarch64", 2), (*EMULATOR, "qemu-system-arm")),
+    "barriers": Step(release("test_barriers.py"), ("herd7",)),
+    # The daemon's own watchdog, under QEMU.
     "watchdog": Step(release("test_emulated.py -k watchdog", 3), (*EMULATOR, "qemu-system-x86")),
-    "systemd": Step(pytest("-m extensive tests/interop/test_systemd.py"), (*LAB, "systemd")),
-    "fencing": Step(release("test_fencing.py", 6), (*LAB, *CLUSTER_STACK)),
-    "pauses": Step(release("test_pauses.py", 2), (*LAB, *COMPILER, *CLUSTER_STACK)),
-    "broken-path": Step(release("test_broken_path.py", 3), (*LAB, *COMPILER, *CLUSTER_STACK)),
-    "restart": Step(release("test_restart.py", 22), (*LAB, *MACHINES)),
-    "owners": Step(release("test_owners.py", 6), GUESTS),
-    "commands": Step(release("test_commands.py", 8), GUESTS),
-    "migration": Step(release("test_migration.py", 2), GUESTS),
+    # The real pmxcfs and pvecm.
     "proxmox": Step([*release("test_pvecm.py", 2), *release("test_pmxcfs.py", 2)], (*LAB, *MACHINES, "PVE_CLUSTER")),
-    "extensive": Step(
-        [
-            *pytest("--numprocesses 3 --dist loadfile tests/unit tests/fuzz"),
-            *pytest(f"{SLOW} tests/simulation", 5),
-            *pytest(f"{SLOW} --dist loadfile tests/cluster", 2),
-        ],
-        ("groff-base",),
-    ),
-    "interop": Step(
-        pytest(
-            f"{SLOW} --dist loadfile tests/interop" + "".join(f" --ignore=tests/interop/test_{name}.py" for name in OWN_STEP), 3
-        )
-        + release("test_newest_corosync.py"),
-        (*C_CLIENTS, *MACHINES, *CLUSTER_STACK, "libcfg-dev", "libsam-dev", "libqb-dev", "corosync-notifyd", "openssh-server"),
-    ),
-    "load": Step(pytest("tests/interop/test_load.py"), C_CLIENTS),
-    "compare": Step(make("compare", 14), (*C_CLIENTS, *DEVICE)),
-    "single-faults": Step([f"make single-faults ONLY={name}.*" for name in FAULTS], (*C_CLIENTS, *DEVICE)),
-    "compare-sick": Step(make("compare SEED=1000 SCENARIOS=20", 3), (*C_CLIENTS, *DEVICE)),
-    "seeds": Step(seeds(f"corosyncsim run {SIMULATED} --jobs 2 --seeds {{first}}-{{last}}", 151, 1000, 125)),
-    "quarantine": Step(seeds("corosyncsim run --plans quarantine --seeds {first}-{last}", 1, 500, 125)),
-    "incidents": Step(["make incidents"], (*LAB, "iputils-ping")),
-    "diagnosis": Step(make("diagnosis", 6), (*C_CLIENTS, *DEVICE, "iputils-ping")),
-    "monitoring": Step(["make monitoring"], (*LAB, "prometheus", "chromium")),
-    "reconfigure": Step(make("reconfigure", 4), (*C_CLIENTS, *CLUSTER_STACK)),
-    "bounds": Step(["make bounds"], LAB),
-    "changes": Step(make("changes", 6), (*C_CLIENTS, *DEVICE, "openssh-server")),
-    "overlap": Step(release("test_device_overlap.py", 4), (*LAB, *DEVICE, "openssh-server")),
+}
+REPLICATION = {
     "replication": Step(
         [
             "python -m tests.simulation.replication.model",
@@ -156,11 +190,11 @@ CAMPAIGNS = {
         ],
         LAB,
     ),
-    "fuzz": Step(["make fuzz"]),
-    "chaos": Step(["make chaos SEED=2 NODES=3 UPSTREAM=2", "make chaos SEED=1 TRANSPORT=udpu"], C_CLIENTS),
-    "soak": Step(["make soak BUILD=build/compiled"], C_CLIENTS),
-    "bench": Step(pytest("tests/interop/test_bench.py"), C_CLIENTS),
 }
+CAMPAIGNS = {"ring": RING, "operator": OPERATOR, "packaging": PACKAGING, "platforms": PLATFORMS, "replication": REPLICATION}
+"""The longer runs, by the area that they check. Each step can also be selected by its own name."""
+OPTIONAL = ("herd7", "PVE_CLUSTER")
+"""Needs that neither Debian nor conda-forge can meet. Without them, a campaign runs its other steps."""
 FORMER_NAMES = {"campaign": "seeds", "failover": "systemd", "reload": "reconfigure", "sick": "compare-sick"}
 
 
@@ -172,3 +206,7 @@ def current_name(name: str) -> str:
 
 def pieces(steps: dict[str, Step]) -> list[Piece]:
     return [Piece(f"{name}/{number}", each, step) for name, step in steps.items() for number, each in enumerate(step.commands, 1)]
+
+
+def all_steps(gate: dict[str, Step] = GATE, campaigns: dict[str, dict[str, Step]] = CAMPAIGNS) -> dict[str, Step]:
+    return gate | {name: step for steps in campaigns.values() for name, step in steps.items()}

@@ -1,4 +1,4 @@
-"""Barriers on weakly ordered CPUs, and the refusal of unsupported ones. The campaign `barriers` has the memory-model check."""
+"""Barriers on weakly ordered CPUs, and the refusal of unsupported ones. The step `barriers` has the memory-model check."""
 
 import subprocess
 import sys

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.release.steps import CAMPAIGNS, GATE, NOT_IN_DEBIAN, VARIABLES, pieces
+from tests.release.steps import CAMPAIGNS, GATE, NOT_IN_DEBIAN, VARIABLES, all_steps, pieces
 
 pytestmark = pytest.mark.extensive
 
@@ -63,7 +63,7 @@ def selects(arguments, test, marks):
 
 @pytest.fixture(scope="module")
 def gates():
-    return python_commands("\n".join(piece.command for piece in pieces(GATE | CAMPAIGNS)))
+    return python_commands("\n".join(piece.command for piece in pieces(all_steps())))
 
 
 def test_every_test_is_in_a_gate_and_at_most_once_in_ci(gates, tmp_path):
@@ -84,7 +84,7 @@ def test_every_long_run_is_in_a_gate(gates):
 
 def test_no_long_run_is_defined_in_both_the_makefile_and_a_step():
     run = re.compile(r"(?<=-m )tests\.[\w.]+|(?<= )tests/\w+/test_\w+\.py")
-    in_steps = run.findall("\n".join(piece.command for piece in pieces(GATE | CAMPAIGNS)))
+    in_steps = run.findall("\n".join(piece.command for piece in pieces(all_steps())))
     assert set(in_steps) & set(run.findall((ROOT / "Makefile").read_text())) == set()
 
 
@@ -92,8 +92,13 @@ def test_the_gate_needs_only_packages():
     assert {need for step in GATE.values() for need in step.needs} & {*NOT_IN_DEBIAN, *VARIABLES} == {"micromamba"}
 
 
+def test_a_name_selects_one_thing():
+    assert len(all_steps()) == len(GATE) + sum(map(len, CAMPAIGNS.values()))
+    assert all(list(steps) == [name] for name, steps in CAMPAIGNS.items() if name in all_steps())
+
+
 @pytest.mark.parametrize(("heading", "steps"), [("The gate", GATE), ("Campaigns", CAMPAIGNS)])
-def test_the_manual_describes_each_step_once(heading, steps):
+def test_the_manual_describes_each_step_of_the_gate_and_each_campaign_once(heading, steps):
     section = (ROOT / "docs/internals/verification.md").read_text().split(f"### {heading}\n")[1].split("\n#")[0]
     first_column = "".join(re.findall(r"^\|[^|]*", section, re.MULTILINE))
     assert sorted(re.findall("`(.*?)`", first_column)) == sorted(steps)

@@ -25,7 +25,8 @@ PROGRAM = """
 import pathlib, sys
 from tests.release.__main__ import main
 from tests.release.steps import Step
-gate, campaigns = {"a": Step(["python one.py", "python two.py"])}, {"b": Step(["python three.py"])}
+gate = {"a": Step(["python one.py", "python two.py"])}
+campaigns = {"long": {"b": Step(["python three.py"]), "c": Step(["python one.py"], ("PVE_CLUSTER",))}}
 sys.exit(main(pathlib.Path(sys.argv.pop(1)), gate, campaigns, sys.argv.pop(1)))
 """
 
@@ -63,6 +64,11 @@ def test_interrupted_check_continues(check, signal, status):
 
 def test_a_campaign_runs_only_by_name(check):
     assert [check(), check("--status"), check("--status", "b"), check("b")] == [(0, "12"), (0, ""), (3, ""), (0, "3")]
+
+
+def test_a_campaign_runs_its_steps_but_leaves_out_one_that_lacks_optional_software(check, capfd):
+    assert [check("long", "c"), check("long"), check("--status", "b"), check("long")] == [(2, ""), (3, "3"), (0, ""), (3, "")]
+    assert "c/1 is left out, because PVE_CLUSTER is missing." in capfd.readouterr().out
 
 
 def test_results_count_only_for_their_version(check):
