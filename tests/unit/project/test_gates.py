@@ -17,8 +17,8 @@ from tests.release.steps import CAMPAIGNS, GATE, NOT_IN_DEBIAN, VARIABLES, all_s
 pytestmark = pytest.mark.extensive
 
 ROOT = Path(__file__).parents[3]
-NOT_TESTS = {"tests.release", "tests.mutation", "tests.release.samples"}
-"""The gate itself, a tool whose output needs judgement, and the generator of the manual's samples."""
+NOT_TESTS = {"tests.release", "tests.mutation", "tests.release.samples", "tests.release.guests"}
+"""The gate itself, a tool whose output needs judgement, the generator of the manual's samples, and the lab of guest kernels."""
 COLLECT = """
 import json, sys, pytest
 
