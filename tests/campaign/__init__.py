@@ -1,1 +1,0 @@
-"""What the campaigns on real daemons share: planned faults, and their timeline."""

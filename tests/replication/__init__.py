@@ -1,1 +1,0 @@
-"""Verification of libcpg.replication: a linearizability checker, a simulator and a chaos run."""
