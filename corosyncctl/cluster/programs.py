@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
-import tempfile
 from collections.abc import Sequence
 from typing import Final
 
+from coroipc.syscalls import memfd_create
 from corosyncctl.startup import SYSTEM_DIRECTORIES
 from corosyncctl.tool import Failed
 
@@ -67,7 +67,7 @@ def reply_of(command: Sequence[str], seconds: float) -> str:
 
 def run(*command: str, seconds: float = RUN_SECONDS) -> tuple[int, str]:
     """Return a command's exit status and last output. The output goes to a file, because a daemon would keep a pipe open."""
-    with tempfile.TemporaryFile() as output:
+    with os.fdopen(memfd_create("output"), "w+b") as output:  # No directory need be writable.
         try:
             status = subprocess.call(
                 command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True, timeout=seconds

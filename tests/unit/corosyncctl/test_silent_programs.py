@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+import tempfile
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import MagicMock
@@ -116,6 +117,13 @@ def test_a_setting_is_still_judged_under_a_silent_pacemaker(command, tmp_path, v
 )
 def test_nothing_is_refused_where_pacemaker_is_not_running(command, host, programs, line):
     host(**programs)
+    assert command(line) == (0, True)
+
+
+@pytest.mark.parametrize("line", ["expel n2", "leave", "map set quorum.expected_votes 9 --type u32"])
+def test_the_guard_needs_no_temporary_directory_without_pacemaker(command, tmp_path, monkeypatch, line):
+    """As in a container with a read-only root."""
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
     assert command(line) == (0, True)
 
 
