@@ -26,11 +26,13 @@ def forecast(
     """Predict a shutdown or, if ``killed``, a failure. The ``restarted`` nodes will have forgotten their failures by then."""
     if cib is None:
         return Forecast(error="it does not respond")
-    with tempfile.TemporaryDirectory() as folder:  # Only its owner can open it, and a CIB can contain passwords.
-        try:
+    try:
+        with tempfile.TemporaryDirectory() as folder:  # Only its owner can open it, and a CIB can contain passwords.
             return _simulate(Path(folder, "cib.xml"), deepcopy(cib), stopping, restarted, killed)
-        except Failed as failure:
-            return Forecast(error=str(failure))
+    except Failed as failure:
+        return Forecast(error=str(failure))
+    except OSError as error:
+        return Forecast(error=f"a copy of the CIB cannot be written: {error.strerror}")
 
 
 def _simulate(file: Path, cib: Element, stopping: Collection[int], restarted: Collection[int], killed: bool) -> Forecast:

@@ -7,6 +7,7 @@ import tempfile
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import MagicMock
+from xml.etree.ElementTree import Element
 
 import pytest
 
@@ -125,6 +126,15 @@ def test_the_guard_needs_no_temporary_directory_without_pacemaker(command, tmp_p
     """As in a container with a read-only root."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
     assert command(line) == (0, True)
+
+
+def test_expel_can_be_forced_if_no_forecast_can_be_written(command, tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
+    monkeypatch.setattr(pacemaker, "status", lambda: replace(ONLINE, properties={"stonith-enabled": "true"}))
+    monkeypatch.setattr(administration, "read_cib", lambda: Element("cib"))
+    assert command("expel n2") == (1, False)
+    assert "Pacemaker cannot tell what happens without n2" in capsys.readouterr().err
+    assert command("expel n2 --force") == (0, True)
 
 
 @pytest.mark.parametrize(("node", "result"), [(2, (1, False)), (3, (0, True))])
