@@ -110,7 +110,7 @@ def _check_forecast(nodes: Nodes, step: Stop, forecast: Forecast, verdict: Verdi
             "it again or clean it up",
             forceable=True,
         )
-    elif forecast.left_running and step.how is How.STOP and any(node.dependents.pacemaker for node in others):
+    elif forecast.left_running and step.how is How.STOP and any(node.dependents.runs_pacemaker for node in others):
         verdict.refuse(
             f"{listed(forecast.left_running)} is unmanaged or in maintenance mode, and would keep running on {names}, which is "
             "fenced if that ends while the node is stopped. Manage it again first",

@@ -1,6 +1,6 @@
 """Queries and controls this host's services, under systemd or OpenRC.
 
-Every function raises NoReply if systemctl times out, since that does not show that systemd or a service is absent.
+Every function raises NoReply if a query times out, since that does not show that the init system or a service is absent.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from functools import cache
 from typing import Final
 
 from corosyncctl.cluster import units
-from corosyncctl.cluster.programs import RUN_SECONDS, brief, reply_of, run
+from corosyncctl.cluster.programs import RUN_SECONDS, NoReply, brief, reply_of, run
 from corosyncctl.tool import Failed
 
 QUERY_SECONDS: Final = 20.0
@@ -25,6 +25,13 @@ def _ask(command: list[str]) -> str:
 
 def _systemctl(*arguments: str) -> str:
     return _ask(["systemctl", *arguments]).strip()
+
+
+def _openrc(*command: str) -> tuple[int, str]:
+    status, output = run(*command)
+    if status == -1 and shutil.which(command[0]):
+        raise NoReply(f"{' '.join(command)} did not finish within {RUN_SECONDS:g} s; try again")
+    return status, output
 
 
 @cache
@@ -41,14 +48,14 @@ def has(service: str) -> bool:
     """Return whether the init system can run a service."""
     if _is_systemd():
         return any(unit.get("LoadState") != "not-found" for unit in units.show([f"{service}.service"], "LoadState", ask=_ask))
-    return run("rc-service", "--exists", service)[0] == 0
+    return _openrc("rc-service", "--exists", service)[0] == 0
 
 
 def is_active(service: str) -> bool:
     """Return whether a service is running, starting or stopping."""
     if _is_systemd():
         return _systemctl("is-active", service) not in _INACTIVE
-    return bool(re.search(r"status: (started|starting|stopping)", run("rc-service", service, "status")[1]))
+    return bool(re.search(r"status: (started|starting|stopping)", _openrc("rc-service", service, "status")[1]))
 
 
 def active(services: Sequence[str]) -> list[str]:
@@ -63,7 +70,7 @@ def is_enabled(service: str) -> bool | None:
     """Return whether a service starts at boot; None if that is not known."""
     if _is_systemd():
         return {"enabled": True, "disabled": False}.get(_systemctl("is-enabled", service))
-    status, output = run("rc-update", "show")
+    status, output = _openrc("rc-update", "show")
     return None if status else service in (line.partition("|")[0].strip() for line in output.splitlines())
 
 

@@ -5,6 +5,7 @@ import subprocess
 import sys
 import tempfile
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from unittest.mock import MagicMock
 from xml.etree.ElementTree import Element
@@ -14,7 +15,7 @@ import pytest
 from corosyncctl.__main__ import main
 from corosyncctl.commands import administration, install, local_guard
 from corosyncctl.device import node as device
-from corosyncctl.guard.facts import Dependents
+from corosyncctl.guard.facts import Dependents, Forecast
 from corosyncctl.guard.judge import judge
 from corosyncctl.guard.steps import How, Start, Stop
 from corosyncctl.host import dependents, dlm, init_system, pacemaker, sbd, shutdown
@@ -32,9 +33,9 @@ READ = dependents.read
 @pytest.fixture
 def host(tmp_path, monkeypatch):
     """Return a function that installs programs on a host that has none. It takes their scripts, or HANGS."""
-    hanging, run = set(), subprocess.run
+    hanging = set()
 
-    def run_or_time_out(command, **options):
+    def run_or_time_out(run, command, **options):
         if command[0] in hanging:
             raise subprocess.TimeoutExpired(command, options["timeout"])
         return run(command, **options)
@@ -47,7 +48,8 @@ def host(tmp_path, monkeypatch):
             if script == HANGS:
                 hanging.add(program.name)
 
-    monkeypatch.setattr(subprocess, "run", run_or_time_out)
+    for name in ("run", "call"):
+        monkeypatch.setattr(subprocess, name, partial(run_or_time_out, getattr(subprocess, name)))
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.delenv("COROSYNC_INSTANCE", raising=False)
     (tmp_path / "sockets").touch()
@@ -151,6 +153,12 @@ def test_a_stop_needs_one_pacemaker_that_responds(how):
     expect(judge(nodes, [Stop([2], how)]), "")
 
 
+def test_a_silent_pacemaker_would_still_fence_a_stopped_node_with_an_unmanaged_resource():
+    nodes = cluster(pacemaker_silent=True)
+    nodes[2] = nodes[2]._replace(dependents=Dependents(ONLINE))
+    expect(judge(nodes, [Stop([2], How.STOP, Forecast(left_running=["db"]))]), "db is unmanaged")
+
+
 def test_a_pacemaker_that_has_lost_its_daemon_does_not_prevent_a_recovery():
     nodes = cluster(stopped=[1, 2, 3], pacemaker_silent=True)
     expect(judge(nodes, [Stop([1, 2, 3], How.STOP), Start([1, 2, 3])]), "")
@@ -187,6 +195,8 @@ def test_leave_does_not_bypass_a_silent_systemd_under_sbd(host, tmp_path, monkey
     [
         ("systemctl", init_system.is_running),
         ("systemctl", lambda: init_system.retire("pacemaker")),
+        ("rc-service", lambda: init_system.is_active("pacemaker")),
+        ("rc-service", lambda: init_system.has("pacemaker")),
         ("dpkg-query", lambda: apt.require_harmless("apt-get install corosyncd")),
         ("certutil", device._authority),
     ],
