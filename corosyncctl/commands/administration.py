@@ -11,6 +11,7 @@ from typing import Final
 
 from coroipc.errors import Busy, CorosyncError, LibraryError, TryAgain
 from corosyncctl.change.options import add_outage_argument
+from corosyncctl.cluster.programs import relying_on_fencing
 from corosyncctl.cluster.reload import Result, reload_cluster, table
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, ObservedNode, Snapshot, take
 from corosyncctl.cluster.units import restarting_dependents
@@ -144,8 +145,10 @@ def expel(options: argparse.Namespace) -> int:
     view, predicted = nodes[snapshot.node].dependents.pacemaker, None
     if view and node.id in view.nodes:
         predicted = forecast(read_cib(), [node.id], killed=True)
-    elif _runs_pacemaker(node):
+    elif runs := _runs_pacemaker(node):
         predicted = Forecast(error="it runs there, but cannot be asked here; run this on another node that runs Pacemaker")
+    elif runs is None and "Pacemaker" in relying_on_fencing():
+        predicted = Forecast(error="it may run there, but the CPG query failed; run this on another node that runs Pacemaker")
     step = Stop([node.id], How.KILL, predicted, allowed_outages=getattr(options, "allow_outage", ()))
     if not local_guard.permits(judge(nodes, [step]), force=options.force):
         return REFUSED
@@ -160,12 +163,12 @@ def expel(options: argparse.Namespace) -> int:
     return 0
 
 
-def _runs_pacemaker(node: ObservedNode) -> bool:
-    """Return whether a member is known to run Pacemaker, whose controllers all join one process group."""
+def _runs_pacemaker(node: ObservedNode) -> bool | None:
+    """Return whether a member runs Pacemaker, whose controllers all join one process group; None if the query fails."""
     with suppress(CorosyncError), Cpg() as cpg:
         cpg.timeout = ANSWER_SECONDS
         return any(each.nodeid == node.id and each.group.rstrip(b"\0") == b"crmd" for each in cpg.iterate())
-    return False
+    return None
 
 
 def _may_return(node: ObservedNode) -> str:

@@ -106,6 +106,7 @@ def changes(monkeypatch, tmp_path):
     monkeypatch.setattr(dry_run, "planned_keys", lambda _path: keys)
     for name in ("Cfg", "shut_down", "reload_cluster"):
         monkeypatch.setattr(administration, name, done)
+    monkeypatch.setattr(administration, "Cpg", MagicMock())
     monkeypatch.setattr(quorum, "Votequorum", done)
     values = [(name, SimpleNamespace(value=value.python())) for name, value in keys.items()]
     cmap.__enter__.return_value = SimpleNamespace(items=lambda _prefix: values, set=done, delete=done)

@@ -28,6 +28,7 @@ def on_node1(monkeypatch):
         view = device_view(cluster, 1)
         monkeypatch.setattr(administration, "take", lambda: view)
         monkeypatch.setattr(administration, "Cfg", MagicMock())
+        monkeypatch.setattr(administration, "Cpg", MagicMock())
         monkeypatch.setattr(administration, "shut_down", lambda force: [])
         monkeypatch.setattr(administration, "restarting_dependents", tuple)
         monkeypatch.setattr(local_guard, "keys_in_force", lambda: keys(count, **FFSPLIT))

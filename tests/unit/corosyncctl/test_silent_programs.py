@@ -12,7 +12,9 @@ from xml.etree.ElementTree import Element
 
 import pytest
 
+from coroipc.errors import LibraryError
 from corosyncctl.__main__ import main
+from corosyncctl.cluster import programs
 from corosyncctl.commands import administration, install, local_guard
 from corosyncctl.device import node as device
 from corosyncctl.guard.facts import Dependents, Forecast
@@ -67,7 +69,6 @@ def host(tmp_path, monkeypatch):
 def command(changes, host, monkeypatch):  # noqa: F811
     """Return a function that runs a local command on that host. It returns the exit status, and whether anything changed."""
     monkeypatch.setattr(local_guard.dependents, "read", READ)
-    monkeypatch.setattr(administration, "Cpg", MagicMock(), raising=False)
     return lambda line: (main(line.split()), changes.called)
 
 
@@ -114,12 +115,12 @@ def test_a_setting_is_still_judged_under_a_silent_pacemaker(command, tmp_path, v
 
 @pytest.mark.parametrize("line", ["expel n2", "leave", "map set quorum.expected_votes 9 --type u32"])
 @pytest.mark.parametrize(
-    "programs",
+    "tools",
     [{}, {"cibadmin": "exit 102", "systemctl": "echo inactive"}, {"systemctl": "exit 1"}, {"systemctl": HANGS}],
     ids=["no Pacemaker", "stopped", "no systemd", "systemd hangs"],
 )
-def test_nothing_is_refused_where_pacemaker_is_not_running(command, host, programs, line):
-    host(**programs)
+def test_nothing_is_refused_where_pacemaker_is_not_running(command, host, tools, line):
+    host(**tools)
     assert command(line) == (0, True)
 
 
@@ -143,6 +144,17 @@ def test_expel_can_be_forced_if_no_forecast_can_be_written(command, tmp_path, mo
 def test_expel_is_refused_if_only_the_other_node_runs_pacemaker(command, node, result):
     administration.Cpg().__enter__().iterate.return_value = [MagicMock(nodeid=node, group=b"crmd\0")]
     assert command("expel n2") == result
+
+
+def test_a_failed_group_query_refuses_expel_only_where_pacemaker_is_installed(command, host, changes, monkeypatch, capsys):  # noqa: F811
+    monkeypatch.setattr(programs, "SYSTEM_DIRECTORIES", ())
+    administration.Cpg.side_effect = LibraryError("cpg")
+    assert command("expel n2") == (0, True)
+    changes.reset_mock()
+    host(pacemakerd="")
+    assert command("expel n2") == (1, False)
+    assert "it may run there" in capsys.readouterr().err
+    assert command("expel n2 --force") == (0, True)
 
 
 @pytest.mark.parametrize("how", [How.STOP, How.RESTART, How.REMOVE])
