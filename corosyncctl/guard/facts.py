@@ -85,6 +85,8 @@ class Pacemaker:
     """The node that hosts each guest node or bundle replica."""
     watchdog_nodes: Sequence[str] = ()
     """The nodes, in lower case, to which a fence_watchdog device limits self-fencing; empty if all nodes do it."""
+    cache_unknown: bool = False
+    """Whether the controller did not list its cache, so that ``remembered`` may be incomplete."""
 
 
 @dataclass(frozen=True)

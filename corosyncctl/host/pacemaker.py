@@ -113,6 +113,7 @@ def parse(cib: Element, monitor: Element, dc: str, idle: bool, cache: str) -> Pa
         failures=[_failure(each, role_names) for each in monitor.iterfind("failures/failure")],
         guests=_guests(monitor),
         watchdog_nodes=_watchdog_nodes(cib),
+        cache_unknown=not cache,
     )
 
 

@@ -12,7 +12,7 @@ import re
 import time
 from typing import Final
 
-from corosyncctl.cluster.programs import output_of
+from corosyncctl.cluster.programs import output_of, reply_of
 from corosyncctl.tool import Failed
 
 PURGE_SECONDS: Final = 10.0
@@ -26,7 +26,7 @@ _PCMK_IPC_DISPATCH_SYNC: Final = 2
 
 def purge(node: int) -> None:
     """Ask all controllers to forget a node, and wait until the local one has. Other versions need nothing. Raises Failed."""
-    if not _AFFECTED.match(output_of(["crm_node", "--version"], PURGE_SECONDS) or ""):
+    if not _AFFECTED.match(reply_of(["crm_node", "--version"], PURGE_SECONDS)):
         return
     try:
         library = ctypes.CDLL(_LIBRARY)

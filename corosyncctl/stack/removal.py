@@ -58,4 +58,4 @@ class Removal:
 
     def _is_known(self, cluster: Cluster, host: TargetHost) -> bool:
         view = cluster.stacks[host].pacemaker
-        return view is None or not view.nodes or self._leaver.id in (*view.nodes, *view.remembered)
+        return view is None or not view.nodes or view.cache_unknown or self._leaver.id in (*view.nodes, *view.remembered)

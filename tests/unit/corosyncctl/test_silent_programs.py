@@ -21,8 +21,9 @@ from corosyncctl.guard.facts import Dependents, Forecast
 from corosyncctl.guard.judge import judge
 from corosyncctl.guard.steps import How, Start, Stop
 from corosyncctl.host import dependents, dlm, init_system, pacemaker, sbd, shutdown
-from corosyncctl.stack import apt, operations
+from corosyncctl.stack import apt, node_cache, operations
 from corosyncctl.stack import pacemaker as stack_pacemaker
+from corosyncctl.stack.removal import Removal
 from corosyncctl.tool import Failed
 from tests.unit.corosyncctl.test_guard import ONLINE, cluster, expect
 from tests.unit.corosyncctl.test_guarded_commands import changes  # noqa: F401
@@ -184,6 +185,14 @@ def test_neither_the_daemon_nor_the_cib_file_is_touched_under_a_silent_pacemaker
         stack_pacemaker._forget("", operations.Forget(99, "no cluster"))
 
 
+@pytest.mark.parametrize(("script", "unknown"), [(HANGS, True), ("exit 102", True), ("echo 1 n1 member", False)])
+def test_an_unread_node_cache_is_not_empty(host, script, unknown):
+    host(cibadmin="echo '<cib/>'", crm_mon="echo '<result><nodes/></result>'", crm_node=script)
+    view = replace(pacemaker.status(), nodes=ONLINE.nodes)
+    removal = Removal(MagicMock(), [], MagicMock(id=99))
+    assert removal._is_known(MagicMock(stacks={"n1": MagicMock(pacemaker=view)}), "n1") is unknown
+
+
 @pytest.mark.parametrize("script", [HANGS, "exit 1"])
 def test_sbd_is_seen_without_systemctl(host, tmp_path, script):
     host(systemctl=script)
@@ -210,6 +219,7 @@ def test_leave_does_not_bypass_a_silent_systemd_under_sbd(host, tmp_path, monkey
         ("rc-service", lambda: init_system.is_active("pacemaker")),
         ("rc-service", lambda: init_system.has("pacemaker")),
         ("dpkg-query", lambda: apt.require_harmless("apt-get install corosyncd")),
+        ("crm_node", lambda: node_cache.purge(3)),
         ("certutil", device._authority),
     ],
 )
