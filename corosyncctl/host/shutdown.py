@@ -19,7 +19,7 @@ from typing import Final
 from coroipc.errors import Busy, LibraryError, NotExist, TryAgain
 from coroipc.handshake import listener_of
 from corosyncctl.cluster import units
-from corosyncctl.cluster.programs import output_of
+from corosyncctl.cluster.programs import NoReply, output_of, reply_of
 from corosyncctl.cluster.snapshot import time_limit
 from corosyncctl.host import dlm, init_system, pacemaker, sbd
 from corosyncctl.tool import Failed, listed
@@ -89,11 +89,14 @@ def _is_listening() -> bool:
 def _request(force: bool) -> list[str]:
     with Cfg() as cfg:
         flag = ShutdownFlag.REGARDLESS if force else ShutdownFlag.REQUEST
-        if not _is_run_by_systemd(cfg):
+        if not (managed := _is_run_by_systemd(cfg)):
             if not force and sbd.has_process() and _is_in_unit(cfg):
                 raise Failed("systemd does not respond, and without it sbd would reset this host; see systemctl status corosync")
+            risks = ["systemd does not respond, and may start the daemon again"] if managed is None and _is_in_unit(cfg) else []
+            if risks and not force:
+                raise Failed(f"{risks[0]}; see systemctl status corosync")
             cfg.try_shutdown(flag)
-            return []
+            return risks
         dependents = units.restarting_dependents()
         if force:
             # systemd stops Pacemaker before the daemon and sbd, so the resources are down before the watchdog is disarmed.
@@ -110,9 +113,13 @@ def _request(force: bool) -> list[str]:
     return warnings
 
 
-def _is_run_by_systemd(cfg: Cfg) -> bool:
-    """Return whether the daemon behind this connection is the unit's, and not another instance or one started by hand."""
-    main = units.of_daemon("MainPID").get("MainPID", "0")
+def _is_run_by_systemd(cfg: Cfg) -> bool | None:
+    """Return whether this connection's daemon is the unit's, not another instance or one started by hand; None on a timeout."""
+    try:
+        found = units.show([units.UNIT], "MainPID", ask=lambda command: reply_of(command, init_system.QUERY_SECONDS))
+    except NoReply:
+        return None
+    main = found[0].get("MainPID", "0") if found else "0"
     if main == "0":
         return False
     try:

@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 import tempfile
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -209,6 +210,20 @@ def test_leave_does_not_bypass_a_silent_systemd_under_sbd(host, tmp_path, monkey
     with pytest.raises(Failed, match="sbd would reset this host"):
         shutdown.shut_down(force=False)
     assert not cfg().__enter__().try_shutdown.called
+
+
+@pytest.mark.parametrize(
+    ("script", "unit", "refused"), [(HANGS, "corosync", True), (HANGS, "ssh", False), ("exit 1", "corosync", False)]
+)
+def test_leave_bypasses_a_hung_systemd_only_by_force(host, monkeypatch, script, unit, refused):
+    host(systemctl=script)
+    monkeypatch.setattr(shutdown, "Cfg", cfg := MagicMock())
+    monkeypatch.setattr(shutdown, "_control_groups", lambda _: f"0::/system.slice/{unit}.service\n")
+    with pytest.raises(Failed, match="may start the daemon again") if refused else nullcontext():
+        shutdown.shut_down(force=False)
+    assert cfg().__enter__().try_shutdown.called is not refused
+    assert bool(shutdown.shut_down(force=True)) is refused
+    assert cfg().__enter__().try_shutdown.called
 
 
 @pytest.mark.parametrize(

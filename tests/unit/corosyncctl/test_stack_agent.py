@@ -167,7 +167,7 @@ def test_a_failed_action_names_its_resource(action):
 def test_hidden_daemon_is_taken_for_that_of_the_running_unit(monkeypatch, instance, is_unit):
     hidden = 4194305  # No process can have this pid.
     monkeypatch.setenv("COROSYNC_INSTANCE", instance)
-    monkeypatch.setattr(shutdown.units, "of_daemon", lambda name: {name: str(hidden)})
+    monkeypatch.setattr(shutdown, "reply_of", lambda *_: f"MainPID={hidden}")
     monkeypatch.setattr(shutdown, "listener_of", lambda _: (hidden, 0))
     with socket.socket(socket.AF_UNIX) as connection:
         assert shutdown._is_run_by_systemd(connection) is is_unit
