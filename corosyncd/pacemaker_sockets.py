@@ -14,9 +14,13 @@ _PATH_COLUMN: Final = 7
 
 def is_listening(instance: str, table: Path) -> bool:
     """Return whether a table like UNIX_SOCKETS has a socket of the Pacemaker beside this instance. Raises OSError."""
-    names = {os.fsencode(f"{service}@{instance}" if instance else service) for service in _SERVICES}
+    services = (*_SERVICES, "crmd", "pengine")
+    names = {os.fsencode(f"{service}@{instance}" if instance else service): service for service in services}
     with table.open("rb") as rows:
-        return any(_socket_name(row) in names for row in rows)
+        found = {names.get(_socket_name(row)) for row in rows}
+    # pacemaker-remoted opens all of these but the scheduler's. Pacemaker starts its scheduler before its controller.
+    remoted = "crmd" in found and "pengine" not in found
+    return not remoted and not found.isdisjoint(_SERVICES)
 
 
 def _socket_name(row: bytes) -> bytes:

@@ -159,6 +159,19 @@ def test_a_failed_group_query_refuses_expel_only_where_pacemaker_is_installed(co
     assert command("expel n2 --force") == (0, True)
 
 
+@pytest.mark.parametrize(
+    ("names", "result"),
+    [
+        pytest.param("pacemakerd lrmd crmd attrd cib_rw", (0, True), id="pacemaker-remoted"),
+        pytest.param("pacemakerd lrmd crmd attrd cib_rw pengine", (1, False), id="running"),
+        pytest.param("pacemakerd lrmd attrd cib_rw", (1, False), id="starting"),
+    ],
+)
+def test_pacemaker_remoted_is_not_a_silent_pacemaker(command, tmp_path, names, result):
+    (tmp_path / "sockets").write_text("".join(SOCKET.replace("pacemakerd", name) for name in names.split()))
+    assert command("expel n2") == result
+
+
 @pytest.mark.parametrize("how", [How.STOP, How.RESTART, How.REMOVE])
 def test_a_stop_needs_one_pacemaker_that_responds(how):
     nodes = cluster(pacemaker_silent=True)
