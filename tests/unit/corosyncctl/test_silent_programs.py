@@ -3,21 +3,28 @@
 import os
 import subprocess
 import sys
+import tempfile
+from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from unittest.mock import MagicMock
+from xml.etree.ElementTree import Element
 
 import pytest
 
+from coroipc.errors import LibraryError
 from corosyncctl.__main__ import main
+from corosyncctl.cluster import programs
 from corosyncctl.commands import administration, install, local_guard
 from corosyncctl.device import node as device
-from corosyncctl.guard.facts import Dependents
+from corosyncctl.guard.facts import Dependents, Forecast
 from corosyncctl.guard.judge import judge
 from corosyncctl.guard.steps import How, Start, Stop
 from corosyncctl.host import dependents, dlm, init_system, pacemaker, sbd, shutdown
-from corosyncctl.stack import apt, operations
+from corosyncctl.stack import apt, node_cache, operations
 from corosyncctl.stack import pacemaker as stack_pacemaker
+from corosyncctl.stack.removal import Removal
 from corosyncctl.tool import Failed
 from tests.unit.corosyncctl.guarded_nodes import ONLINE, cluster, expect
 
@@ -29,9 +36,9 @@ READ = dependents.read
 @pytest.fixture
 def host(tmp_path, monkeypatch):
     """Return a function that installs programs on a host that has none. It takes their scripts, or HANGS."""
-    hanging, run = set(), subprocess.run
+    hanging = set()
 
-    def run_or_time_out(command, **options):
+    def run_or_time_out(run, command, **options):
         if command[0] in hanging:
             raise subprocess.TimeoutExpired(command, options["timeout"])
         return run(command, **options)
@@ -44,7 +51,8 @@ def host(tmp_path, monkeypatch):
             if script == HANGS:
                 hanging.add(program.name)
 
-    monkeypatch.setattr(subprocess, "run", run_or_time_out)
+    for name in ("run", "call"):
+        monkeypatch.setattr(subprocess, name, partial(run_or_time_out, getattr(subprocess, name)))
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.delenv("COROSYNC_INSTANCE", raising=False)
     (tmp_path / "sockets").touch()
@@ -62,7 +70,6 @@ def host(tmp_path, monkeypatch):
 def command(changes, host, monkeypatch):
     """Return a function that runs a local command on that host. It returns the exit status, and whether anything changed."""
     monkeypatch.setattr(local_guard.dependents, "read", READ)
-    monkeypatch.setattr(administration, "Cpg", MagicMock(), raising=False)
     return lambda line: (main(line.split()), changes.called)
 
 
@@ -109,18 +116,58 @@ def test_a_setting_is_still_judged_under_a_silent_pacemaker(command, tmp_path, v
 
 @pytest.mark.parametrize("line", ["expel n2", "leave", "map set quorum.expected_votes 9 --type u32"])
 @pytest.mark.parametrize(
-    "programs",
+    "tools",
     [{}, {"cibadmin": "exit 102", "systemctl": "echo inactive"}, {"systemctl": "exit 1"}, {"systemctl": HANGS}],
     ids=["no Pacemaker", "stopped", "no systemd", "systemd hangs"],
 )
-def test_nothing_is_refused_where_pacemaker_is_not_running(command, host, programs, line):
-    host(**programs)
+def test_nothing_is_refused_where_pacemaker_is_not_running(command, host, tools, line):
+    host(**tools)
     assert command(line) == (0, True)
+
+
+@pytest.mark.parametrize("line", ["expel n2", "leave", "map set quorum.expected_votes 9 --type u32"])
+def test_the_guard_needs_no_temporary_directory_without_pacemaker(command, tmp_path, monkeypatch, line):
+    """As in a container with a read-only root."""
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
+    assert command(line) == (0, True)
+
+
+def test_expel_can_be_forced_if_no_forecast_can_be_written(command, tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
+    monkeypatch.setattr(pacemaker, "status", lambda: replace(ONLINE, properties={"stonith-enabled": "true"}))
+    monkeypatch.setattr(administration, "read_cib", lambda: Element("cib"))
+    assert command("expel n2") == (1, False)
+    assert "Pacemaker cannot tell what happens without n2" in capsys.readouterr().err
+    assert command("expel n2 --force") == (0, True)
 
 
 @pytest.mark.parametrize(("node", "result"), [(2, (1, False)), (3, (0, True))])
 def test_expel_is_refused_if_only_the_other_node_runs_pacemaker(command, node, result):
     administration.Cpg().__enter__().iterate.return_value = [MagicMock(nodeid=node, group=b"crmd\0")]
+    assert command("expel n2") == result
+
+
+def test_a_failed_group_query_refuses_expel_only_where_pacemaker_is_installed(command, host, changes, monkeypatch, capsys):  # noqa: F811
+    monkeypatch.setattr(programs, "SYSTEM_DIRECTORIES", ())
+    administration.Cpg.side_effect = LibraryError("cpg")
+    assert command("expel n2") == (0, True)
+    changes.reset_mock()
+    host(pacemakerd="")
+    assert command("expel n2") == (1, False)
+    assert "it may run there" in capsys.readouterr().err
+    assert command("expel n2 --force") == (0, True)
+
+
+@pytest.mark.parametrize(
+    ("names", "result"),
+    [
+        pytest.param("pacemakerd lrmd crmd attrd cib_rw", (0, True), id="pacemaker-remoted"),
+        pytest.param("pacemakerd lrmd crmd attrd cib_rw pengine", (1, False), id="running"),
+        pytest.param("pacemakerd lrmd attrd cib_rw", (1, False), id="starting"),
+    ],
+)
+def test_pacemaker_remoted_is_not_a_silent_pacemaker(command, tmp_path, names, result):
+    (tmp_path / "sockets").write_text("".join(SOCKET.replace("pacemakerd", name) for name in names.split()))
     assert command("expel n2") == result
 
 
@@ -130,6 +177,12 @@ def test_a_stop_needs_one_pacemaker_that_responds(how):
     expect(judge(nodes, [Stop([2], how)]), "does not respond")
     nodes[1] = nodes[1]._replace(dependents=Dependents(replace(ONLINE, nodes={2: replace(ONLINE.nodes[2], online=False)})))
     expect(judge(nodes, [Stop([2], how)]), "")
+
+
+def test_a_silent_pacemaker_would_still_fence_a_stopped_node_with_an_unmanaged_resource():
+    nodes = cluster(pacemaker_silent=True)
+    nodes[2] = nodes[2]._replace(dependents=Dependents(ONLINE))
+    expect(judge(nodes, [Stop([2], How.STOP, Forecast(left_running=["db"]))]), "db is unmanaged")
 
 
 def test_a_pacemaker_that_has_lost_its_daemon_does_not_prevent_a_recovery():
@@ -143,6 +196,14 @@ def test_neither_the_daemon_nor_the_cib_file_is_touched_under_a_silent_pacemaker
         shutdown.require_released()
     with pytest.raises(Failed, match="does not respond"):
         stack_pacemaker._forget("", operations.Forget(99, "no cluster"))
+
+
+@pytest.mark.parametrize(("script", "unknown"), [(HANGS, True), ("exit 102", True), ("echo 1 n1 member", False)])
+def test_an_unread_node_cache_is_not_empty(host, script, unknown):
+    host(cibadmin="echo '<cib/>'", crm_mon="echo '<result><nodes/></result>'", crm_node=script)
+    view = replace(pacemaker.status(), nodes=ONLINE.nodes)
+    removal = Removal(MagicMock(), [], MagicMock(id=99))
+    assert removal._is_known(MagicMock(stacks={"n1": MagicMock(pacemaker=view)}), "n1") is unknown
 
 
 @pytest.mark.parametrize("script", [HANGS, "exit 1"])
@@ -164,11 +225,28 @@ def test_leave_does_not_bypass_a_silent_systemd_under_sbd(host, tmp_path, monkey
 
 
 @pytest.mark.parametrize(
+    ("script", "unit", "refused"), [(HANGS, "corosync", True), (HANGS, "ssh", False), ("exit 1", "corosync", False)]
+)
+def test_leave_bypasses_a_hung_systemd_only_by_force(host, monkeypatch, script, unit, refused):
+    host(systemctl=script)
+    monkeypatch.setattr(shutdown, "Cfg", cfg := MagicMock())
+    monkeypatch.setattr(shutdown, "_control_groups", lambda _: f"0::/system.slice/{unit}.service\n")
+    with pytest.raises(Failed, match="may start the daemon again") if refused else nullcontext():
+        shutdown.shut_down(force=False)
+    assert cfg().__enter__().try_shutdown.called is not refused
+    assert bool(shutdown.shut_down(force=True)) is refused
+    assert cfg().__enter__().try_shutdown.called
+
+
+@pytest.mark.parametrize(
     ("program", "ask"),
     [
         ("systemctl", init_system.is_running),
         ("systemctl", lambda: init_system.retire("pacemaker")),
+        ("rc-service", lambda: init_system.is_active("pacemaker")),
+        ("rc-service", lambda: init_system.has("pacemaker")),
         ("dpkg-query", lambda: apt.require_harmless("apt-get install corosyncd")),
+        ("crm_node", lambda: node_cache.purge(3)),
         ("certutil", device._authority),
     ],
 )
