@@ -290,7 +290,7 @@ class Knet(LinkMonitor):
         if not host.active_links and not exiting:
             # Bring the link up early, as libknet 1.27 does, but only if the peer is unreachable. Otherwise a lossy link would
             # come back up with the next message and take the traffic from a good link.
-            if link.loss.losing and not (link.steady and link.loss.run() > 1):  # Or a sick node would keep returning.
+            if link.loss.losing:  # A lossy or flapping node would keep returning.
                 return None
             if not link.fast_up(RECONNECT_PINGS if self._reconnects(host, link, now) else 1):
                 return None

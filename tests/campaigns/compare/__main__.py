@@ -48,7 +48,7 @@ def main() -> int:
 
         def play(scenario: Scenario, folder: Path) -> runner.Result:
             rings = partial(play_rings, build(), reuse=options.reuse and options.reuse.resolve())
-            return decide(scenario, rings, folder, libknet=build().libknet).for_runner()
+            return decide(scenario, rings, folder).for_runner()
 
         cases = [
             runner.Case(each.label, arguments, partial(play, each), str(each), alone=each.needs_host)

@@ -6,29 +6,27 @@ Each accepts only certain metrics, and only in a run that shows its cause. None 
 from __future__ import annotations
 
 from collections.abc import Callable
-from itertools import pairwise, permutations
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from tests.campaigns.compare.metrics import Figures, Metric
 from tests.campaigns.compare.record import Record
-from tests.campaigns.compare.scenario import BLOCKS_RING, CRASHES, INTERRUPTS, Ring, Scenario
+from tests.campaigns.compare.scenario import BLOCKS_RING, CRASHES, Ring, Scenario
 from tests.campaigns.plan import Kind
 
 NOTICE_SECONDS: Final = 2.0
 """From a planned crash until its exit notice has taken effect, on a busy host."""
-CURRENT_LIBKNET: Final = (1, 27)
 HEAVY_PERMILLE: Final = 300
 
 
 class Evidence(NamedTuple):
-    """One run of a ring, and Corosync's figures and libknet."""
+    """One run of a ring, and Corosync's figures."""
 
     scenario: Scenario
     ring: Ring
     record: Record
     ours: Figures
     theirs: Figures
-    libknet: tuple[int, ...] | None
 
     def excess(self, metric: Metric) -> float:
         return self.ours[metric] - self.theirs[metric]
@@ -80,26 +78,10 @@ def _fast_pings(run: Evidence) -> set[Metric]:
     return {Metric.TWO_QUORUMS} if brief and run.dropped() == {fault.nodes[0] for fault in lossy} else set()
 
 
-def _old_libknet(run: Evidence) -> set[Metric]:
-    """Accept the outages of a ring that readmits a flapping node, which the old library keeps out."""
-    if run.libknet is None or run.libknet >= CURRENT_LIBKNET:
-        return set()
-    faults = run.scenario.faults
-    outages = [fault for fault in faults if fault.kind in INTERRUPTS and run.scenario.keeps_away(fault)]
-    brief_returns = sum(
-        one.nodes == other.nodes and 0 < other.at - (one.at + one.seconds) <= run.scenario.cluster.token_seconds
-        for one, other in permutations(outages, 2)
-    )
-    # The old library needs up to a token timeout to use a link. Each return that it misses saves one eviction.
-    limit = brief_returns * run.scenario.cluster.eviction_seconds
-    return {metric for metric in (Metric.STALL, Metric.NO_QUORUM) if 0 < run.excess(metric) <= limit}
-
-
 ACCEPTED: Final[dict[str, Callable[[Evidence], set[Metric]]]] = {
     "Fast failover when the vote is needed": _fast_failover,
     "The quarantine's one eviction": _quarantine,
     "Fast pings evict a very lossy node later": _fast_pings,
-    "libknet before 1.27": _old_libknet,
 }
 
 

@@ -33,8 +33,6 @@ class Build:
     delay_line: Path
     digest: str
     upstream_digest: str
-    libknet: tuple[int, ...] | None
-    """The version that Corosync uses, if it is known."""
 
     @classmethod
     def prepare(cls, packages: Path, folder: Path) -> Build:
@@ -51,7 +49,7 @@ class Build:
         digest = _digest(*sorted(path for path in files if path.suffix in (".py", ".so")))
         corosync = Path(str(shutil.which("corosync")))
         libknet, delay_line = _libknet(corosync), compile_program(DELAY_LINE, folder)
-        return cls(packages, timers, observer, delay_line, digest, _digest(corosync, libknet), _packaged_version(libknet))
+        return cls(packages, timers, observer, delay_line, digest, _digest(corosync, libknet))
 
     def totem(self, timers: Timers, links: int) -> dict[str, Any]:
         """Return the ``totem`` settings for these timers and this number of links."""
@@ -69,17 +67,6 @@ def _libknet(corosync: Path) -> Path:
     if not found:
         raise LabError(f"{corosync} does not find libknet")
     return Path(found[1]).resolve()
-
-
-def _packaged_version(library: Path) -> tuple[int, ...] | None:
-    """Return the version of Debian's libknet if this is its file. The library itself does not report one."""
-    if not shutil.which("dpkg-query"):
-        return None
-    files = execute("dpkg-query", "--listfiles", "libknet1", check=False).stdout.splitlines()
-    if library not in (Path(file).resolve() for file in files):
-        return None
-    version = execute("dpkg-query", "--show", "--showformat=${source:Upstream-Version}", "libknet1").stdout
-    return tuple(map(int, re.findall(r"\d+", version)))
 
 
 def _digest(*files: Path) -> str:

@@ -84,13 +84,11 @@ def play_rings(
     return {name: outcomes[name] for name in calls}
 
 
-def _accepted(
-    scenario: Scenario, outcomes: Mapping[Ring, ring.Outcome], libknet: tuple[int, ...] | None
-) -> Iterator[tuple[Difference, str]]:
+def _accepted(scenario: Scenario, outcomes: Mapping[Ring, ring.Outcome]) -> Iterator[tuple[Difference, str]]:
     theirs = outcomes[Ring.UPSTREAM].figures
     for name, ours in outcomes.items():
         if theirs and ours.figures and ours.record:
-            for metric, reason in accepted(Evidence(scenario, name, ours.record, ours.figures, theirs, libknet)).items():
+            for metric, reason in accepted(Evidence(scenario, name, ours.record, ours.figures, theirs)).items():
                 yield Difference(name, metric), reason
 
 
@@ -99,7 +97,6 @@ def decide(
     rings: Callable[[Scenario, Path, Sequence[Ring]], dict[Ring, ring.Outcome]],
     logs: Path,
     tolerances: Mapping[Metric, Tolerance] = TOLERANCES,
-    libknet: tuple[int, ...] | None = None,
 ) -> Result:
     """Run the scenario, and then its controls, until another run could not change the verdict. Clean runs keep no logs."""
 
@@ -111,7 +108,7 @@ def decide(
             [error for outcome in outcomes.values() for error in outcome.errors],
             tolerances,
             round(max(outcome.lag for outcome in outcomes.values()), 2),
-            dict(_accepted(variant, outcomes, libknet)),
+            dict(_accepted(variant, outcomes)),
         )
         if variant is scenario and not run.errors and not verdict.differences(run):
             shutil.rmtree(folder)

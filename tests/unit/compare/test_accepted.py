@@ -23,7 +23,7 @@ PATH = {
     "quarantined": {1, 2, 3},
 }
 FLAPS = {"scenario": draw(1003), "excess": {Metric.STALL: 9, Metric.NO_QUORUM: 8}}
-LOSS = {"scenario": SINGLE["heavy-loss.three.1"], "excess": {Metric.STALL: 20}, "libknet": (1, 31)}
+LOSS = {"scenario": SINGLE["heavy-loss.three.1"], "excess": {Metric.STALL: 20}}
 OVERLAP = LOSS | {"excess": {Metric.TWO_QUORUMS: 5}, "views": {2: "9 view 1 2 3", 1: "14 view 0 1"}}
 
 
@@ -38,19 +38,19 @@ def judge(folder, case):
         logs.mkdir()
         return {Ring.UPSTREAM: Outcome(theirs, [], 0), case.get("ring", Ring.COROSYNCD): Outcome(ours, [], 0, record)}
 
-    return decide(case["scenario"], rings, folder, libknet=case.get("libknet", (1, 25)))
+    return decide(case["scenario"], rings, folder)
 
 
-def test_the_manual_lists_the_same_four_differences():
+def test_the_manual_lists_the_same_three_differences():
     page = (Path(__file__).parents[3] / "docs/internals/comparison.md").read_text()
     section = page.split("## Accepted differences\n")[1].split("\n## ")[0]
     assert re.findall(r"^- \*\*(.+?)\.\*\*", section, re.MULTILINE) == list(ACCEPTED)
-    assert section.count("\n- ") == len(ACCEPTED) == 4
+    assert section.count("\n- ") == len(ACCEPTED) == 3
 
 
 @pytest.mark.parametrize(
     ("case", "name"),
-    [(CRASH, "Fast failover"), (PATH, "The quarantine"), (FLAPS, "libknet"), (OVERLAP, "Fast pings")],
+    [(CRASH, "Fast failover"), (PATH, "The quarantine"), (OVERLAP, "Fast pings")],
 )
 def test_an_accepted_difference_passes_and_is_named(tmp_path, case, name):
     result = judge(tmp_path, case)
@@ -58,7 +58,7 @@ def test_an_accepted_difference_passes_and_is_named(tmp_path, case, name):
     assert sum(f"accepted: {name}" in line for line in result.excused) == len(case["excess"])
 
 
-@pytest.mark.parametrize("case", [CRASH, PATH, FLAPS, OVERLAP])
+@pytest.mark.parametrize("case", [CRASH, PATH, OVERLAP])
 def test_every_other_metric_still_fails(tmp_path, case):
     others = set(Metric) - {Metric.UNDUE_OVERLAP, Metric.OLD_QUORUM, Metric.THROUGHPUT, *case["excess"]}
     result = judge(tmp_path, case | {"excess": case["excess"] | dict.fromkeys(others, 9)})
@@ -77,10 +77,7 @@ UNACCEPTED = {
     "the node is not quarantined": PATH | {"quarantined": {3}},
     "Corosync keeps delivering": PATH | {"their stall": 1},
     "no path is broken": PATH | {"scenario": SINGLE["overload.three.2"]},
-    "libknet is current": FLAPS | {"libknet": (1, 27)},
-    "libknet is unknown": FLAPS | {"libknet": None},
-    "the returns do not explain the stall": FLAPS | {"excess": {Metric.STALL: 30}},
-    "there is one outage": FLAPS | {"scenario": SINGLE["unplug.three.1"]},
+    "a port flaps": FLAPS,
     "a healthy node is the second quorum": OVERLAP | {"views": {2: "9 view 1 1 2", 3: "14 view 0 3"}},
     "two quorums outlast the timeouts": OVERLAP | {"excess": {Metric.TWO_QUORUMS: 9}},
     "the loss is light": OVERLAP | {"scenario": SINGLE["loss.three.1"]},

@@ -11,7 +11,7 @@ from tests.campaigns.compare.generator import draw
 from tests.campaigns.compare.record import NodeRecord, Record
 from tests.campaigns.compare.scenario import Ring
 
-BUILD = Build(Path(), {}, Path(), Path(), "ours", "theirs", None)
+BUILD = Build(Path(), {}, Path(), Path(), "ours", "theirs")
 
 
 @pytest.mark.parametrize(
