@@ -42,8 +42,10 @@ def evictions(seed, outage, *, phases, timers=FAST.totem, link=GENERATED, links=
         knet = node.links.knet
         knet.configure(replace(knet.config, links=dict.fromkeys(range(links), link)), node.now())
     before = {node: len(configurations(cluster, node)) for node in nodes}
+    # A link that was down tolerates longer silences for 10 s, and one that fails again within the timeouts is flapping.
+    calm = max(12.0, 1.2 * (cluster.parameters.token + cluster.parameters.consensus))
     for phase in range(phases):
-        cluster.run(12.0 + phase / phases)  # A link that was down tolerates longer silences for 10 s.
+        cluster.run(calm + phase / phases)
         cluster.partition([nodes[(seed + phase) % size]])
         cluster.run(outage)
         cluster.heal()

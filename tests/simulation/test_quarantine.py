@@ -276,9 +276,9 @@ PROPERTIES = {
     "only_repeated_harm_is_held": (2, _patched(Quarantine, "fault", _holds_at_once)),
     "only_the_timeouts_evict": (2, _patched(Quarantine, "fault", _evicts)),
     "holds_cost_no_quorum": (2, _does_nothing(Majority, "held_by", True)),
-    "members_agree": (20, _does_nothing(Quarantine, "adopt")),
+    "members_agree": (7, _does_nothing(Quarantine, "adopt")),
     "readmission_needs_evidence": (4, _does_nothing(Quarantine, "_tests", False)),
-    "repaired_nodes_return": (4, _does_nothing(Quarantine, "reported")),
+    "repaired_nodes_return": (7, _does_nothing(Quarantine, "reported")),
 }
 """For each property, a seed on which a defect breaks it."""
 
@@ -430,7 +430,7 @@ def test_the_held_end_of_a_broken_pair_replaces_the_other():
 
 def test_packet_loss_does_not_keep_a_repaired_pair_apart():
     ring = broken_pair(knet=True)
-    ring.strike(SOME_LOSS, 3)
+    ring.strike(replace(SOME_LOSS, number=10), 3)
     ring.repair(BROKEN_PAIR)
     assert ring.cluster.run_until(lambda: members(ring) == (1, 2, 3), 15.0)
 

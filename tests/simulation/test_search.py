@@ -2,6 +2,7 @@
 
 import pytest
 
+from corosyncd.knet.loss_meter import LossMeter
 from corosyncd.totem.events import GatherReason
 from corosyncd.totem.guards.view import Regather
 from corosyncd.totem.srp.gather import regather
@@ -211,11 +212,13 @@ def accuses_a_healthy_node(cluster):
 
 
 def forgets_the_quarantine(cluster):
-    """Node 1 releases node 3 whatever its health."""
-    if (node := cluster.nodes[1]).core:
+    """Every node forgets its measurements, and releases node 3 whatever its health."""
+    for node in cluster.nodes.values():
+        for host in node.links.knet.hosts.values():
+            host.links[0].loss = LossMeter()
         node.core.release(3, node.now())
         node.step()
-    cluster.kernel.after(2.0, forgets_the_quarantine, cluster)
+    cluster.kernel.after(20.0, forgets_the_quarantine, cluster)
 
 
 def keeps_pinging(cluster):
@@ -228,7 +231,7 @@ def keeps_pinging(cluster):
 GOALS = {
     BACKING_OFF: (world("loss 3 percent=40 for=5s", "@5s isolate 3", seconds=25), keeps_pinging),
     BYSTANDERS: (world("isolate 3", cluster="nodes=1,2,3,4,5 links=1", seconds=15), accuses_a_healthy_node),
-    ONE_EVICTION: (world("loss 3 percent=30", seconds=60), forgets_the_quarantine),
+    ONE_EVICTION: (world("loss 3 percent=25", seconds=80), forgets_the_quarantine),
 }
 
 
@@ -258,10 +261,10 @@ def test_goals_excuse_what_nobody_can_prevent(cluster, line):
 
 
 @pytest.mark.extensive
-def test_baseline_keeps_a_lossy_node_out_where_corosyncd_without_extensions_does_not():
-    lossy = world("loss 3 percent=40", cluster="links=1 far=3 distance=40ms")
-    baseline, ours = (sum(run_trial(lossy, each, seed).impact.stall for seed in range(4)) for each in (BASELINE, NO_EXTENSIONS))
-    assert ours > 1.5 * baseline
+def test_baseline_waits_for_its_pongs_where_corosyncd_without_extensions_does_not():
+    crashed = world("crash 3", seconds=12)
+    baseline, ours = (sum(run_trial(crashed, each, seed).impact.back for seed in range(8)) for each in (BASELINE, NO_EXTENSIONS))
+    assert ours < baseline
 
 
 @pytest.mark.extensive

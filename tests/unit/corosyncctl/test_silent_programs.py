@@ -147,7 +147,7 @@ def test_expel_is_refused_if_only_the_other_node_runs_pacemaker(command, node, r
     assert command("expel n2") == result
 
 
-def test_a_failed_group_query_refuses_expel_only_where_pacemaker_is_installed(command, host, changes, monkeypatch, capsys):  # noqa: F811
+def test_a_failed_group_query_refuses_expel_only_where_pacemaker_is_installed(command, host, changes, monkeypatch, capsys):
     monkeypatch.setattr(programs, "SYSTEM_DIRECTORIES", ())
     administration.Cpg.side_effect = LibraryError("cpg")
     assert command("expel n2") == (0, True)
