@@ -257,8 +257,9 @@ def test_a_defect_breaks_the_rule(rule, monkeypatch):
         rule()
 
 
-def broken_rules(seed):
-    return [violation.expected.partition(":")[0] for violation in execute_sampled(sick_nodes(seed))[0].violations]
+def broken_rules(plan_seed, **changes):
+    violations = execute_sampled(replace(sick_nodes(plan_seed), **changes))[0].violations
+    return [violation.expected.partition(":")[0] for violation in violations]
 
 
 @pytest.mark.parametrize("seed", [158, 217, 313, *series(range(1, 9), 0, in_ci=0)])
@@ -267,9 +268,9 @@ def test_the_rules_hold_in_a_generated_run(seed):
 
 
 def test_two_missed_leaves_cause_a_hold_down_and_break_no_other_rule(monkeypatch):
-    assert broken_rules(284) == []
+    assert broken_rules(284, seed=1) == []
     monkeypatch.setattr(quarantine, "LOSING_LEAVES", ())
-    assert broken_rules(284) == ["only_repeated_harm_is_held"]
+    assert broken_rules(284, seed=1) == ["only_repeated_harm_is_held"]
 
 
 PROPERTIES = {

@@ -231,7 +231,7 @@ def keeps_pinging(cluster):
 GOALS = {
     BACKING_OFF: (world("loss 3 percent=40 for=5s", "@5s isolate 3", seconds=25), keeps_pinging),
     BYSTANDERS: (world("isolate 3", cluster="nodes=1,2,3,4,5 links=1", seconds=15), accuses_a_healthy_node),
-    ONE_EVICTION: (world("loss 3 percent=25", seconds=80), forgets_the_quarantine),
+    ONE_EVICTION: (world("isolate 3 for=2s every=4s", seconds=70), forgets_the_quarantine),
 }
 
 
