@@ -180,6 +180,7 @@ class Knet(LinkMonitor):
         messages = self._seal(messages)
         if self._copy_ticks:
             messages = [packets * 2 if len(packets) >= COPIED_FROM else packets for packets in messages]
+        if self._copy_ticks or (frames and len(messages[0]) >= COPIED_FROM):
             # Vary the order of the peers, because an overflowing queue always drops the last peers' copies, including
             # retransmits. The starting peer comes from a hash: a fixed step can synchronise with the pattern of lost tokens and
             # starve one peer indefinitely.

@@ -30,7 +30,6 @@ from corosyncd.knet.packets import (
     read_common,
 )
 from corosyncd.knet.path_mtu import PRECISE, PathMtu
-from corosyncd.knet.quality import BURST
 from corosyncd.knet.survey import Survey
 from corosyncd.link_loss import Loss, Watch
 from corosyncd.log.api import make_logger
@@ -157,10 +156,10 @@ class LinkMonitor:
         elif kind == PacketType.PONG and len(packet) == PING.size:
             seconds, nanoseconds = TIME.unpack_from(packet, 7)
             link.count("rx_pong", [packet])
-            if seconds < 0:
-                self._survey.pong(link, seconds, now)
-            else:
+            if seconds >= 0:
                 self._pong(host, link, seconds + nanoseconds / 1e9, now)
+            elif self._survey.pong(link, seconds, now):
+                self._ping(link, float(seconds), timed=True)
         elif kind == PacketType.PMTUD and len(packet) >= PMTUD.size:
             link.count("rx_pmtu", [packet])
             self._answer(link, PacketType.PMTUD_REPLY, packet[: PMTUD.size], "")
@@ -260,8 +259,7 @@ class LinkMonitor:
                 else:
                     peer.notice("link_clean")
         for link in self._survey.next_burst(self.hosts, now):
-            for _ in range(BURST):
-                self._ping(link, float(self._survey.stamp), timed=True)
+            self._ping(link, float(self._survey.stamp), timed=True)
 
     def _probe(self, link: Link, now: float) -> None:
         link.path.excuse(link.seen_at)

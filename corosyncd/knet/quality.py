@@ -22,7 +22,7 @@ class LinkQuality:
         self.lossy = False
         self.retest_at = 0.0
         self.unanswered = 0
-        """Unanswered pings of the last burst."""
+        """The replies that the last burst lacks. Its first lost ping ends it."""
         self._streak = 0
 
     def in_doubt(self, now: float) -> bool:

@@ -1,4 +1,7 @@
-"""Schedules the ping bursts of ``quality``: one for each host when the ring reports loss, and more while its links differ."""
+"""Schedules the ping bursts of ``quality``: one for each host when packets are lost, and more while its links differ.
+
+Each reply releases a burst's next ping, so a slow host never has a queue of them.
+"""
 
 from __future__ import annotations
 
@@ -12,9 +15,9 @@ from corosyncd.knet.link import Link
 from corosyncd.knet.quality import BURST
 
 LONGEST_WAIT: Final = 5.0
-"""The most seconds between two surveys while the loss lasts, and for which the replies to a burst are awaited."""
+"""The most seconds between two surveys while the loss lasts, and for which a reply is awaited."""
 REST: Final = 8
-"""A burst lasts this many times as long as its latest reply took, so a slow host spends little of its time replying."""
+"""A burst ends when no reply has come for this many round trips, which also gives a slow host a rest."""
 HOSTS_PER_TICK: Final = 2
 
 
@@ -22,8 +25,12 @@ class _Burst:
     def __init__(self, links: list[Link], stamp: int, now: float) -> None:
         self.links = links
         self.stamp = stamp
-        self.sent_at = now
-        self.ends_at = now + LONGEST_WAIT
+        self.sent_at = dict.fromkeys([link.number for link in links], now)
+        self.ends_at = now
+        self.wait(max([link.loss.round_trip for link in links]), now)
+
+    def wait(self, round_trip: float, now: float) -> None:
+        self.ends_at = max(self.ends_at, now + min(REST * round_trip, LONGEST_WAIT))
 
 
 class Survey:
@@ -42,12 +49,15 @@ class Survey:
         if self._loss.reacts(LONGEST_WAIT, now):
             self._requested_at = now
 
-    def pong(self, link: Link, stamp: int, now: float) -> None:
-        """Count a reply to a burst."""
+    def pong(self, link: Link, stamp: int, now: float) -> bool:
+        """Count a reply to a burst, and return whether to send its next ping."""
         burst = self._bursts.get(link.host)
-        if burst is not None and burst.stamp == stamp and link.quality.unanswered:
-            link.quality.unanswered -= 1
-            burst.ends_at = burst.sent_at + min(REST * (now - burst.sent_at), LONGEST_WAIT)
+        if burst is None or burst.stamp != stamp or link not in burst.links or not link.quality.unanswered:
+            return False
+        link.quality.unanswered -= 1
+        burst.wait(max([now - burst.sent_at[link.number], *(each.loss.round_trip for each in burst.links)]), now)
+        burst.sent_at[link.number] = now
+        return link.quality.unanswered > 0
 
     def evaluate(self, now: float) -> list[Link]:
         """Evaluate the bursts that have ended; return the links whose verdict has changed."""
@@ -55,7 +65,7 @@ class Survey:
         return [link for links in ended for link in links if link.quality.evaluate([each.quality for each in links], now)]
 
     def next_burst(self, hosts: Mapping[int, KnetHost], now: float) -> list[Link]:
-        """Return the links on which to send a burst of pings now."""
+        """Return the links on which to send a burst's first ping now."""
         tested_at = self._tested_at = {node: self._tested_at.get(node, -inf) for node in hosts}
         candidates = []
         for node in sorted(hosts.keys() - self._bursts.keys(), key=tested_at.__getitem__):

@@ -21,7 +21,7 @@ from corosyncd.totem.wire import CommitToken
 MARGIN: Final = 0.3
 """How much larger a node's share of lost pings must be than another's, so that equal loss at all nodes blames nobody."""
 CLEAN: Final = 0.1
-"""How much larger than the members' its share may be when it returns."""
+"""How much larger than the members' a share may be without earning extra pings, or keeping its node out."""
 OVERDUE: Final = 2.0
 """The time without a working ring, as a multiple of ``token`` plus ``consensus``, after which nobody is carried."""
 
@@ -74,11 +74,11 @@ class LossyNodes:
         if not (self._losses or quarantine.records) or not self._applies(view):
             return Watch()
         members = set(view.members) - view.failed - quarantine.held()
-        judged, losing = self._judged(members), self.losing()
+        judged = self._judged(members)
         held = [node for node in judged if quarantine.holds_for_loss(node)]
         references = tuple(sorted(members.difference(judged, [self._node_id])))
-        if not quarantine.majority.held_by(members - losing):
-            judged = []  # No verdict is possible, and the fault may be this node's.
+        # If the others lose as much, no verdict is possible, and more pings may cause the loss.
+        judged = [node for node in judged if self._exceeds_members(view, self._loss(node).current)]
         carried = self.leaving(view, now)
         if now - self._synchronized_at < OVERDUE * (view.config.token + view.config.consensus):
             carried.update([node for node in members if self._loss(node).overall and quarantine.can_exclude((node,), members)])
@@ -136,8 +136,10 @@ class LossyNodes:
 
     def is_clean(self, view: View, node: int) -> bool:
         """Return whether a node has answered enough pings to return. Only its judge sends that many."""
-        latest = self._loss(node).latest
-        return not self._most_members(view, lambda member: self._loss(member).overall + CLEAN < latest)
+        return not self._exceeds_members(view, self._loss(node).latest)
+
+    def _exceeds_members(self, view: View, share: float) -> bool:
+        return self._most_members(view, lambda member: self._loss(member).overall + CLEAN < share)
 
     def loses_more(self, view: View, node: int, others: Iterable[int]) -> bool:
         """Return whether a node is losing pings, and this one reaches any of the others far better."""

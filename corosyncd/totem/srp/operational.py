@@ -31,6 +31,9 @@ from corosyncd.totem.wire import (
     ring_id,
 )
 
+SPARING: Final = 30.0
+SPARING_VISITS: Final = 5
+"""For SPARING seconds after an idle token was lost, an idle ring holds the token after this many rotations."""
 BRIEF_HOLDS: Final = 4
 BRIEF_HOLD: Final = 0.1
 """Seconds for each of the first holds while a member lacks frames. By their end, knet has verified the path MTU."""
@@ -167,7 +170,7 @@ def _end_visit(state: RingState, token: OrfToken, queue: SortQueue, now: float) 
         if not ordering.held:
             state.traffic.rotation.sent(now)
             _expect_token(state, now)
-        _spare_the_link(state)
+        _spare_the_link(state, now)
     elif token.aru != token.seq and state.fragmenting and state.config.loss_adaptation:
         holds = ordering.seq_unchanged - state.config.seqno_unchanged_const
         if 0 < holds <= BRIEF_HOLDS:
@@ -179,13 +182,15 @@ def _end_visit(state: RingState, token: OrfToken, queue: SortQueue, now: float) 
         enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
 
 
-def _spare_the_link(state: RingState) -> None:
+def _spare_the_link(state: RingState, now: float) -> None:
     """Do not hurry a token that would gain nothing. Behind a rate limiter, it takes the packets that the next message needs."""
     idle = state.ordering.is_idle() and state.recovery is None and state.config.adaptive_retransmit
     if idle and not state.token.came_promptly():
         state.ordering.end_idle_count()
     elif idle or state.traffic.suspension.active:
         state.token.rest()
+        if idle and state.ordering.seq_unchanged >= SPARING_VISITS and now - state.token.lost_idle_at < SPARING:
+            state.ordering.end_idle_count()
 
 
 def request_gather(state: RingState, now: float) -> None:

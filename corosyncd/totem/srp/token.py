@@ -58,6 +58,8 @@ class TokenSlot:
         """The throttle, in seconds."""
         self._repeat_at = self._repeating_since = STOPPED
         self._rests_until = self._visited_at = self._absence = 0.0
+        self.lost_idle_at = -STOPPED
+        """When a token last returned from a full rest."""
         self.rested = self.was_late = False
         """Whether the token has rested, and whether it has been retransmitted early, since the last visit."""
 
@@ -81,6 +83,8 @@ class TokenSlot:
         self._timeout_at = now + config.token
         self._retransmit_at = now + config.token_retransmit
         self._rests_until, self._visited_at, self._absence = 0.0, now, now - self._visited_at
+        if self.rested and self._absence >= config.token_retransmit:
+            self.lost_idle_at = now
         self.rested = self.was_late = False
         self.late_at = self._repeat_at = STOPPED
         if config.token_warning:

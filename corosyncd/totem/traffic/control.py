@@ -68,7 +68,7 @@ class Traffic:
             return False
         if requested:
             self._budget.frames_requested(now)
-        if not self._config.loss_adaptation:
+        if not self._config.loss_adaptation or self.suspension.active:
             self.copies = 1
             return False
         loss.visit(frames[0] if retransmits else b"")

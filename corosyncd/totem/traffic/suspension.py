@@ -1,4 +1,4 @@
-"""Suspends the early retransmits of the token while they gain nothing. See docs/howto/networks.md, "Backing off".
+"""Suspends the adaptation to loss while it gains nothing. See docs/howto/networks.md, "Backing off".
 
 Behind a rate limiter, a quickly retransmitted token takes each packet that the limiter allows, and no frame ever passes.
 Corosync waits for ``token_retransmit`` instead, and the limiter refills meanwhile.
@@ -13,7 +13,7 @@ from corosyncd.backoff import backoff
 
 FUTILE: Final = 1.0
 """Seconds of late rotations for one missing frame. A shallow queue loses every token too, but spacing helps sooner."""
-LONGEST_ROTATION: Final = FUTILE / 25
+LONGEST_ROTATION: Final = FUTILE / 12
 """The most that one rotation counts, because spacing, an outage or a slow host can prolong it."""
 FORGIVEN: Final = 0.25
 """The share of that time which a punctual rotation cancels. Random loss spares some rotations, and a limiter none."""

@@ -17,7 +17,7 @@ def hosts(count=1, links=2):
     peers = Network(nodes=count + 1, links=links).nodes[1].hosts
     for host in peers.values():
         for link in host.links.values():
-            link.connected = True
+            link.connected, link.loss.round_trip = True, 0.001
     return peers
 
 
@@ -57,13 +57,29 @@ def test_surveys_back_off_while_the_loss_lasts():
     assert (gaps[0], gaps[-1]) == (pytest.approx(0.2), pytest.approx(LONGEST_WAIT, abs=0.21))
 
 
-@pytest.mark.parametrize(("answering", "latency", "rest"), [((0,), 0.3, 2.4), ((), 0.0, LONGEST_WAIT)], ids=["slow", "silent"])
-def test_host_gets_time_to_answer_before_the_next_burst(answering, latency, rest):
+def test_slow_host_gets_a_rest_before_the_next_burst():
     survey, peers, tested = Survey(), hosts(), []
     for now in ticks(6):
         survey.loss_seen(now)
-        tested += [now] * bool(burst(survey, peers, now, answering, latency))
-    assert tested[1] - tested[0] == pytest.approx(rest, abs=0.21)
+        tested += [now] * bool(burst(survey, peers, now, latency=0.3))
+    assert tested[1] - tested[0] == pytest.approx(0.3 + 8 * 0.3, abs=0.21)
+
+
+def test_each_reply_releases_one_more_ping():
+    survey, peers = surveying(), hosts()
+    _, link = survey.next_burst(peers, 10.0)
+    assert [survey.pong(link, survey.stamp, 10.001) for _ in range(BURST + 1)] == [True] * (BURST - 1) + [False] * 2
+
+
+def test_longer_link_gets_the_time_to_answer_its_whole_burst():
+    survey, peers = surveying(), hosts()
+    peers[2].links[1].loss.round_trip = 0.1
+    near, far = survey.next_burst(peers, 10.0)
+    for count in range(1, BURST + 1):
+        survey.pong(near, survey.stamp, 10.001)
+        survey.evaluate(10.0 + count / 10)
+        survey.pong(far, survey.stamp, 10.0 + count / 10)
+    assert (near.quality.unanswered, far.quality.unanswered) == (0, 0)
 
 
 def test_only_connected_links_are_compared_and_one_alone_is_not():
@@ -112,7 +128,7 @@ def tick(network):
     return [(link, packet) for link, _address, packets in node.datagrams for packet in packets]
 
 
-@pytest.mark.parametrize(("mode", "pings"), [(LinkMode.PASSIVE, 8), (LinkMode.RR, 8), (LinkMode.ACTIVE, 0)])
+@pytest.mark.parametrize(("mode", "pings"), [(LinkMode.PASSIVE, 1), (LinkMode.RR, 1), (LinkMode.ACTIVE, 0)])
 def test_reported_loss_surveys_links_unless_all_are_active(mode, pings):
     network, node = connected(links=2, mode=mode)
     node.packet_loss(False, network.now)
