@@ -202,7 +202,8 @@ class Ordering:
                 self._statistics.mcast_tx += len(new)
             frames.extend(new)
             # Keep the token moving: messages submitted just before the hold was due to begin have not triggered a hold cancel.
-            self.held = False
+            # If retransmits have used up the budget, that would only repeat them at full speed.
+            self.held = self.held and not new
         # E. The totals must change by exactly this node's contribution, or the whole ring starves or floods.
         fcc = (token.fcc + sent - self._sent_last) & MASK
         total_backlog = (token.backlog + backlog - self.backlog_reported) & MASK

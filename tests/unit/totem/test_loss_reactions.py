@@ -101,6 +101,13 @@ def test_successful_retransmits_postpone_idle_hold():
     assert [member.visit_lacking(15, has=14) for _ in range(11)] == [True] * 10 + [False]
 
 
+def test_ring_that_has_lost_an_idle_token_holds_the_next_one_sooner():
+    member = Member(node=1)
+    member.visit(after=member.config.token_retransmit)
+    member.send(b"work")
+    assert [member.visit() for _ in range(12)].index(False) < 10
+
+
 def until_next_token(member):
     """Run the timers until the token has been retransmitted once more; returns the hold cancels that were sent with it."""
     for _ in range(10):
