@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from hashlib import sha256
 from math import inf
 from typing import Final
 
@@ -29,7 +30,7 @@ class LossWatch:
         self._watch = Watch()
         self._suspects: list[KnetHost] = []
         self._episode = Episode()
-        self._turn = 0
+        self._halves = 0
 
     def report(self, hosts: Mapping[int, KnetHost], watch: Watch, timeouts: float, now: float) -> dict[int, Loss]:
         """Follow ``watch`` from now on. Return every host's loss, or nothing if no host loses pings or is quarantined."""
@@ -44,17 +45,23 @@ class LossWatch:
         return {node: link.loss.measure(now, timeouts) for node, link in links.items()}
 
     def due_pings(self, hosts: Mapping[int, KnetHost], timeouts: float, now: float) -> list[Link]:
-        """Return the links on which to send an extra ping now: those of the suspects, and one of a reference."""
+        """Return the links on which to send an extra ping now.
+
+        A round pings the suspects and one reference, half an interval apart and in random order. In any fixed order, a rate
+        limiter or a bond at this node could drop only the suspects' pings.
+        """
         if not self._suspects:
             self.due = inf
         if not self._suspects or now < self.due < inf:
             return []
-        self.due = now + min([self._interval(host, timeouts, now) for host in self._suspects])
-        links = [link for host in self._suspects for link in host.links.values()]
+        self.due = now + min([self._interval(host, timeouts, now) for host in self._suspects]) / 2
+        turn, half = divmod(self._halves, 2)
+        self._halves += 1
+        if half == sha256(str(turn).encode()).digest()[0] % 2:
+            return [link for host in self._suspects for link in host.links.values()]
         references = [hosts[node] for node in self._watch.references if node in hosts]
-        self._turn = (self._turn + 1) % max(len(references), 1)
-        reference = references[self._turn].best_link() if references else None
-        return links if reference is None else [*links, reference]
+        reference = references[turn % len(references)].best_link() if references else None
+        return [] if reference is None else [reference]
 
     def _interval(self, host: KnetHost, timeouts: float, now: float) -> float:
         """Return the seconds between two pings. They slow down if they have decided nothing, or the host answers late."""

@@ -142,9 +142,9 @@ class LossyNodes:
         return self._most_members(view, lambda member: self._loss(member).overall + CLEAN < share)
 
     def loses_more(self, view: View, node: int, others: Iterable[int]) -> bool:
-        """Return whether a node is losing pings, and this one reaches any of the others far better."""
-        loss = self._loss(node)
-        return loss.losing and any(self._loss(other).current + MARGIN <= loss.current for other in others) and self._applies(view)
+        """Return whether this node reaches any of the others far better than that one."""
+        share = self._loss(node).current
+        return any(self._loss(other).current + MARGIN <= share for other in others) and self._applies(view)
 
     def _is_worse(self, node: int, other: int) -> bool:
         """The current share is too noisy alone, and the overall one still counts the pings from before a fault."""
