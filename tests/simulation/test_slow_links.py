@@ -1,6 +1,7 @@
 """Large messages on slow, long and lossy links, on virtual time: bursts must not outlast the token or knet's pings."""
 
 from dataclasses import replace
+from statistics import median
 
 import pytest
 
@@ -212,10 +213,13 @@ def test_repeated_token_loss_in_recovery_is_logged():
 
 @pytest.mark.parametrize(("loss", "megabytes_per_second"), [(0.001, 20), (0.005, 15), (0.01, 10)])
 def test_light_loss_leaves_a_long_link_its_throughput(loss, megabytes_per_second):
-    cluster = ring(delay=0.007)
-    cluster.network.conditions = replace(cluster.network.conditions, loss=loss)
-    deliver(cluster, submit(cluster, 50, 100_000))  # The frame size adapts.
-    assert 10 / deliver(cluster, submit(cluster, 100, 100_000)) > megabytes_per_second
+    def rate(seed):
+        cluster = ring(delay=0.007, seed=seed)
+        cluster.network.conditions = replace(cluster.network.conditions, loss=loss)
+        deliver(cluster, submit(cluster, 50, 100_000))  # The frame size adapts.
+        return 10 / deliver(cluster, submit(cluster, 100, 100_000))
+
+    assert median(map(rate, range(1, 4))) > megabytes_per_second  # One run varies by a factor of four.
 
 
 def test_sender_shrinks_its_frames_when_another_node_retransmits_them():

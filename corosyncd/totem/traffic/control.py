@@ -68,7 +68,7 @@ class Traffic:
             return False
         if requested:
             self._budget.frames_requested(now)
-        if not self._config.loss_adaptation or self.suspension.active:
+        if not self._adapts():
             self.copies = 1
             return False
         loss.visit(frames[0] if retransmits else b"")
@@ -82,9 +82,12 @@ class Traffic:
             self._effects.packet_loss(loss.persistent)
         return requested
 
+    def _adapts(self) -> bool:
+        return self._config.loss_adaptation and not self.suspension.active
+
     def space(self, requests: tuple[RetransmitRequest, ...], frames: list[bytes], retransmits: int, members: int) -> None:
         """If a retransmit keeps being lost, move it to the front of ``frames`` and ask the transport to space its packets."""
-        if (requests or self._spacing.seq >= 0) and self._config.loss_adaptation:
+        if (requests or self._spacing.seq >= 0) and self._adapts():
             frame, seconds = self._spacing.visit(requests, frames[:retransmits])
             if seconds:
                 frames.insert(0, frames.pop(frames.index(frame)))
