@@ -46,7 +46,7 @@ class Link:
         self.loss = LossMeter()
         self.connected = False
         self.steady = True
-        """Whether few pings were being lost when the link last worked."""
+        """Whether the link was neither lossy nor flapping when it last worked."""
         self.refused_at = inf
         """When the first ICMP error arrived; infinite if a pong or data has arrived since."""
         self.ping_at = now
@@ -164,7 +164,7 @@ class Link:
         """Record the pong for a ping sent at ``sent_at``; return whether it brought the link up."""
         latency = now - sent_at
         if self.connected:
-            self.steady = not self.loss.losing
+            self.steady = self.loss.is_steady(now)
         self.seen_at = now
         self.refused_at = inf
         if not 0 <= latency <= self.config.ping_timeout:
@@ -212,7 +212,7 @@ class Link:
     def _up(self) -> bool:
         if self._delay and self.seen_at < self._first_ping_at + self._delay:
             return False
-        self.connected, self.steady = True, not self.loss.losing
+        self.connected, self.steady = True, self.loss.is_steady(self.seen_at)
         self._up_at = self.seen_at
         self.up_count += 1
         return True

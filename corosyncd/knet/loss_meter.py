@@ -47,7 +47,7 @@ class LossMeter:
         """The same, among the last RECENT pings."""
         self.round_trip = inf
         """The seconds that the latest reply took."""
-        self._outage_at = -inf
+        self._recovers_at = -inf
         self._run = 0
         self._outcomes: deque[tuple[float, bool]] = deque(maxlen=WINDOW)
         """When each ping was sent, and whether it was lost."""
@@ -85,7 +85,7 @@ class LossMeter:
             self._outcomes.extend(_losses(gap[0], gap[-1], len(gap), timeouts))
             self.lost, self._run = 1, 0
             if gap[-1] - gap[0] >= OUTAGE * timeouts:
-                self._outage_at = now
+                self._recovers_at = now + timeouts
         self._outcomes.append((sent_at, False))
         self._run = min(self._run + 1, WINDOW)
         self.round_trip = now - sent_at
@@ -100,6 +100,10 @@ class LossMeter:
         if self.lost:
             self.lost = sum([lost for _, lost in self._outcomes])
             self.recent = sum([lost for _, lost in islice(reversed(self._outcomes), RECENT)])
+
+    def is_steady(self, now: float) -> bool:
+        """Return whether the link loses few pings, and has had no outage for the timeouts."""
+        return not self.losing and now >= self._recovers_at
 
     def run(self) -> int:
         """Return how many pings have been answered since the last loss."""
@@ -119,7 +123,7 @@ class LossMeter:
         return Loss(
             current=_share([each for time, each in outcomes if time >= now - timeouts]),
             overall=_share(lost),
-            latest=_share(lost[-WINDOW // 2 :]) if len(lost) >= WINDOW // 2 and now - self._outage_at >= timeouts else 1.0,
+            latest=_share(lost[-WINDOW // 2 :]) if len(lost) >= WINDOW // 2 and now >= self._recovers_at else 1.0,
             losing=self.losing,
             repeated=gaps > 2 and _share(lost) >= HEAVY / WINDOW,
             lasting=self.recent >= CONTINUING and sum(lost) >= HEAVY and now - _onset(outcomes) >= timeouts,
