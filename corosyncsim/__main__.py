@@ -320,7 +320,7 @@ def _play(options: argparse.Namespace) -> int:
         if options.html and any(each.verb == COMPARE for block in blocks(text) for each in block.commands()):
             raise BadScenario(f"--html cannot draw the many runs of {COMPARE}; --frames prints the trace of the first")
         played, runner = perform(text, print if options.frames else None, frames=options.frames)
-    except (BadScenario, OSError) as error:
+    except (BadScenario, OSError, UnicodeDecodeError) as error:
         print(f"{path}: {error}", file=sys.stderr)
         return EXIT_WRONG
     print(played, end="")

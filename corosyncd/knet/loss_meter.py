@@ -24,9 +24,11 @@ OUTAGE: Final = 0.125
 """The share of ``token`` plus ``consensus`` from which a gap is an outage. A link is not clean for that whole time after one."""
 LONG_OUTAGE: Final = 0.42
 """The share from which an outage counts as half of HEAVY. Corosync survives little more."""
+FORGIVEN: Final = 0.85
+"""The share without a loss after which earlier losses are forgotten, so that a later fault is judged on its own."""
 RECENT: Final = 12
-CONTINUING: Final = 2
-"""Losses among the last RECENT pings that show that the loss has not ended."""
+CONTINUING: Final = 0.125
+"""The share of ``token`` plus ``consensus`` for which pings must be answered to show that the loss has ended."""
 CLEARED: Final = 16
 """Consecutive replies after which a link that has lost a ping needs no extra ones."""
 LOSING: Final = 5
@@ -47,7 +49,7 @@ class LossMeter:
         """The same, among the last RECENT pings."""
         self.round_trip = inf
         """The seconds that the latest reply took."""
-        self._recovers_at = -inf
+        self._recovers_at = self._clean_since = -inf
         self._run = 0
         self._outcomes: deque[tuple[float, bool]] = deque(maxlen=WINDOW)
         """When each ping was sent, and whether it was lost."""
@@ -67,8 +69,7 @@ class LossMeter:
     def ping(self, now: float, timeouts: float, *, extra: bool = False) -> None:
         """Record a ping, and forget old ones."""
         self._pending.append((now, extra))
-        while self._outcomes and self._outcomes[0][0] < now - MEMORY * timeouts:
-            self._outcomes.popleft()
+        self._forget(now - MEMORY * timeouts)
         self._count()
 
     def pong(self, sent_at: float, now: float, timeouts: float) -> bool:
@@ -83,10 +84,12 @@ class LossMeter:
             return False
         if gap and self.round_trip < inf:  # Before its first reply, the peer may not have been running.
             self._outcomes.extend(_losses(gap[0], gap[-1], len(gap), timeouts))
-            self.lost, self._run = 1, 0
+            self.lost, self._run, self._clean_since = 1, 0, sent_at
             if gap[-1] - gap[0] >= OUTAGE * timeouts:
                 self._recovers_at = now + timeouts
         self._outcomes.append((sent_at, False))
+        if self.lost and sent_at - self._clean_since >= FORGIVEN * timeouts:
+            self._forget(self._clean_since)
         self._run = min(self._run + 1, WINDOW)
         self.round_trip = now - sent_at
         self._count()
@@ -95,6 +98,10 @@ class LossMeter:
     def refused(self) -> None:
         """Forget the unanswered pings: they met a closed port or a firewall."""
         self._pending.clear()
+
+    def _forget(self, before: float) -> None:
+        while self._outcomes and self._outcomes[0][0] < before:
+            self._outcomes.popleft()
 
     def _count(self) -> None:
         if self.lost:
@@ -120,13 +127,14 @@ class LossMeter:
             outcomes = (outcomes + _losses(pending[0][0], pending[-1][0], len(pending), timeouts))[-WINDOW:]
         lost = [each for _, each in outcomes]
         gaps = sum([lost[place] and not lost[place + 1] for place in range(len(lost) - 1)])
+        continues = self.recent > 1 and self._outcomes[-1][0] - self._clean_since < CONTINUING * timeouts
         return Loss(
             current=_share([each for time, each in outcomes if time >= now - timeouts]),
             overall=_share(lost),
             latest=_share(lost[-WINDOW // 2 :]) if len(lost) >= WINDOW // 2 and now >= self._recovers_at else 1.0,
             losing=self.losing,
             repeated=gaps > 2 and _share(lost) >= HEAVY / WINDOW,
-            lasting=self.recent >= CONTINUING and sum(lost) >= HEAVY and now - _onset(outcomes) >= timeouts,
+            lasting=continues and sum(lost) >= HEAVY and now - _onset(outcomes) >= timeouts,
         )
 
 

@@ -42,7 +42,7 @@ class LossWatch:
             suspect = node in watch.held or (node in watch.judged and link.loss.suspect)
             if suspect and link.loss.silence(now) < timeouts:
                 self._suspects.append(hosts[node])
-        return {node: link.loss.measure(now, timeouts) for node, link in links.items()}
+        return {node: _measure(hosts[node], link, timeouts, now) for node, link in links.items()}
 
     def due_pings(self, hosts: Mapping[int, KnetHost], timeouts: float, now: float) -> list[Link]:
         """Return the links on which to send an extra ping now.
@@ -82,3 +82,12 @@ class LossWatch:
         if not link.loss.suspect or not self.is_carried(host.node_id):
             return False
         return not any(other.connected for other in host.links.values() if other is not link)
+
+
+def _measure(host: KnetHost, best: Link, timeouts: float, now: float) -> Loss:
+    """Return the loss of a host's best link. It is not lasting if a better link is merely having an outage."""
+    loss = best.loss.measure(now, timeouts)
+    if not loss.lasting:
+        return loss
+    others = [link.loss for link in host.links.values() if link is not best and link.loss.silence(now) < timeouts]
+    return loss._replace(lasting=all(meter.measure(now, timeouts).lasting for meter in others))

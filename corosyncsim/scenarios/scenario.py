@@ -287,6 +287,8 @@ def plan_of(given: Command) -> tuple[Plan, tuple[str, int] | None]:
         usual = _USUAL.get(name) or CONSENSUS_FACTOR * timeouts["token"] / 1000
         timeouts[name] = round(1000 * given.option(name, seconds, usual))
     timeouts |= {name: given.option(name, int, 0) for name in _COUNTS if name in given.options}
+    if len(set(node_ids)) < len(node_ids) or timeouts["token"] <= 0:
+        raise BadScenario(f"{given}: expected different node ids, and a token timeout above 0")
     defect = None
     if "defect" in given.options:
         defect = given.options["defect"], given.option("struck", int, node_ids[0])

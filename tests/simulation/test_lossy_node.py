@@ -294,18 +294,19 @@ def test_lossy_node_is_not_accused_while_only_some_members_have_installed_the_ri
             break
         cluster.run(0.00005)
     assert nodes[1].configuration is old is not None
-    convict(nodes[accuser], 3)
+    lossy = accuser + 1
+    convict(nodes[accuser], lossy)
     cluster.run(1)
-    assert effect(loaded, [3]).harmed == ()
-    convict(nodes[accuser], 3)
+    assert effect(loaded, [lossy]).harmed == ()
+    convict(nodes[accuser], lossy)
     cluster.run(1)
-    assert len(effect(loaded, [3]).evictions) == 1
+    assert len(effect(loaded, [lossy]).evictions) == 1
 
 
 def test_accusation_does_not_postpone_the_consensus_timeout():
     loaded = losing(replace(OUTAGE, nodes=(3,)), seconds=TIMEOUTS - 2)
     cluster = loaded.cluster
-    convict(cluster.nodes[1], 3)
+    convict(cluster.nodes[2], 3)
     assert cluster.run_until(lambda: cluster.nodes[1].core.members == (1, 2), 2.2)
 
 
@@ -363,10 +364,14 @@ def test_node_gets_time_to_catch_up_if_its_outage_ends_in_brief_loss(seconds, se
     assert effect(loaded, []).harmed == ()
 
 
-@pytest.mark.parametrize("percent", [20, 30, 60])
+@pytest.mark.parametrize("percent", [20, 30, 45])
 def test_loss_at_all_nodes_evicts_nobody(percent):
     loaded = losing(*(loss_at(node, percent, "inbound") for node in (1, 2, 3)), seconds=40)
     assert effect(loaded, []).harmed == ()
+
+
+def test_loss_at_all_nodes_that_ends_the_ring_quarantines_nobody():
+    assert ever_quarantined(losing(*(loss_at(node, 60, "inbound") for node in (1, 2, 3)), seconds=60)) == set()
 
 
 def test_starved_node_is_not_lossy():
@@ -400,18 +405,48 @@ def test_node_with_a_clean_second_link_stays():
     assert (effect(loaded, []).harmed, held(loaded)) == ((), {})
 
 
+def test_outage_of_the_clean_link_does_not_evict_a_node_whose_other_link_is_lossy():
+    loaded = losing(loss_at(3, 50), seconds=20, links=2)
+    loaded.strike(replace(OUTAGE, link=1, duration=3.0), 3)
+    loaded.cluster.run(10)
+    assert effect(loaded, []).harmed == ()
+
+
+@pytest.mark.parametrize("seed", series(range(1, 21), in_ci=6))
+def test_loss_before_the_repair_evicts_nobody_afterwards(seed):
+    loaded = losing(loss_at(3, 50), seconds=20, nodes=5, seed=seed)
+    loaded.heal()
+    loaded.cluster.run(1)
+    loaded.strike(replace(OUTAGE, duration=5.0), 4)
+    loaded.cluster.run(10)
+    impact = effect(loaded, [3])
+    assert (impact.harmed, len(impact.evictions)) == ((), 1)
+
+
+@pytest.mark.parametrize("peers", [(4, 5), (1,)], ids=["its bond", "one path"])
+def test_node_that_loses_packets_to_some_peers_does_not_quarantine_them_for_loss(peers):
+    loaded = losing(replace(loss_at(3, 50), peers=peers), seconds=40, nodes=5)
+    assert warnings(loaded, "Many packets to or from node") == set()
+
+
+def test_repaired_node_returns_although_a_reload_has_ended_the_measuring():
+    loaded = losing(loss_at(3, 40), seconds=20)
+    for node in loaded.cluster.nodes.values():
+        node.core.set_parameters(replace(node.core.config, loss_adaptation=False, adaptive_retransmit=False))
+    assert loaded.heal() < 2 * TIMEOUTS
+
+
 def test_held_node_is_released_when_its_vote_is_needed():
-    loaded = losing(loss_at(3, 85), seconds=30)
+    loaded = losing(loss_at(3, 60), seconds=30)
     assert held(loaded) == {3: Cause.LOSSY}
     loaded.cluster.nodes[1].leave()
     assert loaded.cluster.run_until(lambda: not held(loaded), 1.0)
 
 
 def test_lost_reports_do_not_pass_for_a_node_without_the_health_check(monkeypatch):
-    loaded = losing(loss_at(3, 85), seconds=15)
+    loaded = losing(loss_at(3, 65), seconds=15)
     cluster = loaded.cluster
     assert held(loaded) == {3: Cause.LOSSY}
-    lose(loaded, loss_at(3, 65))
     send = cluster.nodes[3].send
     join = encode_memb_join(memb_join(sender=3, ring_seq=cluster.nodes[3].core.ring_id.sequence, proc=(1, 2, 3)))
     monkeypatch.setattr(cluster.nodes[3], "send", lambda *_: send([join], 0, None))
@@ -421,7 +456,7 @@ def test_lost_reports_do_not_pass_for_a_node_without_the_health_check(monkeypatc
 
 
 def test_operator_can_readmit_a_node_that_still_loses_packets():
-    loaded = losing(loss_at(3, 85), seconds=30)
+    loaded = losing(loss_at(3, 60), seconds=30)
     cluster = loaded.cluster
     lose(loaded, loss_at(3, 25, "outbound"))
     cluster.run(15)

@@ -54,6 +54,8 @@ def test_a_scenario_that_shows_something_else_is_noticed(tmp_path: Path, capsys:
     [
         ("run 1s", "must begin with a cluster"),
         ("cluster nodes=1,x", "nodes cannot be"),
+        ("cluster nodes=1,1,2", "different node ids"),
+        ("cluster token=0s", "above 0"),
         ("cluster speed=3", "no option speed"),
         ("cluster defect=none", "no such defect"),
         ("cluster defect='never answer'", "services=yes"),

@@ -7,6 +7,7 @@ Until the verdict, the members *carry* a node that can be spared: knet keeps its
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from math import inf
 from typing import Final
 
@@ -43,6 +44,8 @@ class LossyNodes:
         self._dropped: dict[int, float] = {}
         """The nodes that have left unannounced and not returned, and until when they may still have quorum."""
         self._synchronized_at = -inf
+        self._judges_from = -inf
+        """A node that has just returned still remembers the loss of its own port, so it waits for the timeouts."""
         self._losses: Mapping[int, Loss] = {}
         self.own_port_is_lossy = False
 
@@ -73,7 +76,7 @@ class LossyNodes:
         quarantine = self._quarantine
         if not (self._losses or quarantine.records) or not self._applies(view):
             return Watch()
-        members = set(view.members) - view.failed - quarantine.held()
+        members = self._members(view)
         judged = self._judged(members)
         held = [node for node in judged if quarantine.holds_for_loss(node)]
         references = tuple(sorted(members.difference(judged, [self._node_id])))
@@ -81,8 +84,21 @@ class LossyNodes:
         judged = [node for node in judged if self._exceeds_members(view, self._loss(node).current)]
         carried = self.leaving(view, now)
         if now - self._synchronized_at < OVERDUE * (view.config.token + view.config.consensus):
-            carried.update([node for node in members if self._loss(node).overall and quarantine.can_exclude((node,), members)])
+            troubled = {node for node in members if self._loss(node).overall} - self._several(view)
+            carried.update([node for node in troubled if quarantine.can_exclude((node,), members)])
         return Watch(judged, held, references, carried)
+
+    def _members(self, view: View) -> set[int]:
+        return set(view.members) - view.failed - self._quarantine.held()
+
+    def _several(self, view: View) -> set[int]:
+        """Return the members that lose far more than the rest, unless there is only one. They are left to the timeouts.
+
+        The fault may be this node's, as when one member of its bond fails.
+        """
+        troubled = [node for node in self._members(view) if self._loss(node).current >= MARGIN]
+        worse = {node for node in troubled if self._most_members(view, partial(self._is_worse_now, node))}
+        return worse if len(worse) > 1 else set()
 
     def _judged(self, members: set[int]) -> list[int]:
         """Return this node's successor, and the absent nodes whose place in the ring is before it."""
@@ -105,10 +121,13 @@ class LossyNodes:
         quarantine, self._losses = self._quarantine, losses
         quarantine.excuse_reports([node for node, loss in losses.items() if loss.current])
         self._check_own_port(now)
+        if not quarantine.enforcing:
+            self._judges_from = now + view.config.token + view.config.consensus
         culprits = {node for node, loss in losses.items() if loss.lasting and node in self._supporters}
-        if not culprits or not self._applies(view):
+        if not culprits or now < self._judges_from or not self._applies(view):
             return []
-        culprits = {node for node in culprits if self.stands_out(view, node)}
+        judged = culprits.intersection(self._judged(self._members(view))) - self._several(view)
+        culprits = {node for node in judged if self.stands_out(view, node)}
         if not quarantine.can_exclude(culprits, set(view.members) - view.failed):
             return []
         for node in sorted(culprits - quarantine.held()):
@@ -132,24 +151,25 @@ class LossyNodes:
 
     def stands_out(self, view: View, node: int) -> bool:
         """Return whether a node loses clearly more pings than a majority of the members."""
-        return self._most_members(view, lambda member: self._is_worse(node, member))
+        return self._most_members(view, partial(self._is_worse, node))
 
     def is_clean(self, view: View, node: int) -> bool:
         """Return whether a node has answered enough pings to return. Only its judge sends that many."""
-        return not self._exceeds_members(view, self._loss(node).latest)
+        return not (self._applies(view) and self._exceeds_members(view, self._loss(node).latest))
 
     def _exceeds_members(self, view: View, share: float) -> bool:
         return self._most_members(view, lambda member: self._loss(member).overall + CLEAN < share)
 
     def loses_more(self, view: View, node: int, others: Iterable[int]) -> bool:
         """Return whether this node reaches any of the others far better than that one."""
-        share = self._loss(node).current
-        return any(self._loss(other).current + MARGIN <= share for other in others) and self._applies(view)
+        return any(self._is_worse_now(node, other) for other in others) and self._applies(view)
+
+    def _is_worse_now(self, node: int, other: int) -> bool:
+        return self._loss(other).current + MARGIN <= self._loss(node).current
 
     def _is_worse(self, node: int, other: int) -> bool:
         """The current share is too noisy alone, and the overall one still counts the pings from before a fault."""
-        loss, reference = self._loss(node), self._loss(other)
-        return reference.current + MARGIN <= loss.current and reference.overall + MARGIN <= loss.overall
+        return self._is_worse_now(node, other) and self._loss(other).overall + MARGIN <= self._loss(node).overall
 
     def _most_members(self, view: View, test: Callable[[int], bool]) -> bool:
         return self._quarantine.majority.held_by([member for member in view.members if test(member)])

@@ -329,6 +329,7 @@ class Quarantine:
         if not record.held:
             self.confine(node, now, min(notice.hold, self.hold_down))
             record.settled, record.adopted, record.announce = settled, True, False
+            record.fault_ring = self._rings  # Its departure is the same incident, and must not replace the cause.
 
     def expire(self, now: float) -> None:
         """Release the nodes that are due for a trial readmission."""

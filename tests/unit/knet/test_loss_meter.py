@@ -30,7 +30,7 @@ def measure(pattern):
     [
         pytest.param(".x" * 100 + ".", 64, id="half"),
         pytest.param(".xxx" * 50 + ".", 96, id="three quarters"),
-        pytest.param(".xxx" * 50 + "." * 128, 0, id="repaired"),
+        pytest.param(".xxx" * 50 + "." * 70, 0, id="repaired"),
         pytest.param(".xxx" * 50 + "x" * 330, 0, id="gone for four times the timeouts"),
         pytest.param("x" * 50 + ".", 0, id="not yet started"),
         pytest.param("." + "sxxx" * 50 + "s", 96, id="behind a queue"),
