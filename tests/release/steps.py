@@ -14,7 +14,7 @@ C_CLIENTS = (*LAB, *COMPILER, "libcpg-dev", "libcmap-dev", "libquorum-dev", "lib
 DEVICE = ("corosync-qdevice", "corosync-qnetd", "libnss3-tools")
 MACHINES = ("mmdebstrap", "systemd-container")
 EMULATOR = ("mmdebstrap", "cpio", "kmod", "python3-pip")
-GUESTS = (*MACHINES, "user-mode-linux", "e2fsprogs", "iproute2")
+GUESTS = (*MACHINES, "user-mode-linux", "e2fsprogs", "iproute2", "nftables")
 CLUSTER_STACK = ("systemd", "pacemaker", "pacemaker-cli-utils", "resource-agents", *DEVICE)
 NOT_IN_DEBIAN = {
     "herd7": "install herdtools7, for example with `opam install herdtools7`",

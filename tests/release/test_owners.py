@@ -1,11 +1,17 @@
 """On real kernels, with the manual's timeouts: a failed node is off before another takes over its service or its DLM lock."""
 
 import time
+from math import inf
 
 import pytest
 
 from tests.release.guests import dlm
 from tests.release.guests.suite import Suite
+
+RESUME_SECONDS = 80
+"""From the start of the loss: up to 16 s until the node leaves, 40 s until it counts as fenced, and the journal's recovery."""
+QUIET_SECONDS = 60
+"""How long a lossy node that has booted again must stay out."""
 
 
 def kill_engine(name):
@@ -47,6 +53,19 @@ def fail_over(cluster, victim, fault):
     assert off < min(lock, service)
 
 
+def check_lossy_node(history, victim, survivors):
+    """Check a history that starts with the loss: only the victim is reset, once, and the others soon write again."""
+    assert history.hosts("is", "off") == [victim]
+    began, off, service = (history.find(*event)[0].time for event in (("is", "lossy"), ("is", "off"), ("acquires", "service")))
+    writes = [write for write in history.find("writes") if write.time > off]
+    resumed = max(min((write.time for write in writes if write.host == node), default=inf) for node in survivors)
+    print(
+        f"loss: off after {off - began:.0f} s, all writers after {resumed - began:.0f} s, service after {service - began:.0f} s"
+    )
+    assert off < service
+    assert resumed - began < RESUME_SECONDS
+
+
 class Failures(Suite):
     @pytest.mark.parametrize("fault", [*SWITCHES, *SCRIPTS])
     def test_the_loser_is_off_before_the_others_take_over(self, cluster, victim, fault):
@@ -65,6 +84,35 @@ class TestThreeWithSbd(Failures):
         cluster.run(victim, "rm /run/keep")
         assert cluster.wait_serving() == victim
         cluster.check_data()
+
+
+class TestLossyNode(Suite):
+    layout = "three-sbd"
+
+    def test_it_is_fenced_once_and_the_other_writers_resume(self, cluster):
+        cluster.boot(*cluster.nodes)
+        victim = cluster.wait_serving()
+        survivors = [node for node in cluster.nodes if node != victim]
+        cluster.run(victim, "sync")
+        start, earlier = len(cluster.history()), len(cluster.fence_requests())
+        with dlm.checked_order(cluster, survivors):
+            cluster.rack("lose", victim, 40)
+            cluster.wait_serving(survivors)
+            cluster.wait_serving(survivors)  # The first wait also counts writes from before the fence.
+        assert "(cause: lossy" in cluster.run(survivors[0], "cat /var/log/corosync/corosync.log"), cluster.folder
+        requests = cluster.fence_requests()
+        assert set(requests[earlier:]) == {victim}, cluster.folder
+
+        cluster.rack("on", victim)
+        cluster.wait(lambda: cluster.succeeds(victim, "systemctl is-active pacemaker"), "the victim's Pacemaker")
+        time.sleep(QUIET_SECONDS)
+        cluster.run(victim, "corosync-quorumtool -s | grep 'Quorate: *No'")
+        cluster.rack("mend", victim)
+        cluster.wait_serving()
+
+        assert cluster.fence_requests() == requests, cluster.folder
+        cluster.check_data(survivors[0])
+        check_lossy_node(cluster.history(start), victim, survivors)
 
 
 class TestTwoWithSbd(Failures):

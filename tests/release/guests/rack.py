@@ -117,7 +117,16 @@ class Rack:
         for network in CLUSTER_NETWORKS:
             execute("ip", "link", "set", f"{host}-{network}", "nomaster")
 
+    def lose(self, host, percent):
+        """Drop a random share of the host's cluster traffic at the switches, in each direction and of every protocol."""
+        self.record(host, "is", "lossy")
+        ports = ", ".join(f'"{host}-{network}"' for network in CLUSTER_NETWORKS)
+        rules = "".join(f"{side} {{ {ports} }} numgen random mod 100 < {percent} drop; " for side in ("iifname", "oifname"))
+        execute("nft", f"table bridge {host} {{ chain loss {{ type filter hook forward priority 0; {rules}}}; }}")
+
     def mend(self, host):
+        """Undo ``cut`` and ``lose``."""
+        execute("nft", f"add table bridge {host}; delete table bridge {host}")
         for network in CLUSTER_NETWORKS:
             execute("ip", "link", "set", f"{host}-{network}", "master", f"switch{network}")
 
