@@ -128,7 +128,7 @@ RING = {
     # Under Pacemaker, a resource never runs twice, and recovers in time; also with sbd and DLM on real kernels.
     "fencing": Step(release("test_fencing.py", 6), (*LAB, *CLUSTER_STACK)),
     "pauses": Step(release("test_pauses.py", 2), (*LAB, *COMPILER, *CLUSTER_STACK)),
-    "owners": Step(release("test_owners.py", 6), GUESTS),
+    "owners": Step(release("test_owners.py", 8), GUESTS),
     # The benchmarks still run.
     "bench": Step(pytest("tests/interop/test_bench.py"), C_CLIENTS),
 }

@@ -127,6 +127,17 @@ class TestTwoNode(Suite):
         fail_over(cluster, victim, fault)
 
 
+class TestTwoNodeWithSbdDisk(Failures):
+    layout = "two-disk"
+
+    @pytest.fixture
+    def victim(self, cluster, victim):
+        """Delay the other node's fence, as the manual advises, so that the victim loses the race after a partition."""
+        (survivor,) = set(cluster.nodes) - {victim}
+        cluster.run(survivor, f"crm_resource -r disk -p pcmk_delay_base -v {survivor}:15s; crm_resource --wait")
+        return victim
+
+
 class TestDisarmedWatchdog(Suite):
     layout = "three-sbd"
 

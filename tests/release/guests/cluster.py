@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from corosynclab import LabError, wait_until
 from tests.release.guests import image, rack
 from tests.release.guests.history import History
-from tests.release.guests.layouts import LAYOUTS, QNETD_OPTIONS
+from tests.release.guests.layouts import LAYOUTS, QNETD_OPTIONS, SBD_DISK
 
 WAIT_SECONDS = 400
 COMMAND_SECONDS = 1800
@@ -77,6 +77,8 @@ class Cluster:
             units += " corosync-qdevice"
             self.run("arbiter", f"echo 'COROSYNC_QNETD_OPTIONS=\"{QNETD_OPTIONS}\"' >>/etc/default/corosync-qnetd")
             self.run("arbiter", "systemctl enable --now corosync-qnetd")
+        if self.layout.has_sbd_disk:
+            self.create_sbd_disk(self.layout.sbd.watchdog)
         if self.layout.sbd:
             self.enable_sbd(self.layout.sbd.watchdog)
         if build:  # The editable installation finds only packages, not mypyc's shared library.
@@ -87,6 +89,10 @@ class Cluster:
         self.run("node1", "mkfs.gfs2 -qOK -p lock_dlm -t cluster:second -j 2 -J 8 -r 32 /dev/ubdc")
         self.each(f"units='{units}'{START}")
         self.wait_serving()
+
+    def create_sbd_disk(self, watchdog):
+        self.run("node1", f"sbd -d {SBD_DISK} -1 {watchdog} -4 {2 * watchdog} create")
+        self.each(f"echo SBD_DEVICE={SBD_DISK} >>/etc/default/sbd")
 
     def enable_sbd(self, watchdog, hosts=None):
         """Set sbd up for the daemon's next start."""

@@ -25,6 +25,8 @@ LOG_FILE = "to_stderr: no\n  to_logfile: yes\n  logfile: /var/log/corosync/coros
 STONITH_TIMEOUT = 60
 """Pacemaker's default, in seconds."""
 POWER_SWITCH = '<primitive id="power" class="stonith" type="fence_lab"/>'
+SBD_DISK = "/dev/ubdd"
+SBD_AGENT = '<primitive id="disk" class="stonith" type="external/sbd"/>'
 
 
 class SbdTimeouts(NamedTuple):
@@ -44,6 +46,8 @@ class Layout(NamedTuple):
     has_device: bool
     sbd: SbdTimeouts | None
     """None stands for power fencing."""
+    has_sbd_disk: bool = False
+    """With a disk, only the watchdog's timeout applies: Pacemaker waits for ``msgwait``, which is twice that."""
 
     def write(self, folder):
         """Write corosync.conf, authkey and cib.xml."""
@@ -51,7 +55,10 @@ class Layout(NamedTuple):
         execute(sys.executable, "-m", "corosyncctl", "config", "new", "--output", file, "--key-file", folder / "authkey", *nodes)
         text = re.sub(r".*keyfile:.*\n", "", file.read_text()).replace("to_stderr: no", LOG_FILE)
         file.write_text(text.replace("two_node: 1", DEVICE) if self.has_device else text)
-        timeout, device = (self.sbd.stonith, "") if self.sbd else (0, POWER_SWITCH)
+        if self.has_sbd_disk:
+            timeout, device = 0, SBD_AGENT
+        else:
+            timeout, device = (self.sbd.stonith, "") if self.sbd else (0, POWER_SWITCH)
         cib = Path(__file__).with_name("cib.xml").read_text()
         cib = cib.format(stonith_watchdog_timeout=timeout, stonith_timeout=max(timeout, STONITH_TIMEOUT), fence_device=device)
         (folder / "cib.xml").write_text(cib)
@@ -63,4 +70,5 @@ LAYOUTS = {
     "three-power": Layout(("node1", "node2", "node3"), False, None),
     "two-power": Layout(("node1", "node2"), True, None),
     "two-node": Layout(("node1", "node2"), False, None),
+    "two-disk": Layout(("node1", "node2"), False, SbdTimeouts.documented("`standard`"), has_sbd_disk=True),
 }

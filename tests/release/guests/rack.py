@@ -1,7 +1,7 @@
 """The guests' power and cables: a process in its own network and PID namespaces, so that nothing outlives it.
 
-Host N has the addresses 10.0.0.N and 10.0.1.N for the cluster, and 10.0.2.N for requests to and from the rack. /dev/ubdb and
-/dev/ubdc are shared disks, and /lab is the rack's folder. A host that resets stays off, and keeps its disk.
+Host N has the addresses 10.0.0.N and 10.0.1.N for the cluster, and 10.0.2.N for requests to and from the rack. /dev/ubdb to
+/dev/ubdd are shared disks, and /lab is the rack's folder. A host that resets stays off, and keeps its disk.
 
 A request is a line with a JSON array: a method of Rack, and its arguments.
 """
@@ -28,7 +28,7 @@ CLUSTER_NETWORKS, NETWORKS = (0, 1), (0, 1, 2)
 PORT = 700
 CONNECT_SECONDS = 30
 NICE = -12
-SHARED_DISKS = ("shared", "second")
+SHARED_DISKS = ("shared", "second", "sbd")
 SHARED_BYTES = 256 << 20
 KERNEL_OPTIONS = (
     *("mem=1G", "root=/dev/ubda", "rw", "quiet", "con=null", "ssl=null", "con0=null,fd:1", "cryptomgr.notests"),
