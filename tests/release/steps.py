@@ -14,7 +14,7 @@ C_CLIENTS = (*LAB, *COMPILER, "libcpg-dev", "libcmap-dev", "libquorum-dev", "lib
 DEVICE = ("corosync-qdevice", "corosync-qnetd", "libnss3-tools")
 MACHINES = ("mmdebstrap", "systemd-container")
 EMULATOR = ("mmdebstrap", "cpio", "kmod", "python3-pip")
-GUESTS = (*MACHINES, "user-mode-linux", "e2fsprogs", "iproute2")
+GUESTS = (*MACHINES, "user-mode-linux", "e2fsprogs", "iproute2", "nftables")
 CLUSTER_STACK = ("systemd", "pacemaker", "pacemaker-cli-utils", "resource-agents", *DEVICE)
 NOT_IN_DEBIAN = {
     "herd7": "install herdtools7, for example with `opam install herdtools7`",
@@ -128,7 +128,7 @@ RING = {
     # Under Pacemaker, a resource never runs twice, and recovers in time; also with sbd and DLM on real kernels.
     "fencing": Step(release("test_fencing.py", 6), (*LAB, *CLUSTER_STACK)),
     "pauses": Step(release("test_pauses.py", 2), (*LAB, *COMPILER, *CLUSTER_STACK)),
-    "owners": Step(release("test_owners.py", 6), GUESTS),
+    "owners": Step(release("test_owners.py", 8), GUESTS),
     # The benchmarks still run.
     "bench": Step(pytest("tests/interop/test_bench.py"), C_CLIENTS),
 }

@@ -1,7 +1,7 @@
 """The guests' power and cables: a process in its own network and PID namespaces, so that nothing outlives it.
 
-Host N has the addresses 10.0.0.N and 10.0.1.N for the cluster, and 10.0.2.N for requests to and from the rack. /dev/ubdb and
-/dev/ubdc are shared disks, and /lab is the rack's folder. A host that resets stays off, and keeps its disk.
+Host N has the addresses 10.0.0.N and 10.0.1.N for the cluster, and 10.0.2.N for requests to and from the rack. /dev/ubdb to
+/dev/ubdd are shared disks, and /lab is the rack's folder. A host that resets stays off, and keeps its disk.
 
 A request is a line with a JSON array: a method of Rack, and its arguments.
 """
@@ -28,7 +28,7 @@ CLUSTER_NETWORKS, NETWORKS = (0, 1), (0, 1, 2)
 PORT = 700
 CONNECT_SECONDS = 30
 NICE = -12
-SHARED_DISKS = ("shared", "second")
+SHARED_DISKS = ("shared", "second", "sbd")
 SHARED_BYTES = 256 << 20
 KERNEL_OPTIONS = (
     *("mem=1G", "root=/dev/ubda", "rw", "quiet", "con=null", "ssl=null", "con0=null,fd:1", "cryptomgr.notests"),
@@ -117,7 +117,16 @@ class Rack:
         for network in CLUSTER_NETWORKS:
             execute("ip", "link", "set", f"{host}-{network}", "nomaster")
 
+    def lose(self, host, percent):
+        """Drop a random share of the host's cluster traffic at the switches, in each direction and of every protocol."""
+        self.record(host, "is", "lossy")
+        ports = ", ".join(f'"{host}-{network}"' for network in CLUSTER_NETWORKS)
+        rules = "".join(f"{side} {{ {ports} }} numgen random mod 100 < {percent} drop; " for side in ("iifname", "oifname"))
+        execute("nft", f"table bridge {host} {{ chain loss {{ type filter hook forward priority 0; {rules}}}; }}")
+
     def mend(self, host):
+        """Undo ``cut`` and ``lose``."""
+        execute("nft", f"add table bridge {host}; delete table bridge {host}")
         for network in CLUSTER_NETWORKS:
             execute("ip", "link", "set", f"{host}-{network}", "master", f"switch{network}")
 
