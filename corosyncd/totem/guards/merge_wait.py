@@ -5,7 +5,8 @@ wins that race, but a round that crosses processes never does. If the merge then
 keeps reporting its old quorum. It therefore ignores non-members until the round ends. Their joins are repeated; keeping the
 old ones instead would revive suspicions that their senders have dropped.
 
-A ring that could have quorum never waits: it would report the eviction of a node that is about to return.
+A ring that could have quorum waits only if it has dropped a node that it still hears, as over a broken path. Otherwise it would
+report the eviction of a node that is about to return.
 """
 
 from __future__ import annotations
@@ -27,9 +28,9 @@ class MergeWait:
     def __init__(self) -> None:
         self._until = -inf
 
-    def installed(self, loses_quorum: bool, consensus: float, now: float) -> None:
-        """Start the wait for a new ring, if it has a loss of quorum to report."""
-        self._until = now + min(LONGEST_WAIT, CONSENSUS_FRACTION * consensus) if loses_quorum else -inf
+    def installed(self, must_report: bool, consensus: float, now: float) -> None:
+        """Start the wait for a new ring, if it has a loss of quorum or such an eviction to report."""
+        self._until = now + min(LONGEST_WAIT, CONSENSUS_FRACTION * consensus) if must_report else -inf
 
     def ignores(self, view: View, node: int, now: float) -> bool:
         """Return whether to drop a node's join or foreign frame."""
