@@ -1,7 +1,7 @@
 """When knet compares link quality and for which hosts, and how it reacts to reported loss."""
 
 from dataclasses import replace
-from itertools import pairwise
+from itertools import cycle, pairwise
 
 import pytest
 
@@ -155,6 +155,14 @@ def test_traffic_leaves_a_lossy_link_and_returns_and_both_are_logged():
     network.run(31.5)
     assert [link.number for link in node.hosts[2].active_links] == [1]
     assert network.notices[1][-1].endswith("no longer loses packets")
+
+
+def test_lost_heartbeats_start_a_survey_although_the_ring_reports_nothing():
+    network, node = connected(links=2)
+    turns = cycle([False, True])
+    network.lose = lambda link, sender, receiver, packet: (link, sender) == (1, 1) and next(turns)
+    network.run(3.0)
+    assert [link.quality.lossy for link in node.hosts[2].links.values()] == [False, True]
 
 
 def test_the_verdict_on_a_link_that_a_reload_has_removed_is_dropped():

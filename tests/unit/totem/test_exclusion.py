@@ -221,5 +221,5 @@ def test_without_quarantine_nobody_is_reported_ignored_or_failed():
     assert events(state) == []
     assert admits(state, join_of(3), NOW) is True
     state.membership.add(3)
-    assert _fail_excluded(state, join_of(4, failed=(3,))) is False
+    assert _fail_excluded(state, NOW, join_of(4, failed=(3,))) is False
     assert list(state.membership.failed) == []
