@@ -47,9 +47,7 @@ def measure(fault: str, busy: bool, upstream: bool, packages: Path) -> float:
     """Return the seconds from the fault to the resource's start on another node. Raises LabError."""
     with TemporaryDirectory() as logs, started(CLUSTERS["three"], upstream, Path(logs), packages) as cluster:
         if not upstream:
-            cluster.victim.node.wait_logged(
-                "corosyncd runs as pure Python" if packages == PACKAGES else "corosyncd runs compiled"
-            )
+            cluster.check_build()
         with load(busy):
             if fault == "crash":
                 struck = cluster.strike("kill")

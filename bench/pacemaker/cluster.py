@@ -10,6 +10,7 @@ from bench.pacemaker.hosts import Host, history, now
 from bench.usage import spinning
 from corosynclab import Lab, faults, wait_until
 from corosynclab.lab import ENCRYPTED_KNET
+from corosynclab.namespaces import Namespaces
 from corosynclab.node import PACKAGES
 
 CLUSTERS = {"three": (1, 2, 3), "qdevice": (1, 2)}
@@ -59,7 +60,9 @@ CONFIGURATION = f"""
 
 class Cluster:
     def __init__(self, lab: Lab, hosts: list[Host]) -> None:
+        assert isinstance(lab.network, Namespaces)
         self.lab = lab
+        self.network = lab.network
         self.hosts = hosts
         self.controller, self.victim = hosts[CONTROLLER - 1], hosts[VICTIM - 1]
         self.has_device = len(hosts) == 2
@@ -90,6 +93,10 @@ class Cluster:
         device = {"model": "net", "votes": 1, "net": {"host": arbiter.address, "algorithm": "ffsplit", "tls": "off"}}
         for host in self.hosts:
             self.lab.configure(host.node, quorum={"device": device})
+
+    def check_build(self) -> None:
+        """Check that corosyncd runs compiled if the lab has other packages than this checkout's, and otherwise pure."""
+        self.victim.node.wait_logged("corosyncd runs " + ("as pure Python" if self.lab.packages == PACKAGES else "compiled"))
 
     def wait(self, probe: Callable[[], object], what: str) -> None:
         wait_until(probe, what, lambda: f"{self.problem()}\n{history(self.lab)}")

@@ -1,0 +1,100 @@
+"""Draws the results of ``bench.pacemaker.outages`` in SVG: ``python -m bench.pacemaker.chart RESULTS CHART``."""
+
+import argparse
+import statistics
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+from bench import command_line
+from bench.chart import BETTER, WORSE, text
+from bench.pacemaker import results
+from bench.pacemaker.results import DAEMONS, WINDOW, Row, Run
+from bench.programs import BenchError
+
+WIDTH, TOP, BOTTOM = 860, 66, 34
+LEFT, SECOND = 200, 6
+"""The origin of the bars, and their pixels per second."""
+BAR, ROW, HEADING = 12, 32, 26
+"""Heights in pixels."""
+GRID_SECONDS: Final = 15
+COLOURS: Final = (BETTER, WORSE)
+"""In the order of DAEMONS."""
+
+
+def draw(runs: Sequence[Run]) -> str:
+    """Return a chart with a pair of bars for each scenario. Raises BenchError if there is none."""
+    groups = results.grouped_rows(runs)
+    if not groups:
+        raise BenchError("expected a valid run of both daemons in at least one scenario")
+    body, top = [], TOP
+    for group, rows in groups.items():
+        body.append(f'<g font-weight="bold">{text(12, top + 17, "start", group)}</g>')
+        top += HEADING
+        body += _grid(top - 3, ROW * len(rows))
+        for row in rows:
+            body += _row(top, row)
+            top += ROW
+    height = top + BOTTOM
+    title = f"Seconds without service in the {WINDOW:.0f} s after a fault, as a client sees them"
+    elements = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="13">',
+        f"<title>{title}</title>",
+        f'<rect width="{WIDTH}" height="{height}" fill="white"/>',
+        f'<g font-size="16">{text(12, 26, "start", title)}</g>',
+        text(12, 48, "start", "Shorter is better. A bar is the median, and a black line the range of several runs.", "#555"),
+        *_legend(),
+        *body,
+        *(text(_x(seconds), top + 14, "middle", f"{seconds} s") for seconds in range(0, int(WINDOW) + 1, GRID_SECONDS)),
+        "</svg>\n",
+    ]
+    return "\n".join(elements)
+
+
+def _x(seconds: float) -> int:
+    return LEFT + round(SECOND * seconds)
+
+
+def _legend() -> Iterator[str]:
+    for top, daemon, colour in zip((16, 36), DAEMONS, COLOURS, strict=True):
+        yield f'<rect x="{WIDTH - 120}" y="{top}" width="20" height="{BAR}" fill="{colour}"/>'
+        yield text(WIDTH - 94, top + BAR - 1, "start", daemon, colour)
+
+
+def _grid(top: int, height: int) -> Iterator[str]:
+    for seconds in range(0, int(WINDOW) + 1, GRID_SECONDS):
+        yield f'<path d="M{_x(seconds)} {top}v{height}" stroke="#e4e4e4"/>'
+
+
+def _row(top: int, row: Row) -> Iterator[str]:
+    yield text(LEFT - 10, top + BAR + 5, "end", row.scenario.label)
+    for y, runs, colour in zip((top, top + BAR + 1), row.runs, COLOURS, strict=True):
+        outages = [run.outage for run in runs]
+        median = statistics.median(outages)
+        yield f'<rect x="{LEFT}" y="{y}" width="{max(1, _x(median) - LEFT)}" height="{BAR}" fill="{colour}"/>'
+        if len(runs) > 1:
+            yield f'<path d="M{_x(min(outages))} {y + BAR // 2}H{_x(max(outages))}" stroke="#222" stroke-width="1.5"/>'
+        label = f"{median:.1f}{_healthy_fenced(runs)}"
+        yield f'<g font-size="12">{text(_x(max(outages)) + 6, y + BAR - 2, "start", label, colour)}</g>'
+
+
+def _healthy_fenced(runs: Sequence[Run]) -> str:
+    count = sum(run.healthy_fenced > 0 for run in runs)
+    if not count:
+        return ""
+    return ", healthy host fenced" + ("" if count == len(runs) else f" in {count} of {len(runs)}")
+
+
+def main() -> None:
+    """Write the chart, and print the table."""
+    parser = argparse.ArgumentParser(prog="bench.pacemaker.chart", description=__doc__)
+    parser.add_argument("results", type=Path, help="the file that bench.pacemaker.outages --results wrote")
+    parser.add_argument("chart", type=command_line.writable, help="the SVG file to write")
+    options = parser.parse_args()
+    runs = results.read(options.results)
+    options.chart.write_text(draw(runs))
+    print(*results.table(runs), sep="\n")
+
+
+if __name__ == "__main__":
+    command_line.run_main("bench.pacemaker.chart", main)

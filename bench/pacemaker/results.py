@@ -1,0 +1,100 @@
+"""The results of the outage benchmark: their arithmetic, their file of one JSON object per run, and their table."""
+
+import json
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby, product
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from bench.pacemaker.client import INTERVAL, Request
+from bench.pacemaker.scenarios import SCENARIOS, Scenario
+from bench.programs import BenchError
+from bench.report import median_and_range
+
+WINDOW: Final = 90.0
+"""Seconds after the fault in which the outage is counted."""
+DAEMONS: Final = ("corosyncd", "Corosync")
+
+
+class Run(NamedTuple):
+    """One daemon in one scenario."""
+
+    scenario: str
+    daemon: str
+    outage: float
+    """Seconds without service."""
+    struck_fenced: float | None
+    """Seconds from the fault until the struck host was fenced, if it was."""
+    healthy_fenced: int
+    pauses: int
+    """The number of scheduling pauses that the daemons logged. Any makes the run invalid."""
+    load: float
+    """The machine's highest load average over one minute."""
+
+
+class Row(NamedTuple):
+    scenario: Scenario
+    runs: tuple[list[Run], ...]
+    """The valid runs of each of DAEMONS."""
+
+
+def seconds_without_service(requests: Iterable[Request], struck: float) -> float:
+    """Return INTERVAL for each unanswered request that was due in the WINDOW. Raises BenchError if any is missing."""
+    due = [request for request in requests if struck <= request.due < struck + WINDOW]
+    if len(due) != WINDOW / INTERVAL:
+        raise BenchError(f"expected {WINDOW / INTERVAL:.0f} requests in the client's log, got {len(due)}")
+    return INTERVAL * sum(not request.answered for request in due)
+
+
+def append(path: Path, run: Run) -> None:
+    with path.open("a") as file:
+        file.write(json.dumps(run._asdict()) + "\n")
+
+
+def read(path: Path) -> list[Run]:
+    """Return the runs in a file. Raises BenchError."""
+    try:
+        return [Run(**json.loads(line)) for line in path.read_text().splitlines()]
+    except (OSError, TypeError, ValueError) as error:
+        raise BenchError(f"{path}: expected the results of bench.pacemaker.outages: {error}") from None
+
+
+def valid(runs: Iterable[Run], scenario: str, daemon: str) -> list[Run]:
+    """Return a daemon's valid runs in a scenario."""
+    return [run for run in runs if (run.scenario, run.daemon) == (scenario, daemon) and not run.pauses]
+
+
+def missing(runs: Sequence[Run], scenarios: Sequence[str], repeats: int) -> list[tuple[str, str]]:
+    """Return the scenario and the daemon of each run that is still needed. The daemons alternate, and repeats come last."""
+    rounds = product(range(repeats), dict.fromkeys(scenarios), DAEMONS)
+    return [(scenario, daemon) for repeat, scenario, daemon in rounds if repeat >= len(valid(runs, scenario, daemon))]
+
+
+def grouped_rows(runs: Sequence[Run]) -> dict[str, list[Row]]:
+    """Return the scenarios in which both daemons have a valid run, by group."""
+    rows = (Row(scenario, tuple(valid(runs, name, daemon) for daemon in DAEMONS)) for name, scenario in SCENARIOS.items())
+    complete = (row for row in rows if all(row.runs))
+    return {group: list(members) for group, members in groupby(complete, key=lambda row: row.scenario.group)}
+
+
+def fenced(runs: Sequence[Run]) -> str:
+    """Describe the hosts that were fenced, and in how many runs if not in all."""
+    counts = {
+        "struck": sum(run.struck_fenced is not None for run in runs),
+        "**healthy**": sum(run.healthy_fenced == 1 for run in runs),
+        "**both healthy**": sum(run.healthy_fenced > 1 for run in runs),
+    }
+    hosts = [host if count == len(runs) else f"{host} in {count}" for host, count in counts.items() if count]
+    return ", ".join(hosts) or "none"
+
+
+def table(runs: Sequence[Run]) -> Iterator[str]:
+    """Yield the lines of a Markdown table."""
+    yield "| Fault | Runs | corosyncd, s | Corosync, s | corosyncd: fenced | Corosync: fenced |"
+    yield "|---|--:|--:|--:|---|---|"
+    for group, rows in grouped_rows(runs).items():
+        yield f"| **{group}** | | | | | |"
+        for row in rows:
+            counts = " and ".join(dict.fromkeys(str(len(side)) for side in row.runs))
+            outages = (median_and_range([run.outage for run in side], 1) for side in row.runs)
+            yield f"| {' | '.join([row.scenario.label, counts, *outages, *map(fenced, row.runs)])} |"

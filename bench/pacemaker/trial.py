@@ -1,0 +1,67 @@
+"""One run of the outage benchmark: a new cluster, a client and a fault. Several can run in threads."""
+
+import os
+import threading
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final
+
+from bench.pacemaker import client
+from bench.pacemaker.cluster import CLUSTERS, Cluster, started
+from bench.pacemaker.hosts import Host, history, now
+from bench.pacemaker.results import WINDOW, Run, seconds_without_service
+from bench.pacemaker.scenarios import SCENARIOS, Scenario
+from bench.pacemaker.service import serve
+from bench.programs import BenchError
+
+PAUSE_WARNINGS: Final = ("was not scheduled", "Process pause detected", "Scheduling pause of")
+TICK: Final = 0.05
+"""Seconds between updates of a flapping port."""
+
+_starting: Final = threading.Lock()
+"""Only a cluster's start needs much CPU time, so the clusters take turns."""
+
+
+def measure(name: str, daemon: str, packages: Path, logs: Path, cancelled: threading.Event) -> Run:
+    """Run a scenario, and leave its logs in the empty directory ``logs``. Raises LabError or BenchError."""
+    scenario, upstream = SCENARIOS[name], daemon == "Corosync"
+    with ExitStack() as stack:
+        with _starting:
+            if cancelled.is_set():
+                raise BenchError("cancelled")
+            cluster = stack.enter_context(started(CLUSTERS[scenario.cluster], upstream, logs, packages))
+            if not upstream:
+                cluster.check_build()
+            cluster.lab.disable_offload()
+            serve(cluster, scenario.reply_bytes, logs / "requests")
+        host = cluster.hosts[scenario.struck - 1]
+        if scenario.inject:
+            scenario.inject(cluster, host)
+        struck = now()
+        (logs / "struck").write_text(f"{struck}\n")
+        load = _watch(scenario, host, struck, cancelled)
+        outage = seconds_without_service(client.read_log(logs / "requests"), struck)
+        fences = _fences(cluster, struck)
+        struck_fenced = fences.pop(host.name, None)
+        pauses = sum(each.node.logged(warning) for each in cluster.hosts for warning in PAUSE_WARNINGS)
+        cluster.running()  # Fails if two hosts ran the service.
+    return Run(name, daemon, outage, struck_fenced, len(fences), pauses, round(load, 1))
+
+
+def _watch(scenario: Scenario, host: Host, struck: float, cancelled: threading.Event) -> float:
+    """Operate the host's port until the window's last request has finished, and return the highest load average."""
+    load, was_unplugged = 0.0, False
+    while (seconds := now() - struck) < WINDOW + client.TIMEOUT + 1:
+        # A fenced host's kernel still has the floating address, so its port must stay down.
+        if scenario.is_unplugged and (unplugged := scenario.is_unplugged(seconds) or host.is_fenced()) != was_unplugged:
+            (host.node.faults.unplug if unplugged else host.node.faults.plug)()
+            was_unplugged = unplugged
+        load = max(load, os.getloadavg()[0])
+        if cancelled.wait(TICK):
+            raise BenchError("cancelled")
+    return load
+
+
+def _fences(cluster: Cluster, struck: float) -> dict[str, float]:
+    """Return the seconds from the fault until each fenced host was first switched off."""
+    return {event.host: round(event.time - struck, 1) for event in reversed(history(cluster.lab)) if event.kind == "off"}

@@ -1,0 +1,85 @@
+"""The arithmetic of the outage benchmark, its table and its chart."""
+
+from xml.etree import ElementTree
+
+import pytest
+
+from bench.chart import BETTER, WORSE
+from bench.pacemaker import chart, results
+from bench.pacemaker.client import Request, read_log
+from bench.pacemaker.results import Run, seconds_without_service
+from bench.pacemaker.scenarios import SCENARIOS
+from bench.programs import BenchError
+
+
+def requests(*outages, until=200):
+    times = (number / 4 for number in range(4 * until))
+    return [Request(due, not any(start <= due < end for start, end in outages)) for due in times]
+
+
+def run(daemon, outage, *, scenario="loss-40", struck=None, healthy=0, pauses=0):
+    return Run(scenario, daemon, outage, struck, healthy, pauses, 1.0)
+
+
+@pytest.mark.parametrize("struck", [50, 49.9])
+@pytest.mark.parametrize(
+    ("outages", "seconds"),
+    [([], 0), ([(50, 61)], 11), ([(55, 56), (70, 70.25)], 1.25), ([(0, 50), (140, 200)], 0), ([(0, 200)], 90)],
+)
+def test_outage_is_the_unanswered_share_of_the_window(outages, seconds, struck):
+    assert seconds_without_service(requests(*outages), struck) == seconds
+
+
+def test_client_that_stopped_early_is_not_a_short_outage():
+    with pytest.raises(BenchError, match=r"expected 360 requests .* got 200"):
+        seconds_without_service(requests(until=100), 50)
+
+
+def test_half_written_request_is_ignored(tmp_path):
+    (tmp_path / "log").write_text("1.0 True\n1.25 False\n1.5 Tr")
+    assert read_log(tmp_path / "log") == [(1.0, True), (1.25, False)]
+
+
+def test_port_is_down_for_the_stated_times():
+    flapping, outage = SCENARIOS["flapping"].is_unplugged, SCENARIOS["outage"].is_unplugged
+    assert [flapping(seconds) for seconds in (0, 4.7, 4.9, 5.9, 6.1, 89)] == [True, True, False, False, True, False]
+    assert [outage(seconds) for seconds in (0, 5.9, 6.1, 12.1)] == [True, True, False, False]
+
+
+def test_results_survive_their_file(tmp_path):
+    runs = [run("corosyncd", 1.25, struck=10.5), run("Corosync", 90, healthy=1, pauses=2)]
+    for each in runs:
+        results.append(tmp_path / "results", each)
+    assert results.read(tmp_path / "results") == runs
+
+
+@pytest.mark.parametrize("content", ["outage\n", '{"scenario": "crash"}\n', "[]\n"])
+def test_other_file_is_rejected(content, tmp_path):
+    (tmp_path / "results").write_text(content)
+    with pytest.raises(BenchError, match="expected the results"):
+        results.read(tmp_path / "results")
+
+
+def test_only_valid_runs_count_towards_the_repeats():
+    done = [run("corosyncd", 1), run("Corosync", 1, pauses=1), run("corosyncd", 1, scenario="crash")]
+    assert [daemon for _, daemon in results.missing(done, ["loss-40"], 2)] == ["Corosync", "corosyncd", "Corosync"]
+
+
+def test_table_has_the_median_the_range_and_the_fences_of_valid_runs():
+    ours = [run("corosyncd", outage, struck=0.0) for outage in (9, 20, 10)]
+    theirs = [run("Corosync", 30, struck=12, healthy=1), run("Corosync", 40), run("Corosync", 90, healthy=2, pauses=1)]
+    *_, line = results.table([*ours, *theirs, run("corosyncd", 1, scenario="pair")])
+    assert line == "| 40 % loss | 3 and 2 | 10.0 (9.0–20.0) | 35.0 (30.0–40.0) | struck | struck in 1, **healthy** in 1 |"
+
+
+def test_bars_are_the_medians_in_each_daemons_colour():
+    svg = chart.draw([*(run("corosyncd", outage) for outage in (9, 20, 10)), run("Corosync", 30, healthy=1)])
+    bars = [element for element in ElementTree.fromstring(svg) if element.get("x") == str(chart.LEFT) and element.get("width")]
+    assert {bar.get("fill"): int(bar.get("width")) / chart.SECOND for bar in bars} == {BETTER: 10, WORSE: 30}
+    assert ">10.0<" in svg
+    assert ">30.0, healthy host fenced<" in svg
+
+
+def test_chart_needs_both_daemons():
+    with pytest.raises(BenchError, match="both daemons"):
+        chart.draw([run("corosyncd", 1)])
