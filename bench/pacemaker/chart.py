@@ -11,9 +11,10 @@ from bench.chart import BETTER, WORSE, text
 from bench.pacemaker import results
 from bench.pacemaker.results import DAEMONS, WINDOW, Row, Run
 from bench.programs import BenchError
+from bench.report import median_and_range
 
-WIDTH, TOP, BOTTOM = 860, 66, 34
-LEFT, SECOND = 200, 6
+WIDTH, TOP, BOTTOM = 880, 66, 48
+LEFT, SECOND = 204, 6
 """The origin of the bars, and their pixels per second."""
 BAR, ROW, HEADING = 12, 32, 26
 """Heights in pixels."""
@@ -46,6 +47,7 @@ def draw(runs: Sequence[Run]) -> str:
         *_legend(),
         *body,
         *(text(_x(seconds), top + 14, "middle", f"{seconds} s") for seconds in range(0, int(WINDOW) + 1, GRID_SECONDS)),
+        text(12, height - 10, "start", "† A healthy host was fenced in at least one run. Elsewhere, none was.", "#555"),
         "</svg>\n",
     ]
     return "\n".join(elements)
@@ -74,15 +76,8 @@ def _row(top: int, row: Row) -> Iterator[str]:
         yield f'<rect x="{LEFT}" y="{y}" width="{max(1, _x(median) - LEFT)}" height="{BAR}" fill="{colour}"/>'
         if len(runs) > 1:
             yield f'<path d="M{_x(min(outages))} {y + BAR // 2}H{_x(max(outages))}" stroke="#222" stroke-width="1.5"/>'
-        label = f"{median:.1f}{_healthy_fenced(runs)}"
+        label = median_and_range(outages, 1) + (" †" if any(run.healthy_fenced for run in runs) else "")
         yield f'<g font-size="12">{text(_x(max(outages)) + 6, y + BAR - 2, "start", label, colour)}</g>'
-
-
-def _healthy_fenced(runs: Sequence[Run]) -> str:
-    count = sum(run.healthy_fenced > 0 for run in runs)
-    if not count:
-        return ""
-    return ", healthy host fenced" + ("" if count == len(runs) else f" in {count} of {len(runs)}")
 
 
 def main() -> None:

@@ -76,8 +76,8 @@ def test_bars_are_the_medians_in_each_daemons_colour():
     svg = chart.draw([*(run("corosyncd", outage) for outage in (9, 20, 10)), run("Corosync", 30, healthy=1)])
     bars = [element for element in ElementTree.fromstring(svg) if element.get("x") == str(chart.LEFT) and element.get("width")]
     assert {bar.get("fill"): int(bar.get("width")) / chart.SECOND for bar in bars} == {BETTER: 10, WORSE: 30}
-    assert ">10.0<" in svg
-    assert ">30.0, healthy host fenced<" in svg
+    assert ">10.0 (9.0–20.0)<" in svg
+    assert ">30.0 †<" in svg
 
 
 def test_chart_needs_both_daemons():
