@@ -191,6 +191,7 @@ bench: $(COMPILED)  ## compare throughput and latency with Corosync (needs root,
 	$(BIN)/python -m bench.pacemaker.updates --compiled $(COMPILED)
 	$(BIN)/python -m bench.gfs2_locks --compiled $(COMPILED)
 	$(BIN)/python -m bench.pacemaker --compiled $(COMPILED)
+	$(BIN)/python -m bench.pacemaker.outages --compiled $(COMPILED) --jobs 3 --repeats 1
 
 # Compare failover times with Corosync.
 failover: $(STAMP)
