@@ -1,15 +1,13 @@
 """On real kernels, with the manual's timeouts: a failed node is off before another takes over its service or its DLM lock."""
 
 import time
-from math import inf
 
 import pytest
 
 from tests.release.guests import dlm
+from tests.release.guests.history import check_lossy_node
 from tests.release.guests.suite import Suite
 
-RESUME_SECONDS = 80
-"""From the start of the loss: up to 16 s until the node leaves, 40 s until it counts as fenced, and the journal's recovery."""
 QUIET_SECONDS = 60
 """How long a lossy node that has booted again must stay out."""
 
@@ -51,19 +49,6 @@ def fail_over(cluster, victim, fault):
     off, lock, service = (history.find(*event)[0].time - began for event in (("is", "off"), ("writes",), ("acquires", "service")))
     print(f"{fault}: off after {off:.0f} s, next write after {lock:.0f} s, service after {service:.0f} s")
     assert off < min(lock, service)
-
-
-def check_lossy_node(history, victim, survivors):
-    """Check a history that starts with the loss: only the victim is reset, once, and the others soon write again."""
-    assert history.hosts("is", "off") == [victim]
-    began, off, service = (history.find(*event)[0].time for event in (("is", "lossy"), ("is", "off"), ("acquires", "service")))
-    writes = [write for write in history.find("writes") if write.time > off]
-    resumed = max(min((write.time for write in writes if write.host == node), default=inf) for node in survivors)
-    print(
-        f"loss: off after {off - began:.0f} s, all writers after {resumed - began:.0f} s, service after {service - began:.0f} s"
-    )
-    assert off < service
-    assert resumed - began < RESUME_SECONDS
 
 
 class Failures(Suite):

@@ -4,7 +4,11 @@ A host reports before it uses the service or the lock and before it lets another
 as off only once its kernel has exited. So the history cannot hide an overlap of two owners.
 """
 
+from math import inf
 from typing import NamedTuple
+
+RESUME_SECONDS = 80
+"""From the start of the loss: up to 16 s until the node leaves, 40 s until it counts as fenced, and the journal's recovery."""
 
 
 class Event(NamedTuple):
@@ -44,3 +48,16 @@ class History(list):
         """Return the confirmed writes that the writers' file lacks."""
         lines = dict(enumerate(content.splitlines(), 1))
         return [write for write in self.find("writes") if lines.get(int(write.what)) != f"{write.what} {write.host}"]
+
+
+def check_lossy_node(history, victim, survivors):
+    """Check a history that starts with the loss: only the victim is reset, once, and the others soon write again."""
+    assert history.hosts("is", "off") == [victim]
+    began, off, service = (history.find(*event)[0].time for event in (("is", "lossy"), ("is", "off"), ("acquires", "service")))
+    writes = [write for write in history.find("writes") if write.time > off]
+    resumed = max(min((write.time for write in writes if write.host == node), default=inf) for node in survivors)
+    print(
+        f"loss: off after {off - began:.0f} s, all writers after {resumed - began:.0f} s, service after {service - began:.0f} s"
+    )
+    assert off < service
+    assert resumed - began < RESUME_SECONDS

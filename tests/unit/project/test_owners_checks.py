@@ -2,8 +2,7 @@
 
 import pytest
 
-from tests.release.guests.history import History
-from tests.release.test_owners import check_lossy_node
+from tests.release.guests.history import History, check_lossy_node
 
 RIGHT = """\
 0 node1 is lossy
