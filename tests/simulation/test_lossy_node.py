@@ -303,6 +303,24 @@ def test_lossy_node_is_not_accused_while_only_some_members_have_installed_the_ri
     assert len(effect(loaded, [lossy]).evictions) == 1
 
 
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("up", [1.2, 2.4])
+def test_join_from_a_flapping_node_fails_no_healthy_member(up, seed):
+    """A port that regains its carrier sends the join from its outage before any reply to a ping."""
+    loaded = losing(replace(OUTAGE, nodes=(3,)), seconds=4.8, seed=seed)
+    cluster, returning = loaded.cluster, loaded.cluster.nodes[3]
+    loaded.injector.heal()
+    cluster.run(up)
+    loaded.strike(replace(OUTAGE, nodes=(3,)))
+    cluster.run(4.8)
+    join = memb_join(sender=3, ring_seq=returning.core.ring_id.sequence, proc=(1, 2, 3), failed=(2,))
+    loaded.injector.heal()
+    cluster.nodes[1].core.receive(encode_memb_join(join), 0, cluster.nodes[1].now(), 3)
+    cluster.nodes[1].step()
+    cluster.run(2 * TIMEOUTS)
+    assert effect(loaded, [3]).harmed == ()
+
+
 def test_accusation_does_not_postpone_the_consensus_timeout():
     loaded = losing(replace(OUTAGE, nodes=(3,)), seconds=TIMEOUTS - 2)
     cluster = loaded.cluster
