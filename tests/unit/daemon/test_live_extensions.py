@@ -40,6 +40,7 @@ def retransmits_a_token_early(cluster):
     cluster.run(0.001)
     cluster.kill(2)
     cluster[1].sent.clear()
+    cluster[1].send(b"waiting")  # An idle ring leaves the token to Corosync's timer.
     cluster.run(0.05)
     return len(sent(cluster, FrameType.ORF_TOKEN)) > 1
 

@@ -75,6 +75,6 @@ def test_former_harnesses_of_the_simulator_still_measure():
     outcome = sickness.VotingRing.form(3).suffer(sickness.Sickness(sickness.heavy_loss), 3, 10.0)
     assert (outcome.stalls > 0, outcome.back_after < 5) == (True, True)
     loaded = lossy_node.LoadedCluster(3, {})
-    loaded.lose(lossy_node.Loss(3, 85))
+    loaded.lose(lossy_node.Loss(3, 40))
     loaded.cluster.run(20)
     assert (len(loaded.impact([3]).evictions), loaded.is_reported(3), loaded.repair() < 10) == (1, True, True)
