@@ -31,12 +31,12 @@ SEEDS = {
     "form no new ring for a restarted engine": 2,
     "time out engines after its own pause": 1,
     "let the programs of another engine share its fate": 1,
-    "answer without the executive": 1,
+    "answer without the executive": 2,
     "exclude a silent member early": 1,
     "give up a lost ring late": 1,
     "count a device that withholds its vote": 1,
     "withhold replies while the ring re-forms": 1,
-    "merge before reporting a loss of quorum": 1,
+    "merge before reporting a loss of quorum": 22,
 }
 """The first seed that shows each."""
 
