@@ -8,7 +8,6 @@ from __future__ import annotations
 from math import inf
 from typing import Final
 
-from corosyncd.backoff import backoff
 from corosyncd.knet.config import LinkConfig
 from corosyncd.knet.loss_meter import LossMeter
 from corosyncd.knet.path_mtu import PathMtu
@@ -18,8 +17,6 @@ TOLERANCE: Final = 10
 """Initial multiplier of a new link's ping timeout (libknet's pong timeout backoff). It decreases by 1 per second."""
 REFUSED: Final = 0.5
 """Seconds for which a link stays up after an ICMP error, waiting for a pong. A firewall may reject packets while it reloads."""
-FAST_PINGS: Final = 4
-"""The fewest repeats of an unanswered ping per ping interval."""
 NO_LATENCY: Final = 0xFFFFFFFF
 
 KINDS: Final = ("data", "ping", "pong", "pmtu")
@@ -103,19 +100,11 @@ class Link:
 
     @property
     def in_doubt(self) -> bool:
-        """Whether a ping is unanswered or an ICMP error has arrived, so that the link should be pinged again soon.
+        """Whether a ping is unanswered or an ICMP error has arrived, so that the link should be pinged on every tick.
 
         At the default interval, a single lost ping would otherwise take the link down.
         """
         return self.connected and (self.refused_at < inf or self.seen_at < self.pinged_at)
-
-    def silence(self, now: float) -> float:
-        """Return the seconds for which pings have gone unanswered. The count restarts when the peer's own pings return."""
-        return min(self.loss.silence(now), now - self._heard_since if self._heard_since < inf else inf)
-
-    def repeat_at(self, now: float) -> float:
-        """Return when to repeat an unanswered ping."""
-        return self.pinged_at + backoff(0.0, self.silence(now), self.config.ping_interval / FAST_PINGS)
 
     @property
     def reliable_until(self) -> float:

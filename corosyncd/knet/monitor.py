@@ -232,8 +232,8 @@ class LinkMonitor:
                 if link.silent(now, self.config.eviction if self._watch.carries(host, link) else 0.0):
                     self._down(host, link, now)
                 reconnects = self._reconnects(host, link, now)
-                urgent = reconnects or (link.in_doubt and self._has_fast_pings(link))
-                if now >= link.ping_at or (urgent and now + TICK > link.repeat_at(now)):
+                # A node's links must return together: a commit token that meets a link that is still down is lost.
+                if reconnects or now >= link.ping_at or (link.in_doubt and self._has_fast_pings(link)):
                     if reconnects:
                         link.pongs = 0
                     link.ping(now)

@@ -60,7 +60,7 @@ def test_an_outage_evicts_nobody(name, seed):
     assert evictions(seed, phases=10, **CLUSTERS[name]) == []
 
 
-@pytest.mark.parametrize("size", series((2, 3, 5), 0, in_ci=1))
+@pytest.mark.parametrize("size", series((5, 2, 3), 0, in_ci=1))
 @pytest.mark.parametrize("profile", [STANDARD, CLOUD], ids=lambda each: each.name)
 def test_the_longer_profiles_survive_their_outage(profile, size):
     assert evictions(1, profile.tolerated_seconds + MARGIN, phases=2, timers=profile.totem, link=None, size=size) == []
