@@ -110,6 +110,7 @@ def test_a_defect_above_the_ring_shrinks_too() -> None:
 
 
 @pytest.mark.exhaustive
+@pytest.mark.pure
 def test_a_run_of_whole_nodes_shrinks_to_what_its_members_did() -> None:
     name = "swap two messages of a group"
     plan = with_services(draw(2, (3, 3), 6.0))
