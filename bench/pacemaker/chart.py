@@ -38,6 +38,8 @@ def draw(runs: Sequence[Run]) -> str:
             top += ROW
     height = top + BOTTOM
     title = f"Seconds without service in the {WINDOW:.0f} s after a fault, as a client sees them"
+    harmed = any(run.healthy_fenced for run in runs)
+    footnote = "† A healthy host was fenced in at least one run." if harmed else "No healthy host was fenced."
     elements = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="13">',
         f"<title>{title}</title>",
@@ -47,7 +49,7 @@ def draw(runs: Sequence[Run]) -> str:
         *_legend(),
         *body,
         *(text(_x(seconds), top + 14, "middle", f"{seconds} s") for seconds in range(0, int(WINDOW) + 1, GRID_SECONDS)),
-        text(12, height - 10, "start", "† A healthy host was fenced in at least one run. Elsewhere, none was.", "#555"),
+        text(12, height - 10, "start", footnote, "#555"),
         "</svg>\n",
     ]
     return "\n".join(elements)

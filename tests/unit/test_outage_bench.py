@@ -78,6 +78,7 @@ def test_bars_are_the_medians_in_each_daemons_colour():
     assert {bar.get("fill"): int(bar.get("width")) / chart.SECOND for bar in bars} == {BETTER: 10, WORSE: 30}
     assert ">10.0 (9.0–20.0)<" in svg
     assert ">30.0 †<" in svg
+    assert "†" not in chart.draw([run("corosyncd", 9), run("Corosync", 30)])
 
 
 def test_chart_needs_both_daemons():
