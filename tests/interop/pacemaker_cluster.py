@@ -73,7 +73,7 @@ class Cluster:
             node.run("crm_resource", "--wait", SETTLE)
 
     def wait_lost(self, lost: Pacemaker) -> None:
-        """Until that node alone is no member of the others' ring."""
+        """Until that node alone is not a member of the others' ring."""
         names = {node.name for node in self.others(lost.name)}
         for node in self.others(lost.name):
             node.wait("crm_node -p", lambda output: set(output.split()) == names, f"members without {lost.name}")
