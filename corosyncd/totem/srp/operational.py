@@ -219,7 +219,7 @@ def _expect_token(state: RingState, now: float) -> None:
 
 def token_late(state: RingState, now: float) -> None:
     """Retransmit a token that has taken much longer than a typical rotation."""
-    cancels = state.traffic.rotation.retry()
+    cancels = state.traffic.token_late(now)
     state.token.retransmit_early()
     _expect_token(state, now)
     if cancels and state.memb_state is State.OPERATIONAL:

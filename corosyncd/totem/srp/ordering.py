@@ -153,8 +153,8 @@ class Ordering:
     ) -> tuple[list[bytes], OrfToken]:
         """Perform steps A to H; return the frames to multicast and the token to forward to ``target``.
 
-        ``release`` is set in an operational ring, where delivered frames may be freed. ``budget`` limits the bytes sent, and
-        each retransmit counts ``copies`` times.
+        ``release`` is set in an operational ring, where delivered frames may be freed. ``budget`` limits the bytes of the new
+        frames, and separately those of the retransmits, each of which counts ``copies`` times.
         """
         seq, aru = token.seq, token.aru
         frames: list[bytes]
@@ -176,7 +176,6 @@ class Ordering:
             if shares:  # The next node needs its part of the window.
                 allowed = min(allowed, self.config.max_messages)
             requests, frames = self._retransmit(requests, queue, (allowed + copies - 1) // copies, budget // copies)
-            budget -= copies * self.retransmitted_bytes
             if frames and shares:
                 requests = token.rtr
         sent = self.retransmits = len(frames)
@@ -190,7 +189,7 @@ class Ordering:
         allowed -= sent
         # C and D. Never assign a sequence number outside any member's window: an upstream node would abort.
         limit = queue.released + (NEW_FRAMES if release else WINDOW) - allowed - self.config.window_size
-        if backlog and allowed > 0 and budget > 0 and not precedes(limit & MASK, seq):
+        if backlog and allowed > 0 and not precedes(limit & MASK, seq):
             new = source.take(allowed, (seq + 1) & MASK, self.this_seqno, queue.ring_id, budget)
             for frame in new:
                 self.new_bytes += len(frame)
@@ -202,8 +201,7 @@ class Ordering:
                 self._statistics.mcast_tx += len(new)
             frames.extend(new)
             # Keep the token moving: messages submitted just before the hold was due to begin have not triggered a hold cancel.
-            # If retransmits have used up the budget, that would only repeat them at full speed.
-            self.held = self.held and not new
+            self.held = False
         # E. The totals must change by exactly this node's contribution, or the whole ring starves or floods.
         fcc = (token.fcc + sent - self._sent_last) & MASK
         total_backlog = (token.backlog + backlog - self.backlog_reported) & MASK

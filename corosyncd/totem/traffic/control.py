@@ -114,7 +114,13 @@ class Traffic:
         """Return the seconds after which a token that was sent to ``successor`` counts as late."""
         return self.rotation.timeout() if self._config.adaptive_retransmit and successor != self._node_id else inf
 
+    def token_late(self, now: float) -> bool:
+        """Back off, and return whether to send a hold cancel too. A second timeout has the transport compare its links."""
+        if self.rotation.retries and self._adapts() and self._loss.should_report(now):
+            self._effects.packet_loss(False)
+        return self.rotation.retry()
+
     def peer_retransmitted(self, size: int, now: float) -> None:
         """Count one of this node's frames that a peer has retransmitted before the request reached this node."""
-        if self._config.loss_adaptation:
+        if self._adapts():
             self._sizer.lost(size, now)

@@ -121,14 +121,21 @@ def busy():
     return with_frames_sent(1)
 
 
-def test_late_token_is_retransmitted_at_doubling_intervals_and_starts_no_survey():
+def test_late_token_is_retransmitted_at_doubling_intervals():
     member = busy()
     token = member.token
     first, *others = member.wait(0.09)
     assert 0.004 < first < 0.005
     assert others == pytest.approx([3 * first, 7 * first, 15 * first])
     assert member.sent(OrfToken) == [token] * 4
-    assert member.loss_reports() == []
+
+
+def test_second_retransmit_of_a_token_starts_a_survey_of_the_links():
+    member, reports = busy(), []
+    for _ in range(2):
+        until_next_token(member)
+        reports.append(member.loss_reports())
+    assert reports == [[], [False]]
 
 
 def test_the_third_retransmit_of_a_token_and_every_later_one_cancels_a_hold():
@@ -175,6 +182,21 @@ def test_early_retransmits_stop_for_a_while_if_no_missing_frame_arrives():
     member.send(b"work")
     member.visit()
     assert member.wait(member.config.token_retransmit - 0.001)
+
+
+@pytest.mark.parametrize(("limited", "shrinks"), [(0.0, True), (1.5, False)])
+def test_peers_retransmits_shrink_new_frames_except_behind_a_limiter(limited, shrinks):
+    member = with_frames_sent(4, netmtu=65536, stall_recovery=0, adaptive_window=0, seqno_unchanged_const=1000)
+    if limited:
+        behind_a_limiter(member, limited)
+        for _ in range(20):  # The frames regain their size.
+            member.visit(after=0.3, aru=member.base + 4, aru_addr=0, rtr=())
+    member.send(bytes(4 * FULL_FRAME - 500))
+    member.visit()
+    frames = member.sent(Mcast)
+    for frame in frames * 3:
+        member.receive(frame)
+    assert (new_frame_size(member) < FULL_FRAME) == shrinks
 
 
 def test_a_hold_cancel_is_repeated_with_the_first_retransmit_of_the_token():
