@@ -313,7 +313,7 @@ class BrokenPairs:
         nodes.difference_update(pair.excluded for ends, pair in self.pairs.items() if ends not in obsolete)
         records = self._quarantine.records
         for node in sorted(nodes & self._quarantine.held()):
-            if records[node].cause is Cause.UNREACHABLE and records[node].settled:
+            if records[node].cause is Cause.UNREACHABLE:
                 self._quarantine.release(node, Release.PEER_GONE, now)
 
     def forget(self) -> None:

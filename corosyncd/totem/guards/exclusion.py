@@ -76,13 +76,13 @@ class Exclusion:
         if not view.config.quarantine:
             return True
         quarantine, sender, node = self._quarantine, join.system_from, view.node_id
-        suspected = self._suspicions.observe(join, view.config, now)
+        member = sender in view.members
+        late = member and join.ring_seq < view.installed_sequence
+        suspected = [] if late and view.operational else self._suspicions.observe(join, view.config, now)
         if suspected:
             # Delay this node's join, which repeats the suspicion, so that other nodes receive the reporter's join first.
             self.no_join_before = now + view.config.join
             self._report(self.broken_pairs.suspected(sender, suspected, _window(view.config), now))
-        member = sender in view.members
-        late = member and join.ring_seq < view.installed_sequence
         asked_for = set(join.proc).difference(join.failed) if join.nodeid and not late else set()
         if node not in asked_for:
             asked_for = set()
