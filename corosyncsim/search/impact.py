@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from itertools import product
+from itertools import product, starmap
 from math import ceil, inf
 from typing import Final, NamedTuple
 
@@ -42,7 +42,7 @@ class Impact(NamedTuple):
     inquorate: float = 0.0
     """The longest total time for which a healthy node had no quorum."""
     two_quorums: float = 0.0
-    """The longest time for which a node kept its quorum beside a newer one that lacked it."""
+    """The longest time for which a running node kept its quorum beside a newer one that lacked it."""
     stall: float = 0.0
     """The longest time for which a healthy node waited for its own message, or had no quorum."""
     stalled: float = 0.0
@@ -77,7 +77,7 @@ def impact_of(observed: Observed, plan: Plan, healthy: Collection[int]) -> Impac
         harmed=len(harmed(beliefs, healthy)),
         evictions=(Counter(node for _, node in evictions(beliefs)) - _stops(plan)).total(),
         inquorate=max((_length(spans(node, quorate=False)) for node in healthy), default=0.0),
-        two_quorums=_two_quorums([belief for belief in beliefs if belief.quorate]),
+        two_quorums=_two_quorums([belief for belief in beliefs if belief.quorate], plan),
         stall=max((end - start for each in outages for start, end in each), default=0.0),
         stalled=max(map(_length, outages), default=0.0),
         starved=max(_length(_intersection(each, spans(node, quorate=True))) for node, each in stalls.items()),
@@ -92,13 +92,28 @@ def _stops(plan: Plan) -> Counter[int]:
     stops: Counter[int] = Counter()
     for fault in plan.faults:
         if fault.kind in STOPS:
-            stops.update(fault.nodes * (ceil((plan.duration - fault.time) / fault.every) if fault.every else 1))
+            stops.update(fault.nodes * _repeats(fault, plan))
     return stops
 
 
-def _two_quorums(quorate: Sequence[Belief]) -> float:
+def _two_quorums(quorate: Sequence[Belief], plan: Plan) -> float:
+    def overlap(old: Belief, new: Belief) -> float:
+        both = _intersection([(old.begins, old.ends)], [(new.begins, new.ends)])
+        return _length(both) - _length(_intersection(both, _frozen(plan, old.node_id)))
+
     conflicts = [(old, new) for old in quorate for new in quorate if old.begins < new.begins and old.node_id not in new.members]
-    return max([0.0, *(min(old.ends, new.ends) - new.begins for old, new in conflicts)])
+    return max([0.0, *starmap(overlap, conflicts)])
+
+
+def _frozen(plan: Plan, node: int) -> list[Span]:
+    """Return when the node's whole machine is paused, so that nothing can act on its quorum."""
+    pauses = [fault for fault in plan.faults if fault.kind == faults.MACHINE_PAUSE and node in fault.nodes]
+    starts = [(fault, fault.time + turn * fault.every) for fault in pauses for turn in range(_repeats(fault, plan))]
+    return [(start, min(start + fault.duration, plan.duration)) for fault, start in starts]
+
+
+def _repeats(fault: Fault, plan: Plan) -> int:
+    return ceil((plan.duration - fault.time) / fault.every) if fault.every else 1
 
 
 def _useless(beliefs: Sequence[Belief], plan: Plan, node: int) -> float:

@@ -44,6 +44,23 @@ def test_impact_of_an_eviction():
     assert impact_of(Observed(beliefs, waits), plan, healthy_nodes(plan)) == expected
 
 
+@pytest.mark.parametrize(
+    ("line", "seconds"),
+    [
+        ("isolate 3", 30),
+        ("pause 3", 30),
+        ("pause-a-machine 2", 30),
+        ("pause-a-machine 3", 0),
+        ("pause-a-machine 3 for=15s", 25),
+        ("pause-a-machine 3 for=15s every=20s", 10),
+    ],
+)
+def test_quorum_counts_only_while_the_machine_runs(line, seconds):
+    plan = world(line).plan
+    beliefs = [belief(1, 10, 40, (1, 2)), belief(3, 0, 40, (1, 2, 3))]
+    assert impact_of(Observed(beliefs, {1: []}), plan, {1}).two_quorums == seconds
+
+
 def test_time_without_quorum_is_a_stall_and_harms_a_healthy_node():
     plan = world("crash 3").plan
     beliefs = [belief(1, 0, 5, (1, 2, 3)), belief(1, 5, 9, (1,), quorate=False), belief(1, 9, 40, (1, 2))]
