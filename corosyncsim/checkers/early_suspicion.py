@@ -3,8 +3,9 @@
 - A node's first join after a configuration may list a member as failed only if the node has received that member's leave or exit
   notice, has received another node's suspicion, or has logged the member's eviction for a stall or a quarantine.
 - ICMP errors prove nothing in the gather state. A member whose host returns them may be suspected no sooner than one consensus
-  timeout after the node last changed its join sets. Members that another node suspects are exempt. So are members that suspect a
-  node themselves, because they may be excluded as one end of a broken pair just as they crash.
+  timeout after the node last changed its join sets or, if a member has failed the node, after its first join. Members that
+  another node suspects are exempt. So are members that suspect a node themselves, because they may be excluded as one end of a
+  broken pair just as they crash.
 
 The checker uses only the frames that were sent and received, not the core's own state. Times are measured on the node's clock.
 Source: docs/reference/failover.md.
@@ -58,6 +59,10 @@ class _Incarnation:
     suspected: frozenset[int] = frozenset()
     changed: float = -inf
     """When the membership sets in this node's join messages last changed."""
+    began: float = -inf
+    """When this node sent its first join."""
+    accused: bool = False
+    """Whether a member has failed this node."""
 
 
 class EarlySuspicions:
@@ -102,6 +107,7 @@ class EarlySuspicions:
         incarnation.justified.update(join.failed)
         if node_id in join.failed:
             incarnation.justified.add(join.sender)
+            incarnation.accused |= join.sender in incarnation.members
         if join.failed:
             incarnation.reporters.add(join.sender)
         if join.leaves:
@@ -119,6 +125,7 @@ class EarlySuspicions:
         if join.leaves or node_id in self.odd_nodes:
             return
         if not incarnation.has_joined:
+            incarnation.began = clock
             unproven = failed - incarnation.justified - {node_id}
             for suspected in sorted((unproven | failed & incarnation.exited).intersection(incarnation.members)):
                 self.suspicions.append(Suspicion(now, node_id, suspected, incarnation.members))
@@ -133,7 +140,7 @@ class EarlySuspicions:
         incarnation.proc, incarnation.suspected, incarnation.has_joined = proc, failed, True
 
     def _check_gathering(self, incarnation: _Incarnation, node_id: int, suspected: int, now: float, clock: float) -> None:
-        waited = clock - incarnation.changed
+        waited = clock - (incarnation.began if incarnation.accused else incarnation.changed)
         if (
             suspected in incarnation.members
             and suspected in incarnation.refusals

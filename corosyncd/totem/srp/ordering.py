@@ -178,6 +178,8 @@ class Ordering:
             requests, frames = self._retransmit(requests, queue, (allowed + copies - 1) // copies, budget // copies)
             if frames and shares:
                 requests = token.rtr
+            # As in Corosync, a visit's worth of retransmits stops new frames, which would only be lost too.
+            allowed = min(allowed, self.config.max_messages) - min(copies * len(frames), len(token.rtr))
         sent = self.retransmits = len(frames)
         if queue.aru != seq:
             requests = self._request(requests, queue, seq)
@@ -186,7 +188,6 @@ class Ordering:
         self.asked, self.missing = self.missing, requests
         if self.held and self.config.cancel_token_hold_on_retransmit and (requests or sent):
             self.held = False
-        allowed -= sent
         # C and D. Never assign a sequence number outside any member's window: an upstream node would abort.
         limit = queue.released + (NEW_FRAMES if release else WINDOW) - allowed - self.config.window_size
         if backlog and allowed > 0 and not precedes(limit & MASK, seq):
