@@ -222,7 +222,8 @@ def token_late(state: RingState, now: float) -> None:
     cancels = state.traffic.token_late(now)
     state.token.retransmit_early()
     _expect_token(state, now)
-    if cancels and state.memb_state is State.OPERATIONAL:
+    # Another member's hold cancel must cause no further one. Over a slow path, two members would keep waking each other.
+    if cancels and state.memb_state is State.OPERATIONAL and not state.ordering.held:
         cancel_hold(state)
 
 
