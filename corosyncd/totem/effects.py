@@ -24,6 +24,7 @@ from corosyncd.totem.events import (
     Unicast,
     Withheld,
 )
+from corosyncd.totem.wire import MembJoin, encode_memb_join
 
 _multicast: Final = maker(Multicast)
 _unicast: Final = maker(Unicast)
@@ -37,14 +38,21 @@ class Silence(Enum):
     QUARANTINE = auto()
 
 
+def _only_adds_nodes(join: MembJoin, earlier: MembJoin) -> bool:
+    """Return whether ``join`` says all that ``earlier`` does. A join that lists only its sender also announces a restart."""
+    return len(earlier.proc) > 1 and join._replace(proc=join.proc[: len(earlier.proc)]) == earlier
+
+
 class EffectQueue:
     """Collects the outputs, and the frames that the node loops back to itself."""
 
-    __slots__ = ("_node_id", "_outputs", "logger", "loopback", "messages", "silenced")
+    __slots__ = ("_join", "_node_id", "_outputs", "logger", "loopback", "messages", "silenced")
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
         self._outputs: list[Output] = []
+        self._join: tuple[MembJoin, bytes] | None = None
+        """The last join and its frame."""
         self.messages: list[tuple[int, Group, bytes]] = []
         """Deliveries of the current configuration, put into ``Deliver`` when the outputs are drained."""
         self.loopback: deque[bytes] = deque()
@@ -76,9 +84,31 @@ class EffectQueue:
         self._outputs.append(_multicast(([frame],)))
 
     def multicast_and_loop(self, frame: bytes) -> None:
-        """Send a frame that this node must receive as well: a join, or a hold cancel."""
+        """Send a frame that this node must receive as well: a merge detect, or a hold cancel."""
         self.multicast([frame])
         self.loopback.append(frame)
+
+    def multicast_join(self, join: MembJoin) -> bool:
+        """Send and loop back a join. Return False if it takes the place of the last queued frame, a join with fewer nodes.
+
+        In a merge, a node learns of the others one by one. A join for each would make the ring's traffic cubic in its size.
+        """
+        frame = encode_memb_join(join)
+        earlier, self._join = self._join, (join, frame)
+        queued = self._last_frames()
+        if earlier is None or not queued or queued[-1] is not earlier[1] or not _only_adds_nodes(join, earlier[0]):
+            self.multicast_and_loop(frame)
+            return True
+        queued[-1] = frame
+        self.loopback.append(frame)
+        return False
+
+    def _last_frames(self) -> list[bytes]:
+        """Return the frames of the last output other than a log event, if it is a multicast that may be extended."""
+        for output in reversed(self._outputs):
+            if not isinstance(output, LogEvent):
+                return output.frames if type(output) is Multicast and not self.silenced else []
+        return []
 
     def unicast(self, node_id: int, frame: bytes) -> None:
         """Queue a frame for one node, or loop it back if that is this node."""

@@ -77,8 +77,8 @@ def send_join(state: RingState) -> None:
     )
     # The join is also looped back, so that a lone node reaches consensus when it receives its own join, after any earlier joins
     # from other nodes.
-    state.effects.multicast_and_loop(wire.encode_memb_join(join))
-    state.statistics.memb_join_tx += 1
+    if state.effects.multicast_join(join):
+        state.statistics.memb_join_tx += 1
 
 
 def send_leave(state: RingState) -> None:
