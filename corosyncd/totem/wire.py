@@ -7,6 +7,7 @@ Source: docs/protocol/totem.md §1 (layouts), §2.1 (the packed payload), §6 (c
 from __future__ import annotations
 
 from enum import IntEnum, StrEnum
+from functools import lru_cache
 from itertools import pairwise
 from struct import Struct, unpack_from
 from typing import Final, NamedTuple
@@ -223,6 +224,31 @@ class MembJoin(NamedTuple):
     failed: tuple[int, ...]
 
 
+_make_join: Final = maker(MembJoin)
+_LISTS_AT: Final[int] = MEMB_JOIN.size
+
+
+class JoinSets:
+    """A join's lists as sets."""
+
+    __slots__ = ("candidates", "failed", "proc")
+
+    def __init__(self, proc: tuple[int, ...], failed: tuple[int, ...]) -> None:
+        self.proc: Final = frozenset(proc)
+        self.failed: Final = frozenset(failed)
+        self.candidates: Final = self.proc - self.failed
+
+
+CACHED_JOINS: Final = 4
+"""Distinct pairs of lists that stay parsed. While a gather waits, every node repeats the same lists 20 times per second."""
+_cached_sets: Final = lru_cache(CACHED_JOINS)(JoinSets)
+
+
+def sets_of(join: MembJoin) -> JoinSets:
+    """Return the join's sets, which are built only once for a run of joins with the same lists."""
+    return _cached_sets(join.proc, join.failed)
+
+
 NO_WAIT_MARK: Final = 0x4E
 """The value of a join's ``encapsulated`` field that means the sender does not wait for silent members. Upstream ignores it."""
 
@@ -339,14 +365,23 @@ def decode_memb_join(frame: bytes, swapped: bool = False) -> MembJoin:
     encapsulated, nodeid, target, system_from, proc_entries, failed_entries, ring_seq = _fixed(MEMB_JOIN, frame, swapped)
     if proc_entries > MAXIMUM_NODES or failed_entries > MAXIMUM_NODES:
         raise MalformedFrame(Reason.LIST_TOO_LONG)
-    if len(frame) < MEMB_JOIN.size + 4 * (proc_entries + failed_entries):
+    end = _LISTS_AT + 4 * (proc_entries + failed_entries)
+    if len(frame) < end:
         raise MalformedFrame(Reason.SHORT_FRAME)
-    nodes = _nodes(frame, MEMB_JOIN.size, proc_entries + failed_entries, swapped)
-    if not system_from or 0 in nodes:
+    proc, failed = _join_lists(frame[_LISTS_AT:end], proc_entries, swapped)
+    if not system_from:
         raise MalformedFrame(Reason.NODE_ID)
     if ring_seq > MAXIMUM_RING_SEQUENCE:
         raise MalformedFrame(Reason.RING_SEQUENCE)
-    return MembJoin(encapsulated, nodeid, target, system_from, ring_seq, nodes[:proc_entries], nodes[proc_entries:])
+    return _make_join((encapsulated, nodeid, target, system_from, ring_seq, proc, failed))
+
+
+@lru_cache(CACHED_JOINS)
+def _join_lists(lists: bytes, proc_entries: int, swapped: bool) -> tuple[tuple[int, ...], tuple[int, ...]]:
+    nodes = _nodes(lists, 0, len(lists) // 4, swapped)
+    if 0 in nodes:
+        raise MalformedFrame(Reason.NODE_ID)
+    return nodes[:proc_entries], nodes[proc_entries:]
 
 
 def decode_commit_token(frame: bytes, swapped: bool = False) -> CommitToken:

@@ -33,7 +33,7 @@ from typing import Final, NamedTuple
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.guards.health_wire import Cause
 from corosyncd.totem.guards.quarantine import FIRST_HOLD, MEMORY, Quarantine, Record, Release
-from corosyncd.totem.wire import MAXIMUM_NODES, MembJoin
+from corosyncd.totem.wire import MAXIMUM_NODES, MembJoin, sets_of
 
 FULL_WAIT: Final = 0.9
 """Fraction of the consensus timeout for which a suspect's joins count as evidence. Older joins may be from an earlier wait."""
@@ -93,11 +93,12 @@ class Suspicions:
         ):
             return []
         self.heard(sender)
-        proc, failed = frozenset(join.proc), frozenset(join.failed)
+        sets = sets_of(join)
+        proc, failed = sets.proc, sets.failed
         if self._node_id in proc and self._node_id not in failed:
             self._answered.add(sender)
         before = self._proposals.get(sender)
-        if before is not None and before.proc == proc and before.failed == failed:
+        if before is not None and (before.proc is proc or before.proc == proc) and before.failed == failed:
             before.last = now
             if before.ring_seq != join.ring_seq:
                 before.ring_seq, before.waits_since = join.ring_seq, now

@@ -20,7 +20,7 @@ from corosyncd.totem.guards.health_wire import Cause
 from corosyncd.totem.guards.quarantine import FIRST_HOLD, RECENT, Quarantine
 from corosyncd.totem.guards.view import View
 from corosyncd.totem.sequence import MASK
-from corosyncd.totem.wire import CommitToken, MembJoin, ring_id
+from corosyncd.totem.wire import CommitToken, MembJoin, ring_id, sets_of
 
 QUARANTINE_COUNT: Final = 1 << 16
 """Subtracted from the commit token's ``token_seq`` by each member that has the quarantine enabled.
@@ -83,9 +83,9 @@ class Exclusion:
             self._report(self.broken_pairs.suspected(sender, suspected, _window(view.config), now))
         member = sender in view.members
         late = member and join.ring_seq < view.installed_sequence
-        asked_for = set(join.proc).difference(join.failed) if join.nodeid and not late else set()
+        asked_for = sets_of(join).candidates if join.nodeid and not late else frozenset()
         if node not in asked_for:
-            asked_for = set()
+            asked_for = frozenset()
         elif sender != node:
             quarantine.answered(sender, _window(view.config), now)
             if not member:
@@ -99,7 +99,7 @@ class Exclusion:
             self.no_join_before = now + ACCUSATION_JOINS * view.config.join
         if join.nodeid and sender in join.failed and not late:
             self.blame_member(view, sender, now)  # A node lists itself as failed when it cannot receive frames.
-        quarantine.proposed(asked_for - {sender}, sender, now)
+        quarantine.proposed(asked_for, sender, now)
         return True
 
     def observe_frame(self, view: View, node: int, now: float) -> bool:

@@ -282,7 +282,7 @@ class Quarantine:
     def proposed(self, nodes: Collection[int], by: int, now: float) -> None:
         """Release the held ``nodes``, which node ``by`` has proposed. Refusing them would only make the membership oscillate."""
         for node, record in self.records.items():
-            if record.settled and node in nodes:
+            if record.settled and node != by and node in nodes:
                 self.release(node, Release.PROPOSED, now, by)
 
     def answered(self, node: int, timeout: float, now: float) -> None:

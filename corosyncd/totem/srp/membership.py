@@ -12,7 +12,7 @@ from enum import Enum
 from corosyncd.totem.events import GatherReason as GatherReason
 from corosyncd.totem.events import RingId
 from corosyncd.totem.sequence import precedes
-from corosyncd.totem.wire import MAXIMUM_NODES, MAXIMUM_RING_SEQUENCE, CommitEntry, CommitToken, MembJoin, is_exit_notice
+from corosyncd.totem.wire import MAXIMUM_NODES, MAXIMUM_RING_SEQUENCE, CommitEntry, CommitToken, MembJoin, is_exit_notice, sets_of
 
 RING_SEQUENCE_STEP = 4
 """The increment from the highest known ring sequence number to that of a new ring."""
@@ -104,7 +104,8 @@ class Membership:
 
     def agreed(self) -> bool:
         """Return whether every candidate has sent the same sets as this node."""
-        return self.proc.keys() - self.consensus <= self.failed.keys()
+        enough = len(self.consensus) + len(self.failed) >= len(self.proc)  # Spares a waiting gather the set operations.
+        return enough and self.proc.keys() - self.consensus <= self.failed.keys()
 
     def silent(self) -> tuple[int, ...]:
         """Return the candidates that have not sent the same sets as this node."""
@@ -137,7 +138,8 @@ class Membership:
         proc, failed = self.proc.keys(), self.failed.keys()
         if not join.nodeid and join.failed and join.failed[-1] in proc and not is_exit_notice(join):
             self.left_on_purpose.add(join.failed[-1])
-        its_proc, its_failed = set(join.proc), set(join.failed)
+        sets = sets_of(join)
+        its_proc, its_failed = sets.proc, sets.failed
         if proc == its_proc and failed == its_failed:
             if join.nodeid:
                 self.consensus.add(sender)

@@ -188,3 +188,15 @@ def test_no_bytes_raise_anything_but_malformed_frame(noise: bytes, name: str, sw
 def test_packed_payloads_survive_both_byte_orders(chunks: list[bytes], fragmented: int, continuation: int, swapped: bool) -> None:
     packed = Packed(0, 0, fragmented, continuation, tuple(chunks))
     assert decode_packed(encode_packed(packed, swapped), swapped) == packed
+
+
+def test_joins_with_the_same_lists_share_their_sets() -> None:
+    def received(sender: int, proc: tuple[int, ...], failed: tuple[int, ...]) -> wire.JoinSets:
+        frame = wire.encode_memb_join(wire.memb_join(sender=sender, ring_seq=4, proc=proc, failed=failed))
+        return wire.sets_of(wire.decode_memb_join(frame))
+
+    first = received(1, (1, 2, 3), (3,))
+    assert (first.proc, first.failed, first.candidates) == ({1, 2, 3}, {3}, {1, 2})
+    assert received(2, (1, 2, 3), (3,)) is first
+    same_bytes = received(2, (1, 2), (3, 3))
+    assert (same_bytes.proc, same_bytes.failed) == ({1, 2}, {3})
