@@ -109,9 +109,8 @@ class StallDetector:
             blamed = () if holder in (0, view.node_id) else (holder,)
             if blamed and not (self._spares_a_member(visit) and self._quarantine.can_exclude(blamed, visit.members)):
                 return None
-            decision = self._without(view, blamed, now)
             self._diagnostics.blocked(holder, self._standstill_from, seconds, now)
-            return decision
+            return self._without(view, blamed, now)
         if missing in visit.asked and missing not in token.rtr:
             # The frame was retransmitted during this rotation and no other node has re-formed the ring, so this node is not
             # receiving. Unless it blocks other senders, it may keep trying for fail_recv_const visits.
@@ -120,10 +119,9 @@ class StallDetector:
             return Regather(GatherReason.FAILED_TO_RECEIVE) if leaves else None
         if not self._spares_a_member(visit):
             return None  # The next recovery would stall too, and would restart the count towards fail_recv_const.
-        # The frames of the nodes that are ahead have not reached a majority in either the old or the new ring.
-        decision = self._without(view, visit.ahead if self._quarantine.can_exclude(visit.ahead, visit.members) else (), now)
         self._diagnostics.missing_everywhere(missing.seq, token.seq, self._standstill_from, seconds, now)
-        return decision
+        # The frames of the nodes that are ahead have not reached a majority in either the old or the new ring.
+        return self._without(view, visit.ahead if self._quarantine.can_exclude(visit.ahead, visit.members) else (), now)
 
     def _check_laggard(self, view: View, visit: Visit, now: float) -> Regather | None:
         """Find a member whose missing frame delays a safe message or a sync round. New frames keep coming in that case."""
@@ -137,9 +135,8 @@ class StallDetector:
             return None
         if not self._quarantine.can_exclude((laggard,), visit.members):
             return None
-        decision = self._without(view, (laggard,), now)
         self._diagnostics.blocked(laggard, laggard, seconds, now)
-        return decision
+        return self._without(view, (laggard,), now)
 
     def _spares_a_member(self, visit: Visit) -> bool:
         """If not, nobody acts first against a faulty sender, which would then blame a healthy node that is joining."""
