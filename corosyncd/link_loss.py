@@ -11,7 +11,7 @@ class Watch(NamedTuple):
 
     judged: Collection[int] = ()
     """These get extra pings while they lose some."""
-    held: Collection[int] = ()
+    quarantined: Collection[int] = ()
     """These are quarantined for loss, and get extra pings until they have proved clean."""
     references: tuple[int, ...] = ()
     """The members that share the same number of extra pings, for comparison."""

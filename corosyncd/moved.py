@@ -51,8 +51,7 @@ _MOVES = (
     ("corosyncd.totem", "corosyncd.totem.messages", "assembly delivery packing runs"),
     ("corosyncd.totem", "corosyncd.totem.srp", "commit gather mcast membership operational ordering pause recovery state timers"),
     ("corosyncd.totem", "corosyncd.totem.traffic", "congestion loss pacing"),
-    ("corosyncd.totem", "corosyncd.totem.guards", "connectivity early_gather exclusion list_mismatch node_list stall"),
-    ("corosyncd.totem", "corosyncd.totem.guards", "health health_check health_wire quarantine"),
+    ("corosyncd.totem", "corosyncd.totem.guards", "early_gather list_mismatch node_list quarantine"),
     ("corosyncsim", "corosyncsim.checkers", "overlap"),
     ("corosyncsim", "corosyncsim.injection", "defects injector link_defects link_faults mutations node_lists"),
     ("corosyncsim", "corosyncsim.model", "bare knet load node odd_nodes recorder ring_user socket_buffer"),
@@ -91,6 +90,21 @@ _RENAMES = {
     "corosyncd.knet.assembly": "corosyncd.knet.defragmenter",
     "corosyncsim.services.defects": "corosyncsim.injection.service_defects",
     "corosyncsim.spread": "corosyncsim.parallel",
+}
+_INTO_QUARANTINE = {
+    "connectivity": "detectors.pairs",
+    "exclusion": "admission",
+    "health": "notices",
+    "health_check": "health_check",
+    "health_wire": "wire",
+    "lossy": "detectors.loss",
+    "size_check": "detectors.sizes",
+    "stall": "detectors.stall",
+}
+_RENAMES |= {
+    f"{package}.{old}": f"corosyncd.totem.guards.quarantine.{new}"
+    for package in ("corosyncd.totem", "corosyncd.totem.guards")
+    for old, new in _INTO_QUARANTINE.items()
 }
 MOVED = {f"{old}.{name}": f"{new}.{name}" for old, new, names in _MOVES for name in names.split()} | _RENAMES
 _COMMAND_PARTS = {

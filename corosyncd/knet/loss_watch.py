@@ -35,11 +35,11 @@ class LossWatch:
     def report(self, hosts: Mapping[int, KnetHost], watch: Watch, timeouts: float, now: float) -> dict[int, Loss]:
         """Follow ``watch`` from now on. Return every host's loss, or nothing if no host loses pings or is quarantined."""
         self._watch, self._suspects = watch, []
-        if not watch.held and not any(link.loss.lost for host in hosts.values() for link in host.links.values()):
+        if not watch.quarantined and not any(link.loss.lost for host in hosts.values() for link in host.links.values()):
             return {}
         links = {node: link for node, host in hosts.items() if (link := host.best_link()) is not None}
         for node, link in links.items():
-            suspect = node in watch.held or (node in watch.judged and link.loss.suspect)
+            suspect = node in watch.quarantined or (node in watch.judged and link.loss.suspect)
             if suspect and link.loss.silence(now) < timeouts:
                 self._suspects.append(hosts[node])
         return {node: _measure(hosts[node], link, timeouts, now) for node, link in links.items()}
@@ -66,7 +66,7 @@ class LossWatch:
     def _interval(self, host: KnetHost, timeouts: float, now: float) -> float:
         """Return the seconds between two pings. They slow down if they have decided nothing, or the host answers late."""
         meters = [link.loss for link in host.links.values()]
-        if host.node_id in self._watch.held:
+        if host.node_id in self._watch.quarantined:
             fruitless = 0.0 if any(REPAIRED <= meter.run() < WINDOW for meter in meters) else inf
         else:
             fruitless = self._episode.prolong(now) - 2 * timeouts

@@ -14,8 +14,7 @@ from corosyncd.link_loss import NO_LOSS, Loss, Watch
 from corosyncd.log.api import Logger
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import GatherReason, Group, Output, Queue, RingId
-from corosyncd.totem.guards.connectivity import PairStatus
-from corosyncd.totem.guards.quarantine import Majority, QuarantineStatus
+from corosyncd.totem.guards.view import PairStatus, QuarantineStatus
 from corosyncd.totem.sequence import precedes
 from corosyncd.totem.srp import commit, gather, mcast, operational, pause
 from corosyncd.totem.srp.state import RingState, State
@@ -117,7 +116,7 @@ class Ring:
         ``source`` is the id that the node list gives for the source address, or 0 if unknown.
         """
         self._begin(now)
-        misnamed = self._state.guards.node_list.receive_from(source)
+        misnamed = self._state.guards.receive_from(source)
         train = buffer if isinstance(buffer, bytes) else bytes(buffer)
         size = len(train)
         if segment_size <= 0 or segment_size >= size:
@@ -146,15 +145,14 @@ class Ring:
         losses = measure(guards.watch(view, view.operational and state.packer.in_use is not Queue.SYNC, now), now)
         gather.regather(state, guards.check_losses(view, losses, state.spared(), now), now)
         state.traffic.suspension.pings_measured(losses.get(state.token.successor, NO_LOSS).losing)
-        # An accuser drops the commit token until the lossy node has reported.
-        state.token.repeat(state.memb_state is State.COMMIT and bool(guards.lossy.leaving(view, now)), now)
+        state.token.repeat(state.memb_state is State.COMMIT and guards.awaits_lossy_node(view, now), now)
         self._end()
 
     def handle_timer(self, now: float) -> None:
         """Process looped-back frames, expire timers and resume a paused delivery."""
         self._begin(now)
         state = self._state
-        state.guards.node_list.receive_from(0)
+        state.guards.receive_from(0)
         loopback = state.effects.loopback
         # Process only the frames queued now, so that the driver polls its sockets before the frames that they generate are
         # processed.
@@ -240,8 +238,7 @@ class Ring:
         state = self._state
         state.delivery.synchronization_complete()
         if not state.delivery.installing:  # Otherwise this was the previous ring's round.
-            state.guards.merge_wait.round_ended()
-            state.guards.quarantine.synchronized(state.membership.members)
+            state.guards.synchronized(state.membership.members)
         if state.packer.backlog() and not self._silent:
             operational.want_token(state)
 
@@ -257,7 +254,7 @@ class Ring:
     def exit_notice(self) -> bytes:
         """Return the frame to send on this node's behalf if its daemon dies now; empty if none should be sent."""
         state = self._state
-        if self._silent or state.guards.lists.isolated or not state.guards.early_gather.uses_exit_notices(state.config):
+        if self._silent or not state.guards.announces_exit(state.config):
             return b""
         return encode_memb_join(exit_notice(sender=state.node_id, ring_seq=state.ring_id.sequence))
 
@@ -269,29 +266,24 @@ class Ring:
 
     def set_majority(self, votes: Mapping[int, int], needed: int, now: float, fewest: int = 0, quorate: bool = False) -> None:
         """Set the votes on which the quarantine and the merge wait depend. ``Majority`` describes the arguments."""
-        state = self._state
-        state.guards.quarantine.set_majority(Majority(votes, needed, fewest, quorate))
-        if self._nodes:
-            state.guards.quarantine.restrict(self._nodes)
+        self._state.guards.set_votes(votes, needed, fewest, quorate, self._nodes)
         self._review(now)
 
     def release(self, node: int, now: float) -> None:
         """Release a node from quarantine."""
         self._now = now
-        self._state.guards.health.release(node, now)
+        self._state.guards.release(self._state.view(), node, now)
 
     def _review(self, now: float) -> None:
         self._now = now
         if self._state.memb_state is State.OPERATIONAL:  # In other states, the gather reviews the quarantined nodes itself.
-            self._state.guards.quarantine.review(self.members, now)
+            self._state.guards.review(self.members, now)
 
     def set_nodes(self, addresses: Mapping[int, str], now: float) -> None:
         """Set the node list, mapping ids to addresses and including this node. Until the first call, any node may join."""
         self._now = now
         state, self._nodes = self._state, dict(addresses)
-        if addresses:
-            state.guards.quarantine.restrict(addresses)
-        needs_ring = state.guards.lists.replace_list(addresses if state.config.nodelist_check else {})
+        needs_ring = state.guards.set_nodes(addresses, state.config.nodelist_check)
         if needs_ring and state.memb_state is State.OPERATIONAL and not self._silent:
             gather.enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
 
@@ -302,10 +294,7 @@ class Ring:
         state.configure(replace(config, net_mtu=previous.net_mtu))
         if config.nodelist_check != previous.nodelist_check:
             self.set_nodes(self._nodes, self._now)
-        state.guards.quarantine.set_hold_down(config.quarantine_hold)
-        if previous.quarantine and not config.quarantine:
-            state.guards.quarantine.turn_off(self._now)
-            state.guards.exclusion.broken_pairs.forget()
+        state.guards.configure(previous, config, self._now)
         self._review(self._now)
 
     @property
@@ -362,11 +351,11 @@ class Ring:
 
     def broken_pairs(self, now: float) -> list[PairStatus]:
         """Return the known broken pairs and the nodes excluded because of them."""
-        return self._state.guards.exclusion.broken_pairs.statuses(now)
+        return self._state.guards.broken_pairs(now)
 
     def quarantined(self, now: float) -> list[QuarantineStatus]:
-        """Return the nodes that are held or have had a recent fault, including this node if it is held."""
-        return self._state.guards.health.statuses(now)
+        """Return the nodes that are quarantined or have had a recent fault, including this node."""
+        return self._state.guards.quarantined(now)
 
     @property
     def delivered(self) -> int:

@@ -2,7 +2,7 @@
 
 This holds if there is one broken pair (two nodes that cannot reach each other), or if all broken pairs share a node. The nodes
 that can reach each other keep one configuration, and retry a broken pair at most once per back-off period. The property is
-checked while such a cut is the only fault, after the nodes have had time to detect it. ``corosyncd.totem.guards.connectivity``
+checked while such a cut is the only fault, after the nodes have had time to detect it. The quarantine's ``detectors.pairs``
 implements the rule.
 """
 

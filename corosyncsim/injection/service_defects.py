@@ -226,7 +226,7 @@ class _NeverWaits(EarlyGather):
 
 
 def _exclude_early(stack: Stack) -> None:
-    _ring(stack)._state.guards.early_gather.__class__ = _NeverWaits
+    _ring(stack)._state.guards._early_gather.__class__ = _NeverWaits
 
 
 def _give_up_late(stack: Stack) -> None:

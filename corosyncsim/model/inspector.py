@@ -1,4 +1,4 @@
-"""Reads the node state that is not visible on the wire: its progress, and which mechanisms are active."""
+"""Reads the node state that is not visible on the wire: its progress, its quarantine, and which mechanisms are active."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from math import inf
 from corosyncd.knet.knet import Knet
 from corosyncd.totem.ring import Ring
 from corosyncd.totem.srp.state import RingState, State
+from corosyncsim.checkers.quarantine_states import broken_invariants
 from corosyncsim.checkers.ring_rules import Progress
 from corosyncsim.model.recorder import Recorder
 from corosyncsim.model.ring_user import RingCore
@@ -30,17 +31,19 @@ class Inspector:
                 return
             core = wrapped
         state = core._state
+        for expected in broken_invariants(state.guards._quarantine, state.membership.members):
+            self._recorder.invariant_broken(process, expected)
         recovery = state.recovery
         queue = recovery.queue if recovery else state.queue
         alone = len(recovery.members if recovery else state.membership.members) == 1
         operational = state.memb_state is State.OPERATIONAL
         if retries := state.traffic.rotation.retries:
             self._recorder.reached(Mechanism.FAST_RETRANSMIT if retries == 1 else Mechanism.RETRANSMIT_BACKOFF)
-        if state.traffic.suspension.loses_pings and state.guards.quarantine.enforcing:
+        if state.traffic.suspension.loses_pings and state.guards.protects_members():
             self._recorder.reached(Mechanism.CARRYING)
         if state.token.visit_at == state.traffic.pacing.until:
             self._recorder.reached(Mechanism.PACING)
-        if not operational and state.timers.consensus == state.guards.early_gather.deadline:
+        if not operational and state.timers.consensus == state.guards._early_gather.deadline:
             self._recorder.reached(Mechanism.EARLY_GATHER_WAIT)
         standing = (process, queue.ring_id, operational, queue.aru, queue.high_seq, queue.high_delivered, queue.released)
         if standing == self._last and not alone:

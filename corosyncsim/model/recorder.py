@@ -9,9 +9,11 @@ from zlib import crc32
 from corosyncd.log.event import LogEvent
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import Configuration, ConfigurationKind, RingId
+from corosyncsim.checkers import quarantine
 from corosyncsim.checkers.early_suspicion import EarlySuspicions
 from corosyncsim.checkers.exclusion_deadline import ExclusionDeadlines
 from corosyncsim.checkers.ring_rules import Progress, RingRules
+from corosyncsim.checkers.violation import Violation
 from corosyncsim.kernel import Kernel
 from corosyncsim.model.knet import KnetLinks
 from corosyncsim.record import payload, wiretap
@@ -61,6 +63,8 @@ class Recorder:
         self.rules = RingRules(parameters.window_size)
         self.suspicions = EarlySuspicions(parameters)
         self.deadlines = ExclusionDeadlines(parameters)
+        self.invariants: list[Violation] = []
+        """The first broken invariant of the quarantine, if there is one."""
         self._ahead: dict[int, float] = {}
         self.trace = trace
         self._kernel = kernel
@@ -113,6 +117,11 @@ class Recorder:
             self.deadlines.withdraws(process.node_id)
         if event.name in LOGGED:
             self.reached(LOGGED[event.name])
+
+    def invariant_broken(self, process: Process, expected: str) -> None:
+        """Record that a node's quarantine is in an impossible state."""
+        if not self.invariants:
+            self.invariants.append(quarantine.PROPERTY.broken(process.node_id, self._kernel.now, expected))
 
     def reached(self, mechanism: Mechanism) -> None:
         """Record that a mechanism took effect."""

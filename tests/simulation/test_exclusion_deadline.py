@@ -3,7 +3,7 @@
 import pytest
 
 from corosyncd.totem.guards.guards import Guards
-from corosyncd.totem.guards.quarantine import Quarantine
+from corosyncd.totem.guards.quarantine.decisions import Quarantine
 from corosyncsim.__main__ import CAMPAIGN, _parser, _plan
 from corosyncsim.injection.sick_plans import OUTAGE
 from corosyncsim.run import execute
@@ -37,7 +37,7 @@ def test_member_waits_only_for_a_held_node_that_answered_during_the_gather(answe
 @pytest.mark.pure
 @pytest.mark.parametrize("answers_for", [0.0, BEFORE_TOKEN_LOSS])
 def test_waiting_for_a_held_node_that_was_already_silent_is_caught(answers_for, monkeypatch):
-    monkeypatch.setattr(Quarantine, "answering", lambda self, _since: self.held())
+    monkeypatch.setattr(Quarantine, "answering", lambda self, _since: set(self.stays()))
     _, [violation] = cut_off(answers_for)
     assert "should have been given up" in violation
 
@@ -47,7 +47,7 @@ def test_waiting_longer_than_one_more_consensus_timeout_is_caught(monkeypatch):
     real, deadlines = Guards.consensus_not_before, {}
 
     def later(self, members, silent, now):
-        return deadlines.setdefault(self, now + 0.3) if self.exclusion.invited else real(self, members, silent, now)
+        return deadlines.setdefault(self, now + 0.3) if self._admission.invited else real(self, members, silent, now)
 
     monkeypatch.setattr(Guards, "consensus_not_before", later)
     _, [violation] = cut_off(DURING_GATHER)

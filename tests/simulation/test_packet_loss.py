@@ -4,7 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from corosyncd.totem.guards.stall import StallDetector
+from corosyncd.totem.events import GatherReason
+from corosyncd.totem.guards.quarantine.detectors.stall import StallDetector
+from corosyncd.totem.guards.view import Regather
 from corosyncsim.plan.options import KnetOptions
 from corosyncsim.run import violations_of
 from tests.simulation.failover_scenarios import NODES, configurations, formed, plan
@@ -71,8 +73,8 @@ def test_large_messages_pass_heavy_loss_and_the_mtu_is_not_blamed(share):
 def test_false_eviction_by_stall_recovery_is_caught(monkeypatch):
     def evict_after_four_visits(self, view, visit, now):
         laggard = tuple({visit.leaving.aru_addr} & visit.members - {view.node_id})
-        evicts = laggard and visit.aru_count >= 4 and self._quarantine.can_exclude(laggard, visit.members)
-        return self._without(view, laggard, now) if evicts else None
+        evicts = laggard and visit.aru_count >= 4 and self._quarantine.can_spare(laggard, visit.members)
+        return Regather(GatherReason.STANDSTILL, laggard) if evicts else None
 
     monkeypatch.setattr(StallDetector, "_check_laggard", evict_after_four_visits)
     cluster = ring()

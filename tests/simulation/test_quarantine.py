@@ -10,10 +10,11 @@ import pytest
 
 from corosyncd.totem.config import derive
 from corosyncd.totem.events import Queue
-from corosyncd.totem.guards import health, size_check
-from corosyncd.totem.guards.health_check import HealthCheck
-from corosyncd.totem.guards.health_wire import Cause
-from corosyncd.totem.guards.quarantine import Majority, Quarantine
+from corosyncd.totem.guards.quarantine.decisions import Quarantine
+from corosyncd.totem.guards.quarantine.detectors import sizes
+from corosyncd.totem.guards.quarantine.health_check import HealthCheck, LocalNode
+from corosyncd.totem.guards.quarantine.majority import Majority
+from corosyncd.totem.guards.view import Cause
 from corosyncsim.checkers import quarantine
 from corosyncsim.formed import FormedCluster
 from corosyncsim.injection.directed_plans import SHORT_TIMERS, sick_nodes
@@ -207,18 +208,18 @@ def _does_nothing(owner, name, result=None):
 def _holds_at_once(fault):
     def defect(self, *args, **options):
         record = fault(self, *args, **options)
-        record.dropped, self.hold_down = True, 30.0
+        record.drops, self.hold_down = 1, 30.0
         return record
 
     return defect
 
 
 def _evicts(fault):
-    return lambda self, node, cause, now: (fault(self, node, cause, now), self.confine(node, now))[0]
+    return lambda self, node, cause, now: (fault(self, node, cause, now), self._quarantine(node, now))[0]
 
 
 RULES = {
-    the_first_fault_is_free: _patched(Quarantine, "fault", _holds_at_once),
+    the_first_fault_is_free: _patched(Quarantine, "_count", _holds_at_once),
     clean_restarts_are_no_faults: _patched(
         Quarantine,
         "installed",
@@ -227,16 +228,16 @@ RULES = {
     a_repeated_fault_is_held_by_all_and_for_its_hold_down: _does_nothing(HealthCheck, "healthy", 30.0),
     a_relapse_restarts_the_hold_down: _does_nothing(Quarantine, "reported"),
     faults_are_forgotten: _does_nothing(Quarantine, "_expired", False),
-    history_keeps_nobody_out_by_default: _patched(Quarantine, "fault", _holds_at_once),
-    a_member_that_stalls_the_ring_is_named_and_stays: _patched(Quarantine, "fault", _evicts),
-    a_held_node_gives_up_its_ring_on_the_first_notice: _does_nothing(health.Health, "_give_up_ring"),
-    a_node_is_not_readmitted_without_full_size_packets: _does_nothing(health.Health, "_large_probe_size", 100),
+    history_keeps_nobody_out_by_default: _patched(Quarantine, "_count", _holds_at_once),
+    a_member_that_stalls_the_ring_is_named_and_stays: _patched(Quarantine, "_count", _evicts),
+    a_held_node_gives_up_its_ring_on_the_first_notice: _does_nothing(LocalNode, "_give_up_ring"),
+    a_node_is_not_readmitted_without_full_size_packets: _does_nothing(LocalNode, "large_size", 100),
     a_member_that_is_not_heard_does_not_wait_for_a_held_node: _patched(
-        Quarantine, "answering", lambda _: lambda self, _since: self.held()
+        Quarantine, "answering", lambda _: lambda self, _since: set(self.stays())
     ),
     a_needed_vote_is_admitted_without_an_inquorate_ring_in_between: _does_nothing(Quarantine, "echoed"),
-    a_node_with_half_of_the_votes_is_never_held: _does_nothing(Majority, "held_by", True),
-    a_node_that_loses_large_packets_both_ways_is_held_until_repaired: _patched(size_check, "LEAST_PROBES", lambda _: 10**6),
+    a_node_with_half_of_the_votes_is_never_held: _does_nothing(Majority, "formed_by", True),
+    a_node_that_loses_large_packets_both_ways_is_held_until_repaired: _patched(sizes, "LEAST_PROBES", lambda _: 10**6),
     a_restarted_member_adopts_the_hold: _does_nothing(Quarantine, "adopt"),
     any_node_can_release_for_all: _does_nothing(HealthCheck, "healthy", 0.0),
     one_member_without_the_quarantine_turns_hold_downs_off: _patched(
@@ -274,9 +275,9 @@ def test_two_missed_leaves_cause_a_hold_down_and_break_no_other_rule(monkeypatch
 
 
 PROPERTIES = {
-    "only_repeated_harm_is_held": (2, _patched(Quarantine, "fault", _holds_at_once)),
-    "only_the_timeouts_evict": (2, _patched(Quarantine, "fault", _evicts)),
-    "holds_cost_no_quorum": (2, _does_nothing(Majority, "held_by", True)),
+    "only_repeated_harm_is_held": (2, _patched(Quarantine, "_count", _holds_at_once)),
+    "only_the_timeouts_evict": (2, _patched(Quarantine, "_count", _evicts)),
+    "holds_cost_no_quorum": (2, _does_nothing(Majority, "formed_by", True)),
     "members_agree": (7, _does_nothing(Quarantine, "adopt")),
     "readmission_needs_evidence": (4, _does_nothing(Quarantine, "_tests", False)),
     "repaired_nodes_return": (7, _does_nothing(Quarantine, "reported")),

@@ -20,20 +20,10 @@ from typing import Final
 
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.guards.view import View
-from corosyncd.totem.wire import NO_WAIT_MARK, CommitToken, MembJoin, is_exit_notice
+from corosyncd.totem.wire import NO_WAIT_MARK, MembJoin, is_exit_notice
 
 PROVING_VISITS: Final = 2
 """Number of token visits needed to prove that the token has made a full rotation."""
-
-
-def count_member(token: CommitToken) -> CommitToken:
-    """Count this node in the header's ``encapsulated`` byte, which Corosync forwards unchanged and corosyncd 0.1.0 resets."""
-    return token._replace(encapsulated=token.encapsulated % 255 + 1)
-
-
-def all_counted(token: CommitToken) -> bool:
-    """Return whether every member has called ``count_member`` during the commit token's first rotation."""
-    return token.encapsulated == (len(token.addresses) - 1) % 255 + 1
 
 
 class EarlyGather:
@@ -44,7 +34,7 @@ class EarlyGather:
         """Whether every member of the installed ring follows this module's rules."""
         self.deadline = -inf
         """When a member that has lost the token gives up the ring."""
-        self.accused: set[int] = set()
+        self.unaware: set[int] = set()
         """Members that this node has failed for stalling the ring, and that may not know it."""
         self.exited: set[int] = set()
         """Members whose exit notice has arrived."""
@@ -53,9 +43,9 @@ class EarlyGather:
         self._from_operational = self._in_step = self._corosync_gathers = False
         self._after_token_loss = True
 
-    def installed(self, token: CommitToken) -> None:
-        """Record the ring that this commit token has formed."""
-        self.all_wait = all_counted(token)
+    def installed(self, all_wait: bool) -> None:
+        """Record a new ring."""
+        self.all_wait = all_wait
         self.exited.clear()
 
     # Starting early
@@ -76,12 +66,20 @@ class EarlyGather:
         self.exited.add(node)
         return first
 
-    def request(self) -> None:
-        """Ask for a gather once a full rotation has shown that no member is silent, since Corosync would exclude it early."""
+    def request(self) -> bool:
+        """Ask for a gather once a full rotation has shown that no member is silent, since Corosync would exclude it early.
+
+        Return False if one has been requested already.
+        """
+        if self.visits_left:
+            return False
         self.visits_left = PROVING_VISITS
+        return True
 
     def visited(self) -> bool:
-        """Count a token visit after ``request``, and return whether the gather is due."""
+        """Count a token visit, and return whether a requested gather is due."""
+        if not self.visits_left:
+            return False
         self.visits_left -= 1
         return not self.visits_left
 
@@ -113,21 +111,21 @@ class EarlyGather:
         """
         self._after_token_loss = True
 
-    def accuse(self, member: int, gives_up_at: float) -> None:
+    def member_failed(self, member: int, gives_up_at: float) -> None:
         """Record that this node has failed ``member``, and delay the next ring until it leaves or ``gives_up_at`` has passed.
 
         The deadline is extended here because a gather after a token loss sets none.
         """
-        self.accused.add(member)
+        self.unaware.add(member)
         self.deadline = max(self.deadline, gives_up_at)
 
-    def gave_up(self, member: int) -> None:
-        """Stop waiting for an accused member that has left the ring."""
-        self.accused.discard(member)
+    def member_left(self, member: int) -> None:
+        """Stop waiting for a failed member that has left the ring."""
+        self.unaware.discard(member)
 
-    def drop_accusations(self) -> None:
-        """Stop waiting for the accused members."""
-        self.accused.clear()
+    def stop_waiting(self) -> None:
+        """Stop waiting for the failed members."""
+        self.unaware.clear()
 
     def join_caused_gather(self, join: MembJoin, members: tuple[int, ...]) -> None:
         """Record whether the join that started the gather would also make Corosync gather: a leave, a start or a restart."""
@@ -158,9 +156,9 @@ class EarlyGather:
             self._in_step = self._corosync_gathers = True
 
     def join_received(self, join: MembJoin, node_id: int) -> None:
-        """Stop waiting for an accused member once its join lists either this node or itself as failed."""
+        """Stop waiting for a failed member once its join lists either this node or itself as failed."""
         if node_id in join.failed or join.system_from in join.failed:
-            self.accused.discard(join.system_from)
+            self.unaware.discard(join.system_from)
 
     def is_premature(self, view: View, join: MembJoin, now: float) -> bool:
         """Return whether a restarted member's join fails a member that this gather still waits for.
@@ -173,8 +171,8 @@ class EarlyGather:
         return self._waits_for(set(join.failed) - view.failed - {join.system_from}, view.members, now)
 
     def delays_commit(self, now: float) -> bool:
-        """Return whether the next ring must wait until an accused member has given up the old ring."""
-        return bool(self.accused) and now < self.deadline
+        """Return whether the next ring must wait until a failed member has given up the old ring."""
+        return bool(self.unaware) and now < self.deadline
 
     def delays_consensus(self, silent: Iterable[int], members: tuple[int, ...], now: float) -> bool:
         """Return whether the consensus timeout must be extended to ``deadline``."""

@@ -5,7 +5,7 @@ Source: Amir et al. 1995, sections 6.2 and 7.2; docs/protocol/totem.md §3.5, §
 
 from __future__ import annotations
 
-from corosyncd.totem import wire
+from corosyncd.totem import capabilities, wire
 from corosyncd.totem.events import Configuration, ConfigurationKind
 from corosyncd.totem.sequence import MASK, precedes
 from corosyncd.totem.srp.membership import fill_entry
@@ -19,8 +19,8 @@ def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
     queue = state.queue
     received = int(queue.aru == queue.high_seq)
     token = fill_entry(token, wire.CommitEntry(*queue.ring_id, queue.aru, queue.high_delivered, received))
-    token = token._replace(retrans_flg=(token.retrans_flg + 1) & MASK)  # Counts the members that implement safe delivery.
-    token = state.guards.mark(state.config, token)
+    token = capabilities.count(capabilities.own(state.config), token)
+    state.guards.committing(token)
     if state.membership.is_plausible(token.ring_sequence):
         state.membership.adopt_sequence(token.ring_sequence)
         state.effects.store(token.ring_sequence)
@@ -50,8 +50,7 @@ def commit_token_operational(state: RingState, frame: bytes, swapped: bool, now:
 def commit_token_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     """Handle the commit token's first rotation: enter COMMIT if it proposes the same ring as this node."""
     token = _commit_token(state, frame, swapped)
-    acceptable = state.guards.lists.check_commit_token(token.nodeid) and state.membership.accepts(token, state.ring_id)
-    if acceptable and not state.guards.early_gather.delays_commit(now):
+    if state.guards.admits_commit_token(token.nodeid, now) and state.membership.accepts(token, state.ring_id):
         enter_commit(state, token, now)
     else:
         state.statistics.drop(Reason.COMMIT_TOKEN)

@@ -35,7 +35,7 @@ def enter_gather(state: RingState, reason: GatherReason, now: float, cause: Memb
     state.close_ring()
     for node in state.guards.gather_began(state.view(), reason, cause, state.token.lost_at(), now):
         membership.add(node)
-    _fail_excluded(state, now)
+    _fail_excluded(state)
     timeout = min(config.consensus, PARTING_JOINS * config.join) if membership.failed_to_receive else config.consensus
     state.shift_to_gather(now + timeout)
     schedule_join(state, now)
@@ -54,14 +54,14 @@ def regather(state: RingState, decision: Regather | None, now: float) -> bool:
     return True
 
 
-def _fail_excluded(state: RingState, now: float, join: MembJoin | None = None) -> bool:
+def _fail_excluded(state: RingState, join: MembJoin | None = None) -> bool:
     """Add the nodes that the guards exclude to the failed set; return whether it changed."""
-    return state.membership.add_failed(state.guards.excluded(state.view(), join, now))
+    return state.membership.add_failed(state.guards.failed(state.view(), join))
 
 
 def schedule_join(state: RingState, now: float) -> None:
     """Send a join, now or after a delay, and restart the Join timeout."""
-    if state.timers.schedule_join(state.config, state.guards.exclusion.no_join_before, now):
+    if state.timers.schedule_join(state.config, state.guards.no_join_before(), now):
         send_join(state)
 
 
@@ -73,7 +73,7 @@ def send_join(state: RingState) -> None:
         ring_seq=state.ring_id.sequence,
         proc=tuple(membership.proc),
         failed=tuple(membership.failed),
-        marked=state.guards.early_gather.marks_joins(membership.members),
+        marked=state.guards.marks_joins(membership.members),
     )
     # The join is also looped back, so that a lone node reaches consensus when it receives its own join, after any earlier joins
     # from other nodes.
@@ -96,13 +96,12 @@ def _suspect_firewall(state: RingState, silent: tuple[int, ...], now: float) -> 
     statistics.continuous_gather += 1
     if statistics.continuous_gather > CONTINUOUS_GATHER_LIMIT:
         statistics.firewall_enabled_or_nic_failure = 1
-        heard = set(silent).difference(state.guards.suspicions.never_heard(silent))
-        state.diagnostics.no_ring(statistics.continuous_gather, silent, heard, now)
+        state.diagnostics.no_ring(statistics.continuous_gather, silent, state.guards.heard(silent), now)
 
 
 def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin | None:
     """Decode a join and record its ring sequence; None if the join is to be ignored."""
-    if state.config.join_flood_limit and state.guards.join_flood.drops(frame, now):
+    if state.config.join_flood_limit and state.guards.is_flood(frame, now):
         state.statistics.drop(Reason.JOIN_FLOOD)
         return None
     decoded = wire.decode_memb_join(frame, swapped)
@@ -113,7 +112,7 @@ def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin
     if state.drop_joins:
         state.statistics.drop(Reason.STALE_JOIN)
         return None
-    join, withdraws = state.guards.lists.check_join(view, decoded, now)
+    join, withdraws = state.guards.check_join(view, decoded, now)
     if withdraws:
         membership.reset_to_self()
         membership.restart()
@@ -155,16 +154,16 @@ def join_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> No
     """Process a join in GATHER."""
     join = _join(state, frame, swapped, now)
     if join is None:
-        if _fail_excluded(state, now):
+        if _fail_excluded(state):
             enter_gather(state, GatherReason.JOIN_CHANGED_SETS, now)
         return
     if _overtakes_consensus_timeout(state, join, now):
         state.membership.add_failed(state.membership.silent())
     verdict = state.membership.process_join(join)
-    if _fail_excluded(state, now, join) or verdict is Verdict.CHANGED:
+    if _fail_excluded(state, join) or verdict is Verdict.CHANGED:
         _gather_with(state, join, GatherReason.JOIN_CHANGED_SETS, now)
     else:
-        state.guards.early_gather.follow_mark(join, state.membership.members, state.ring_id.sequence)
+        state.guards.follow_mark(join, state.membership.members, state.ring_id.sequence)
         follow(state, verdict, now)
 
 
@@ -176,8 +175,8 @@ def _overtakes_consensus_timeout(state: RingState, join: MembJoin, now: float) -
     """
     membership, sender = state.membership, join.system_from
     same_ring = sender in membership.members and join.ring_seq == state.ring_id.sequence
-    accuses = state.node_id in join.failed and sender not in membership.failed and not membership.failed_to_receive
-    return same_ring and accuses and state.timers.unextended_consensus <= now + state.config.join
+    fails_this_node = state.node_id in join.failed and sender not in membership.failed and not membership.failed_to_receive
+    return same_ring and fails_this_node and state.timers.unextended_consensus <= now + state.config.join
 
 
 def _gather_with(state: RingState, join: MembJoin, reason: GatherReason, now: float) -> None:
@@ -190,9 +189,9 @@ def _gather_with(state: RingState, join: MembJoin, reason: GatherReason, now: fl
 
 
 def follow(state: RingState, verdict: Verdict, now: float) -> None:
-    """Create the commit token and enter COMMIT if ``verdict`` calls for a new ring and no accused member delays it."""
-    if verdict is Verdict.CREATE_RING and not state.guards.early_gather.delays_commit(now):
-        if now < state.guards.exclusion.no_join_before:
+    """Create the commit token and enter COMMIT if ``verdict`` calls for a new ring and no failed member delays it."""
+    if verdict is Verdict.CREATE_RING and not state.guards.delays_commit(now):
+        if now < state.guards.no_join_before():
             send_join(state)  # Otherwise a node that hears only this one would not learn of its eviction, and keep its quorum.
         if state.membership.failed_to_receive:
             state.membership.reset_to_self()
@@ -202,7 +201,7 @@ def follow(state: RingState, verdict: Verdict, now: float) -> None:
 def join_forming(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     """Process a join in COMMIT or RECOVERY: return to GATHER if a member of the forming ring is gathering again."""
     join = _join(state, frame, swapped, now)
-    if state.memb_state is State.COMMIT and _fail_excluded(state, now):
+    if state.memb_state is State.COMMIT and _fail_excluded(state):
         # The ring that is being formed needs a link that has just been found broken.
         enter_gather(state, GatherReason.JOIN_COMMIT, now)
         return
@@ -218,7 +217,7 @@ def join_forming(state: RingState, frame: bytes, swapped: bool, now: float) -> N
         state.statistics.drop(Reason.JOIN_IGNORED)
         return
     membership.process_join(join)
-    _fail_excluded(state, now, join)
+    _fail_excluded(state, join)
     if state.memb_state is State.RECOVERY:
         state.statistics.recovery_token_lost += 1
         enter_gather(state, GatherReason.JOIN_RECOVERY, now, join)
@@ -243,7 +242,7 @@ def expire_consensus(state: RingState, reason: GatherReason, now: float) -> None
         # No candidates remain, and a join that lists every node as failed would make an upstream node abort.
         follow(state, Verdict.CREATE_RING, now)
     else:
-        state.guards.exclusion.report_silent(state.view(), silent, now)
+        state.guards.consensus_expired(state.view(), silent, now)
         enter_gather(state, reason, now)
         if reason is GatherReason.CONSENSUS_TIMEOUT_EXPIRED:
             _suspect_firewall(state, silent, now)
@@ -299,7 +298,7 @@ def merge_detect(state: RingState, frame: bytes, swapped: bool, now: float) -> N
     merge = wire.decode_merge_detect(frame, swapped)
     state.statistics.memb_merge_detect_rx += 1
     ring = wire.ring_id(merge)
-    if ring != state.ring_id and state.guards.lists.check_merge_detect(state.view(), merge.system_from, now):
+    if ring != state.ring_id and state.guards.admits_merge_detect(state.view(), merge.system_from, now):
         operational = state.memb_state is State.OPERATIONAL
         reason = GatherReason.MERGE_OPERATIONAL if operational else GatherReason.MERGE_GATHER
         foreign(state, merge.system_from, ring, reason, now)

@@ -8,9 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from corosyncd.totem.events import GatherReason, Queue, RingId
-from corosyncd.totem.guards.health_wire import is_health_frame
-from corosyncd.totem.guards.stall import Visit
-from corosyncd.totem.guards.view import Regather
+from corosyncd.totem.guards.view import Regather, Visit
 from corosyncd.totem.messages.sort_queue import WINDOW, SortQueue
 from corosyncd.totem.sequence import MASK, precedes
 from corosyncd.totem.srp.commit import install
@@ -178,7 +176,7 @@ def _end_visit(state: RingState, token: OrfToken, queue: SortQueue, now: float) 
     state.statistics.token_received(ordering.backlog_reported, now)
     if recovery is not None and recovery.complete:
         install(state, recovery, now)
-    elif state.guards.early_gather.visits_left and state.guards.early_gather.visited():
+    elif state.guards.token_visited():
         enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
 
 
@@ -195,10 +193,9 @@ def _spare_the_link(state: RingState, now: float) -> None:
 
 def request_gather(state: RingState, now: float) -> None:
     """Re-form the ring: now if an early gather is safe, and otherwise after a full rotation."""
-    if state.guards.early_gather.all_wait:
+    if state.guards.may_gather_early():
         enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
-    elif not state.guards.early_gather.visits_left:
-        state.guards.early_gather.request()
+    elif state.guards.request_gather():
         cancel_hold(state)
 
 
@@ -253,8 +250,8 @@ def cancel_hold(state: RingState) -> None:
 
 def hold_cancel(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     """Process a hold cancel: reset the count of idle visits, and release the token if this node holds it."""
-    if not swapped and is_health_frame(frame):  # The quarantine's frames have this type, so that Corosync ignores them.
-        regather(state, state.guards.health.receive(state.view(), frame, state.drop_joins, now), now)
+    if not swapped and state.guards.owns(frame):  # The quarantine's frames have this type, so that Corosync ignores them.
+        regather(state, state.guards.receive(state.view(), frame, state.drop_joins, now), now)
         return
     state.statistics.token_hold_cancel_rx += 1
     if state.memb_state is State.GATHER or ring_id(decode_token_hold_cancel(frame, swapped)) != state.ring_id:

@@ -11,12 +11,12 @@ from typing import Final, Protocol
 
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import RingId
-from corosyncd.totem.guards.stall import shares_retransmits
 from corosyncd.totem.messages.packing import UNLIMITED
 from corosyncd.totem.messages.sort_queue import WINDOW, SortQueue
 from corosyncd.totem.sequence import BEFORE_ZERO, MASK, lower, precedes
 from corosyncd.totem.statistics import Statistics
 from corosyncd.totem.traffic.congestion import lone_sender_frames
+from corosyncd.totem.traffic.loss import shares_retransmits
 from corosyncd.totem.wire import MAXIMUM_RETRANSMIT_ENTRIES, OrfToken, RetransmitRequest, make_orf_token
 
 _HALF: Final = 0x80000000

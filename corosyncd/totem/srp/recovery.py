@@ -8,6 +8,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
+from corosyncd.totem import capabilities
 from corosyncd.totem.events import RingId
 from corosyncd.totem.messages.sort_queue import SortQueue
 from corosyncd.totem.sequence import MASK, lower, precedes, range_after
@@ -44,7 +45,7 @@ class Recovery:
         delivered = old.high_delivered
         # Use the members' ``high_delivered`` values only if all members implement safe delivery. Upstream delivers safe frames
         # immediately, and the token does not show which entries are upstream's.
-        if token.retrans_flg == len(token.addresses):
+        if capabilities.shared(token, node_id).corosyncd:
             for entry in shared.values():
                 if precedes(delivered, entry.high_delivered):
                     delivered = entry.high_delivered

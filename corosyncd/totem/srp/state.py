@@ -109,7 +109,7 @@ class RingState:
         """Begin to exchange the old frames that the complete commit token shows to be missing."""
         self.memb_state = State.RECOVERY
         self.recovery = Recovery(self.node_id, token, self.queue, self.membership.members, self.config.first_sequence)
-        self.guards.quarantine.recovering(self.recovery.transitional)
+        self.guards.recovering(self.recovery.transitional)
         self.ordering.recover()
         self.statistics.recovery_entered += 1
 
@@ -139,9 +139,9 @@ class RingState:
         return min(self.token.nearest(), min(self.timers.nearest(), self.guards.nearest()))
 
     def spared(self) -> tuple[int, ...]:
-        """Return the nodes that it would do harm to accuse now.
+        """Return the nodes that it would do harm to fail now.
 
-        The consensus timeout drops a silent node sooner than an accusation, which waits for its reply. A gather during the
+        The consensus timeout drops a silent node sooner than a quarantine, which waits for its reply. A gather during the
         last rotation of a recovery would leave the members in different rings, and each would report the others as failed.
         """
         if self.memb_state is State.GATHER:

@@ -8,6 +8,9 @@ from __future__ import annotations
 from math import exp2, inf
 from typing import Final
 
+from corosyncd.totem.config import TotemConfig
+from corosyncd.totem.wire import OrfToken
+
 SHORTEST_TIMEOUT: Final = 0.004
 """Seconds added to twice the mean rotation time: scheduling jitter should not look like loss."""
 CANCEL_AT_RETRY: Final = 3
@@ -32,6 +35,17 @@ PERSISTENT_ATTEMPTS: Final = 3
 """Retransmits of one frame by this node after which the loss counts as persistent."""
 REPORT_INTERVAL: Final = 0.1
 """Seconds between two reports of the same kind to the transport."""
+SHARE_VISITS: Final = 8
+"""While the predecessor is stuck, one visit in this many has the next node retransmit too."""
+
+
+def shares_retransmits(config: TotemConfig, token: OrfToken, aru_count: int, successor: int) -> bool:
+    """Return whether to leave the requests in the token after serving them.
+
+    This node sees the predecessor's requests first. If only its retransmits were lost, the predecessor would be suspected.
+    """
+    stuck = token.aru_addr == token.nodeid != successor and aru_count > config.miss_count_const + 2
+    return stuck and config.stall_recovery and aru_count % SHARE_VISITS == 0
 
 
 class RotationTimer:

@@ -3,21 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 
 import pytest
 
 from corosyncd.log.api import make_logger
 from corosyncd.totem.config import derive
-from corosyncd.totem.guards.connectivity import (
-    MAXIMUM_RECORDS,
-    RETURNS,
-    BrokenPairs,
-    NodePair,
-    PairRecord,
-    PairStatus,
-    Suspicions,
-)
-from corosyncd.totem.guards.quarantine import FIRST_HOLD, MEMORY, Majority, Quarantine
+from corosyncd.totem.guards.quarantine.admission import Admission
+from corosyncd.totem.guards.quarantine.decisions import FIRST_TRIAL, MEMORY, Quarantine, Release
+from corosyncd.totem.guards.quarantine.detectors.joins import JoinLog
+from corosyncd.totem.guards.quarantine.detectors.pairs import MAXIMUM_RECORDS, RETURNS, BrokenPairs, PairRecord
+from corosyncd.totem.guards.quarantine.majority import Majority
+from corosyncd.totem.guards.view import Cause, NodePair, PairStatus, View
 from corosyncd.totem.wire import MAXIMUM_NODES, FrameType, encode_memb_join, memb_join, memb_leave
 from tests.support.totem_cluster import Cluster
 
@@ -31,7 +28,7 @@ Step = tuple[float, int, tuple[int, ...], tuple[int, ...]]
 
 def told(steps: list[Step], ring_seq: Callable[[int], int] = lambda step: 8) -> list[int]:
     """What the last of these joins tells node 2."""
-    suspicions = Suspicions(2)
+    suspicions = JoinLog(2)
     suspected: list[int] = []
     for number, (time, sender, proc, failed) in enumerate(steps):
         join = memb_join(sender=sender, ring_seq=ring_seq(number), proc=proc, failed=failed)
@@ -133,7 +130,7 @@ def test_a_node_that_gets_a_new_suspicion_sends_no_join_for_one_join_interval() 
 
 
 def test_a_leave_is_no_suspicion() -> None:
-    suspicions = Suspicions(2)
+    suspicions = JoinLog(2)
     for time, sender, proc, failed in BOTH_AGREE:
         suspicions.observe(memb_join(sender=sender, ring_seq=8, proc=proc, failed=failed), PARAMETERS, time)
     assert suspicions.observe(memb_leave(sender=1, ring_seq=8, proc=(2,), failed=(3, 1)), PARAMETERS, WAIT) == []
@@ -146,7 +143,7 @@ def test_a_ring_that_failed_to_form_begins_the_reporters_wait_anew() -> None:
 
 
 def test_joins_from_before_the_last_configuration_are_forgotten() -> None:
-    suspicions = Suspicions(2)
+    suspicions = JoinLog(2)
     for time, sender, proc, failed in BOTH_AGREE:
         suspicions.observe(memb_join(sender=sender, ring_seq=8, proc=proc, failed=failed), PARAMETERS, time)
     suspicions.forget()
@@ -155,7 +152,7 @@ def test_joins_from_before_the_last_configuration_are_forgotten() -> None:
 
 
 def test_a_node_whose_joins_do_not_name_this_one_has_not_answered() -> None:
-    suspicions = Suspicions(2)
+    suspicions = JoinLog(2)
     suspicions.heard(4)
     suspicions.observe(memb_join(sender=1, ring_seq=8, proc=(1, 2)), PARAMETERS, 0.0)
     suspicions.observe(memb_join(sender=3, ring_seq=8, proc=(1, 3)), PARAMETERS, 0.0)
@@ -163,14 +160,14 @@ def test_a_node_whose_joins_do_not_name_this_one_has_not_answered() -> None:
 
 
 def test_joins_in_the_names_of_endless_nodes_are_forgotten() -> None:
-    suspicions = Suspicions(2)
+    suspicions = JoinLog(2)
     for node in range(10, 10 + 2 * MAXIMUM_NODES):
         suspicions.observe(memb_join(sender=node, ring_seq=8, proc=ALL), PARAMETERS, 0.0)
     assert suspicions.never_heard([10, 9 + MAXIMUM_NODES, 10 + MAXIMUM_NODES]) == [10 + MAXIMUM_NODES]
 
 
 def test_an_answer_holds_only_for_its_own_gather():
-    suspicions = Suspicions(2)
+    suspicions = JoinLog(2)
     suspicions.observe(memb_join(sender=1, ring_seq=8, proc=(1, 2)), PARAMETERS, 0.0)
     suspicions.forget()
     suspicions.heard(1)
@@ -178,7 +175,7 @@ def test_an_answer_holds_only_for_its_own_gather():
 
 
 def test_no_more_nodes_count_as_heard_than_a_ring_can_have():
-    suspicions, nodes = Suspicions(2), range(10, 11 + MAXIMUM_NODES)
+    suspicions, nodes = JoinLog(2), range(10, 11 + MAXIMUM_NODES)
     for node in nodes:
         suspicions.heard(node)
     assert suspicions.never_heard(nodes) == [10 + MAXIMUM_NODES]
@@ -194,22 +191,31 @@ class Node:
     """A node's broken pairs together with its quarantine, in a ring without hold-downs."""
 
     def __init__(self, node):
+        self.node, self.events = node, []
         self.quarantine = Quarantine(0.0, make_logger(lambda event: None))
         self.broken = BrokenPairs(node, self.quarantine)
         self.statuses = self.broken.statuses
+        self.admission = Admission(self.quarantine, JoinLog(node), self.broken, None, make_logger(self.events.append))
+
+    def view(self, window=ROW):
+        config = replace(PARAMETERS, token=window / 2, consensus=0.0, hold=0.0, merge=0.0)
+        return View(self.node, config, False, True, 8, 8, (), (), frozenset())
 
     def ignored(self, now):
         self.quarantine.expire(now)
-        return self.quarantine.held()
+        return set(self.quarantine.stays())
 
     def suspected(self, reporter, nodes, window, now):
+        """Return the pairs that are logged as broken."""
         self.quarantine.expire(now)
-        return self.broken.suspected(reporter, nodes, window, now)
+        self.events.clear()
+        self.admission.timed_out(self.view(window), reporter, nodes, now)
+        broken = [NodePair(event.fields["node"], event.fields["peer"]) for event in self.events]
+        return {ends: self.broken.pairs[ends] for ends in broken}
 
     def unanswered(self, node, now):
         """The back-off for which the node is held now, if it is."""
-        record = self.quarantine.unanswered(node, now)
-        return record and record.backoff
+        return self.quarantine.records[node].backoff if self.quarantine.suspect(self.view(), Cause.SILENT, [node], now) else None
 
     def installed(self, members, now):
         self.broken.installed(members, now)
@@ -219,7 +225,10 @@ class Node:
         return self._released(lambda: self.quarantine.proposed(nodes, 4, now), now)
 
     def release(self, patience, now):
-        return self._released(lambda: self.broken.release(patience, now), now)
+        self.quarantine.expire(now)
+        for node in (nodes := self.broken.abandoned(patience, now)):
+            self.quarantine.release(node, Release.PEER_GONE, now)
+        return nodes
 
     def _released(self, action, now):
         before = self.ignored(now)
@@ -276,7 +285,7 @@ def test_suspicions_far_apart_are_not_in_a_row() -> None:
     pairs = broken((1, (3,)), rounds=1)
     assert not pairs.suspected(1, [3], ROW, 2.0 + ROW)
     pairs.installed((1, 2), 2.0 + ROW)
-    assert [found.excluded for found in pairs.suspected(1, [3], ROW, 3.0 + ROW).values()] == [3]
+    assert [found.suspect for found in pairs.suspected(1, [3], ROW, 3.0 + ROW).values()] == [3]
 
 
 def test_a_late_suspicion_restarts_the_count():
@@ -315,7 +324,7 @@ def test_one_failed_trial_doubles_the_backoff_up_to_its_limit() -> None:
         assert 3 in pairs.ignored(now + backoff - 0.001)
         assert 3 not in pairs.ignored(now + backoff)
         now += backoff + 1.0
-    assert lengths == [FIRST_HOLD, 60.0, 120.0, 240.0, 480.0, MEMORY, MEMORY]
+    assert lengths == [FIRST_TRIAL, 60.0, 120.0, 240.0, 480.0, MEMORY, MEMORY]
 
 
 def test_proposed_node_is_readmitted_immediately() -> None:
@@ -335,7 +344,7 @@ def excluded_nodes_after(pairs: Node, now: float, *asked: bool) -> list[int]:
         now += 0.1 if soon else MEMORY
         pairs.named(pairs.ignored(now), now)
         (found,) = pairs.suspected(1, [3], ROW, now).values()
-        excluded_nodes.append(found.excluded)
+        excluded_nodes.append(found.suspect)
     return excluded_nodes
 
 
@@ -423,9 +432,9 @@ def test_a_node_that_is_heard_but_never_answers_is_ignored_until_it_does() -> No
     pairs = Node(3)
     assert pairs.unanswered(2, 1.0) is None
     pairs.installed((3,), 1.0)
-    assert pairs.unanswered(2, 2.0) == FIRST_HOLD
+    assert pairs.unanswered(2, 2.0) == FIRST_TRIAL
     assert 2 in pairs.ignored(3.0)
-    pairs.quarantine.answered(2, ROW, 4.0)
+    pairs.quarantine.asked_to_join(2, ROW, 4.0)
     assert 2 not in pairs.ignored(4.0)
 
 
@@ -434,7 +443,7 @@ def test_an_end_of_a_pair_names_it_but_leaves_the_decision_to_others() -> None:
     assert not pairs.suspected(1, [3], ROW, 1.0)
     pairs.installed((1, 2), 1.0)
     ((ends, found),) = pairs.suspected(1, [3], ROW, 2.0).items()
-    assert (ends, found.excluded) == (NodePair(1, 3), 0)
+    assert (ends, found.suspect) == (NodePair(1, 3), 0)
     assert pairs.ignored(2.0) == set()
     pairs.installed((1,), 3.0)
     assert pairs.release(5.0, 20.0) == []  # It ignored nobody who could come back.
@@ -472,7 +481,7 @@ def evicting(members, votes=None, *, quorate=True):
     pairs.installed(tuple(votes), 0.0)
     pairs.suspected(1, [3], ROW, 1.0)
     pairs.installed(members, 1.0)
-    pairs.quarantine.majority.quorate = quorate
+    pairs.quarantine.majority = pairs.quarantine.majority._replace(quorate=quorate)
     return pairs
 
 

@@ -5,9 +5,8 @@ from dataclasses import replace
 import pytest
 
 from corosyncd.totem import wire
-from corosyncd.totem.guards.early_gather import all_counted, count_member
 from corosyncd.totem.ring import State
-from corosyncd.totem.wire import CommitToken, FrameType
+from corosyncd.totem.wire import FrameType
 from tests.support.totem_cluster import Cluster, formed, voting
 from tests.support.totem_frames import classify
 
@@ -330,15 +329,6 @@ def test_exit_notices_return_when_the_last_corosync_member_has_left():
     cluster.kill(2)
     cluster.run_until(lambda: cluster.formed((1, 3)))
     assert all(cluster[node].ring.exit_notice() for node in (1, 3))
-
-
-@pytest.mark.parametrize("members", [1, 2, 255, 256, 384])
-def test_one_uncounted_member_is_noticed_in_a_ring_of_any_size(members):
-    token = CommitToken(0, 1, 0, 0, 1, 4, 0, 0, tuple(range(1, members + 1)), ())
-    for _ in range(members - 1):
-        token = count_member(token)
-    assert not all_counted(token)
-    assert all_counted(count_member(token))
 
 
 def deafen(cluster, node, sender):

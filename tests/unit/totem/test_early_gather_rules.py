@@ -2,9 +2,9 @@
 
 import pytest
 
-from corosyncd.totem.guards.early_gather import EarlyGather, all_counted, count_member
+from corosyncd.totem.guards.early_gather import EarlyGather
 from corosyncd.totem.ring import State
-from corosyncd.totem.wire import CommitToken, TokenHoldCancel, exit_notice, memb_join, memb_leave
+from corosyncd.totem.wire import TokenHoldCancel, exit_notice, memb_join, memb_leave
 from tests.unit.totem.scripted_ring import Member
 
 MEMBERS = (1, 2, 3, 4)
@@ -30,7 +30,7 @@ def waits(gather, now=15.0, silent=(1,)):
 
 def test_a_new_node_waits_for_nobody():
     gather = EarlyGather()
-    assert (gather.all_wait, gather.accused, gather.visits_left) == (False, set(), 0)
+    assert (gather.all_wait, gather.unaware, gather.visits_left) == (False, set(), 0)
     gather.begin(DEADLINE, 10.0, operational=True)
     assert not gather.delays_commit(15.0)
     assert not waits(gather)
@@ -81,10 +81,10 @@ def test_leave_after_crash_does_not_end_the_wait(first, second_at, expected):
     assert waits(gather, 25.0) is expected
 
 
-@pytest.mark.parametrize("accused", [1, 3])
-def test_accused_member_delays_even_a_mixed_ring(accused):
+@pytest.mark.parametrize("failed", [1, 3])
+def test_failed_member_delays_even_a_mixed_ring(failed):
     gather = gathering()
-    gather.all_wait, gather.accused = False, {accused}
+    gather.all_wait, gather.unaware = False, {failed}
     assert [gather.delays_commit(now) for now in (19.9, DEADLINE)] == [True, False]
     assert [waits(gather, now, silent=()) for now in (19.9, DEADLINE)] == [True, False]
 
@@ -92,25 +92,11 @@ def test_accused_member_delays_even_a_mixed_ring(accused):
 @pytest.mark.parametrize(
     ("sender", "failed", "separated"), [(3, (2,), True), (3, (3,), True), (3, (), False), (3, (4,), False), (4, (2, 3), False)]
 )
-def test_only_the_accused_member_can_say_that_it_has_separated(sender, failed, separated):
+def test_only_the_failed_member_can_say_that_it_has_separated(sender, failed, separated):
     gather = gathering()
-    gather.accused = {3}
+    gather.unaware = {3}
     gather.join_received(join(sender, failed=failed), 2)
     assert gather.delays_commit(15.0) is not separated
-
-
-def commit_token(count, members):
-    return CommitToken(*[0] * len(CommitToken._fields))._replace(encapsulated=count, addresses=tuple(range(1, members + 1)))
-
-
-@pytest.mark.parametrize(("before", "after"), [(0, 1), (1, 2), (254, 255), (255, 1)])
-def test_the_count_of_waiting_members_fits_a_byte_and_skips_zero(before, after):
-    assert count_member(commit_token(before, 3)).encapsulated == after
-
-
-@pytest.mark.parametrize(("members", "count"), [(1, 1), (3, 3), (255, 255), (256, 1)])
-def test_exactly_one_count_means_that_all_members_wait(members, count):
-    assert [each for each in range(256) if all_counted(commit_token(each, members))] == [count]
 
 
 def test_a_requested_gather_begins_at_once_if_all_members_wait():

@@ -8,7 +8,7 @@ import pytest
 
 from corosyncd.log.event import LogEvent
 from corosyncd.totem.config import derive
-from corosyncd.totem.guards.quarantine import Release
+from corosyncd.totem.guards.quarantine.decisions import Release
 from corosyncd.totem.srp.gather import _fail_excluded
 from corosyncd.totem.srp.state import RingState, State
 from corosyncd.totem.wire import Reason, memb_join, memb_leave
@@ -66,7 +66,7 @@ def waits_in_vain(state, *, heard, times=(NOW - 5, NOW)):
     for now in times:
         if heard:
             admits_frame(state, 3, now - 4)
-        state.guards.exclusion.report_silent(state.view(), [3], now)
+        state.guards.consensus_expired(state.view(), [3], now)
         install(state, state.membership.members, now)
 
 
@@ -95,7 +95,7 @@ def test_a_suspicion_delays_the_next_join_by_one_join_interval():
     state = node_in()
     one_fails_three(state, NOW)
     admits(state, join_of(1), NOW + 1)
-    assert state.guards.exclusion.no_join_before == NOW + 0.125
+    assert state.guards.no_join_before() == NOW + 0.125
 
 
 def test_only_the_excluded_node_is_ignored_and_only_for_its_backoff():
@@ -105,7 +105,7 @@ def test_only_the_excluded_node_is_ignored_and_only_for_its_backoff():
     assert admits(state, join_of(3), NOW + 29) is False
     assert admits_frame(state, 3, NOW + 29) is False
     assert state.statistics.dropped == {Reason.IGNORED_NODE: 2}
-    state.guards.quarantine.expire(NOW + 30)
+    state.guards._quarantine.expire(NOW + 30)
     assert admits(state, join_of(3), NOW + 30) is True
 
 
@@ -151,19 +151,19 @@ def test_the_absence_of_the_other_end_readmits_nobody_while_a_ring_forms(phase):
 
 def test_an_excluded_node_fails_as_soon_as_it_is_proposed():
     state = excluding_three()
-    assert _fail_excluded(state, NOW) is False
+    assert _fail_excluded(state) is False
     state.membership.add(3)
-    assert _fail_excluded(state, NOW) is True
+    assert _fail_excluded(state) is True
     assert list(state.membership.failed) == [3]
 
 
 def test_an_unlisted_node_fails_immediately_only_if_it_has_the_address_of_another():
     state = node_in()
-    state.guards.node_list.replace(addresses({1: 1, 2: 2}))
+    state.guards._node_list.replace(addresses({1: 1, 2: 2}))
     state.membership.add(7)
-    assert not _fail_excluded(state, NOW)
-    state.guards.node_list.misnamed[2] = 7
-    assert _fail_excluded(state, NOW)
+    assert not _fail_excluded(state)
+    state.guards._node_list.misnamed[2] = 7
+    assert _fail_excluded(state)
     assert list(state.membership.failed) == [7]
 
 
@@ -184,7 +184,7 @@ def test_a_reported_failure_is_adopted_only_for_an_outsider_that_was_never_heard
     state.membership.process_join(join_of(4, (3, 4, 5, 6)))
     state.membership.add_failed([6])
     admits_frame(state, 5, NOW)
-    assert _fail_excluded(state, NOW, join) is bool(adopted)
+    assert _fail_excluded(state, join) is bool(adopted)
     assert list(state.membership.failed) == [6, *adopted]
 
 
@@ -207,7 +207,7 @@ def test_unresponsive_node_is_ignored_until_it_answers():
 def test_a_timeout_on_a_member_does_not_count_towards_an_exclusion(heard):
     state = node_in(ALL)
     admits_frame(state, 3 if heard else 4, NOW - 9)
-    state.guards.exclusion.report_silent(state.view(), [3], NOW - 5)
+    state.guards.consensus_expired(state.view(), [3], NOW - 5)
     install(state, (1, 2), NOW - 5)
     waits_in_vain(state, heard=heard, times=[NOW])
     assert events(state) == []
@@ -221,5 +221,5 @@ def test_without_quarantine_nobody_is_reported_ignored_or_failed():
     assert events(state) == []
     assert admits(state, join_of(3), NOW) is True
     state.membership.add(3)
-    assert _fail_excluded(state, NOW, join_of(4, failed=(3,))) is False
+    assert _fail_excluded(state, join_of(4, failed=(3,))) is False
     assert list(state.membership.failed) == []

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from corosyncd.totem.events import NO_RING
-from corosyncd.totem.guards.health_wire import FAILING, Cause, Notice, Probe, Report, decode, encode, is_health_frame
+from corosyncd.totem.guards.quarantine.wire import FAILING, Notice, Probe, Report, decode, encode, is_health_frame
+from corosyncd.totem.guards.view import Cause
 from corosyncd.totem.wire import TOKEN_HOLD_CANCEL, MalformedFrame, decode_token_hold_cancel, ring_id
 
 NOTICE = Notice(1, 1 << 40, 3, True, Cause.UNREACHABLE, 2, 4, 30.5, (1, 2))

@@ -7,7 +7,7 @@ import pytest
 from corosyncd.log.event import LogEvent
 from corosyncd.totem.config import derive
 from corosyncd.totem.events import Multicast, Unicast
-from corosyncd.totem.guards.quarantine import Majority
+from corosyncd.totem.guards.quarantine.majority import Majority
 from corosyncd.totem.ring import Ring
 from corosyncd.totem.srp import gather
 from corosyncd.totem.srp.state import RingState, State
@@ -24,7 +24,7 @@ UNLISTED = "node 7, which is not in the local node list"
 
 def node_in(members=(1,), phase=State.OPERATIONAL, nodes=FIVE):
     state = RingState(1, CONFIG, stored_sequence=7)
-    state.guards.lists.replace_list(nodes)
+    state.guards._lists.replace_list(nodes)
     state.membership.install(members)
     state.memb_state = phase
     return state
@@ -32,7 +32,7 @@ def node_in(members=(1,), phase=State.OPERATIONAL, nodes=FIVE):
 
 def accepts(state, sender, proc, failed=(), *, source=None, now=NOW):
     """Whether a join passes. It comes from its sender's address unless ``source`` names another node, or 0 for unknown."""
-    state.guards.node_list.source = sender if source is None else source
+    state.guards._node_list.source = sender if source is None else source
     join = memb_join(sender=sender, ring_seq=4, proc=proc, failed=failed)
     checked = gather._join(state, encode(join), False, now)
     assert checked in (join, None)
@@ -40,8 +40,8 @@ def accepts(state, sender, proc, failed=(), *, source=None, now=NOW):
 
 
 def accepts_frame(state, originator, *, source):
-    state.guards.node_list.source = source
-    return state.guards.lists.check_originator(state.view(), originator)
+    state.guards._node_list.source = source
+    return state.guards._lists.check_originator(state.view(), originator)
 
 
 def isolated():
@@ -118,7 +118,7 @@ def test_a_leave_passes_without_its_unlisted_nodes(proc):
 
 def test_a_leave_with_a_false_id_is_dropped_and_isolates_nobody():
     state = node_in()
-    state.guards.node_list.source = 3
+    state.guards._node_list.source = 3
     assert gather._join(state, encode(memb_leave(sender=2, ring_seq=4, proc=(1, 7), failed=(2,))), False, NOW) is None
     assert not is_silent(state)
 
@@ -159,9 +159,9 @@ def test_mismatched_nodes_are_retried_after_ten_minutes():
     state = node_in((1, 3, 4))
     for now in (NOW, NOW + 50):
         accepts(state, 2, (2, 7), now=now)
-    assert state.guards.lists.retry_at == NOW + 600
+    assert state.guards._lists.retry_at == NOW + 600
     assert not accepts_frame(state, 2, source=2)
-    assert state.guards.lists.retry() is False
+    assert state.guards._lists.retry() is False
     assert accepts_frame(state, 2, source=2)
 
 
@@ -199,16 +199,16 @@ def test_an_outnumbered_node_that_is_already_alone_sends_no_extra_join(phase):
 def test_further_joins_do_not_postpone_the_retry():
     state = isolated()
     accepts(state, 2, (2, 7), now=NOW + 1)
-    assert state.guards.lists.retry_at == NOW + 5
+    assert state.guards._lists.retry_at == NOW + 5
 
 
 def test_a_retry_ends_the_silence_and_a_failed_one_doubles_it():
     state = isolated()
-    assert state.guards.lists.retry() is True
-    assert state.guards.lists.retry_at == STOPPED
+    assert state.guards._lists.retry() is True
+    assert state.guards._lists.retry_at == STOPPED
     assert not is_silent(state)
     accepts(state, 2, (2, 7), now=NOW + 6)
-    assert state.guards.lists.retry_at == NOW + 16
+    assert state.guards._lists.retry_at == NOW + 16
 
 
 def test_an_isolated_node_drops_agreeing_joins_until_it_is_no_longer_outnumbered():
@@ -245,8 +245,8 @@ def test_a_frame_of_another_ring_is_dropped_if_its_originator_or_its_source_diff
 
 def test_a_corrected_list_ends_the_isolation_at_once():
     state = isolated()
-    assert state.guards.lists.replace_list(FIVE | {7: "10.0.0.7"}) is True
-    assert state.guards.lists.retry_at == STOPPED
+    assert state.guards._lists.replace_list(FIVE | {7: "10.0.0.7"}) is True
+    assert state.guards._lists.retry_at == STOPPED
     assert not is_silent(state)
     assert accepts(state, 2, (2, 3, 7))
 
@@ -258,7 +258,7 @@ def test_a_removed_member_is_left_to_the_timeouts_without_a_warning(phase):
     ring.set_nodes(addresses({1: 1, 2: 2}), NOW)
     assert accepts(state, 2, (1, 2, 3))
     assert (state.memb_state, list(state.membership.proc)) == (phase, [1, 2, 3])
-    assert state.guards.excluded(state.view(), None, NOW) == set()
+    assert state.guards.failed(state.view(), None) == set()
     assert logged(state) == []
 
 
@@ -273,7 +273,7 @@ def test_a_member_stays_when_its_ring_proposes_an_unlisted_node():
 @pytest.mark.parametrize("quorate", [True, False])
 def test_only_a_member_without_quorum_yields_to_a_new_id_at_a_listed_address(quorate):
     state = node_in((1, 2, 3), State.GATHER)
-    state.guards.quarantine.set_majority(Majority(quorate=quorate))
+    state.guards._quarantine.set_majority(Majority({}, quorate=quorate))
     assert not accepts(state, 7, (7,), source=4)
     assert [accepts(state, sender, (1, 2, 3, 7)) for sender in (2, 3)] == [quorate, quorate]
     assert is_silent(state) is not quorate
@@ -290,5 +290,5 @@ def test_unlisted_senders_do_not_outnumber_a_member():
 @pytest.mark.parametrize(("sender", "source", "passes"), [(2, 2, True), (2, 0, True), (2, 3, False), (7, 0, False)])
 def test_a_commit_token_must_come_from_a_listed_node(sender, source, passes):
     state = node_in()
-    state.guards.node_list.source = source
-    assert state.guards.lists.check_commit_token(sender) is passes
+    state.guards._node_list.source = source
+    assert state.guards._lists.check_commit_token(sender) is passes

@@ -2,7 +2,7 @@
 
 import pytest
 
-from corosyncd.totem.guards.guards import Guards
+from corosyncd.totem import capabilities
 from corosyncd.totem.ring import State
 from corosyncd.totem.wire import MembJoin, memb_join
 from tests.unit.totem.scripted_ring import Member
@@ -51,12 +51,12 @@ def test_a_slow_token_must_also_make_five_visits_more_than_miss_count_const(miss
 
 @pytest.mark.pure
 def test_with_a_corosync_member_the_ring_stays(monkeypatch):
-    mark = Guards.mark
+    count = capabilities.count
 
-    def uncounted(guards, config, token):
-        return mark(guards, config, token._replace(retrans_flg=min(token.retrans_flg, 2)))
+    def uncounted(mine, token):
+        return count(mine, token._replace(retrans_flg=min(token.retrans_flg, 1)))
 
-    monkeypatch.setattr(Guards, "mark", uncounted)
+    monkeypatch.setattr(capabilities, "count", uncounted)
     member = voting(Member())
     assert visits_until_gather(member, seq=member.base + 1) is None
 

@@ -1,21 +1,19 @@
-"""Detects a ring whose token rotates while nothing is delivered, and decides to re-form it without the member at fault.
+"""Detects a ring whose token rotates while nothing is delivered, and the member at fault.
 
-A member is dropped only if the quarantine can hold it. Otherwise it would rejoin and stall the ring again, and each eviction
+A member is suspected only if it can be quarantined. Otherwise it would rejoin and stall the ring again, and each eviction
 could cost the others their quorum. See docs/internals/membership.md, "Stalled rings".
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
-from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.diagnostics import Diagnostics
 from corosyncd.totem.events import GatherReason
-from corosyncd.totem.guards.quarantine import Quarantine
-from corosyncd.totem.guards.view import Regather, View
+from corosyncd.totem.guards.quarantine.decisions import Quarantine
+from corosyncd.totem.guards.view import Regather, View, Visit
 from corosyncd.totem.sequence import MASK
-from corosyncd.totem.wire import OrfToken, RetransmitRequest
+from corosyncd.totem.wire import RetransmitRequest
 
 STANDSTILL_VISITS: Final = 5
 """Visits without progress, beyond ``miss_count_const``, that count as a stall. Time alone is no proof if the token is slow."""
@@ -23,49 +21,17 @@ ALONE_FACTOR: Final = 1.25
 """Token timeouts before a node concludes that it alone lacks a frame.
 
 The extra time lets other nodes act first. If a sender's frames reach no node, its successor sees only its own retransmit requests
-and would wrongly blame itself.
+and would wrongly suspect itself.
 """
 BLOCKED_FACTOR: Final = 1.5
 """Token timeouts before a blocked sender re-forms the ring. A node that lacks frames may be the cause, and should act first."""
-SHARE_VISITS: Final = 8
-"""While the predecessor is stuck, one visit in this many has the next node retransmit too."""
-
-
-def shares_retransmits(config: TotemConfig, token: OrfToken, aru_count: int, successor: int) -> bool:
-    """Return whether to leave the requests in the token after serving them.
-
-    This node sees the predecessor's requests first. If only its retransmits were lost, the predecessor would be blamed.
-    """
-    stuck = token.aru_addr == token.nodeid != successor and aru_count > config.miss_count_const + 2
-    return stuck and config.stall_recovery and aru_count % SHARE_VISITS == 0
-
-
-class Visit(NamedTuple):
-    """A token visit in which an aru did not advance. The counts are those of ``Ordering``."""
-
-    arrived: OrfToken
-    leaving: OrfToken
-    members: frozenset[int]
-    aru: int
-    standstill: int
-    aru_count: int
-    asked: tuple[RetransmitRequest, ...]
-    transitional: tuple[int, ...]
-    """The members that come from this node's installed ring: all of them, except in a recovery."""
-    ahead: tuple[int, ...]
-    """In a recovery, the members that have old frames which this node lacks."""
-    waits_for_all: bool
-    """Whether a safe message or a sync round waits until every member has the frames."""
 
 
 class StallDetector:
     """Times a series of visits without progress."""
 
-    def __init__(
-        self, quarantine: Quarantine, accuse: Callable[[View, Sequence[int], float], None], diagnostics: Diagnostics
-    ) -> None:
+    def __init__(self, quarantine: Quarantine, diagnostics: Diagnostics) -> None:
         self._quarantine = quarantine
-        self._accuse = accuse
         self._diagnostics = diagnostics
         self._standstill_since = 0.0
         self._standstill_from = 0
@@ -105,23 +71,23 @@ class StallDetector:
         if seconds < (config.token if lacks else BLOCKED_FACTOR * config.token) and not urgent:
             return None
         if not lacks:
-            holder = token.aru_addr if token.aru != token.seq and token.aru_addr in visit.members else 0
-            blamed = () if holder in (0, view.node_id) else (holder,)
-            if blamed and not (self._spares_a_member(visit) and self._quarantine.can_exclude(blamed, visit.members)):
+            laggard = token.aru_addr if token.aru != token.seq and token.aru_addr in visit.members else 0
+            suspects = () if laggard in (0, view.node_id) else (laggard,)
+            if suspects and not (self._spares_a_member(visit) and self._quarantine.can_spare(suspects, visit.members)):
                 return None
-            self._diagnostics.blocked(holder, self._standstill_from, seconds, now)
-            return self._without(view, blamed, now)
+            self._diagnostics.blocked(laggard, self._standstill_from, seconds, now)
+            return Regather(GatherReason.STANDSTILL, suspects)
         if missing in visit.asked and missing not in token.rtr:
             # The frame was retransmitted during this rotation and no other node has re-formed the ring, so this node is not
             # receiving. Unless it blocks other senders, it may keep trying for fail_recv_const visits.
             blocks = token.backlog and now - self._blocked_since >= ALONE_FACTOR * config.token
-            leaves = blocks and self._quarantine.can_exclude((view.node_id,), visit.members)
+            leaves = blocks and self._quarantine.can_spare((view.node_id,), visit.members)
             return Regather(GatherReason.FAILED_TO_RECEIVE) if leaves else None
         if not self._spares_a_member(visit):
             return None  # The next recovery would stall too, and would restart the count towards fail_recv_const.
         self._diagnostics.missing_everywhere(missing.seq, token.seq, self._standstill_from, seconds, now)
         # The frames of the nodes that are ahead have not reached a majority in either the old or the new ring.
-        return self._without(view, visit.ahead if self._quarantine.can_exclude(visit.ahead, visit.members) else (), now)
+        return Regather(GatherReason.STANDSTILL, visit.ahead if self._quarantine.can_spare(visit.ahead, visit.members) else ())
 
     def _check_laggard(self, view: View, visit: Visit, now: float) -> Regather | None:
         """Find a member whose missing frame delays a safe message or a sync round. New frames keep coming in that case."""
@@ -133,15 +99,11 @@ class StallDetector:
             return None
         if not visit.waits_for_all or visit.leaving.aru == visit.aru or laggard not in visit.members:
             return None
-        if not self._quarantine.can_exclude((laggard,), visit.members):
+        if not self._quarantine.can_spare((laggard,), visit.members):
             return None
         self._diagnostics.blocked(laggard, laggard, seconds, now)
-        return self._without(view, (laggard,), now)
+        return Regather(GatherReason.STANDSTILL, (laggard,))
 
     def _spares_a_member(self, visit: Visit) -> bool:
-        """If not, nobody acts first against a faulty sender, which would then blame a healthy node that is joining."""
-        return any(self._quarantine.can_exclude((member,), visit.members) for member in visit.transitional)
-
-    def _without(self, view: View, members: tuple[int, ...], now: float) -> Regather:
-        self._accuse(view, members, now)
-        return Regather(GatherReason.STANDSTILL, members)
+        """If not, nobody acts first against a faulty sender, which would then suspect a healthy node that is joining."""
+        return any(self._quarantine.can_spare((member,), visit.members) for member in visit.transitional)

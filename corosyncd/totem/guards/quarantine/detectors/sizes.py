@@ -7,7 +7,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from math import inf
 from typing import Final
+
+from corosyncd.backoff import backoff
+from corosyncd.totem.guards.quarantine.wire import LONGEST_TICK, TICK
 
 LEAST_PROBES: Final = 12
 """Number of full-size probes that must all have been lost."""
@@ -18,22 +22,26 @@ RESPONSIVE: Final = 0.75
 class SizeCheck:
     """Counts the pairs of a small and a full-size probe that were sent since the last ring, and their echoes."""
 
-    __slots__ = ("_passed", "_sent", "_small")
-
     def __init__(self, node_id: int) -> None:
+        self._node_id = node_id
+        self.due = inf
         self._passed = {node_id}
         self._sent: Counter[int] = Counter()
         self._small: Counter[int] = Counter()
 
-    def probe(self, candidates: Iterable[int]) -> list[int]:
+    def begin_at(self, time: float) -> None:
+        """Forget earlier probes, and begin to probe at this time."""
+        self.due, self._passed = time, {self._node_id}
+        self._sent.clear()
+        self._small.clear()
+
+    def probe(self, candidates: Iterable[int], now: float) -> list[int]:
         """Return the candidates to probe now: those that have not yet echoed a full-size probe."""
+        fewest = min((count for node, count in self._sent.items() if node not in self._passed), default=0)
+        self.due = now + backoff(TICK, (fewest - LEAST_PROBES) * TICK, LONGEST_TICK)
         targets = [node for node in candidates if node not in self._passed]
         self._sent.update(targets)
         return targets
-
-    def surplus(self) -> int:
-        """Return how many more probes than a verdict needs have gone to each node that has not passed."""
-        return min((count - LEAST_PROBES for node, count in self._sent.items() if node not in self._passed), default=0)
 
     def echoed(self, node: int, large: bool) -> None:
         """Record an echo."""
@@ -44,7 +52,7 @@ class SizeCheck:
         else:
             self._small[node] += 1
 
-    def verdict(self, candidates: Iterable[int]) -> list[int]:
+    def suspects(self, candidates: Iterable[int]) -> list[int]:
         """Return the candidates that echo only small probes, provided that all others have echoed a full-size one."""
         suspects = [node for node in candidates if node not in self._passed]
         proved = all(LEAST_PROBES <= self._sent[node] <= self._small[node] / RESPONSIVE for node in suspects)

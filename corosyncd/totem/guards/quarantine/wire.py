@@ -1,4 +1,4 @@
-"""The quarantine's frames: notices, reports and probes.
+"""The quarantine's frames: notices, reports and probes, with their rates and sizes.
 
 Each is a token hold cancel for ring 0.0 with extra fields appended, which Corosync and earlier releases of corosyncd ignore.
 The layout is in docs/internals/quarantine.md.
@@ -6,46 +6,40 @@ The layout is in docs/internals/quarantine.md.
 
 from __future__ import annotations
 
-from enum import IntEnum
 from struct import Struct
 from typing import Final, NamedTuple
 
+from corosyncd.totem.guards.view import Cause
 from corosyncd.totem.wire import MAGIC, MAXIMUM_NODES, TOKEN_HOLD_CANCEL, VERSION, FrameType, MalformedFrame, Reason
 
+TICK: Final = 0.25
+"""Seconds between notices, between reports, and between small probes."""
+URGENT_TICK: Final = 0.025
+"""The same at first, while a lossy node is leaving."""
+NOTICE_LIFETIME: Final = 3.0
+"""Seconds without a notice after which a node no longer considers itself quarantined."""
+LONGEST_TICK: Final = NOTICE_LIFETIME / 3
+"""Seconds between the notices and probes for a node that has long been silent."""
+SMALL_PROBE: Final = 32
+LARGEST_PROBE: Final = 9000
+"""One jumbo frame. knet fragments its larger frames to at most that size."""
 FAILING: Final = -1.0
 """The value of ``Report.healthy`` while the health check is failing."""
 LONGEST_TIME: Final = 2_000_000.0
 """Upper limit in seconds for transmitted times."""
 
 
-class Cause(IntEnum):
-    """The kind of fault attributed to a node."""
-
-    DEPARTED = 1
-    """The node left without notice."""
-    UNRESPONSIVE = 2
-    """The other members had to wait for the node in a gather."""
-    STALLED = 3
-    """Frames to or from the node were lost."""
-    UNREACHABLE = 4
-    """The node and one member cannot reach each other."""
-    SILENT = 5
-    """The node transmits, but never responds."""
-    LOSSY = 6
-    """The node loses most packets on all of its links."""
-
-
 class Notice(NamedTuple):
-    """A member's announcement that ``node`` is held, or has been released."""
+    """A member's announcement that ``node`` is quarantined, or has been released."""
 
     sender: int
     ring_sequence: int
     node: int
-    held: bool
+    quarantined: bool
     cause: Cause
     peer: int
     faults: int
-    hold: float
+    hold_down: float
     members: tuple[int, ...]
 
 
@@ -85,7 +79,7 @@ def encode(frame: HealthFrame) -> bytes:
     """Serialise a health frame."""
     match frame:
         case Notice():
-            fields = (*frame[1:6], min(frame.faults, 0xFFFF), _milliseconds(frame.hold), len(frame.members))
+            fields = (*frame[1:6], min(frame.faults, 0xFFFF), _milliseconds(frame.hold_down), len(frame.members))
             return _pack(frame.sender, _NOTICE, fields, frame.members)
         case Report(sender, uptime, healthy):
             return _pack(sender, _REPORT, (_milliseconds(uptime), _milliseconds(healthy)))
@@ -108,10 +102,10 @@ def decode(frame: bytes) -> HealthFrame:
     if kind == _REPORT:
         return Report(sender, fields[0] / 1000, fields[1] / 1000)
     nodes = _nodes(frame, end, fields[-1])
-    sequence, node, held, cause, peer, faults, hold, _ = fields
+    sequence, node, quarantined, cause, peer, faults, hold_down, _ = fields
     if cause not in tuple(Cause):
         raise MalformedFrame(Reason.TYPE)
-    return Notice(sender, sequence, node, held, Cause(cause), peer, faults, max(hold, 0) / 1000, nodes)
+    return Notice(sender, sequence, node, quarantined, Cause(cause), peer, faults, max(hold_down, 0) / 1000, nodes)
 
 
 def _milliseconds(seconds: float) -> int:

@@ -1,5 +1,6 @@
-"""Finds the node whose port loses packets, so that it leaves the ring once. See docs/internals/quarantine.md, "Lossy nodes".
+"""Finds the node whose port loses packets or flaps. See docs/internals/quarantine.md, "Lossy nodes".
 
+``corosyncd.knet.loss_meter`` measures each link, and has the limits for loss and outages. This module compares the nodes.
 Each member *judges* the nodes from itself to its successor, so a node gets the extra pings of only one member.
 Until the verdict, the members *carry* a node that can be spared: knet keeps its last link up.
 """
@@ -13,26 +14,20 @@ from typing import Final
 
 from corosyncd.link_loss import NO_LOSS, Loss, Watch
 from corosyncd.log.api import Logger
+from corosyncd.totem import capabilities
 from corosyncd.totem.config import TotemConfig
-from corosyncd.totem.guards.quarantine import Quarantine
-from corosyncd.totem.guards.view import View
-from corosyncd.totem.sequence import MASK
-from corosyncd.totem.wire import CommitToken
+from corosyncd.totem.guards.quarantine.decisions import Quarantine
+from corosyncd.totem.guards.view import Cause, View
 
 MARGIN: Final = 0.3
-"""How much larger a node's share of lost pings must be than another's, so that equal loss at all nodes blames nobody."""
+"""How much larger a node's share of lost pings must be than another's, so that equal loss at all nodes is nobody's fault."""
 CLEAN: Final = 0.1
 """How much larger than the members' a share may be without earning extra pings, or keeping its node out."""
 OVERDUE: Final = 2.0
 """The time without a working ring, as a multiple of ``token`` plus ``consensus``, after which nobody is carried."""
 
 
-def takes_part(config: TotemConfig) -> bool:
-    """Return whether the settings allow both carrying a lossy node and holding it."""
-    return config.quarantine and config.stall_recovery and config.adaptive_retransmit
-
-
-class LossyNodes:
+class LossDetector:
     """What the transport has measured of the other nodes, and what follows from it."""
 
     def __init__(self, node_id: int, quarantine: Quarantine, logger: Logger) -> None:
@@ -49,23 +44,17 @@ class LossyNodes:
         self._losses: Mapping[int, Loss] = {}
         self.own_port_is_lossy = False
 
-    def mark(self, config: TotemConfig, token: CommitToken) -> CommitToken:
-        """Count this node in the commit token's first rotation, as one extra hop."""
-        return token._replace(token_seq=(token.token_seq + 1) & MASK) if takes_part(config) else token
-
-    def installed(self, config: TotemConfig, token: CommitToken, lost: Sequence[int], now: float) -> None:
-        """Record whether every member of the ring that ``token`` has formed takes part."""
-        members = token.addresses
+    def installed(self, config: TotemConfig, members: Sequence[int], lost: Sequence[int], supported: bool, now: float) -> None:
+        """Record a new ring, and whether all of its members take part."""
         dropped = self._dropped | dict.fromkeys(lost, now + config.token + config.consensus)
         self._dropped = {node: until for node, until in dropped.items() if node not in members}
-        hops = len(members) + members.index(self._node_id)
-        if self._quarantine.supported and token.token_seq & 0xFFFF == hops + len(members):
+        if supported:
             self._supporters.update(members)
         else:
             self._supporters.difference_update(members)
 
     def _applies(self, view: View) -> bool:
-        return self._quarantine.enforcing and takes_part(view.config) and self._supporters.issuperset(view.members)
+        return self._quarantine.enforcing and capabilities.own(view.config).lossy and self._supporters.issuperset(view.members)
 
     # What to measure
 
@@ -78,18 +67,18 @@ class LossyNodes:
             return Watch()
         members = self._members(view)
         judged = self._judged(members)
-        held = [node for node in judged if quarantine.holds_for_loss(node)]
+        quarantined = [node for node in judged if quarantine.has(node, Cause.LOSSY)]
         references = tuple(sorted(members.difference(judged, [self._node_id])))
         # If the others lose as much, no verdict is possible, and more pings may cause the loss.
         judged = [node for node in judged if self._exceeds_members(view, self._loss(node).current)]
         carried = self.leaving(view, now)
         if now - self._synchronized_at < OVERDUE * (view.config.token + view.config.consensus):
             troubled = {node for node in members if self._loss(node).overall} - self._several(view)
-            carried.update([node for node in troubled if quarantine.can_exclude((node,), members)])
-        return Watch(judged, held, references, carried)
+            carried.update([node for node in troubled if quarantine.can_spare((node,), members)])
+        return Watch(judged, quarantined, references, carried)
 
     def _members(self, view: View) -> set[int]:
-        return set(view.members) - view.failed - self._quarantine.held()
+        return set(view.members).difference(view.failed, self._quarantine.stays())
 
     def _several(self, view: View) -> set[int]:
         """Return the members that lose far more than the rest, unless there is only one. They are left to the timeouts.
@@ -103,38 +92,35 @@ class LossyNodes:
     def _judged(self, members: set[int]) -> list[int]:
         """Return this node's successor, and the absent nodes whose place in the ring is before it."""
         judged = []
-        for node in sorted(self._supporters.union(self._quarantine.held()), key=lambda node: (node <= self._node_id, node)):
+        for node in sorted(self._supporters.union(self._quarantine.stays()), key=lambda node: (node <= self._node_id, node)):
             judged.append(node)
             if node in members:
                 break
         return judged
 
     def leaving(self, view: View, now: float) -> set[int]:
-        """Return the nodes that are held for loss, and may still have quorum. They need a link, to learn of it."""
+        """Return the nodes that are quarantined for loss, and may still have quorum. They need a link, to learn of it."""
         recent = [*view.members, *(node for node, until in self._dropped.items() if now < until)]
-        return {node for node in recent if self._quarantine.holds_for_loss(node)}
+        return {node for node in recent if self._quarantine.has(node, Cause.LOSSY)}
 
     # What follows from it
 
     def measured(self, view: View, losses: Mapping[int, Loss], now: float) -> list[int]:
-        """Take the transport's report. Hold the outsiders with lasting loss, and return the candidates to hold."""
+        """Take the transport's report, and return the suspects, whether or not they are members."""
         quarantine, self._losses = self._quarantine, losses
-        quarantine.excuse_reports([node for node, loss in losses.items() if loss.current])
         self._check_own_port(now)
         if not quarantine.enforcing:
             self._judges_from = now + view.config.token + view.config.consensus
-        culprits = {node for node, loss in losses.items() if loss.lasting and node in self._supporters}
-        if not culprits or now < self._judges_from or not self._applies(view):
+        suspects = {node for node, loss in losses.items() if loss.lasting and node in self._supporters}
+        if not suspects or now < self._judges_from or not self._applies(view):
             return []
-        judged = culprits.intersection(self._judged(self._members(view))) - self._several(view)
-        culprits = {node for node in judged if self.stands_out(view, node)}
-        if not quarantine.can_exclude(culprits, set(view.members) - view.failed):
+        judged = suspects.intersection(self._judged(self._members(view))) - self._several(view)
+        suspects = {node for node in judged if self.stands_out(view, node)}
+        if not quarantine.can_spare(suspects, set(view.members) - view.failed):
             return []
-        for node in sorted(culprits - quarantine.held()):
+        for node in sorted(suspects.difference(quarantine.stays())):
             self._logger.throttled(now, node).warning("node_lossy", node=node)
-        for node in sorted(culprits.difference(view.candidates())):
-            quarantine.loses_packets(node, now)
-        return sorted(culprits.intersection(view.candidates()))
+        return sorted(suspects)
 
     def _check_own_port(self, now: float) -> None:
         """Warn if the links to several nodes are lossy, and none is clean."""
@@ -172,7 +158,7 @@ class LossyNodes:
         return self._is_worse_now(node, other) and self._loss(other).overall + MARGIN <= self._loss(node).overall
 
     def _most_members(self, view: View, test: Callable[[int], bool]) -> bool:
-        return self._quarantine.majority.held_by([member for member in view.members if test(member)])
+        return self._quarantine.majority.formed_by([member for member in view.members if test(member)])
 
     def _loss(self, node: int) -> Loss:
         return self._losses.get(node, NO_LOSS)

@@ -1,0 +1,1 @@
+"""The evidence against a node. A detector may read the quarantine, but never changes it."""

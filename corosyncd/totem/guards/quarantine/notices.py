@@ -1,0 +1,137 @@
+"""The members' part of the quarantine's traffic: they send notices and probes, and judge a quarantined node's reports."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from math import inf
+from typing import Final
+
+from corosyncd.backoff import backoff
+from corosyncd.totem.effects import EffectQueue
+from corosyncd.totem.guards.early_gather import EarlyGather
+from corosyncd.totem.guards.node_list import NodeList
+from corosyncd.totem.guards.quarantine import wire
+from corosyncd.totem.guards.quarantine.decisions import Quarantine, Release
+from corosyncd.totem.guards.quarantine.detectors.loss import LossDetector
+from corosyncd.totem.guards.quarantine.detectors.sizes import SizeCheck
+from corosyncd.totem.guards.quarantine.health_check import LocalNode
+from corosyncd.totem.guards.quarantine.wire import (
+    FAILING,
+    LARGEST_PROBE,
+    LONGEST_TICK,
+    LONGEST_TIME,
+    SMALL_PROBE,
+    TICK,
+    URGENT_TICK,
+    Notice,
+    Probe,
+    Report,
+)
+from corosyncd.totem.guards.view import Cause, Regather, View
+from corosyncd.totem.statistics import Statistics
+from corosyncd.totem.wire import Reason
+
+ANNOUNCERS: Final = 2
+"""Number of members (those with the lowest ids) that send the periodic notices. A quarantined node may not hear a single one."""
+
+
+@dataclass(slots=True, eq=False)
+class Notices:
+    """Sends and receives the quarantine's frames. Those about this node go to ``LocalNode``."""
+
+    _quarantine: Quarantine
+    _local: LocalNode
+    _loss: LossDetector
+    _sizes: SizeCheck
+    _early_gather: EarlyGather
+    _node_list: NodeList
+    _effects: EffectQueue
+    _statistics: Statistics
+
+    def tick(self, view: View, now: float) -> None:
+        """Send the notices and probes that are due, and begin the trials."""
+        quarantine = self._quarantine
+        quarantine.expire(now)
+        self._announce(view, now)
+        self._local.tick(view, now)
+        due = now + TICK if quarantine.released else inf
+        leaving = self._loss.leaving(view, now)
+        for node, stay in sorted(quarantine.stays().items()):
+            if quarantine.enforcing:  # The echo shows whether to wait for the node if its vote is needed.
+                self._local.probe(node, SMALL_PROBE)
+            due = min(due, now + backoff(TICK, now - max(stay.began, stay.answered_at), LONGEST_TICK))
+            if node in leaving:
+                due = min(due, now + backoff(URGENT_TICK, now - stay.began, TICK))
+        quarantine.wake_at(min(due, self._local.hurry(view, now)))
+
+    def _announce(self, view: View, now: float) -> None:
+        quarantine = self._quarantine
+        members = tuple(node for node in view.members if not quarantine.has(node))
+        regular = view.node_id in members[:ANNOUNCERS]
+        for node in quarantine.announcements(regular):
+            self._effects.multicast([self._encode(view, node, members)])
+        if quarantine.enforcing and not regular:
+            for node in sorted(self._loss.leaving(view, now)):  # Its links to the announcers may be down.
+                self._effects.unicast(node, self._encode(view, node, members))
+
+    def _encode(self, view: View, node: int, members: tuple[int, ...]) -> bytes:
+        facts = (False, Cause.DEPARTED, 0, 0, 0.0)
+        if (stay := self._quarantine.stay_of(node)) is not None:
+            record = self._quarantine.records[node]
+            facts = (True, record.cause, record.peer, record.faults, stay.hold_down)
+        return wire.encode(Notice(view.node_id, view.installed_sequence, node, *facts, members))
+
+    def receive(self, view: View, content: bytes, stale: bool, now: float) -> Regather | None:
+        """Process a frame. It is ``stale`` if it was queued during a long pause."""
+        frame = wire.decode(content)
+        sender, nodes = frame.sender, self._node_list
+        forwarded = nodes.source != sender and (nodes.source in view.members or sender == view.node_id)
+        if isinstance(frame, Report) and forwarded:
+            if self._awaits(view, sender):
+                self._early_gather.member_left(sender)
+        elif sender in (0, view.node_id) or nodes.source not in (0, sender) or nodes.lacks((sender,)):
+            self._statistics.drop(Reason.NODE_LIST)
+        elif isinstance(frame, Probe):
+            self._probe(view, frame, now)
+        elif isinstance(frame, Report):
+            self._report(view, frame, now)
+        elif stale:
+            self._statistics.drop(Reason.STALE_JOIN)
+        elif frame.node == view.node_id:
+            return self._local.notice(view, frame, now)
+        else:
+            self._notice(view, frame, now)
+        return None
+
+    def _awaits(self, view: View, node: int) -> bool:
+        """Return whether the next ring waits for this lossy member's report."""
+        return node in view.members and self._quarantine.has(node, Cause.LOSSY)
+
+    def _probe(self, view: View, probe: Probe, now: float) -> None:
+        if not probe.echo:
+            self._effects.unicast(probe.sender, wire.encode(Probe(view.node_id, True, min(probe.size, LARGEST_PROBE))))
+        elif not self._local.echoed(view, probe, now):
+            self._quarantine.echoed(probe.sender, now)
+            self._sizes.echoed(probe.sender, probe.size > SMALL_PROBE)
+
+    def _report(self, view: View, report: Report, now: float) -> None:
+        """The health check tolerates loss, so a lossy node must also have a clean link."""
+        if self._node_list.source == report.sender and self._awaits(view, report.sender):
+            self._effects.multicast([wire.encode(report)])  # Its link to a member that waits for this may be down.
+        if self._quarantine.has(report.sender, Cause.LOSSY):
+            self._early_gather.member_left(report.sender)
+            if not self._loss.is_clean(view, report.sender) and report.healthy != LONGEST_TIME:
+                report = report._replace(healthy=FAILING)
+        self._quarantine.reported(report, now)
+
+    def _notice(self, view: View, notice: Notice, now: float) -> None:
+        """Follow a member's notice about another node, unless that is a candidate for the next ring."""
+        node = notice.node
+        if notice.sender not in view.members or notice.sender in view.failed or self._node_list.lacks((node,)):
+            return
+        if notice.ring_sequence != view.installed_sequence or not node:
+            return
+        if not notice.quarantined and view.operational:
+            self._quarantine.release(node, Release.PROPOSED, now, notice.sender)
+        elif notice.quarantined and node not in view.candidates():
+            self._quarantine.adopt(notice, now, operational=view.operational)
