@@ -17,19 +17,19 @@ from setuptools.command.build_ext import build_ext
 HOT = {
     # Token handling, membership, message ordering and packing.
     "corosyncd": "backoff link_loss wire_layout",
-    "corosyncd/totem": "config effects ring sequence statistics wire",
+    "corosyncd/totem": "config diagnostics effects ring sequence statistics wire",
     "corosyncd/totem/srp": "commit gather mcast membership operational ordering recovery state timers token",
     "corosyncd/totem/messages": "assembly delivery packing runs sort_queue",
     "corosyncd/totem/traffic": "congestion control loss pacing spacing suspension",
-    "corosyncd/totem/guards": "accusers early_gather exclusion guards join_flood list_mismatch lossy merge_wait node_list "
-    "stall view",
+    "corosyncd/totem/guards": "accusers connectivity early_gather exclusion guards join_flood list_mismatch lossy merge_wait "
+    "node_list stall view",
     # Packet handling, encryption and sockets.
     "corosyncd/knet": "compression crypto defragmenter host keyring knet link loss_meter loss_watch monitor packets "
     "path_mtu quality spacer survey",
     "corosyncd/transport": "datagrams knet udp udpu",
     # The executive and the engine links.
     "corosyncd/executive": "config_map_owner control_messages driver engine_state executive flow_control router state "
-    "supervision sync",
+    "supervision sync sync_wire",
     "corosyncd/link": "codec frame_writer frames link loop",
     "corosyncd/engines": "admission calls host liveness timers wire",
     # The CPG engine.
