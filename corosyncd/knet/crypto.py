@@ -18,7 +18,7 @@ from corosyncd.knet.packets import Overhead
 CIPHERS: Final = {"none": 0, "aes128": 16, "aes192": 24, "aes256": 32}
 """Key length in bytes, by cipher."""
 BLOCK: Final = 16
-RANDOM_BATCH: Final = 16 * BLOCK
+RANDOM_BATCH: Final = 64 * BLOCK
 """Random bytes fetched per system call. One call per token would cost as much as encrypting it."""
 _PADDING: Final = [bytes((count,)) * count for count in range(BLOCK + 1)]
 _compare_digest: Final = hmac.compare_digest
@@ -63,7 +63,7 @@ class Crypto:
         self._new_hmac = _hmacs(key, hash_name)
         self.fingerprint = Encryption(cipher, hash_name, key).fingerprint()
         self._random = random
-        self._unused = b""
+        self._pool, self._used = b"", 0
         self._encrypt: Callable[[bytes], bytes] | None = None
         self._decrypt: Callable[[bytes], bytes] | None = None
         if CIPHERS[cipher]:
@@ -71,12 +71,16 @@ class Crypto:
             self._encrypt, self._decrypt = _contexts(cipher_key, random(BLOCK))
             erase(cipher_key)
         salted = BLOCK if CIPHERS[cipher] else 0
-        self.overhead = Overhead(salt=salted, digest=len(self._digest(b"")), block=salted)
+        self._digest_size = len(self._digest(b""))
+        self.overhead = Overhead(salt=salted, digest=self._digest_size, block=salted)
 
     def seal(self, packets: list[bytes]) -> list[bytes]:
         """Return the sealed form of each packet, encrypting them all in one call."""
         if self._encrypt is None:
             return [packet + self._digest(packet) for packet in packets]
+        if len(packets) == 1:  # A token, a ping or a short frame.
+            body = self._encrypt(self._fresh(BLOCK) + packets[0] + _PADDING[BLOCK - len(packets[0]) % BLOCK])
+            return [body + self._digest(body)]
         random = self._fresh(BLOCK * len(packets))
         parts: list[bytes] = []
         ends: list[int] = []
@@ -97,22 +101,19 @@ class Crypto:
 
     def _fresh(self, size: int) -> bytes:
         """Return ``size`` unused random bytes."""
-        if len(self._unused) < size:
-            self._unused = self._random(max(size, RANDOM_BATCH))
-        fresh, self._unused = self._unused[:size], self._unused[size:]
-        return fresh
+        if self._used + size > len(self._pool):
+            self._pool, self._used = self._random(max(size, RANDOM_BATCH)), 0
+        self._used += size
+        return self._pool[self._used - size : self._used]
 
     def open(self, datagrams: list[bytes]) -> list[bytes | None]:
         """Return the plaintext of each datagram, or None for one that fails authentication or decryption."""
-        size = self.overhead.digest
-        bodies: list[bytes | None] = []
-        for datagram in datagrams:
-            body = datagram[: max(0, len(datagram) - size)]
-            genuine = len(body) > 0 and _compare_digest(self._digest(body), datagram[len(body) :])
-            bodies.append(body if genuine else None)
         if self._decrypt is None:
-            return bodies
-        whole = [body if body is not None and len(body) > BLOCK and len(body) % BLOCK == 0 else b"" for body in bodies]
+            return [self._verified(datagram) or None for datagram in datagrams]
+        if len(datagrams) == 1:
+            body = self._ciphertext(datagrams[0])
+            return [_without_padding(self._decrypt(body), BLOCK, len(body)) if body else None]
+        whole = [self._ciphertext(datagram) for datagram in datagrams]
         plain = self._decrypt(b"".join(whole))
         opened: list[bytes | None] = []
         start = 0
@@ -121,6 +122,19 @@ class Crypto:
             opened.append(_without_padding(plain, start + BLOCK, end) if body else None)
             start = end
         return opened
+
+    def _verified(self, datagram: bytes) -> bytes:
+        """Return a datagram without its digest; empty unless that is genuine."""
+        size = len(datagram) - self._digest_size
+        if size <= 0:
+            return b""
+        body = datagram[:size]
+        return body if _compare_digest(self._digest(body), datagram[size:]) else b""
+
+    def _ciphertext(self, datagram: bytes) -> bytes:
+        """Like ``_verified``, but also empty unless a salt and whole blocks remain. A partial block would stay in the context."""
+        body = self._verified(datagram)
+        return body if len(body) > BLOCK and len(body) % BLOCK == 0 else b""
 
     def _digest(self, content: bytes) -> bytes:
         context = self._new_hmac()

@@ -113,6 +113,8 @@ class Defragmenter:
     def tick(self) -> None:
         """Age the sequence state and the incomplete messages by one heartbeat tick."""
         self._stale_ticks += 1
+        if not self._partial:
+            return
         for sequence, partial in list(self._partial.items()):
             partial.idle_ticks += 1
             if partial.idle_ticks >= PARTIAL_TICKS:

@@ -12,6 +12,8 @@ class KnetHost:
 
     def __init__(self, node_id: int) -> None:
         self.node_id = node_id
+        self.target = node_id.to_bytes(4, "little")
+        """The id as a Totem header has it."""
         self.links: dict[int, Link] = {}
         self.by_address: dict[str, Link] = {}
         self.active_links: list[Link] = []

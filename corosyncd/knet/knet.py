@@ -53,6 +53,8 @@ _DATA: Final = int(PacketType.DATA)
 
 def _by_message(packets: list[bytes]) -> list[list[bytes]]:
     """Group consecutive packets that share a header prefix, as the fragments of one message do."""
+    if len(packets) == 1:
+        return [packets]
     runs: list[list[bytes]] = []
     head = b""
     for packet in packets:
@@ -62,6 +64,10 @@ def _by_message(packets: list[bytes]) -> list[list[bytes]]:
             head = packet[:NUMBER_AT]
             runs.append([packet])
     return runs
+
+
+def _addressed(token: bytes, host: KnetHost) -> bytes:
+    return token[:TARGET] + host.target + token[TARGET + 4 :]
 
 
 class Knet(LinkMonitor):
@@ -167,14 +173,16 @@ class Knet(LinkMonitor):
                 self._send(frames, target, token)
 
     def _send(self, frames: list[bytes], target: int, token: bytes | None) -> None:
+        if not frames and token is not None and not (self._copy_ticks or self._round_robin):
+            self._send_token(target, token)
+            return
         reachable = [host for host in self.hosts.values() if host.active_links]
         if not reachable:
             return
         messages = [self._fragments(frame, to_all=True) for frame in frames]
         receiver = self.hosts.get(target) if token is not None else None
         if receiver is not None and receiver.active_links and token is not None:
-            addressed = token[:TARGET] + target.to_bytes(4, "little") + token[TARGET + 4 :]
-            messages.append(self._fragments(addressed, to_all=False))
+            messages.append(self._fragments(_addressed(token, receiver), to_all=False))
         else:
             receiver = None
         messages = self._seal(messages)
@@ -197,6 +205,14 @@ class Knet(LinkMonitor):
             if packets:
                 for link in host.active_links:
                     self._put(link, "tx_data", packets)
+
+    def _send_token(self, target: int, token: bytes) -> None:
+        """Send a token alone, at a cost that does not grow with the cluster."""
+        host = self.hosts.get(target)
+        if host is not None and host.active_links:
+            packets = self._seal_packets(self._fragments(_addressed(token, host), to_all=False))
+            for link in host.active_links:
+                self._put(link, "tx_data", packets)
 
     def exit_packets(self, frame: bytes, link: int) -> list[bytes]:
         """Return sealed packets that can deliver a short frame at any later time, whatever the sequence number is by then.
@@ -222,15 +238,19 @@ class Knet(LinkMonitor):
 
     def _seal(self, messages: list[list[bytes]]) -> list[list[bytes]]:
         """Seal the packets of all messages in one call, which costs a third as much as one call per packet."""
+        if self._keyring.current is None:
+            return messages
+        if len(messages) == 1:
+            return [self._seal_packets(messages[0])]
+        sealed = iter(self._seal_packets([packet for message in messages for packet in message]))
+        return [[next(sealed) for _ in message] for message in messages]
+
+    def _seal_packets(self, packets: list[bytes]) -> list[bytes]:
         crypto = self._keyring.current
         if crypto is None:
-            return messages
-        packets = [packet for message in messages for packet in message]
+            return packets
         self.sealed_packets += len(packets)
-        if len(messages) == 1:
-            return [crypto.seal(packets)]
-        sealed = iter(crypto.seal(packets))
-        return [[next(sealed) for _ in message] for message in messages]
+        return crypto.seal(packets)
 
     def _send_round_robin(self, host: KnetHost, messages: list[list[bytes]]) -> None:
         for message in messages:
@@ -312,7 +332,7 @@ class Knet(LinkMonitor):
     def _is_for_this_node(self, frame: bytes) -> bool:
         """Return whether a frame is addressed to this node or to all. Truncated frames pass, so that the ring counts them."""
         target = frame[TARGET : TARGET + 4]
-        return _TO_ALL.startswith(target) or target == self._own_target
+        return target == self._own_target or _TO_ALL.startswith(target)
 
     def packet_loss(self, persistent: bool, now: float, spacing: float = 0.0) -> None:
         """Check the links and, if the loss is persistent, send the fragments of large messages twice for a while.

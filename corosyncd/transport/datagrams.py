@@ -37,6 +37,8 @@ TRAIN_SEGMENTS: Final = 60
 """Segments in one UDP_SEGMENT send (the kernel takes 64)."""
 RECEIVE_BATCH: Final = 64
 """Maximum number of reads, each of one datagram or one UDP_GRO batch, before the ring processes the frames."""
+POLLED_TURNS: Final = 8
+"""Reads that are preceded by a poll. Most wake-ups yield a few trains, and polling is cheaper than raising BlockingIOError."""
 ERROR_BATCH: Final = 64
 """Maximum number of entries read from a socket's error queue at a time."""
 
@@ -167,8 +169,7 @@ class Receiver:
 
         ``turn`` counts the reads since the wake-up, from 0. The address is empty after a failed or truncated read.
         """
-        # Most wake-ups yield one or two trains, and polling is cheaper than raising BlockingIOError.
-        if 0 < turn <= 2 and not self._poll.poll(0):
+        if 0 < turn <= POLLED_TURNS and not self._poll.poll(0):
             return None
         try:
             train, ancillary, flags, source = self.socket.recvmsg(LARGEST_DATAGRAM, 64)

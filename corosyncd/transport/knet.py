@@ -18,7 +18,7 @@ from typing import Final
 from corosyncd.knet.config import KnetConfig
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.knet import Knet
-from corosyncd.knet.monitor import LINKS, Datagrams
+from corosyncd.knet.monitor import LINKS
 from corosyncd.link_loss import Loss, Watch
 from corosyncd.log.api import make_logger
 from corosyncd.log.event import LogEvent
@@ -321,7 +321,7 @@ class KnetTransport:
             self.knet.send([frames[first]])
             self._flush()
             first += 1
-        self.knet.send(frames[first:], target, token)
+        self.knet.send(frames[first:] if first else frames, target, token)
         self._flush()
 
     def exit_routes(self, frame: bytes) -> list[Route]:
@@ -341,18 +341,19 @@ class KnetTransport:
         datagrams, self.knet.datagrams = self.knet.datagrams, []
         planned: list[bytes] | None = None
         plan: list[tuple[int, list[bytes]]] = []
-        for each in datagrams:
-            if each.packets is not planned:
-                planned, plan = each.packets, self.offload.trains(each.packets, self._largest_segment)
-            self._send(each, plan)
+        for link, address, packets in datagrams:
+            if packets is not planned:
+                planned = packets
+                plan = [(0, packets)] if len(packets) == 1 else self.offload.trains(packets, self._largest_segment)
+            self._send(link, address, plan)
 
-    def _send(self, datagrams: Datagrams, plan: list[tuple[int, list[bytes]]]) -> None:
-        destination = (datagrams.link, datagrams.address)
-        sock = self._sockets.get(datagrams.link)
+    def _send(self, link: int, address: str, plan: list[tuple[int, list[bytes]]]) -> None:
+        destination = (link, address)
+        sock = self._sockets.get(link)
         if sock is None:
             return
         try:
-            target = socket_address(datagrams.address, self._ports[datagrams.link])
+            target = socket_address(address, self._ports[link])
         except OSError as error:
             self._count_failure(error)
             return
@@ -366,7 +367,7 @@ class KnetTransport:
                 except OSError as error:
                     refused = error.errno in NO_SEGMENTATION
             for index, packet in enumerate(packets):
-                outcome = FULL if destination in waiting else self._send_one(sock, packet, target, destination)
+                outcome = FULL if waiting and destination in waiting else self._send_one(sock, packet, target, destination)
                 refused = refused and outcome == SENT
                 if outcome == FULL:
                     self.counters.send_full += self._backlog.add(destination, packets[index:], self._clock())

@@ -33,6 +33,23 @@ def test_each_salt_is_made_of_random_bytes_of_its_own() -> None:
     assert sender.open(sealed) == [b"same"] * len(sealed)
 
 
+@pytest.mark.parametrize("cipher", ["aes256", "none"])
+@pytest.mark.parametrize("size", [1, BLOCK - 1, BLOCK, BLOCK + 1])
+def test_a_lone_packet_is_sealed_and_opened_like_one_of_a_batch(cipher: str, size: int) -> None:
+    sender, receiver, packet = crypto(cipher=cipher), crypto(cipher=cipher), b"x" * size
+    assert receiver.open(sender.seal([packet]) + sender.seal([packet])) == [packet, packet]
+    assert [receiver.open([sealed]) for sealed in sender.seal([packet, packet])] == [[packet], [packet]]
+
+
+def test_a_bad_lone_datagram_is_rejected_and_spoils_no_later_one() -> None:
+    sender, receiver = crypto(), crypto()
+    (genuine,) = sender.seal([b"token"])
+    (signed_partial_block,) = crypto(cipher="none").seal([bytes(2 * BLOCK + 1)])
+    for bad in (b"", genuine[:20], genuine[:-1] + bytes([genuine[-1] ^ 1]), signed_partial_block):
+        assert receiver.open([bad]) == [None]
+        assert receiver.open([genuine]) == [b"token"]
+
+
 def test_a_link_carries_messages_after_its_third_answered_ping() -> None:
     network = Network(nodes=3)
     network.run(0.3)
@@ -108,6 +125,17 @@ def test_a_token_goes_to_its_target_alone_and_behind_the_frames() -> None:
     network.nodes[1].send([frame(b"mcast")], 3, frame(b"token"))
     network.run(0.1)
     assert network.frames == {1: [], 2: [frame(b"mcast")], 3: [frame(b"mcast"), frame(b"token", target=3)]}
+
+
+@pytest.mark.parametrize(("mode", "links"), [(LinkMode.PASSIVE, [1, 1]), (LinkMode.ACTIVE, [0, 1, 0, 1]), (LinkMode.RR, [0, 1])])
+def test_lone_tokens_take_the_links_of_their_mode(mode: LinkMode, links: list[int]) -> None:
+    network = Network(nodes=3, links=2, mode=mode, keys={node: crypto() for node in (1, 2, 3)})
+    network.run(1.0)
+    for token in (b"one", b"two"):
+        network.nodes[1].send([], 3, frame(token))
+    assert [each.link for each in network.nodes[1].datagrams] == links
+    network.run(0.1)
+    assert network.frames == {1: [], 2: [], 3: [frame(b"one", target=3), frame(b"two", target=3)]}
 
 
 @pytest.mark.parametrize("key", [None, "secret"])
