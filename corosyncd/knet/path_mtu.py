@@ -113,9 +113,10 @@ class PathMtu:
         self._verify_timeout = 0.0
         self.mtu = self._arrived = size
         if self._lost - size <= PRECISE:
-            # Done. The next search starts from the maximum again, since the MTU may change in either direction.
+            # Done. The MTU may change in either direction, so the next search has no upper bound. It starts just above this
+            # size, because encrypting 64 KiB for each link only to have it refused is a large part of an idle node's work.
             self._lost = LARGEST_PACKET + 1
-            self._try(LARGEST_PACKET)
+            self._try(min(size + PRECISE, LARGEST_PACKET))
             self.due = now + self._interval
             changed, self._found = size != self._found, size
             return changed

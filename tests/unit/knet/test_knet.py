@@ -156,6 +156,18 @@ def test_the_path_mtu_is_found_within_a_second_of_the_link() -> None:
     assert [link.path.mtu for host in network.nodes[1].hosts.values() for link in host.links.values()] == [1500]
 
 
+def test_later_searches_send_no_huge_probe_and_still_find_a_larger_mtu() -> None:
+    network = Network()
+    network.run(2.0)
+    link = network.nodes[1].hosts[2].links[0]
+    link.clear()
+    network.run(31.0)
+    assert 0 < link.counters["tx_pmtu_bytes"] < 3 * 1500
+    network.interface_mtu = 9000
+    network.run(31.0)
+    assert link.path.mtu == 9000
+
+
 @pytest.mark.parametrize("key", [None, "secret"])
 def test_a_path_that_swallows_large_packets_is_used_with_smaller_ones(key: str | None) -> None:
     network = Network(keys={node: crypto(key) for node in (1, 2)} if key else None)
