@@ -39,6 +39,8 @@ DRAIN_MINIMUM: Final = 0.15
 """Seconds that it waits even if its last link is about to time out. Corosync takes about as long to unload its services."""
 CHECK_PERIOD: Final = 0.25
 """Seconds between checks of the engines. A check that is a whole period late shows that this process was not scheduled."""
+EARLY_CHECK: Final = 0.1
+"""Seconds by which a check may be early to share a wake-up. With knet's ticks of 0.2 s, it then needs none of its own."""
 PING_PERIOD: Final = 2.0
 """Seconds between pings of an idle essential engine. Without pings, the executive would not notice that it has hung."""
 EXIT_FATAL: Final = 15
@@ -220,8 +222,17 @@ class Supervision:
 
     def handle_timer(self, now: float) -> None:
         """Check for overdue engines, and advance a shutdown in progress."""
-        if now < self.next_timer():
-            return
+        if now >= self.next_timer():
+            self._check(now)
+
+    def check_early(self, now: float) -> bool:
+        """Run the check if it is nearly due, and return whether it was. A shutdown keeps its deadlines."""
+        if self._leave_at is not None or now < self._next_check - EARLY_CHECK:
+            return False
+        self._check(now)
+        return True
+
+    def _check(self, now: float) -> None:
         late, self._next_check = now - self._next_check, now + CHECK_PERIOD
         state = self._state
         if self._leave_at is not None:

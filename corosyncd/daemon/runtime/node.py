@@ -8,9 +8,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import gc
+import select
 import signal
 from collections.abc import Callable
 from dataclasses import dataclass
+from math import inf
 from typing import TYPE_CHECKING, Any, Final
 
 from corosyncd.daemon.children.engine_links import EngineLinks
@@ -44,8 +46,10 @@ FULL_COLLECTION: Final = 200
 """Number of periodic checks between full garbage collections. The other checks collect only the young generations."""
 TIMER_ROUNDING: Final = 0.0006
 """Seconds added to deadlines. uvloop rounds to milliseconds, and a timer rounded down would fire early repeatedly."""
-WATCH_PERIODS: Final = 2
-"""The number of scheduling checks within the shortest pause that must be detected."""
+WATCH_PERIOD: Final = 0.25
+"""Minimum seconds between periodic checks."""
+WAKE_UPS_PER_PAUSE: Final = 2
+"""Minimum wake-ups within the shortest pause that must be detected, so that an idle ring is not mistaken for a pause."""
 
 
 @dataclass(slots=True)
@@ -91,7 +95,11 @@ class NodeRuntime:
         self._driver = Driver(parts.ring, parts.executive, self, parts.key_change, parts.reload.node_list)
         self._alive_at = loop.time()
         self._watches = 0
+        self._watch_at = 0.0
         self._soon = False
+        self._woken_by_datagram = False
+        self._sockets = select.poll()
+        self._sockets.register(transport.fileno(), select.POLLIN)
 
     def run(self) -> int:
         """Start the engines, run the event loop until the node stops, and return the exit status."""
@@ -121,7 +129,6 @@ class NodeRuntime:
         now = self._loop.time()
         self._executive.start(now)
         self._driver.step(now)
-        self._watch()
 
     def step(self) -> None:
         """Carry out the work that a change from outside the callbacks has caused."""
@@ -138,6 +145,7 @@ class NodeRuntime:
         now = self._now()
         statistics = self._ring.statistics
         tokens = statistics.orf_token_rx
+        self._woken_by_datagram = True
         self._driver.datagrams_ready(now)
         if statistics.orf_token_rx != tokens:
             statistics.token_worked(self._loop.time() - now)
@@ -145,7 +153,12 @@ class NodeRuntime:
 
     def _on_timer(self) -> None:
         self._timer = None
-        self._driver.timer_expired(self._now())
+        now = self._now()
+        for notice in self._transport.notices():
+            self._parts.log.forward(notice)
+        self._driver.timer_expired(now)
+        if now >= self._watch_at:
+            self._watch(now)
 
     def _on_refusals(self) -> None:
         now = self._now()
@@ -212,24 +225,23 @@ class NodeRuntime:
             self._driver.resume(gap, now)
         return now
 
-    def _watch(self) -> None:
-        """Run periodic checks. They refresh ``_alive_at``, so that an idle ring is not mistaken for a scheduling pause.
+    def _watch(self, now: float) -> None:
+        """Run periodic checks, after another timer's work, so that they need no wake-up of their own.
 
         The hot path creates no reference cycles, so garbage is collected only here and never during a token visit.
         """
-        now = self._now()
+        self._watch_at = now + WATCH_PERIOD
         self._network_monitor.check(now)
-        for notice in self._transport.notices():
-            self._parts.log.forward(notice)
         self._driver.step(now)
         self._watches += 1
         gc.collect(2 if self._watches % FULL_COLLECTION == 0 else 1)
-        self._loop.call_at(now + self._pause_limit / WATCH_PERIODS, self._watch)
 
     # The driver's NodeIO.
 
     def receive(self) -> list[tuple[bytes, int, int]]:
-        return self._transport.receive()
+        expected, self._woken_by_datagram = self._woken_by_datagram, False
+        # A timer usually finds the sockets empty, and polling is cheaper than raising BlockingIOError.
+        return self._transport.receive() if expected or self._sockets.poll(0) else []
 
     def send(self, frames: list[bytes], target: int, token: bytes | None) -> None:
         self._transport.send(frames, target, token)
@@ -240,6 +252,7 @@ class NodeRuntime:
     def handle_transport_timer(self, now: float) -> None:
         self._parts.ring.check_losses(self._transport.losses, now)
         self._transport.handle_timer(now)
+        self._executive.share_wake_up(now)
 
     def poll_engines(self, now: float) -> bool:
         if not self._polling.active:
@@ -283,7 +296,7 @@ class NodeRuntime:
                 self._loop.add_reader(self._transport.fileno(), self._on_datagrams)
                 self._loop.add_reader(self._transport.errors_fileno(), self._on_refusals)
                 self._driver.start_ring(now)
-                self._loop.call_soon(self._on_timer)
+                self.arm(inf, now, now)
             case actions.Ready():
                 notify("READY=1")
             case actions.ReopenLogs():
@@ -338,6 +351,7 @@ class NodeRuntime:
         self._loop.stop()
 
     def arm(self, ring_due: float, due: float, now: float) -> None:
+        due = min(due, now + self._pause_limit / WAKE_UPS_PER_PAUSE)
         if ring_due > now:
             due = min(due, ring_due)
         elif not self._soon:

@@ -1,4 +1,4 @@
-"""The executive's driver: how the node handles a failed step."""
+"""The executive's driver: its timer, the order of a visit, and how the node handles a failed step."""
 
 from __future__ import annotations
 
@@ -7,12 +7,14 @@ import gc
 import math
 import socket
 import time
+from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from corosyncd.daemon.runtime.node import EXIT_FAILED, NodeRuntime
+from corosyncd.executive.actions import StartRing
 from corosyncd.executive.driver import FEW_FRAMES, Driver
 from corosyncd.log.api import make_logger
 from corosyncd.totem.config import derive
@@ -47,18 +49,14 @@ class FailingExecutive:
         raise RuntimeError("the executive has lost a step")
 
 
-def test_a_step_that_fails_ends_the_node_with_the_reason_in_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
-    loop = asyncio.new_event_loop()
-    ending: list[object] = []
-    monkeypatch.setattr("os._exit", lambda status: (ending.append(status), loop.stop()))
-    quiet, other_end = socket.socketpair()
-    executive, lines = FailingExecutive(), []
+def parts_of(executive: FailingExecutive, quiet: socket.socket, now: float) -> SimpleNamespace:
     silent = SimpleNamespace(
         counters=SimpleNamespace(foreign_source=0, send_unreachable=0),
         node_ids={1},
         port=5405,
         group="",
         fileno=quiet.fileno,
+        errors_fileno=quiet.fileno,
         start=lambda *_: None,
         watch=lambda *_: None,
         flush=lambda: None,
@@ -66,8 +64,8 @@ def test_a_step_that_fails_ends_the_node_with_the_reason_in_the_log(monkeypatch:
         next_timer=math.inf,
         notices=list,
     )
-    parts = SimpleNamespace(
-        ring=Ring(1, derive({}, 1), 0, loop.time()),
+    return SimpleNamespace(
+        ring=Ring(1, derive({}, 1), 0, now),
         executive=executive,
         transport=silent,
         ring_store=silent,
@@ -75,9 +73,61 @@ def test_a_step_that_fails_ends_the_node_with_the_reason_in_the_log(monkeypatch:
         key_change=None,
         reload=SimpleNamespace(node_list=None),
         links=silent,
-        log=make_logger(lambda event: lines.append(event[:3])),
-        log_crash=lambda error: ending.append(str(error)),
     )
+
+
+class SteppedLoop:
+    """Runs callbacks in virtual time."""
+
+    def __init__(self) -> None:
+        self.now = 0.0
+        self.timers: list[tuple[float, Callable[[], None]]] = []
+
+    def time(self) -> float:
+        return self.now
+
+    def add_reader(self, *_: object) -> None:
+        pass
+
+    def call_at(self, when: float, callback: Callable[[], None]) -> SimpleNamespace:
+        self.timers.append((when, callback))
+        return SimpleNamespace(cancel=lambda: self.timers.remove((when, callback)))
+
+    def call_soon(self, callback: Callable[[], None]) -> None:
+        self.call_at(self.now, callback)
+
+    def step(self) -> None:
+        self.timers.sort(key=lambda timer: timer[0])
+        self.now, callback = self.timers.pop(0)
+        callback()
+
+
+def test_an_idle_node_has_one_timer_which_is_never_taken_for_a_pause(monkeypatch: pytest.MonkeyPatch) -> None:
+    loop, executive, pauses = SteppedLoop(), FailingExecutive(), []
+    executive.due = math.inf
+    with socket.socket(type=socket.SOCK_DGRAM) as quiet:
+        parts = parts_of(executive, quiet, loop.now)
+        monkeypatch.setattr(Ring, "start", lambda *_: None)  # The ring then has no timers.
+        parts.delays = SimpleNamespace(paused=pauses.append)
+        runtime = NodeRuntime(loop, parts)  # type: ignore[arg-type]
+        runtime.start()
+        runtime._run_action(StartRing())
+        for _ in range(10):
+            loop.step()
+            assert len(loop.timers) == 1
+    assert loop.now > 1.0
+    assert pauses == []
+
+
+def test_a_step_that_fails_ends_the_node_with_the_reason_in_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
+    loop = asyncio.new_event_loop()
+    ending: list[object] = []
+    monkeypatch.setattr("os._exit", lambda status: (ending.append(status), loop.stop()))
+    quiet, other_end = socket.socketpair()
+    executive, lines = FailingExecutive(), []
+    parts = parts_of(executive, quiet, loop.time())
+    parts.log = make_logger(lambda event: lines.append(event[:3]))
+    parts.log_crash = lambda error: ending.append(str(error))
     loop.call_later(2, loop.stop)
     loop.call_soon(loop.call_exception_handler, {"message": "a task was destroyed"})
     try:

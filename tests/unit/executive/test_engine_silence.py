@@ -11,6 +11,7 @@ from corosyncd.executive.supervision import CHECK_PERIOD
 from corosyncd.executive.sync import Phase
 from corosyncd.icmap.changes import KeyOperation
 from corosyncd.icmap.values import text, uint32
+from corosyncd.knet.monitor import TICK
 from corosyncd.link.messages import (
     AdmissionClosed,
     Alive,
@@ -106,6 +107,20 @@ def test_an_executive_that_is_always_late_still_judges() -> None:
         node.now += 2.5 * CHECK_PERIOD
         node.executive.handle_timer(node.now)
     assert killed(node) == ["votequorum"]
+
+
+def test_the_checks_share_the_wake_ups_of_knet_and_keep_their_limit() -> None:
+    _, node, _ = at_the_end_of_a_round()
+
+    def tick(count: int) -> list[str]:
+        for _ in range(count):
+            node.now += TICK
+            node.executive.share_wake_up(node.now)
+            assert node.executive.next_timer() > node.now + TICK
+        return killed(node)
+
+    assert tick(round(PROGRESS_LIMIT / TICK) - 1) == []
+    assert tick(3) == ["votequorum"]
 
 
 def test_an_engine_that_hangs_over_its_activation_is_killed() -> None:
