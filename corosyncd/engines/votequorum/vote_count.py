@@ -175,7 +175,8 @@ class VoteCount:
         known = self.votes.nodes.get(source)
         node, quorate_peer = self._node_from(info)
         leaving = node.state is NodeState.LEAVING
-        self.votes = self.votes.with_nodes(node)
+        if known != node:  # Most members repeat their votes in a round, and copying all votes for each would be quadratic.
+            self.votes = self.votes.with_nodes(node)
         self._check_last_man_standing(node)
         if source == self.votes.own_id and (info.flags ^ node.flags) & DEVICE_FLAGS:
             # A round's messages overtake queued ones, so this stale message may be the last that the peers have applied.
