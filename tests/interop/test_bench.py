@@ -16,14 +16,17 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from xml.etree import ElementTree
 
 import pytest
 
-from bench import profiler, trial
+from bench import cluster_size, cluster_size_chart, profiler, trial
 from bench.figures import FIGURES, LAN, OWN_CORES, PURE, UDPU, UPSTREAM, USUAL
 from bench.programs import BenchError, Client, MissingRequirement, Programs, compiled
 from bench.trial import SENDER, WITNESSES, Cluster, cluster, run_load
-from corosynclab import DEADLINE, wait_until
+from corosyncctl.cluster.timers import FAILURE_TIMERS
+from corosynclab import DEADLINE, Lab, wait_until
+from corosynclab.node import PACKAGES
 from corosynclab.waiting import execute
 from tests.interop.clients import Clients, joined, persist
 
@@ -188,3 +191,18 @@ def test_bad_option_is_rejected_before_anything_starts(module, option, value, co
     )
     assert done.returncode == 2
     assert complaint in done.stderr
+
+
+def test_stand_ins_take_both_daemons_through_a_lost_host_and_a_join() -> None:
+    both = cluster_size.node_costs(4, (PURE, UPSTREAM), PACKAGES, "no", repeats=1)
+    panels = {figure: {4: [samples[figure] for samples in both]} for figure in cluster_size.CHARTED}
+    assert all(value > 0 for curves in panels.values() for (value,) in curves[4])
+    chart = ElementTree.fromstring("".join(cluster_size_chart.draw("title", panels)))
+    assert len(chart.findall("{*}polyline")) == 2 * len(panels)
+
+
+def test_a_mixed_ring_with_small_socket_buffers_merges_after_its_switch_returns() -> None:
+    with Lab(5, namespaces=True, upstream=(1, 4), totem=FAILURE_TIMERS) as lab:
+        samples = cluster_size.merges(lab, repeats=1, receive_buffer=4096)
+        assert "rb8192," in lab[2].run("ss", "-uamn").stdout
+    assert all(value > 0 for (value,) in samples.values())
