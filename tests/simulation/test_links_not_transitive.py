@@ -59,6 +59,11 @@ def test_some_of_the_promised_graphs_settle(number: int) -> None:
     assert report.violations == ()
 
 
+def test_other_end_is_suspected_if_the_first_keeps_being_proposed() -> None:
+    report, _ = execute(broken_pairs(214))
+    assert report.violations == ()
+
+
 def test_two_nodes_far_apart_on_the_ring_stay_in_it_by_the_help_of_the_others() -> None:
     """The token never passes between them, and what one lacks of the other a third sends again: nobody is left out."""
     cut = (Fault(2.0, faults.NOT_TRANSITIVE, CUT, (2, 4)),)
