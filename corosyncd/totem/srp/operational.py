@@ -102,7 +102,8 @@ def _send_frames(state: RingState, arrived: OrfToken, queue: SortQueue, now: flo
     budget = traffic.begin_visit(distorted, len(queue.senders), state.delivery.delivered, now)
     if state.packer.backlog_bytes():
         state.packer.resize(traffic.frame_size(budget, now))
-    frames, leaving = ordering.visit(arrived, queue, source, successor, recovery is None, budget, traffic.copies)
+    retransmit_budget = traffic.retransmit_budget(budget) if arrived.rtr else 0
+    frames, leaving = ordering.visit(arrived, queue, source, successor, recovery is None, budget, retransmit_budget)
     if traffic.adapt_to_loss(bool(arrived.rtr or leaving.rtr), frames, ordering.retransmits, now) and not ordering.standstill:
         ordering.restart_idle_count()
         ordering.wake()

@@ -149,12 +149,12 @@ class Ordering:
         target: int,
         release: bool,
         budget: int = UNLIMITED,
-        copies: int = 1,
+        retransmit_budget: int = UNLIMITED,
     ) -> tuple[list[bytes], OrfToken]:
         """Perform steps A to H; return the frames to multicast and the token to forward to ``target``.
 
-        ``release`` is set in an operational ring, where delivered frames may be freed. ``budget`` limits the bytes of the new
-        frames, and separately those of the retransmits, each of which counts ``copies`` times.
+        ``release`` is set in an operational ring, where delivered frames may be freed. The budgets limit the bytes of the new
+        frames and of the retransmits.
         """
         seq, aru = token.seq, token.aru
         frames: list[bytes]
@@ -175,11 +175,11 @@ class Ordering:
             shares = shares_retransmits(self.config, token, self.aru_count, target)
             if shares:  # The next node needs its part of the window.
                 allowed = min(allowed, self.config.max_messages)
-            requests, frames = self._retransmit(requests, queue, (allowed + copies - 1) // copies, budget // copies)
+            requests, frames = self._retransmit(requests, queue, allowed, retransmit_budget)
             if frames and shares:
                 requests = token.rtr
             # As in Corosync, a visit's worth of retransmits stops new frames, which would only be lost too.
-            allowed = min(allowed, self.config.max_messages) - min(copies * len(frames), len(token.rtr))
+            allowed = min(allowed, self.config.max_messages) - len(frames)
         sent = self.retransmits = len(frames)
         if queue.aru != seq:
             requests = self._request(requests, queue, seq)

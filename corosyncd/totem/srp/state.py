@@ -74,7 +74,7 @@ class RingState:
         self.membership: Final = Membership(node_id, self.ring_id.sequence)
         self.packer: Final = Packer(node_id, config.net_mtu)
         self.delivery: Final = Delivery(self.effects, self.packer, self.statistics)
-        self.traffic: Final = Traffic(node_id, config, self.effects)
+        self.traffic: Final = Traffic(node_id, config, self.effects, fragmenting)
         self.guards: Final = Guards(node_id, config, self.effects, self.statistics, self.diagnostics, now)
 
     def close_ring(self) -> None:

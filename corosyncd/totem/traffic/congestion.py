@@ -39,6 +39,11 @@ SINGLETON_BYTES: Final = 16 << 10
 """Bytes of message frames that a ring of one may multicast per SINGLETON_PERIOD. Membership changes and light traffic fit."""
 
 
+def upstream_burst(config: TotemConfig) -> int:
+    """Return the most bytes that Corosync sends in one visit."""
+    return config.max_messages * (config.net_mtu + MCAST.size)
+
+
 class SendBudget:
     """Scales each burst by the ratio of the target rotation time to the rotation time that the previous burst produced.
 
@@ -73,7 +78,7 @@ class SendBudget:
             self._sent_at = -inf
             return UNLIMITED
         copies = max(peers, 1)
-        upstream = config.max_messages * (config.net_mtu + MCAST.size)
+        upstream = upstream_burst(config)
         idle = now - self._measured_at
         if idle > MEMORY or (idle > config.token and self._budget > upstream):
             self._budget = upstream  # The link may have changed since the last measurement.

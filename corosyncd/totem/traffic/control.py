@@ -8,7 +8,14 @@ from typing import Final
 
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.effects import EffectQueue
-from corosyncd.totem.traffic.congestion import SINGLETON_BYTES, SendBudget, SingletonTraffic, even_frame_size
+from corosyncd.totem.traffic.congestion import (
+    SINGLETON_BYTES,
+    SMALL_BURST,
+    SendBudget,
+    SingletonTraffic,
+    even_frame_size,
+    upstream_burst,
+)
 from corosyncd.totem.traffic.loss import FrameLoss, FrameSizer, RotationTimer
 from corosyncd.totem.traffic.pacing import FULL_BATCH, Pacing
 from corosyncd.totem.traffic.spacing import Spacing, longest_spacing
@@ -27,10 +34,11 @@ class Announcement(Enum):
 class Traffic:
     """Combines ``token_pacing``, ``adaptive_window`` and ``loss_adaptation``. The methods are in the order of a visit."""
 
-    def __init__(self, node_id: int, config: TotemConfig, effects: EffectQueue) -> None:
+    def __init__(self, node_id: int, config: TotemConfig, effects: EffectQueue, fragmenting: bool) -> None:
         self._node_id = node_id
         self._config = config
         self._effects = effects
+        self._fragmenting = fragmenting
         self.pacing: Final = Pacing()
         self.rotation: Final = RotationTimer()
         self.suspension: Final = Suspension()
@@ -40,7 +48,7 @@ class Traffic:
         self._spacing = Spacing()
         self._sizer = FrameSizer(config.net_mtu)
         self.copies = 1
-        """How often the transport may be sending each retransmit. Fewer are then sent, to keep the load constant."""
+        """How often knet may be sending each large retransmit. Fewer are then sent, to keep the load constant."""
 
     def configure(self, config: TotemConfig) -> None:
         """Apply new parameters."""
@@ -61,6 +69,12 @@ class Traffic:
         """Return the payload size for this visit's new frames."""
         return even_frame_size(budget, self._sizer.frame_size(now))
 
+    def retransmit_budget(self, budget: int) -> int:
+        """Return the bytes that this visit may retransmit, given its budget for new frames."""
+        if self.suspension.active:  # Only the start of a burst passes a rate limiter.
+            return min(budget, SMALL_BURST)
+        return budget if self.copies == 1 else min(budget, upstream_burst(self._config)) // self.copies
+
     def adapt_to_loss(self, requested: bool, frames: list[bytes], retransmits: int, now: float) -> bool:
         """Learn from a visit whose first ``frames`` are retransmits. Return whether the token should keep rotating for them."""
         loss = self._loss
@@ -75,7 +89,7 @@ class Traffic:
         for frame in frames[:retransmits]:
             if originator(frame) == self._node_id:
                 self._sizer.lost(len(frame), now)
-        self.copies = 2 if loss.persistent else 1
+        self.copies = 2 if loss.persistent and self._fragmenting else 1
         if loss.persistent:
             self._sizer.retransmits_lost(now)
         if requested and loss.should_report(now):

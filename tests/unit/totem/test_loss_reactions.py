@@ -48,15 +48,22 @@ def test_requests_that_this_node_cannot_serve_are_no_persistent_loss():
         assert member.loss_reports() == [False]
 
 
-def test_persistent_loss_halves_retransmits():
-    member, requests = with_frames_sent(16, adaptive_window=0, max_messages=16), range(1, 17)
-    assert [len(retransmitted(member, *requests)) for _ in range(4)] == [16, 16, 16, 8]
+def losing_16_frames(knet=True):
+    member = with_frames_sent(16, adaptive_window=0, max_messages=16)
+    member.ring._state.traffic._fragmenting = knet
+    return member, range(1, 17)
+
+
+@pytest.mark.parametrize(("knet", "fourth"), [(True, 8), (False, 16)])
+def test_persistent_loss_halves_retransmits_if_the_transport_doubles_them(knet, fourth):
+    member, requests = losing_16_frames(knet)
+    assert [len(retransmitted(member, *requests)) for _ in range(4)] == [16, 16, 16, fourth]
     member.visit_lacking()
     assert len(retransmitted(member, *requests)) == 16
 
 
 def test_switching_loss_adaptation_off_ends_the_halving_and_the_reports():
-    member, requests = with_frames_sent(16, adaptive_window=0, max_messages=16), range(1, 17)
+    member, requests = losing_16_frames()
     for _ in range(3):
         member.visit_lacking(*requests)
     member.ring.set_parameters(replace(member.config, loss_adaptation=False))
@@ -182,6 +189,13 @@ def test_early_retransmits_stop_for_a_while_if_no_missing_frame_arrives():
     member.send(b"work")
     member.visit()
     assert member.wait(member.config.token_retransmit - 0.001)
+
+
+@pytest.mark.parametrize(("limited", "frames"), [(0.05, 4), (1.5, 1)])
+def test_retransmits_behind_a_limiter_are_short_bursts(limited, frames):
+    member = with_frames_sent(4, netmtu=65536, stall_recovery=0, adaptive_window=0, seqno_unchanged_const=1000)
+    behind_a_limiter(member, limited)
+    assert len(retransmitted(member, 1, 2, 3, 4)) == frames
 
 
 @pytest.mark.parametrize(("limited", "shrinks"), [(0.0, True), (1.5, False)])

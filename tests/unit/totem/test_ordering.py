@@ -126,7 +126,7 @@ def test_a_lone_sender_keeps_to_max_messages_in_recovery() -> None:
 def test_retransmits_have_a_byte_budget_of_their_own_and_one_always_leaves(budget: int, sent: int) -> None:
     queue = SortQueue(RING, (1, 2, 3))
     queue.append([bytes(1000)] * 3, queue.high_seq)
-    frames, onward = ordering().visit(token(seq=3, rtr=requests(1, 2, 3)), queue, Source(10), 3, True, budget)
+    frames, onward = ordering().visit(token(seq=3, rtr=requests(1, 2, 3)), queue, Source(10), 3, True, 3001, budget)
     assert len(frames) == sent + 10
     assert onward.rtr == requests(1, 2, 3)[sent:]
 

@@ -11,7 +11,7 @@ from corosyncd.totem.wire import MAGIC, MCAST, VERSION, FrameType, RetransmitReq
 def visits(lists, size=64_000, members=3, **settings):
     """Serve each list of requests. Return the spaced frame and its milliseconds, by the number of the visit."""
     effects, spaced = EffectQueue(1), {}
-    traffic = Traffic(1, derive(settings, members), effects)
+    traffic = Traffic(1, derive(settings, members), effects, fragmenting=True)
     for number, seqs in enumerate(lists, 1):
         frames = [MCAST.little.pack(MAGIC, VERSION, FrameType.MCAST, 0, 1, 0, 1, seq, 0, 1, 4, 0, 0).ljust(size) for seq in seqs]
         traffic.space(tuple(RetransmitRequest(1, 4, seq) for seq in seqs), frames, len(frames), members)
