@@ -24,7 +24,7 @@ from corosyncd.knet.config import KnetConfig, LinkConfig
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.knet import Knet
 from corosyncd.totem import wire
-from corosyncd.totem.guards.exclusion import QUARANTINE_COUNT
+from corosyncd.totem.capabilities import QUARANTINE_COUNT
 from corosyncd.totem.sequence import MASK
 from corosynclab.namespaces import PORT
 
