@@ -67,7 +67,7 @@ class Admission:
             self.no_join_before = now + view.config.join
             self.timed_out(view, sender, unheard, now)
         proposes = current and node in sets_of(join).candidates
-        if proposes and sender != node:
+        if proposes:
             quarantine.asked_to_join(sender, 2 * _round(view.config), now)
             if not member:
                 self._local.readmitted_by([sender], now)

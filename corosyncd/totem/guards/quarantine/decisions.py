@@ -227,7 +227,7 @@ class Quarantine:
     def proposed(self, nodes: Collection[int], by: int, now: float) -> None:
         """Release the ``nodes`` that node ``by`` has proposed. Refusing them would only make the membership oscillate."""
         for node, record in self.records.items():
-            if record.state is State.QUARANTINED and node != by and node in nodes:
+            if record.state is State.QUARANTINED and node in nodes:
                 self.release(node, Release.PROPOSED, now, by)
 
     def asked_to_join(self, node: int, timeout: float, now: float) -> None:

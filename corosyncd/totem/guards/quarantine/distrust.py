@@ -44,8 +44,8 @@ class Distrust:
 
         Of the two sides of a dispute, at most one is outnumbered, so the other's joins end it.
         """
-        members, since = set(view.members) - view.failed, now - FULL_WAIT * view.config.consensus
-        heard = {node: join for node, (join, time) in self._joins.items() if node in members and time >= since}
+        since = now - FULL_WAIT * view.config.consensus
+        heard = {node: join for node, (join, time) in self._joins.items() if node not in view.failed and time >= since}
         failed = failed.intersection(heard)
         failing = {node for node, join in heard.items() if not failed.isdisjoint(join.failed)}
         outnumbered = view.gathering and sender in failing - failed and len(failing) < len(failed)

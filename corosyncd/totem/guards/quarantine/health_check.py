@@ -183,9 +183,9 @@ class LocalNode:
 
     def tick(self, view: View, now: float) -> None:
         """Send the report and the probes that are due."""
+        if now - self.noticed_at > NOTICE_LIFETIME:
+            self.check = None
         check = self.check
-        if check is not None and now - self.noticed_at > NOTICE_LIFETIME:
-            check = self.check = None
         # Alone, it stops multicasting, so that a newly started node that is unaware of the quarantine cannot propose it.
         self._effects.silence(Silence.QUARANTINE, check is not None and len(view.proc) == 1)
         if check is None or now < check.due:

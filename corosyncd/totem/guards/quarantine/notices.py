@@ -70,7 +70,7 @@ class Notices:
         regular = view.node_id in members[:ANNOUNCERS]
         for node in quarantine.announcements(regular):
             self._effects.multicast([self._encode(view, node, members)])
-        if quarantine.enforcing and not regular:
+        if not regular:
             for node in sorted(self._loss.leaving(view, now)):  # Its links to the announcers may be down.
                 self._effects.unicast(node, self._encode(view, node, members))
 
