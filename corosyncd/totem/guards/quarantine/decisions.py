@@ -56,8 +56,9 @@ class Quarantine:
         """Whether the health check applies: it is supported, and the ring has a majority without the quarantined nodes."""
         self.due = inf
         """When ``Notices.tick`` must next run."""
+        self.rings = 0
+        """The number of rings installed so far, which identifies the current gather."""
         self._logger = logger
-        self._rings = 0
         self._testable: set[int] = set()
         """The nodes that are known to run the health check."""
         self._established: frozenset[int] = frozenset()
@@ -161,7 +162,7 @@ class Quarantine:
         if record.stay is None:
             stay = self._quarantine(node, now, min(notice.hold_down, self.hold_down))
             stay.adopted, stay.announce = True, False
-            record.fault_ring = self._rings  # Its departure is the same incident, and must not replace the cause.
+            record.fault_ring = self.rings  # Its departure is the same incident, and must not replace the cause.
             if operational:
                 record.apply(Event.RING_WITHOUT_IT, now)
 
@@ -169,8 +170,8 @@ class Quarantine:
         """Count a fault, once per ring. A departure does not replace a cause that explains it."""
         self._forget(now)
         record = self.records.setdefault(node, Record(cause, now))
-        if record.fault_ring != self._rings:
-            record.cause, record.peer, record.faults, record.fault_ring = cause, 0, record.faults + 1, self._rings
+        if record.fault_ring != self.rings:
+            record.cause, record.peer, record.faults, record.fault_ring = cause, 0, record.faults + 1, self.rings
             record.apply(Event.FAULT, now)
         elif cause is not Cause.DEPARTED or record.cause is Cause.UNRESPONSIVE:
             record.cause = cause
@@ -290,7 +291,7 @@ class Quarantine:
         self.review(members, now)
         for node in departed if self.enforcing else ():
             self._departed(node, node not in members and not departed[node], now)
-        self._rings += 1
+        self.rings += 1
         for node, record in list(self.records.items()):
             if node in members:
                 self.release(node, Release.PROPOSED, now)

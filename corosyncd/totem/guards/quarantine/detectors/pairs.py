@@ -106,12 +106,11 @@ class Verdict(NamedTuple):
 class BrokenPairs:
     """One node's record of the pairs of nodes that cannot reach each other."""
 
-    __slots__ = ("_gather", "_last_ring", "_members", "_node_id", "_quarantine", "pairs")
+    __slots__ = ("_last_ring", "_members", "_node_id", "_quarantine", "pairs")
 
     def __init__(self, node_id: int, quarantine: Quarantine) -> None:
         self._node_id = node_id
         self._quarantine = quarantine
-        self._gather = 0
         self._members: Collection[int] = ()
         self._last_ring: dict[int, int] = {}
         """For each node, the number of the last quorate ring that included it."""
@@ -125,7 +124,7 @@ class BrokenPairs:
             ends = NodePair.of(reporter, node)
             pair = self.pairs.setdefault(ends, PairRecord())
             known = self._quarantine.has(pair.suspect) if pair.suspect else pair.broken and now < pair.seen_at + FIRST_TRIAL
-            if not known and pair.see(self._gather, window, now):
+            if not known and pair.see(self._quarantine.rings, window, now):
                 fresh[ends] = pair
         return self._choose(fresh) if fresh else Verdict({}, {}, [])
 
@@ -155,7 +154,7 @@ class BrokenPairs:
         """Record the installed ring if it has quorum. A round that was cut short here may have ended on another member."""
         majority = self._quarantine.majority
         if majority.quorate and majority.within_reach_of(self._members):
-            self._last_ring.update(dict.fromkeys(self._members, self._gather))
+            self._last_ring.update(dict.fromkeys(self._members, self._quarantine.rings))
             while len(self._last_ring) > MAXIMUM_NODES:
                 del self._last_ring[min(self._last_ring, key=self._last_ring.__getitem__)]
 
@@ -196,7 +195,6 @@ class BrokenPairs:
     def installed(self, members: Collection[int], now: float) -> None:
         """Forget each pair whose two nodes are both members of the newly installed configuration."""
         self._record_members()
-        self._gather += 1
         self._members = members
         for ends in [ends for ends in self.pairs if ends.low in members and ends.high in members]:
             del self.pairs[ends]
