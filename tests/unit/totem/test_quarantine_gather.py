@@ -79,6 +79,18 @@ def test_a_single_join_is_evidence_of_a_broken_pair_only_if_every_node_has_agree
     assert bool(local.logged("pair_unreachable")) is broken
 
 
+def test_a_join_that_lists_the_same_nodes_in_another_order_is_a_repetition():
+    local = Local(OTHERS)
+    for _ in range(2):
+        local.join(1, ALL)
+        local.join(3, ALL)
+        local.wait(0.1)
+        local.join(3, ALL[::-1])
+        local.join(1, ALL, (3,))
+        local.install(OTHERS)
+    assert local.quarantined() == {3: Cause.UNREACHABLE}
+
+
 def test_a_pair_is_found_although_the_gather_began_without_one_of_its_ends():
     local = Local(OTHERS)
     for _ in range(2):

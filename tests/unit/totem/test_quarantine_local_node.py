@@ -162,6 +162,7 @@ def test_a_quarantined_node_that_is_alone_does_not_announce_its_ring():
 
 def test_a_node_that_has_just_given_up_its_ring_does_not_merge_with_it_again():
     local = notified(members=ALL)
+    local.ring.synchronization_complete()
     local.merge_detect(3)
     assert not local.gathering
 
