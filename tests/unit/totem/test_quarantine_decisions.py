@@ -337,3 +337,11 @@ def test_the_quarantine_can_be_turned_off_while_a_ring_is_being_committed():
     local.install(OTHERS, token=token)
     local.notice(3)
     assert local.status(3) is None
+
+
+def test_a_node_that_turns_the_quarantine_off_in_a_gather_adopts_no_notice():
+    local = Local(OTHERS)
+    local.gather(1)
+    local.reload(quarantine=0)
+    local.notice(3)
+    assert local.status(3) is None

@@ -345,4 +345,4 @@ class Quarantine:
         for node in sorted(self.stays()):
             self.release(node, Release.OPERATOR, now)
         self.records.clear()
-        self.supported = False
+        self.supported = self.enforcing = False
