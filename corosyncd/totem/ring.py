@@ -294,7 +294,7 @@ class Ring:
         state.configure(replace(config, net_mtu=previous.net_mtu))
         if config.nodelist_check != previous.nodelist_check:
             self.set_nodes(self._nodes, self._now)
-        state.guards.configure(previous, config, self._now)
+        state.guards.configure(config, self._now)
         self._review(self._now)
 
     @property

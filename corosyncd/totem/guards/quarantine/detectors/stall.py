@@ -67,7 +67,7 @@ class StallDetector:
         missing = RetransmitRequest(token.ring_representative, token.ring_sequence, (visit.aru + 1) & MASK)
         # Act early on a fast ring, where fail_recv_const would otherwise be reached first and the faulty sender's healthy
         # successor would be quarantined.
-        urgent = self._quarantine.enforcing and 2 * visit.standstill > config.fail_recv_const and missing in token.rtr
+        urgent = 2 * visit.standstill > config.fail_recv_const and missing in token.rtr
         if seconds < (config.token if lacks else BLOCKED_FACTOR * config.token) and not urgent:
             return None
         if not lacks:
