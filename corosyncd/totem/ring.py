@@ -143,7 +143,7 @@ class Ring:
         state = self._state
         view, guards = state.view(), state.guards
         losses = measure(guards.watch(view, view.operational and state.packer.in_use is not Queue.SYNC, now), now)
-        gather.regather(state, guards.check_losses(view, losses, state.spared(), now), now)
+        gather.regather(state, guards.check_losses(view, losses, state.exempt(), now), now)
         state.traffic.suspension.pings_measured(losses.get(state.token.successor, NO_LOSS).losing)
         state.token.repeat(state.memb_state is State.COMMIT and guards.awaits_lossy_node(view, now), now)
         self._end()
@@ -355,7 +355,7 @@ class Ring:
 
     def quarantined(self, now: float) -> list[QuarantineStatus]:
         """Return the nodes that are quarantined or have had a recent fault, including this node."""
-        return self._state.guards.quarantined(now)
+        return self._state.guards.statuses(now)
 
     @property
     def delivered(self) -> int:

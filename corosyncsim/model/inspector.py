@@ -39,7 +39,7 @@ class Inspector:
         operational = state.memb_state is State.OPERATIONAL
         if retries := state.traffic.rotation.retries:
             self._recorder.reached(Mechanism.FAST_RETRANSMIT if retries == 1 else Mechanism.RETRANSMIT_BACKOFF)
-        if state.traffic.suspension.loses_pings and state.guards.protects_members():
+        if state.traffic.suspension.loses_pings and state.guards.enforces_quarantine():
             self._recorder.reached(Mechanism.CARRYING)
         if state.token.visit_at == state.traffic.pacing.until:
             self._recorder.reached(Mechanism.PACING)

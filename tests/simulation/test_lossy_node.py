@@ -211,7 +211,7 @@ def accused_by_node_4(*cuts):
     for path in cuts:
         cluster.network.cut(*path)
     state = cluster.nodes[4].core._state
-    state.guards._fail_members(state.view(), Cause.LOSSY, [3], cluster.kernel.now)
+    state.guards._suspect_members(state.view(), Cause.LOSSY, [3], cluster.kernel.now)
     regather(state, Regather(GatherReason.STANDSTILL, (3,)), cluster.kernel.now)
     cluster.nodes[4].step()
     return cluster
@@ -508,7 +508,7 @@ def test_property_29_catches_a_node_that_reports_before_it_has_left():
     state = cluster.nodes[1].core._state
     for other in (1, 2):
         cluster.network.cut(other, 3)
-    state.guards._fail_members(state.view(), Cause.LOSSY, [3], cluster.kernel.now)
+    state.guards._suspect_members(state.view(), Cause.LOSSY, [3], cluster.kernel.now)
     cluster.nodes[1].force_gather()
     cluster.nodes[3].send([encode(Report(3, 1.0, FAILING))], 0, None)
     cluster.run(2)

@@ -130,7 +130,7 @@ def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin
 
 def _defers_merge(state: RingState) -> bool:
     """Return whether to ignore other rings until the token returns. A node that was just dropped asks to merge right then."""
-    return state.just_installed() and state.guards.protects_members()
+    return state.just_installed() and state.guards.enforces_quarantine()
 
 
 def join_operational(state: RingState, frame: bytes, swapped: bool, now: float) -> None:

@@ -138,7 +138,7 @@ class RingState:
         """Return the earliest deadline of any part."""
         return min(self.token.nearest(), min(self.timers.nearest(), self.guards.nearest()))
 
-    def spared(self) -> tuple[int, ...]:
+    def exempt(self) -> tuple[int, ...]:
         """Return the nodes that it would do harm to fail now.
 
         The consensus timeout drops a silent node sooner than a quarantine, which waits for its reply. A gather during the

@@ -55,12 +55,12 @@ class Notices:
         self._announce(view, now)
         self._local.tick(view, now)
         due = now + TICK if quarantine.released else inf
-        leaving = self._loss.leaving(view, now)
+        urgent = self._loss.may_have_quorum(view, now)
         for node, stay in sorted(quarantine.stays().items()):
             if quarantine.enforcing:  # The echo shows whether to wait for the node if its vote is needed.
                 self._local.probe(node, SMALL_PROBE)
             due = min(due, now + backoff(TICK, now - max(stay.began, stay.answered_at), LONGEST_TICK))
-            if node in leaving:
+            if node in urgent:
                 due = min(due, now + backoff(URGENT_TICK, now - stay.began, TICK))
         quarantine.wake_at(min(due, self._local.hurry(view, now)))
 
@@ -71,7 +71,7 @@ class Notices:
         for node in quarantine.announcements(regular):
             self._effects.multicast([self._encode(view, node, members)])
         if not regular:
-            for node in sorted(self._loss.leaving(view, now)):  # Its links to the announcers may be down.
+            for node in sorted(self._loss.may_have_quorum(view, now)):  # Its links to the announcers may be down.
                 self._effects.unicast(node, self._encode(view, node, members))
 
     def _encode(self, view: View, node: int, members: tuple[int, ...]) -> bytes:

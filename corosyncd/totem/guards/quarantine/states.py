@@ -6,8 +6,8 @@ State        Meaning                                                            
 SUSPECT      It has had a fault, but is treated like any other node.                It has no ``stay``.
 LEAVING      It is quarantined, and no ring has been installed since. Joins that    It has a ``stay``.
              propose it may be older than that, and are not followed.
-QUARANTINED  The installed ring lacks it. A member's proposal releases it.          It has a ``stay``, and is not a member.
-RELEASED     It may return, although it has not passed the health check.            It has no ``stay``.
+QUARANTINED  The installed ring lacks it. Another node's proposal releases it.      It has a ``stay``, and is not a member.
+RELEASED     It may return, for a reason other than its own report.                 It has no ``stay``.
 RECOVERED    It has passed the check or is a member again. Its faults still count.  It has no ``stay``.
 ===========  =====================================================================  ========================================
 

@@ -71,7 +71,7 @@ class LossDetector:
         references = tuple(sorted(members.difference(judged, [self._node_id])))
         # If the others lose as much, no verdict is possible, and more pings may cause the loss.
         judged = [node for node in judged if self._exceeds_members(view, self._loss(node).current)]
-        carried = self.leaving(view, now)
+        carried = self.may_have_quorum(view, now)
         if now - self._synchronized_at < OVERDUE * (view.config.token + view.config.consensus):
             troubled = {node for node in members if self._loss(node).overall} - self._several(view)
             carried.update([node for node in troubled if quarantine.can_spare((node,), members)])
@@ -98,7 +98,7 @@ class LossDetector:
                 break
         return judged
 
-    def leaving(self, view: View, now: float) -> set[int]:
+    def may_have_quorum(self, view: View, now: float) -> set[int]:
         """Return the nodes that are quarantined for loss, and may still have quorum. They need a link, to learn of it."""
         recent = [*view.members, *(node for node, until in self._dropped.items() if now < until)]
         return {node for node in recent if self._quarantine.has(node, Cause.LOSSY)}
