@@ -255,8 +255,10 @@ def hold_cancel(state: RingState, frame: bytes, swapped: bool, now: float) -> No
         regather(state, state.guards.receive(state.view(), frame, state.drop_joins, now), now)
         return
     state.statistics.token_hold_cancel_rx += 1
-    if state.memb_state is State.GATHER or ring_id(decode_token_hold_cancel(frame, swapped)) != state.ring_id:
+    if state.memb_state is State.GATHER or ring_id(cancel := decode_token_hold_cancel(frame, swapped)) != state.ring_id:
         return
+    if cancel.nodeid != state.node_id:
+        state.traffic.rotation.cancelled_by_another()
     state.ordering.restart_idle_count()
     state.token.end_idle_hold(now)
     if not state.traffic.suspension.active:

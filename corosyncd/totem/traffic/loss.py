@@ -97,6 +97,10 @@ class RotationTimer:
         """Record that this node has asked for the token."""
         self.cancelling = True
 
+    def cancelled_by_another(self) -> None:
+        """Stop repeating this node's request. If every sender did that, a slow representative would get a queue of them."""
+        self.cancelling = False
+
     def retry(self) -> bool:
         """Back off after a late token, and return whether to send a hold cancel too.
 
