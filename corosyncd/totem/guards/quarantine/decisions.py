@@ -134,13 +134,14 @@ class Quarantine:
             del self.records[peer]
 
     def _still_lossy(self, node: int, now: float) -> None:
-        """Keep a lossy node out that is already absent, whatever was known of it."""
+        """Keep a lossy node out that is already absent, unless it has just been released and has yet to join."""
         record = self.records.get(node)
-        if record is None or record.state is State.RECOVERED:  # Otherwise its departure was the same incident.
+        if record is None or record.state is State.RECOVERED:
             record = self._count(node, Cause.LOSSY, now)
-        record.cause, record.peer = Cause.LOSSY, 0
-        stay = self._quarantine(node, now)
-        stay.healthy, stay.reported_at = FAILING, now  # Its own reports may not arrive.
+        if record.state not in (State.RELEASED, State.RECOVERED) or now > record.since + FIRST_TRIAL:
+            record.cause, record.peer = Cause.LOSSY, 0
+            stay = self._quarantine(node, now)
+            stay.healthy, stay.reported_at = FAILING, now  # Its own reports may not arrive.
 
     def _departed(self, node: int, dropped: bool, now: float) -> None:
         """Count a node's departure. Only with a hold-down is it quarantined, once the timeouts have dropped it twice."""
