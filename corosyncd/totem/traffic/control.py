@@ -8,14 +8,7 @@ from typing import Final
 
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.effects import EffectQueue
-from corosyncd.totem.traffic.congestion import (
-    SINGLETON_BYTES,
-    SMALL_BURST,
-    SendBudget,
-    SingletonTraffic,
-    even_frame_size,
-    upstream_burst,
-)
+from corosyncd.totem.traffic.congestion import SINGLETON_BYTES, SendBudget, SingletonTraffic, even_frame_size, upstream_burst
 from corosyncd.totem.traffic.loss import FrameLoss, FrameSizer, RotationTimer
 from corosyncd.totem.traffic.pacing import FULL_BATCH, Pacing
 from corosyncd.totem.traffic.spacing import Spacing, longest_spacing
@@ -71,8 +64,6 @@ class Traffic:
 
     def retransmit_budget(self, budget: int) -> int:
         """Return the bytes that this visit may retransmit, given its budget for new frames."""
-        if self.suspension.active:  # Only the start of a burst passes a rate limiter.
-            return min(budget, SMALL_BURST)
         return budget if self.copies == 1 else min(budget, upstream_burst(self._config)) // self.copies
 
     def adapt_to_loss(self, requested: bool, frames: list[bytes], retransmits: int, now: float) -> bool:

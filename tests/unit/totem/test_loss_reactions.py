@@ -191,13 +191,6 @@ def test_early_retransmits_stop_for_a_while_if_no_missing_frame_arrives():
     assert member.wait(member.config.token_retransmit - 0.001)
 
 
-@pytest.mark.parametrize(("limited", "frames"), [(0.05, 4), (1.5, 1)])
-def test_retransmits_behind_a_limiter_are_short_bursts(limited, frames):
-    member = with_frames_sent(4, netmtu=65536, stall_recovery=0, adaptive_window=0, seqno_unchanged_const=1000)
-    behind_a_limiter(member, limited)
-    assert len(retransmitted(member, 1, 2, 3, 4)) == frames
-
-
 @pytest.mark.parametrize(("limited", "shrinks"), [(0.0, True), (1.5, False)])
 def test_peers_retransmits_shrink_new_frames_except_behind_a_limiter(limited, shrinks):
     member = with_frames_sent(4, netmtu=65536, stall_recovery=0, adaptive_window=0, seqno_unchanged_const=1000)
