@@ -473,14 +473,6 @@ def test_lost_reports_do_not_pass_for_a_node_without_the_health_check(monkeypatc
     assert cluster.run_until(lambda: not held(loaded), 40), "on clean links, it does count as such a node"
 
 
-def test_released_node_may_join_although_its_heavy_loss_lasts():
-    loaded = losing(loss_at(3, 30), seconds=25)
-    cluster = loaded.cluster
-    assert held(loaded) == {3: Cause.LOSSY}
-    cluster.nodes[2].core.release(3, cluster.kernel.now)
-    assert cluster.run_until(lambda: 3 in cluster.nodes[2].core.members, 2 * TIMEOUTS)
-
-
 def test_operator_can_readmit_a_node_that_still_loses_packets():
     loaded = losing(loss_at(3, 60), seconds=30)
     cluster = loaded.cluster

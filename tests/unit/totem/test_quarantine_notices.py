@@ -175,10 +175,20 @@ def test_a_release_is_announced_for_a_second():
 def test_a_new_quarantine_ends_the_announcement_of_a_release():
     local = Local().suffer(Cause.LOSSY)
     local.ring.release(3, local.now)
+    local.install(ALL)
     local.measure({3: LOSSY})
     local.clear()
     local.wait(0.03)
     assert [notice.quarantined for notice in local.sent(Notice)] == [True]
+
+
+@pytest.mark.parametrize(("seconds", "quarantined"), [(0.1, {}), (29.0, {}), (31.0, {3: Cause.LOSSY})])
+def test_a_released_node_that_is_still_lossy_gets_time_to_join(seconds, quarantined):
+    local = Local().suffer(Cause.LOSSY)
+    local.ring.release(3, local.now)
+    local.wait(seconds)
+    local.measure({3: LOSSY})
+    assert local.quarantined() == quarantined
 
 
 def test_a_ring_with_corosync_gets_no_notices_or_probes():
