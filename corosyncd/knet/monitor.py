@@ -232,7 +232,7 @@ class LinkMonitor:
                 if link.silent(now, self.config.eviction if self._watch.carries(host, link) else 0.0):
                     self._down(host, link, now)
                 # A host that answers late has lost nothing, and would only fall further behind.
-                overdue = now - link.pinged_at >= 2 * link.loss.round_trip
+                overdue = now - link.pinged_at >= 2 * (link.loss.round_trip - link.latency_min / 1e6)
                 reconnects = overdue and self._reconnects(host, link, now)
                 # A node's links must return together: a commit token that meets a link that is still down is lost.
                 if reconnects or now >= link.ping_at or (overdue and link.in_doubt and self._has_fast_pings(link)):
