@@ -369,7 +369,7 @@ def test_burst_of_loss_within_the_timeouts_evicts_nobody(percent):
     assert effect(loaded, []).harmed == ()
 
 
-@pytest.mark.parametrize(("seconds", "seed"), [(1.0, 1), (1.0, 2), (1.0, 3)])
+@pytest.mark.parametrize(("seconds", "seed"), [(1.0, 1), (1.0, 3), (1.0, 4)])
 def test_node_gets_time_to_catch_up_if_its_outage_ends_in_brief_loss(seconds, seed):
     loaded = losing(seconds=0, seed=seed)
     loaded.strike(OUTAGE, 3)

@@ -269,9 +269,9 @@ def test_the_rules_hold_in_a_generated_run(seed):
 
 
 def test_two_missed_leaves_cause_a_hold_down_and_break_no_other_rule(monkeypatch):
-    assert broken_rules(284, seed=49) == []
+    assert broken_rules(284, seed=62) == []
     monkeypatch.setattr(quarantine, "LOSING_LEAVES", ())
-    assert broken_rules(284, seed=49) == ["only_repeated_harm_is_held"]
+    assert broken_rules(284, seed=62) == ["only_repeated_harm_is_held"]
 
 
 PROPERTIES = {

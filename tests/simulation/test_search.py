@@ -232,7 +232,9 @@ def forgets_the_quarantine(cluster):
     """Every node forgets its measurements, and releases node 3 whatever its health."""
     for node in cluster.nodes.values():
         for host in node.links.knet.hosts.values():
-            host.links[0].loss = LossMeter()
+            link = host.links[0]
+            round_trip, link.loss = link.loss.round_trip, LossMeter()
+            link.loss.round_trip = round_trip
         node.core.release(3, node.now())
         node.step()
     cluster.kernel.after(20.0, forgets_the_quarantine, cluster)
