@@ -7,8 +7,8 @@ from math import inf
 from corosyncd.knet.knet import Knet
 from corosyncd.totem.ring import Ring
 from corosyncd.totem.srp.state import RingState, State
-from corosyncsim.model.quarantine_states import broken_invariants
 from corosyncsim.checkers.ring_rules import Progress
+from corosyncsim.model.quarantine_states import broken_invariants
 from corosyncsim.model.recorder import Recorder
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.record.mechanisms import Mechanism
