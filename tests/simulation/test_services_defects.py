@@ -20,7 +20,7 @@ from tests.support.series import series
 
 SEEDS = {
     "hand messages over before the round is complete": 7,
-    "keep the sync data of an aborted round": 23,
+    "keep the sync data of an aborted round": 17,
     "forget a leave": 5,
     "swap two messages of a group": 2,
     "claim quorum always": 1,
@@ -31,7 +31,7 @@ SEEDS = {
     "form no new ring for a restarted engine": 2,
     "time out engines after its own pause": 1,
     "let the programs of another engine share its fate": 1,
-    "answer without the executive": 2,
+    "answer without the executive": 3,
     "exclude a silent member early": 1,
     "give up a lost ring late": 1,
     "count a device that withholds its vote": 1,
