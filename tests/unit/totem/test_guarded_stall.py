@@ -18,7 +18,7 @@ def token(seq=10, aru=10, aru_addr=0, rtr=(), backlog=0):
 def first_decision(local, arrived, rotation=0.125, *, lagging=False, asked=(), waits_for_all=True):
     """Return the first of 40 such visits that leads to a decision, with that decision.
 
-    If a member is ``lagging``, this node's own aru stands still only briefly.
+    If a member is ``lagging``, this node's own aru stalls only briefly.
     """
     for count in range(1, 41):
         local.now += rotation
