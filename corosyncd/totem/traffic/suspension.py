@@ -1,7 +1,8 @@
 """Suspends the adaptation to loss while it gains nothing. See docs/howto/networks.md, "Backing off".
 
 Behind a rate limiter, a quickly retransmitted token takes each packet that the limiter allows, and no frame ever passes.
-Corosync waits for ``token_retransmit`` instead, and the limiter refills meanwhile.
+Corosync waits for ``token_retransmit`` instead, and the limiter refills meanwhile. On a longer ring the token gets through,
+and brings a new burst of retransmits in every rotation.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import Final
 from corosyncd.backoff import backoff
 
 FUTILE: Final = 1.0
-"""Seconds of late rotations for one missing frame. A shallow queue loses every token too, but spacing helps sooner."""
+"""Seconds of rotations that gain nothing. A shallow queue also holds a frame back, but spacing helps sooner."""
 LONGEST_ROTATION: Final = FUTILE / 12
 """The most that one rotation counts, because spacing, an outage or a slow host can prolong it."""
 FORGIVEN: Final = 0.25
@@ -22,7 +23,7 @@ LONGEST: Final = 300.0
 
 
 class Suspension:
-    """Times the rotations that needed an early retransmit of the token, while a missing frame or the pings were being lost."""
+    """Times the rotations for which one frame stays missing, and those that need an early retransmit while pings are lost."""
 
     __slots__ = ("_began", "_futile", "_until", "_visited_at", "active", "loses_pings")
 
@@ -42,7 +43,7 @@ class Suspension:
         if self.active or not (stuck or self.loses_pings):
             self._futile = 0.0
         else:
-            self._futile += min(now - self._visited_at, LONGEST_ROTATION) if late else -FORGIVEN * self._futile
+            self._futile += min(now - self._visited_at, LONGEST_ROTATION) if stuck or late else -FORGIVEN * self._futile
         self._visited_at = now
         if self._futile >= FUTILE:
             if now - self._until > SHORTEST:

@@ -191,6 +191,14 @@ def test_early_retransmits_stop_for_a_while_if_no_missing_frame_arrives():
     assert member.wait(member.config.token_retransmit - 0.001)
 
 
+@pytest.mark.parametrize(("seconds", "adapts"), [(0.8, True), (1.2, False)])
+def test_adaptation_stops_for_a_missing_frame_although_the_token_is_punctual(seconds, adapts):
+    member = with_frames_sent(1, stall_recovery=0, seqno_unchanged_const=1000)
+    for _ in range(round(seconds / 0.002)):
+        member.visit_lacking(1, after=0.002)
+    assert bool(member.wait(0.05)) == adapts
+
+
 @pytest.mark.parametrize(("limited", "shrinks"), [(0.0, True), (1.5, False)])
 def test_peers_retransmits_shrink_new_frames_except_behind_a_limiter(limited, shrinks):
     member = with_frames_sent(4, netmtu=65536, stall_recovery=0, adaptive_window=0, seqno_unchanged_const=1000)
