@@ -24,7 +24,8 @@ _CAUSES: Final = {
     ),
     "unreachable": (
         "it and {peer} cannot reach each other",
-        "Check firewall rules, VLANs and switch ports between these two, and that each has the other in its nodelist.",
+        "Check firewall rules, VLANs and switch ports between these two, that neither loses packets, "
+        "and that each has the other in its nodelist.",
     ),
     "silent": ("it transmits but never responds", "Check its firewall for incoming traffic."),
     "lossy": ("it loses too many packets", "Check its cable, its switch port and the error counters (ip -s link)."),
@@ -110,6 +111,8 @@ class Quarantine(NamedTuple):
     def advice(self, node: int) -> str:
         """Return the recommended action, in complete sentences."""
         remedy = _CAUSES.get(self.cause, _OTHER_CAUSE)[1]
+        if self.is_carried:  # A node cannot tell loss at its own port from loss everywhere.
+            return f"{remedy} If the other nodes report the same of themselves, check the switch instead, and stop no node."
         return f"{remedy} To readmit it now: corosyncctl quarantine release {node}" if self.held else remedy
 
 

@@ -329,7 +329,8 @@ def _quarantined(case: Case, found: Explanation) -> Explanation:
 
 def _blame_quarantine(case: Case, found: Explanation, node: int, cause: str, peer: int) -> Explanation:
     guessed_stop = found.cause is Cause.STOPPED and found.confidence is not Confidence.CERTAIN
-    if found.cause not in _SYMPTOMS and not guessed_stop:
+    half_heard = found.cause is Cause.FIREWALL and cause == "lossy"
+    if found.cause not in _SYMPTOMS and not guessed_stop and not half_heard:
         return found
     detail = reason(cause, case.name(peer))
     return replace(found, cause=Cause.QUARANTINED, confidence=Confidence.CERTAIN, culprits=(node,), detail=detail)

@@ -21,7 +21,7 @@ _ROOT_CAUSES: Final = ("address-missing", "no-carrier", "name-unresolved", "dupl
 """The findings that account for any other fault on their links."""
 _LIKE_LOSS: Final = ("firewall", "network-failed", "node-flapping", "node-missing", "node-silent", "node-unresponsive")
 _LIKE_LOST_MULTICAST: Final = (*_LIKE_LOSS, "quarantined", "ring-stalled")
-_LIKE_OWN_LOSS: Final = (*_LIKE_LOSS, "link-blocked", "link-down", "packet-loss", "path-mtu")
+_LIKE_OWN_LOSS: Final = (*_LIKE_LOSS, "link-blocked", "link-down", "node-joining", "not-joining", "packet-loss", "path-mtu")
 _OF_ONE_END: Final = _ROOT_CAUSES[:2]
 """The findings that affect a node's link to every peer."""
 

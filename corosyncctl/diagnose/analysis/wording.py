@@ -6,7 +6,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from shlex import quote
 from typing import Final, NamedTuple
 
@@ -235,21 +235,24 @@ def _was_port_closed(case: Case, found: Explanation) -> bool:
 def findings_of(case: Case, explanations: Iterable[Explanation]) -> list[Finding]:
     """Return one finding for each group of nodes that share a cause."""
     groups: dict[tuple[object, ...], list[Explanation]] = defaultdict(list)
+    lost_together: dict[datetime | None, list[int]] = defaultdict(list)
     for each in explanations:
         at = each.at if each.cause in _DEPARTURES else None
         daemon = case.daemon(each.node) if each.node in case.absent else None
         alone = each.node if each.fence and (each.fence.is_cause or not each.at) else None
         cause = each.cause, _was_port_closed(case, each)
         groups[cause, each.partitions or each.confidence, each.culprits, each.detail, at, daemon, alone].append(each)
-    return [_finding(case, group) for group in groups.values()]
+        if each.cause in _OWN_SIDE:  # Heavy loss at this node's port makes each peer look different.
+            lost_together[each.at].append(each.node)
+    return [_finding(case, group, lost_together[group[0].at] if group[0].at else ()) for group in groups.values()]
 
 
-def _finding(case: Case, group: Sequence[Explanation]) -> Finding:
+def _finding(case: Case, group: Sequence[Explanation], lost_together: Sequence[int]) -> Finding:
     found, nodes = min(group, key=lambda each: each.confidence is Confidence.CERTAIN), tuple(each.node for each in group)
     severity = _severity(case, found)
     candidates = _candidates(case, found, absent=severity > Severity.PASS)
     remedy = _remedy(case, found, nodes) if severity > Severity.PASS else None
-    step = _next_step(case, found, nodes, remedy)
+    step = _next_step(case, found, nodes, lost_together, remedy)
     if severity is Severity.PASS and "{remedy}" in _words(case, found).next:
         has_reset_itself = found.fence.is_own_decision if found.fence else found.log_ends
         step = _AFTER_STOP if has_reset_itself else ""  # The daemon has already been restarted.
@@ -339,7 +342,7 @@ def _sequels(case: Case, group: Sequence[Explanation]) -> Iterator[str]:
         yield _SEQUELS.get(cause, _OTHER_SEQUEL).format(names)
 
 
-def _advice(case: Case, found: Explanation, nodes: Sequence[int]) -> str:
+def _advice(case: Case, found: Explanation, nodes: Sequence[int], lost_together: Sequence[int]) -> str:
     """Return the advice that the circumstances suggest, or "" to use that of the cause."""
     if step := chain.next_step(case, found):
         return step
@@ -351,7 +354,7 @@ def _advice(case: Case, found: Explanation, nodes: Sequence[int]) -> str:
         return _SHARED
     if found.partitions and found.cause is Cause.NETWORK:
         return "Check the cables, switches and firewalls between the two sides."
-    if _lost_all_others(case, found, nodes):
+    if _lost_all_others(case, found, nodes) or _lost_all_others(case, found, lost_together):
         return f"Check the network and firewall of {case.name(case.here)} itself first, then what all nodes share."
     return _beyond_the_log(case, found, listed(map(case.name, nodes)))
 
@@ -373,10 +376,10 @@ def _beyond_the_log(case: Case, found: Explanation, names: str) -> str:
     return ""
 
 
-def _next_step(case: Case, found: Explanation, nodes: Sequence[int], remedy: Remedy | None) -> str:
+def _next_step(case: Case, found: Explanation, nodes: Sequence[int], lost_together: Sequence[int], remedy: Remedy | None) -> str:
     if found.node in case.strangers and found.cause is Cause.SETTINGS:
         return "Check that ssh reached the right host, and that it has this cluster's file, then restart its daemon."
-    text = _advice(case, found, nodes).replace("{", "{{").replace("}", "}}") or _words(case, found).next
+    text = _advice(case, found, nodes, lost_together).replace("{", "{{").replace("}", "}}") or _words(case, found).next
     if remedy is None and "{remedy}" in text and found.cause not in _NEED_SYNC:
         text = "Correct the configuration, which prevents a start. To list its problems: corosyncctl config check"
     if remedy and "{remedy}" not in text:

@@ -424,6 +424,35 @@ def test_a_node_with_a_lossy_port_does_not_blame_its_peers(state, finding):
     assert [(each.id, each.nodes) for each in found if each.id != "no-quorum"] == [(finding, (1,))]
 
 
+@pytest.mark.parametrize("handshake", ["unanswered", "answered", "new", "established"])
+@pytest.mark.parametrize(
+    ("snapshot", "lines", "lossy", "state", "finding"),
+    [(ALONE, ISOLATION, 1, "watched", "node-unstable"), (TWO, SILENCE, 3, "held", "quarantined")],
+    ids=["this node", "a peer"],
+)
+def test_a_link_that_half_works_adds_no_finding_for_a_lossy_node(snapshot, lines, lossy, state, finding, handshake):
+    link = ObservedLink(0, "10.0.0.3", handshake in ("new", "established"), handshake=handshake)
+    snapshot = changed(changed(snapshot, 3, links=(link,)), lossy, quarantine=Quarantine(state, "lossy"))
+    found = diagnose(case(snapshot, *lines)).findings
+    assert [(each.id, each.nodes) for each in found if each.id != "no-quorum"] == [(finding, (lossy,))]
+
+
+@pytest.mark.parametrize(
+    ("lines", "own_side"),
+    [((*ISOLATION, (60, START)), True), ((*SILENCE, (30, LEFT.replace("left: 3", "left: 2"))), False)],
+    ids=["together", "in turn"],
+)
+def test_a_node_that_has_lost_all_peers_checks_itself_first_although_it_hears_one(lines, own_side):
+    found = diagnose(case(with_handshake(ALONE, "unanswered", (2, 0)), *lines)).findings
+    steps = {each.id: "of n1 itself first" in each.next_step for each in found if each.id != "no-quorum"}
+    assert steps == {"firewall": own_side, "node-silent": own_side}
+
+
+def test_a_node_that_loses_packets_to_all_peers_allows_for_the_network_before_it_offers_to_stop():
+    (found,) = diagnose(case(changed(view(), 1, quarantine=Quarantine("watched", "lossy")))).findings
+    assert found.next_step.index("stop no node") < found.next_step.index("systemctl stop corosync")
+
+
 @pytest.mark.parametrize(("lossy", "found"), [(1, ["node-unstable"]), (3, ["packet-loss", "node-unstable"])])
 def test_the_mtu_is_not_blamed_where_small_packets_are_lost_too(lossy, found):
     snapshot = changed(view(), 3, links=(ObservedLink(0, "10.0.0.3", True, mtu=900),))
