@@ -31,12 +31,14 @@ PART    ?= 1/1
 BUILD_PYTHON := $(if $(BUILD),PYTHONSAFEPATH=1 PYTHONPATH=$(abspath $(BUILD)):$(CURDIR) )$(BIN)/python
 PYTEST := $(BUILD_PYTHON) -m pytest$(if $(BUILD), --override-ini pythonpath=)
 ON_BUILD := $(if $(BUILD), and not pure)
+COVERED := PYTHONPATH=$(CURDIR)/tests/support/coverage_site $(BIN)/coverage run -m pytest \
+	--hypothesis-profile $(HYPOTHESIS) --numprocesses 2 --dist loadfile --no-loadscope-reorder
 
 # Without cached bytecode, every daemon start and every pytest run would recompile all modules.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo lab test extensive pythons compiled lint types imports docs man samples check interop packages release-check release-status incidents changes monitoring chaos soak replication compare single-faults search reconfigure bounds fuzz mutate bench failover deb wheel format clean diagnosis
+.PHONY: help setup demo lab test extensive coverage pythons compiled lint types imports docs man samples check interop packages release-check release-status incidents changes monitoring chaos soak replication compare single-faults search reconfigure bounds fuzz mutate bench failover deb wheel format clean diagnosis
 
 # List the targets that have a ## comment, and the campaigns of tests/release/steps.py.
 help:
@@ -63,6 +65,15 @@ test: $(STAMP)  ## run the quick tests (90 s; no root needed)
 
 extensive: $(STAMP)  ## run the slower tests that need no root
 	$(PYTEST) -m '($(MARKERS))$(ON_BUILD)' --hypothesis-profile $(HYPOTHESIS) --numprocesses 3 --dist loadfile --no-loadscope-reorder $(CLUSTER) tests/simulation tests/unit tests/fuzz
+
+coverage: $(STAMP)  ## measure branch coverage, with the daemons' processes (15 min; no root needed)
+	rm -rf build/coverage
+	$(COVERED) -m 'not exhaustive' tests/cluster tests/unit
+	$(COVERED) -m 'not extensive' tests/simulation tests/fuzz
+	find build/coverage/data -empty -delete  # left by killed processes
+	$(BIN)/coverage combine --quiet
+	$(BIN)/coverage html --quiet
+	$(BIN)/coverage report
 
 # The tests on the other supported Python versions. Needs root and micromamba.
 pythons: $(STAMP)
