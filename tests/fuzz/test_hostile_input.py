@@ -28,7 +28,9 @@ def target(name: str) -> Target:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("inputs", series((INPUTS // 20, INPUTS)))
-@pytest.mark.parametrize("name", TARGETS)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=pytest.mark.extensive) if name == "ring" else name for name in TARGETS]
+)
 def test_no_input_breaks_a_claim(name: str, inputs: int) -> None:
     report = run(target(name), inputs * SHARES[name] // sum(SHARES.values()), SEED)
     assert report.dropped.total() > report.inputs // 100, "most hostile inputs are counted as dropped or refused"

@@ -82,6 +82,7 @@ def test_a_configuration_counts_once_and_a_fault_only_where_it_finds_somebody() 
     assert 0 < report.faults.total() < len(history.faults)
 
 
+@pytest.mark.extensive
 def test_the_figure_of_one_core_is_told_apart_from_what_all_did_together() -> None:
     report, _ = execute(draw(1, (3, 3), 2.0))
     lines = list(summary([report, report], Spent(cpu_time=2.0, elapsed=1.0, jobs=2)))
@@ -97,6 +98,7 @@ def test_several_processes_find_what_one_finds_in_the_same_order(arguments: list
     assert what_was_found([*arguments, "--jobs", "3"]) == (status, lines)
 
 
+@pytest.mark.extensive
 def test_digest_identifies_the_runs(capsys: pytest.CaptureFixture[str]) -> None:
     for seed in "112":
         assert main(["run", "--digest", "--seeds", seed, "--nodes", "2", "--minutes", "0.01"]) == 0
@@ -203,6 +205,7 @@ def interrupt(*_arguments, **_options):
     raise KeyboardInterrupt
 
 
+@pytest.mark.extensive
 def test_an_interruption_while_shrinking_keeps_the_summary(monkeypatch, capsys):
     monkeypatch.setattr("corosyncsim.__main__.shrink", interrupt)
     assert main(["run", "--seeds", "2", "--nodes", "3", "--minutes", "0.05", "--defect", "deliver a message twice"]) == 130

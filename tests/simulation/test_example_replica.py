@@ -28,6 +28,7 @@ def replicas(cluster: Cluster) -> list[Ledger]:
     return ledgers
 
 
+@pytest.mark.extensive
 def test_replicas_have_the_same_entries_in_the_same_order(simulated_cluster: MakeCluster) -> None:
     cluster = simulated_cluster(3, loss=0.02)
     ledgers = replicas(cluster)
@@ -117,6 +118,7 @@ def test_a_wrong_condition_is_refused(simulated_cluster: MakeCluster) -> None:
         simulated_cluster(3, speed=1)
 
 
+@pytest.mark.extensive
 def test_the_former_module_still_reports_own_deliveries(simulated_cluster):
     with pytest.warns(DeprecationWarning, match="docs.examples.ledger"):
         former = runpy.run_module("docs.example_replica")["Ledger"]

@@ -72,6 +72,7 @@ def test_exit_notice_needs_to_reach_only_one_member() -> None:
     assert failover(cluster, 2) < P95_SECONDS
 
 
+@pytest.mark.extensive
 def test_a_host_that_goes_down_says_nothing_and_is_left_to_the_token_timeout() -> None:
     cluster = formed(plan())
     cluster.nodes[3].host_down()
@@ -81,6 +82,7 @@ def test_a_host_that_goes_down_says_nothing_and_is_left_to_the_token_timeout() -
     assert cluster.run_until(lambda: not cluster.still_apart(), 2.5 * TOKEN)
 
 
+@pytest.mark.extensive
 def test_a_socket_that_a_live_node_rebuilds_costs_no_configuration() -> None:
     cluster = formed(plan(load=IDLE))
     for _ in range(60):
@@ -108,6 +110,7 @@ def test_brief_rejects_change_no_configuration(seed: int, nodes: tuple[int, ...]
     judge(cluster)
 
 
+@pytest.mark.extensive
 def test_node_behind_a_rejecting_firewall_loses_quorum_when_the_others_continue() -> None:
     cluster = formed(plan())
     for other in (1, 2):
@@ -119,6 +122,7 @@ def test_node_behind_a_rejecting_firewall_loses_quorum_when_the_others_continue(
     judge(cluster)
 
 
+@pytest.mark.extensive
 def test_a_run_reports_early_suspicions_and_overlaps() -> None:
     report, _ = execute(plan(Fault(2.0, faults.CRASH, 3.0, (2,)), duration=6.0))
     assert report.violations == ()
@@ -219,6 +223,7 @@ def test_a_crash_does_not_hasten_the_eviction_of_a_paused_node():
     assert configurations(cluster, 1)[-1] == (1, 3, 4, 5)
 
 
+@pytest.mark.extensive
 def test_a_node_that_is_away_while_another_dies_agrees_as_soon_as_it_is_back() -> None:
     """The exit notice waits in the sleeper's socket, and is still true when it wakes up."""
     cluster = formed(plan(nodes=(1, 2, 3, 4)))

@@ -74,6 +74,7 @@ def test_the_past_is_now() -> None:
     assert seen == [5.0]
 
 
+@pytest.mark.extensive
 def test_a_world_that_acts_without_time_passing_is_stuck() -> None:
     kernel = Kernel(1)
 

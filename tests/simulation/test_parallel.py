@@ -27,6 +27,7 @@ def test_results_come_in_the_order_of_the_things_and_an_error_belongs_to_its_own
     assert [one.failure.endswith("ValueError: three is odd") for one in done] == [False, True, False, False]
 
 
+@pytest.mark.extensive
 def test_a_process_that_dies_takes_no_other_with_it() -> None:
     done = list(parallel_map(squared, (4, 5, 6), 2))
     assert [one.result for one in done] == [16, None, 36]

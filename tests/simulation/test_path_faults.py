@@ -65,6 +65,7 @@ def test_fault_breaks_its_paths_until_it_is_healed(line, broken):
     assert wires.broken(2.0) == set()
 
 
+@pytest.mark.extensive
 def test_loss_takes_its_share_and_bursts_take_whole_stretches():
     assert len(Wires("loss percent=40").probe(count=500)) == pytest.approx(0.6 * 500 * len(ALL), rel=0.05)
     wires = Wires("loss percent=40 burst=1s")
@@ -139,6 +140,7 @@ def test_wrong_fault_is_refused(line, why):
         fault_of(command(line), 0.0, plan_of(command("cluster"))[0])
 
 
+@pytest.mark.extensive
 def test_sick_seeds_add_one_fault_of_any_kind_to_an_unchanged_plan():
     sick, usual = (_parser().parse_args(["run", *options]) for options in (CAMPAIGN, CAMPAIGN[:-1]))
     added = []

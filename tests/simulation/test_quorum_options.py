@@ -70,6 +70,7 @@ def test_the_final_queries_wait_for_votes_in_flight(seed):
     assert report.violations == ()
 
 
+@pytest.mark.extensive
 def test_seeds_draw_every_option_and_a_scenario_can_state_them():
     options = _parser().parse_args(["run", *WITHOUT_SICKNESS])
     plans = [_plan(options, seed) for seed in range(1, 61)]

@@ -74,6 +74,7 @@ def has_legal_order(history):
     return False
 
 
+@pytest.mark.extensive
 def test_checker_agrees_with_exhaustive_search():
     random, verdicts = Random(1), []
     for _ in range(300):
@@ -175,6 +176,7 @@ def test_longer_log_of_an_earlier_epoch_must_lose(core_class):
     assert ("confirmed" in world[1].state.data) == (core_class is Core)
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("old", [(), range(1, 6)], ids=["now", "first release"])
 def test_fixed_latency_shows_the_livelock_of_two_returning_replicas(old):
     world = World(5, old=old)
@@ -193,5 +195,6 @@ def test_recovery_under_load_stays_within_its_budgets(seed):
     assert Budgets(seed).run() == []
 
 
+@pytest.mark.extensive
 def test_first_release_exceeds_the_budgets():
     assert any("epochs per fault" in str(Budgets(seed, previous()[0]).run()) for seed in range(1, 100))

@@ -18,6 +18,7 @@ def upgrade(world, node):
     assert world.run(5, world.ready)
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("order", [(1, 2, 3), (3, 2, 1)], ids=["leader first", "leader last"])
 def test_versions_work_together_and_new_features_wait_for_the_last_replica(order, tmp_path, caplog):
     world, items = World(3, machine=ManagedState, old=order, directory=tmp_path), {}

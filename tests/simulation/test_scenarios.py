@@ -41,6 +41,7 @@ def test_there_are_scenarios() -> None:
     assert len(SCENARIOS) >= 20
 
 
+@pytest.mark.extensive
 def test_a_scenario_that_shows_something_else_is_noticed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     text = SCENARIOS[0].read_text("utf-8")
     changed = tmp_path / "changed.txt"

@@ -184,6 +184,7 @@ def test_world_that_cannot_be_judged_fails_the_search(monkeypatch, capsys):
     assert "NOT CHECKED: world 4" in capsys.readouterr().out
 
 
+@pytest.mark.extensive
 def test_worlds_vary_and_can_be_written_as_scenarios():
     worlds = [draw_world(seed) for seed in range(1, 301)]
     assert [world_of([command(str(line)) for line in commands_of(each)]) for each in worlds] == worlds

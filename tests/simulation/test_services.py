@@ -63,6 +63,7 @@ def test_members_hear_the_same_messages_in_the_same_order() -> None:
     assert members[0].deliveries == members[1].deliveries == members[2].deliveries
 
 
+@pytest.mark.extensive
 def test_a_partition_splits_a_group_and_its_end_makes_it_whole() -> None:
     cluster = quiet_cluster()
     first, second, third = group_of_three(cluster)
@@ -73,6 +74,7 @@ def test_a_partition_splits_a_group_and_its_end_makes_it_whole() -> None:
     assert not third.lost
 
 
+@pytest.mark.extensive
 def test_a_killed_engine_costs_its_own_programs_their_connection_and_nobody_elses() -> None:
     cluster = quiet_cluster()
     first, second, third = group_of_three(cluster)
@@ -84,6 +86,7 @@ def test_a_killed_engine_costs_its_own_programs_their_connection_and_nobody_else
     assert cluster.run_until(lambda: first.members == (first.place, second.place, again.place), 5.0)
 
 
+@pytest.mark.extensive
 def test_engine_crash_shows_one_ring_with_same_members() -> None:
     cluster = quiet_cluster()
     members = group_of_three(cluster)
@@ -98,6 +101,7 @@ def test_engine_crash_shows_one_ring_with_same_members() -> None:
         assert not member.lost
 
 
+@pytest.mark.extensive
 def test_a_node_that_crashes_comes_back_and_its_programs_with_it() -> None:
     cluster = quiet_cluster()
     first, _, _ = group_of_three(cluster)
@@ -109,6 +113,7 @@ def test_a_node_that_crashes_comes_back_and_its_programs_with_it() -> None:
     assert cluster.run_until(lambda: again.place in first.members, 5.0)
 
 
+@pytest.mark.extensive
 def test_a_node_that_is_stopped_says_goodbye_and_its_group_is_told() -> None:
     cluster = quiet_cluster()
     first, _, third = group_of_three(cluster)
@@ -117,6 +122,7 @@ def test_a_node_that_is_stopped_says_goodbye_and_its_group_is_told() -> None:
     assert third.lost
 
 
+@pytest.mark.extensive
 def test_the_quiet_phase_waits_for_groups_of_any_name() -> None:
     played, runner = perform("cluster nodes=1,2 services=yes\nprogram 1 a\njoin a replicas\nsay a hello\ncheck\n")
     assert "hears hello" in played
@@ -138,6 +144,7 @@ def test_a_bare_ring_serves_no_programs() -> None:
         cluster.program(next(iter(cluster.nodes)))
 
 
+@pytest.mark.extensive
 def test_final_replies_that_never_converge_are_reported(monkeypatch):
     replies = count()
     monkeypatch.setattr(population, "_comparable", lambda _answer: next(replies))

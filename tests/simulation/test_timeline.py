@@ -40,6 +40,7 @@ def data(page: str) -> Any:
     return json.loads(found[1])
 
 
+@pytest.mark.extensive
 def test_page_shows_the_runs_events() -> None:
     report, history = execute(PLAN)
     drawn = data(timeline.draw("a run", "of </script> nodes", history, report.violations, report.simulated))
@@ -90,6 +91,7 @@ def test_a_page_of_a_node_that_has_installed_nothing_is_drawn() -> None:
     assert data(timeline.draw("a run", "", history, report.violations, report.simulated))["nodes"]
 
 
+@pytest.mark.extensive
 def test_a_page_needs_nothing_but_itself(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     page = tmp_path / "run.html"
     assert main(["replay", "4", "--minutes", "0.02", "--html", str(page)]) == 0

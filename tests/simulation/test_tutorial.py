@@ -57,6 +57,7 @@ def test_a_partition_leaves_two_simple_dictionaries(simulated_cluster: MakeClust
     assert third.data == {"colour": "blue"}
 
 
+@pytest.mark.extensive
 def test_a_minority_refuses_changes_and_catches_up(simulated_cluster: MakeCluster) -> None:
     cluster = simulated_cluster(3)
     replicas = first, second, third = [replicated(cluster, node_id)[0] for node_id in cluster.nodes]

@@ -146,6 +146,7 @@ def test_every_drawn_scenario_can_run_on_every_ring():
         assert scenario.load.window or not scenario.load.senders
 
 
+@pytest.mark.extensive
 def test_sick_node_scenarios_cover_every_sickness_and_strike_only_nodes_that_are_up():
     scenarios = list(map(generator.draw, generator.SICK_SEEDS))
     assert {each.faults[0].kind for each in scenarios[:40]} == set(generator.SICKNESSES)

@@ -33,6 +33,7 @@ IGNORED = {
 }
 
 
+@pytest.mark.extensive
 def test_every_ignored_setting_produces_one_warning(tmp_path):
     for path, section in schema.SECTIONS.items():
         for name, setting in section.settings().items():

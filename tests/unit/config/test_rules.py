@@ -231,6 +231,7 @@ def test_a_link_local_address_keeps_its_interface(tmp_path: Path) -> None:
     assert loaded.local == RingNode(1, 2, "", {0: "fe80::2%lo"})
 
 
+@pytest.mark.extensive
 def test_more_than_384_nodes_are_refused(tmp_path: Path) -> None:
     entries = [f"ring0_addr: 10.0.{n // 250}.{n % 250}, nodeid: {n + 1}" for n in range(385)]
     (problem,) = load_text(tmp_path, nodes(*entries), hint="1").errors

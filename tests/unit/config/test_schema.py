@@ -277,6 +277,7 @@ def test_keys_of_the_other_sections(section: str, key: str, value: Value, tmp_pa
     assert value_of(tmp_path, with_section(section + "\n"), key) == value
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(
     ("section", "key", "status"),
     [

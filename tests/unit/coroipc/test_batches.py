@@ -117,6 +117,7 @@ def test_timed_sends_never_block_on_a_full_socket(server, batch, untimed):
     server.expect("gone", counted=sent)
 
 
+@pytest.mark.extensive
 def test_cancelled_asyncio_send_has_sent_nothing(server):
     async def program():
         async with AsyncLibrary(SERVICE, bytes, socket_directory=server.directory) as connection:

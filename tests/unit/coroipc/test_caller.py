@@ -130,6 +130,7 @@ def test_a_connection_takes_one_descriptor(server: ServerProcess) -> None:
     assert len(os.listdir("/proc/self/fd")) == before
 
 
+@pytest.mark.extensive
 def test_a_killed_server_is_a_library_error_and_its_files_are_removed() -> None:
     with running_server() as server:
         caller = server.caller()
@@ -248,6 +249,7 @@ def test_a_killed_server_ends_asyncio_calls_and_events() -> None:
         asyncio.run(scenario(server))
 
 
+@pytest.mark.extensive
 def test_asyncio_without_a_server_is_a_library_error() -> None:
     async def scenario(server: ServerProcess) -> None:
         caller = server.async_caller()

@@ -175,6 +175,7 @@ def test_asyncio_cancellation_with_a_stopped_server_leaves_no_thread(server):
     asyncio.run(program())
 
 
+@pytest.mark.extensive
 def test_pending_events_do_not_starve_the_event_loop(server):
     async def program():
         async with server.async_caller() as caller:

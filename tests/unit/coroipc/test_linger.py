@@ -120,6 +120,7 @@ def test_events_that_the_client_leaves_unread_do_not_end_its_burst(host):
     assert sender.send(later=[3]) == 4
 
 
+@pytest.mark.extensive
 def test_a_hundred_senders_share_one_millisecond_per_turn(host):
     senders = [streaming(host) for _ in range(100)]
     for turn in (1, 2):

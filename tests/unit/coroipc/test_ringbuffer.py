@@ -265,6 +265,7 @@ _steps = st.lists(
 )
 
 
+@pytest.mark.extensive
 @settings(max_examples=examples(150))
 @given(_steps)
 def test_the_ring_is_a_bounded_queue(steps: list[tuple[str, object]]) -> None:

@@ -154,6 +154,7 @@ def test_waiting_uses_the_wall_clock_as_c_peers_do() -> None:
     assert time.time() - before >= 0.05
 
 
+@pytest.mark.extensive
 def test_clients_need_neither_posix_ipc_nor_sysv_ipc() -> None:
     code = "import sys, coroipc.caller; sys.exit(any(name in sys.modules for name in ('posix_ipc', 'sysv_ipc')))"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

@@ -35,6 +35,7 @@ def _events(number: int, size: int) -> bytes:
     return request(EVENTS, struct.pack("<II", number, size))
 
 
+@pytest.mark.extensive
 def test_a_client_is_authorised_by_its_real_ids_and_finds_its_files() -> None:
     with running_server() as server:
         client = server.raw_client()
@@ -100,6 +101,7 @@ def test_a_client_that_does_not_read_is_reported_and_then_disconnected_alone() -
         assert other.call(request(ECHO, b"x"), PATIENCE) == response(ECHO, body=b"x")
 
 
+@pytest.mark.extensive
 def test_requests_wait_in_the_ring_while_flow_control_stops_them() -> None:
     with running_server(budget=0) as server, server.caller() as caller:
         for _ in range(300):
@@ -149,6 +151,7 @@ def test_requests_that_a_client_sent_before_it_ended_are_handled_within_the_budg
         assert [bytes.fromhex(body) for body in report["bodies"]] == [b"%d" % number for number in range(300)]
 
 
+@pytest.mark.extensive
 def test_a_killed_client_is_drained_and_cleaned_up() -> None:
     code = (
         "import sys; from coroipc.caller import BlockingCaller; from coroipc.messages import request\n"
@@ -495,6 +498,7 @@ def test_connection_burst_does_not_starve_clients(tmp_path: Path) -> None:
             peer.close()
 
 
+@pytest.mark.extensive
 def test_an_orderly_end_removes_files_and_socket() -> None:
     with running_server() as server, server.caller():
         assert server.stop() == {"what": "closed", "active": 0, "closed_count": 1}

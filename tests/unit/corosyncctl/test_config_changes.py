@@ -131,6 +131,7 @@ def test_a_current_node_updates_a_stale_one(cluster, state):
     assert cluster.files[3] == CHANGED
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(("token", "warned"), [(3000, False), (10000, True)])
 def test_a_token_that_outgrows_the_devices_timeout_is_reported(cluster, capsys, token, warned):
     device = "quorum:\n  device: {model: net, votes: 1, timeout: 10700, net: {host: q}}"

@@ -44,6 +44,7 @@ def quorum_of(text, name=PATH):
     return {key.removeprefix("quorum."): value for key, value in edits.settings_of(name, text).items() if "quorum." in key}
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(("nodes", "option", "algorithm"), [(2, "", "ffsplit"), (3, "", "lms"), (4, "--algorithm lms", "lms")])
 def test_every_node_gets_one_certificate_and_the_right_algorithm(cluster, capsys, nodes, option, algorithm):
     cluster.form(*range(1, nodes + 1), two_node=nodes == 2)
@@ -53,6 +54,7 @@ def test_every_node_gets_one_certificate_and_the_right_algorithm(cluster, capsys
     assert SECRET not in "".join(capsys.readouterr())
 
 
+@pytest.mark.extensive
 def test_repeating_the_command_does_not_interrupt_the_device(cluster):
     assert run(ADD) == 0
     cluster.calls.clear()
@@ -193,6 +195,7 @@ def test_removal_turns_two_node_on_only_with_consent(cluster, option):
     assert (cluster.running, cluster.certified) == ({}, set())
 
 
+@pytest.mark.extensive
 def test_a_device_that_quorum_depends_on_stops_after_the_reload(cluster):
     assert run(ADD) == 0
     cluster.members.remove(2)
@@ -273,6 +276,7 @@ def test_a_dry_run_does_not_configure_a_new_server(cluster):
     assert (run(f"{ADD} --dry-run"), ("configure-server", 0) in cluster.calls) == (0, False)
 
 
+@pytest.mark.extensive
 def test_a_rerun_sets_the_timeout_although_the_server_is_no_longer_new(cluster):
     set_timers(cluster, "token: 1800")
     cluster.server, cluster.failing = cluster.server._replace(is_new=True), {("write", 2)}
@@ -282,6 +286,7 @@ def test_a_rerun_sets_the_timeout_although_the_server_is_no_longer_new(cluster):
     assert {quorum_of(text)["device.timeout"] for text in cluster.files.values()} == {"5600"}
 
 
+@pytest.mark.extensive
 def test_the_timeout_of_a_running_device_is_not_changed(cluster):
     assert run(ADD) == 0
     cluster.server = cluster.server._replace(coefficient=2.25)
@@ -306,6 +311,7 @@ def test_the_administrator_s_server_options_are_preserved(before, after):
     assert server_options.with_coefficient(before, 2.25) == server_options.with_coefficient(after, 2.25) == after
 
 
+@pytest.mark.extensive
 def test_a_dry_run_shows_the_votes_after_the_algorithm_has_changed(cluster, capsys):
     assert (run("device add arbiter"), run(f"{node_add(3)} --dry-run")) == (0, 0)
     output = capsys.readouterr().out

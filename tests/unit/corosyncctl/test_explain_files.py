@@ -105,6 +105,7 @@ FORMS = {
 }
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("form", FORMS)
 def test_storage_does_not_change_the_answer(explain, form):
     out, err = explain(FORMS[form])
@@ -165,6 +166,7 @@ def test_log_without_years_takes_them_from_another_across_new_year(explain):
     assert "disagree" not in out
 
 
+@pytest.mark.extensive
 def test_later_restarts_hide_nothing_and_each_incident_can_be_chosen(explain):
     logs = fenced()
     for _ in range(12):

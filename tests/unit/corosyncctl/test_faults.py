@@ -123,6 +123,7 @@ def test_a_file_without_events_is_an_error_and_escapes_stay_text(tmp_path, capsy
     assert capsys.readouterr().out.endswith("\\x1b[7m\n")
 
 
+@pytest.mark.extensive
 def test_a_report_without_a_daemon_has_no_key_and_can_be_explained(tmp_path, monkeypatch, capsys):
     secret, file, bundle = "0123456789abcdef" * 8, tmp_path / "corosync.yaml", tmp_path / "report.tar.gz"
     log = tmp_path / "log"
@@ -148,6 +149,7 @@ def test_a_report_without_a_daemon_has_no_key_and_can_be_explained(tmp_path, mon
     assert "is not a bundle" in capsys.readouterr().err
 
 
+@pytest.mark.extensive
 def test_doctor_does_without_an_unreadable_flight_record(tmp_path, monkeypatch, capsys):
     file = tmp_path / "corosync.yaml"
     file.write_text(

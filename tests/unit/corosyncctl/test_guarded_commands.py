@@ -57,6 +57,7 @@ def veto(monkeypatch):
     monkeypatch.setattr(proxmox, "check", lambda _nodes, _step, verdict: verdict.refuse("the guard objects"))
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("option", ["", "--dry-run"])
 @pytest.mark.parametrize("command", OVER_SSH)
 def test_an_objection_stops_a_cluster_command_before_any_change(veto, monkeypatch, capsys, command, option):

@@ -13,6 +13,7 @@ def test_each_command_is_in_one_group():
     assert sorted(name for names in GROUPS.values() for name in names) == sorted(COMMANDS)
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("command", sorted({*COMMANDS, *commands(parser(None))}))
 def test_the_example_of_each_command_parses(capsys, command):
     with pytest.raises(SystemExit, match="0"):

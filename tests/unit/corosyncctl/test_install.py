@@ -14,6 +14,7 @@ from corosyncctl.__main__ import main
 from corosyncctl.commands.install import COMMANDS, Item, items, next_steps, package_of
 
 
+@pytest.mark.extensive
 def test_everything_is_put_in_place_and_removed_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     install = ["install", "--root", str(tmp_path), "--yes"]
     assert main(install) == 0
@@ -35,6 +36,7 @@ def test_everything_is_put_in_place_and_removed_again(tmp_path: Path, capsys: py
     assert [path for path in tmp_path.rglob("*") if not path.is_dir()] == []
 
 
+@pytest.mark.extensive
 def test_a_strict_umask_does_not_hide_the_files_from_other_users(tmp_path):
     before = os.umask(0o077)
     try:
@@ -45,6 +47,7 @@ def test_a_strict_umask_does_not_hide_the_files_from_other_users(tmp_path):
     assert modes == {(True, 0o755), (False, 0o644)}
 
 
+@pytest.mark.extensive
 def test_what_others_have_made_stays(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     theirs = tmp_path / "usr/sbin/corosync-cfgtool"
     theirs.parent.mkdir(parents=True)
@@ -78,11 +81,13 @@ def test_a_link_to_an_older_environment_is_replaced(tmp_path: Path) -> None:
     assert link.readlink() == Path("/opt/new/bin/corosyncctl")
 
 
+@pytest.mark.extensive
 def test_the_script_for_openrc_can_be_executed(tmp_path: Path) -> None:
     assert main(["install", "--root", str(tmp_path), "--openrc", "--yes"]) == 0
     assert os.access(tmp_path / "etc/init.d/corosync", os.X_OK)
 
 
+@pytest.mark.extensive
 def test_a_file_that_no_package_owns(tmp_path: Path) -> None:
     (tmp_path / "mine").touch()
     assert package_of(tmp_path / "mine") is None
@@ -98,6 +103,7 @@ def test_a_page_that_a_package_has_compressed_belongs_to_it(tmp_path: Path, monk
     assert package_of(tmp_path / "corosync.8") == "corosync"
 
 
+@pytest.mark.extensive
 def test_missing_directories_are_created_and_existing_ones_keep_their_mode(tmp_path):
     (tmp_path / "etc/corosync").mkdir(mode=0o700, parents=True)
     assert main(["install", "--root", str(tmp_path), "--openrc", "--yes"]) == 0
@@ -105,6 +111,7 @@ def test_missing_directories_are_created_and_existing_ones_keep_their_mode(tmp_p
     assert [(tmp_path / name).stat().st_mode & 0o777 for name in names] == [0o700, 0o755, 0o755, 0o755]
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(("content", "stays"), [("# Installed by corosyncctl.\n", False), ("# Debian's\n", True)])
 def test_our_former_logrotate_rule_makes_way_for_debian_s(tmp_path, content, stays):
     former = tmp_path / "etc/logrotate.d/corosync"
@@ -121,6 +128,7 @@ def test_older_logrotate_gets_only_directives_that_it_knows(monkeypatch, output,
     assert ("\tignoreduplicates\n" in rule) == has_it
 
 
+@pytest.mark.extensive
 def test_conffiles_are_the_same_in_every_environment(tmp_path):
     """Otherwise dpkg would stop at a prompt when the package replaces a virtual environment."""
     assert main(["install", "--root", str(tmp_path), "--yes"]) == 0

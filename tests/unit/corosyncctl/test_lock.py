@@ -49,6 +49,7 @@ def new_lock(tmp_path, monkeypatch):
         yield make
 
 
+@pytest.mark.extensive
 def test_a_second_command_is_told_the_holder_and_keeps_nothing(new_lock, monkeypatch, tmp_path):
     monkeypatch.setattr(lock, "WAIT_SECONDS", 0)
     assert new_lock().acquire([B, C]) == {}
@@ -113,6 +114,7 @@ def test_a_silent_host_is_given_up_before_its_lease_ends(new_lock, monkeypatch):
         mine.verify()
 
 
+@pytest.mark.extensive
 def test_a_step_that_arrives_after_the_lock_has_passed_on_is_refused(new_lock, monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path / "a")
     first = new_lock()

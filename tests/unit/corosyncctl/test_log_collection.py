@@ -47,6 +47,7 @@ def fetched():
     return remote.records_of(case, remote.Ssh())[2]
 
 
+@pytest.mark.extensive
 def test_the_configured_file_and_its_predecessor_are_read_past_a_flood(peer, tmp_path):
     (tmp_path / "a log.1.gz").write_bytes(gzip.compress(logged(START).encode()))
     (tmp_path / "a log").write_text("\0" * 100 + logged(KILLED) + logged("Retransmit List: 1a") * 20_000)
@@ -96,6 +97,7 @@ def test_explain_takes_a_nodes_lines_from_a_central_syslog_file(tmp_path, monkey
     assert "node1 killed its daemon (sick)" in capsys.readouterr().out
 
 
+@pytest.mark.extensive
 def test_the_local_log_is_read_when_corosync_is_down(tmp_path):
     (tmp_path / "log").write_text(f"{NOW.astimezone():%b %d %H:%M:%S} error   [CFG   ] {KILLED}\n")
     (tmp_path / "corosync.conf").write_text(

@@ -105,6 +105,7 @@ def departures(case, node=None):
     return [each for outage in found.outages for each in outage.departures]
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("story", LOGS)
 def test_whole_logs(tmp_path, story):
     assert told(read(tmp_path, LOGS[story])) == TRUTHS[story]

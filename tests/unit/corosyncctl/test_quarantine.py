@@ -128,6 +128,7 @@ def test_doctor_and_the_page_report_it_instead_of_differing_node_lists(snapshot)
     assert all(WHY in text and UNTIL in text for text in (problem.summary, findings["quarantine"].measured))
 
 
+@pytest.mark.extensive
 def test_the_quarantined_node_does_not_blame_its_network(ctl):
     events = record((99, ALL), (90, LEFT.replace("left: 3", "left: 2 3")))
     for line in ("explain", "explain n1", "explain n2"):

@@ -145,6 +145,7 @@ def test_a_whole_cluster_may_grow_and_shrink_by_one_node(count, options):
     assert judge(large, small, leaver=count + 1) == ""
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(
     ("old", "new", "circumstances", "reason"),
     [
@@ -272,6 +273,7 @@ def test_a_large_cluster_is_judged_in_seconds():
     assert time.process_time() - started < 5
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("asked", [1, 2, 4])
 @pytest.mark.parametrize("voting", [(), (1,), (2,), (1, 2), (1, 3, 4), (1, 2, 3, 4)], ids=str)
 def test_any_node_predicts_the_worst_off_survivor(asked, voting):

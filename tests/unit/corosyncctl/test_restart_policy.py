@@ -34,12 +34,14 @@ def systemd_reports(host, *properties):
     write(host, {"bin/systemctl": "#!/bin/sh\n" + "".join(f"echo '{line}'\n" for line in ("LoadState=loaded", *properties))})
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("options", [[], ["--openrc"]])
 def test_installed_files_do_not_restart_the_daemon(host, options):
     assert main(["install", "--root", str(host), "--yes", *options]) == 0
     assert find(host) is None
 
 
+@pytest.mark.extensive
 def test_install_replaces_the_unit_of_0_1_0_and_the_daemon_warns_until_then(host):
     write(host, {PACKAGED: OLD_UNIT})
     assert "corosyncctl install" in outdated_unit.warning(host / PACKAGED)

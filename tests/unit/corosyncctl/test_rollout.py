@@ -40,6 +40,7 @@ def test_a_rerun_accepts_the_name_of_the_node_that_it_has_removed(cluster, capsy
     assert "n3 has already been removed" in capsys.readouterr().out
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(
     ("state", "line", "reason"),
     [
@@ -145,6 +146,7 @@ def test_only_the_last_node_gets_two_node_while_its_partner_stops(cluster):
     assert cluster.changes() == [("stand-alone", 1), ("retire", 2), ("write", 1), ("reload", 1)]
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("interrupted", [False, True])
 def test_a_second_node_gets_its_vote_once_it_has_joined(cluster, interrupted):
     cluster.form(1)
@@ -185,6 +187,7 @@ def test_every_distinct_diff_and_warning_is_shown(cluster, capsys):
     assert (output.count("+  token: 2600"), output.count("-# Mine."), output.count("Warning: odd (on n2)")) == (2, 1, 1)
 
 
+@pytest.mark.extensive
 def test_a_comment_that_was_deleted_on_this_node_needs_no_force(cluster):
     cluster.files |= dict.fromkeys((2, 3), FILE + "# Obsolete.\n")
     cluster.failing = {("write", 3)}

@@ -86,6 +86,7 @@ def test_a_command_finds_the_programs_that_its_path_lacks():
     assert {"/usr/sbin", "/sbin"} <= set(path.split(":"))
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(
     "tools",
     [

@@ -142,6 +142,7 @@ def test_a_host_that_has_replied_is_asked_again_after_an_outage(install):
         assert client.run({HOST: ["true"]})[HOST].unreachable is not is_up
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(("address", "logins"), [("127.0.0.1", 1), ("127.0.0.2", 2)])
 def test_a_refused_login_is_tried_once_on_each_network(install, tmp_path, address, logins):
     refuse = f'echo >>{tmp_path}/logins; echo "Permission denied (publickey)." >&2; exit 255'

@@ -22,6 +22,7 @@ def cluster(new_cluster):
     return new_cluster()
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(("line", "order"), [(["restart", "--all"], [1, 3, 2]), (UPGRADE, [3, 2, 1])])
 def test_restart_takes_the_dc_last_unless_this_node_may_lose_corosyncctl(cluster, line, order):
     cluster.dc, cluster.candidates = 2, {}
@@ -30,6 +31,7 @@ def test_restart_takes_the_dc_last_unless_this_node_may_lose_corosyncctl(cluster
     assert not any(cluster.records.values())
 
 
+@pytest.mark.extensive
 def test_a_repeated_command_says_that_there_is_nothing_to_do(cluster, capsys):
     for line in ("stop n3", "start n3", "config set totem.join=60", " ".join(READDRESS)):
         for is_repeated in (False, True):
@@ -37,6 +39,7 @@ def test_a_repeated_command_says_that_there_is_nothing_to_do(cluster, capsys):
             assert ("There is nothing to do." in capsys.readouterr().out) == is_repeated, line
 
 
+@pytest.mark.extensive
 def test_corosync_that_encrypts_by_default_may_restart_as_itself(cluster):
     cluster.installed, cluster.version = (dict.fromkeys(cluster.members, "Corosync 3.2.0") for _ in range(2))
     cluster.extra = {"encrypts_by_default": True}
@@ -94,6 +97,7 @@ def test_restart_leaves_a_stopped_node_stopped(cluster, capsys):
     assert "n3 was stopped and stays so, without the command" in capsys.readouterr().out
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("found", [{}, {"maintenance-mode": "false"}, {"maintenance-mode": "true"}])
 def test_maintenance_mode_is_restored_as_found(cluster, found):
     cluster.properties = dict(found)
@@ -103,6 +107,7 @@ def test_maintenance_mode_is_restored_as_found(cluster, found):
     assert (cluster.properties, cluster.transient[2]) == (found, {"master-db": "1000"})
 
 
+@pytest.mark.extensive
 def test_a_node_in_maintenance_is_restarted_in_maintenance_mode(cluster):
     cluster.permanent[3] = {"maintenance": "true"}
     assert main(["restart", "--all", "--maintenance"]) == 0
@@ -110,6 +115,7 @@ def test_a_node_in_maintenance_is_restarted_in_maintenance_mode(cluster):
     assert (cluster.properties, cluster.permanent[3]) == ({}, {"maintenance": "true"})
 
 
+@pytest.mark.extensive
 def test_transient_standby_survives_without_a_gap(cluster):
     cluster.transient[2], cluster.permanent[3] = {"standby": "on", "master-db": "1"}, {"standby": "on"}
     assert main(["restart", "--all"]) == 0
@@ -117,6 +123,7 @@ def test_transient_standby_survives_without_a_gap(cluster):
     assert cluster.accepted_resources == {1}
 
 
+@pytest.mark.extensive
 def test_failed_command_leaves_one_node_down_and_maintenance_on(cluster, capsys):
     cluster.failing_command = {3}
     assert main([*UPGRADE, "--maintenance"]) == 1
@@ -140,6 +147,7 @@ def test_start_gives_up_a_failed_restart(cluster):
     assert (cluster.transient[2], cluster.permanent[2]) == ({"standby": "on"}, {})
 
 
+@pytest.mark.extensive
 def test_giving_up_forgets_the_finished_nodes(cluster):
     cluster.failing_command = {3}
     assert (main(UPGRADE), main(["start", "n3"])) == (1, 0)
@@ -177,6 +185,7 @@ def test_start_only_warns_of_a_link_that_stays_down(cluster, monkeypatch, capsys
     assert "Warning: on n2, link 1 to n1 is down" in capsys.readouterr().out
 
 
+@pytest.mark.extensive
 def test_standby_set_after_a_failure_is_kept(cluster):
     cluster.failing_command = {2}
     assert main(UPGRADE) == 1
@@ -185,6 +194,7 @@ def test_standby_set_after_a_failure_is_kept(cluster):
     assert cluster.permanent[2] == {"standby": "on"}
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(("command", "age", "repeated"), [(NEW, 60, False), (NEW, 90000, True), ("another", 60, True)])
 def test_only_the_same_recent_command_is_resumed(cluster, command, age, repeated):
     cluster.failing_command = {3}
@@ -224,6 +234,7 @@ def changed(old, new):
     return {"files": {1: FILE, 2: FILE.replace(old, new), 3: FILE}}
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(
     ("state", "line", "reason"),
     [
@@ -304,6 +315,7 @@ def test_a_named_instance_never_controls_the_hosts_services(cluster, monkeypatch
     assert (main(["stop", "--all"]), cluster.calls) == (1, [])
 
 
+@pytest.mark.extensive
 def test_proxmox_nodes_can_be_restarted_while_ha_is_idle(cluster):
     cluster.extra = {"proxmox": True}
     assert main(["restart", "--all"]) == 0
@@ -324,6 +336,7 @@ def test_stop_all_stops_every_pacemaker_before_any_daemon(cluster, monkeypatch):
     assert cluster.services == ONLINE
 
 
+@pytest.mark.extensive
 def test_restart_waits_for_links_that_were_up(cluster, monkeypatch, capsys):
     monkeypatch.setattr(rollout, "SETTLE_SECONDS", 0.01)
     monkeypatch.setattr("corosyncctl.stack.cluster.SETTLE_TOKENS", 0)
@@ -356,6 +369,7 @@ def readdressed(cluster):
     return len(versions) == 1 and all(settings_of(PATH, text) | {"totem.config_version": ""} == wanted for text in files)
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("name", ["n1", "n2"])
 def test_node_set_changes_only_the_address(cluster, name):
     number = name[1]

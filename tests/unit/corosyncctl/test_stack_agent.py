@@ -148,6 +148,7 @@ def test_status_reports_a_record_that_a_rerun_would_use(tmp_path, monkeypatch, c
     assert ("restart-unfinished" in capsys.readouterr().out) is reported
 
 
+@pytest.mark.extensive
 def test_start_knows_the_other_units_that_stop_took_down(host, monkeypatch):
     monkeypatch.setattr(init_system, "has", lambda name: name != "uninstalled")
     monkeypatch.setattr(inspection, "inspect", lambda *_: Mock(daemon="stopped", files={}))

@@ -30,6 +30,7 @@ def after(cluster, operation, action):
     setattr(cluster, operation, lambda node, request: (original(node, request), action(node))[0])
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("line", STOPPING_N2)
 def test_the_only_host_of_a_resource_stops_only_if_its_outage_is_allowed(cluster, capsys, line):
     cluster.candidates[WEB] = [2]
@@ -45,6 +46,7 @@ def test_a_shutdown_that_may_hang_is_not_requested(cluster, line, forecast):
     assert (main(line), cluster.changes()) == (1, [])
 
 
+@pytest.mark.extensive
 def test_stopped_resources_and_old_failures_need_no_option(cluster, capsys):
     cluster.candidates["broken", False], cluster.failures = [], [failure("broken", 2)]
     assert main([*UPGRADE, "--dry-run"]) == 0
@@ -53,6 +55,7 @@ def test_stopped_resources_and_old_failures_need_no_option(cluster, capsys):
     assert capsys.readouterr().out.endswith(f"n1, n2 and n3: {OLD} → {NEW}.\n")
 
 
+@pytest.mark.extensive
 def test_a_bad_upgrade_spares_the_last_good_node(cluster, capsys):
     after(cluster, "stack_run", cluster.broken.add)
     assert main(UPGRADE) == 1
@@ -67,6 +70,7 @@ def test_a_stop_is_undone_if_no_node_takes_over(cluster):
     assert (main(["stop", "n1", "--force"]), cluster.members) == (0, {2, 3})
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("options", [["--allow-outage", "web"], ["--maintenance"]])
 def test_a_resource_that_does_not_return_ends_the_restart_and_its_reruns(cluster, capsys, options):
     cluster.candidates[WEB] = [2]
@@ -86,11 +90,13 @@ def test_a_lost_instance_of_a_clone_ends_the_restart(cluster, capsys):
     assert "fs no longer runs on n2" in capsys.readouterr().err
 
 
+@pytest.mark.extensive
 def test_a_resource_that_is_disabled_meanwhile_is_not_lost(cluster):
     after(cluster, "stack_run", lambda _: cluster.candidates.clear())
     assert main(UPGRADE) == 0
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("catches_up", [True, False])
 def test_the_primary_waits_for_its_replica(cluster, monkeypatch, capsys, catches_up):
     monkeypatch.setattr(rollout, "FIRST_EXPLAIN_SECONDS", -1)
@@ -130,6 +136,7 @@ def test_a_resource_that_begins_to_crash_on_an_upgraded_node_ends_the_restart(cl
     assert "Failed action: web on n2" in capsys.readouterr().out
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(("line", "status"), [(["start", "n2"], 1), ([*UPGRADE, "--force"], 0)])
 def test_a_lost_resource_is_reported_when_giving_up_and_accepted_by_a_forced_rerun(cluster, line, status):
     cluster.candidates[WEB] = [2]
@@ -143,6 +150,7 @@ def test_an_instance_on_a_node_that_has_left_service_is_not_lost(cluster):
     assert main(["restart", "n2", "--run", NEW]) == 0
 
 
+@pytest.mark.extensive
 def test_a_failed_replica_is_restarted_before_its_primary(cluster):
     cluster.dc, cluster.candidates[PRIMARY], cluster.failures = 2, [1], [failure("db", 2)]
     after(cluster, "stack_start", lambda node: node == 2 and cluster.candidates[PRIMARY].append(2))

@@ -27,6 +27,7 @@ def test_restart_is_pending_only_if_the_daemons_are_known_to_differ(running, ins
     assert versions.restart_pending(running, installed) is pending
 
 
+@pytest.mark.extensive
 def test_the_installed_daemon_is_the_one_that_the_unit_starts(tmp_path, monkeypatch):
     program = tmp_path / "corosync"
     program.write_text("#!/bin/sh\necho \"Corosync Cluster Engine, version '3.1.9'\"\n")

@@ -53,6 +53,7 @@ print("ended:", bool(select.select([client], [], [], 0)[0]))
 """
 
 
+@pytest.mark.extensive
 def test_client_sockets_are_kept_from_new_engines_and_shut_down_at_the_end():
     done = subprocess.run([sys.executable, "-c", WITH_A_CLIENT], capture_output=True, text=True, timeout=90, check=True)
     assert done.stdout.splitlines() == ["inherited: False", "inherited: False", "ended: False", "ended: True"], done.stderr

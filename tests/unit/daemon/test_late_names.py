@@ -90,6 +90,7 @@ def test_the_ring_learns_of_a_peer_when_its_link_is_up_or_after_a_token_timeout(
     ring.set_nodes.assert_called_once_with({1: "10.0.0.1", 2: "10.0.0.2"}, now)
 
 
+@pytest.mark.extensive
 def test_a_child_process_resolves_the_name_and_the_status_is_cleared(tmp_path, monkeypatch):
     text = MINIMAL.replace("10.84.0.2", "localhost").replace("udpu", "udpu\n  ip_version: ipv4")
     reload = SimpleNamespace(outcome=load_text(tmp_path, text, starting=True))
@@ -170,6 +171,7 @@ in_child(lambda: b"")
 """
 
 
+@pytest.mark.extensive
 def test_stop_signal_survives_helper_fork():
     done = subprocess.run([sys.executable, "-c", SIGNAL_DURING_FORK], capture_output=True, timeout=DEADLINE, check=False)
     assert (done.returncode, done.stderr) == (7, b"")
@@ -201,6 +203,7 @@ def test_an_interrupted_helper_start_restores_the_signal_mask_and_closes_its_pip
     assert (mask, os.listdir("/proc/self/fd")) == before
 
 
+@pytest.mark.extensive
 def test_a_lookup_that_never_returns_ends_the_process_so_that_it_is_replaced():
     program = """
 import os, threading

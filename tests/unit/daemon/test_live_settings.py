@@ -59,6 +59,7 @@ def test_reload_keeps_restart_only_settings(file):
             assert plan(before, after) == ([], [], [key])
 
 
+@pytest.mark.extensive
 def test_a_change_of_each_refused_setting_rejects_the_file(file):
     first, second = node(1, range(8)), node(2, range(8))
     nodelist = {"node": [first, second]}
@@ -200,6 +201,7 @@ def settings_id(value):
     return ",".join(value) if isinstance(value, dict) else ""
 
 
+@pytest.mark.extensive
 @observes("totem", *(name for settings, *_ in TOTEM for name in settings))
 @pytest.mark.parametrize(("settings", "measure", "expected"), TOTEM, ids=settings_id)
 def test_totem(file, settings, measure, expected):
@@ -270,6 +272,7 @@ LINK = [
 ]
 
 
+@pytest.mark.extensive
 @observes("totem", *(name for settings, *_ in KNET for name in settings))
 @observes("totem.interface", *(name for settings, *_ in LINK for name in settings))
 @pytest.mark.parametrize(

@@ -65,6 +65,7 @@ def fork_server() -> Iterator[ForkServer]:
         yield server
 
 
+@pytest.mark.extensive
 def test_the_last_number_is_on_disk_when_the_store_is_closed(tmp_path: Path, fork_server: ForkServer) -> None:
     stored = ring_sequence(tmp_path, 1)
     store = PersistentCounter(stored, fork_server)
@@ -86,6 +87,7 @@ def writer(fork_server: ForkServer) -> int:
     return wait_until(probe, "a writer")[0]
 
 
+@pytest.mark.extensive
 def test_a_writer_that_was_killed_is_replaced_and_what_it_may_have_lost_is_written(
     tmp_path: Path, fork_server: ForkServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -109,6 +111,7 @@ def test_a_writer_that_was_killed_is_replaced_and_what_it_may_have_lost_is_writt
     assert lines == ["The helper process 'expected votes' was killed and has been restarted"]
 
 
+@pytest.mark.extensive
 def test_a_file_that_cannot_be_written_is_named_with_the_reason(
     tmp_path: Path, fork_server: ForkServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -136,6 +136,7 @@ def test_reload_fails_at_each_step(file, transport, error):
     assert ("prepare" in refused) == (transport == "knet")
 
 
+@pytest.mark.extensive
 @pytest.mark.pure
 def test_client_change_fails_at_each_step(file):
     old, refused = file(OLD["knet"]), set()

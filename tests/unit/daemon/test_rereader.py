@@ -103,6 +103,7 @@ def test_a_slow_lookup_postpones_the_reload(node, monkeypatch, tmp_path):
     assert "uidgid.config.uid.4242" in dict(node.resume().keys)
 
 
+@pytest.mark.extensive
 def test_a_silent_name_server_is_waited_for_once_and_a_corrected_file_needs_no_answer(node, monkeypatch):
     waits = []
     monkeypatch.setattr(lookups.Lookups, "wait", lambda _self, seconds: waits.append(seconds))

@@ -2,6 +2,7 @@
 
 import struct
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -128,6 +129,7 @@ def stretches(makers):
     return st.lists(st.tuples(st.sampled_from(makers), SIZES, st.integers(1, 5)), min_size=1, max_size=5).map(numbered)
 
 
+@pytest.mark.extensive
 @settings(deadline=None)
 @given(stretches(REQUESTS), st.sampled_from([2000, 8000, 1 << 21]))
 def test_requests_have_the_same_effect_in_a_batch(requests, credit):
@@ -135,6 +137,7 @@ def test_requests_have_the_same_effect_in_a_batch(requests, credit):
     assert batched.serve(batched.members[0], requests, True) == single.serve(single.members[0], requests, False)
 
 
+@pytest.mark.extensive
 @settings(deadline=None)
 @given(stretches(MESSAGES), st.sampled_from([2, 2, 3]))
 def test_deliveries_have_the_same_effect_in_a_run(bodies, source):

@@ -210,6 +210,7 @@ def test_deliveries_are_handed_on_in_order_and_confirmed_in_bytes() -> None:
     assert frames[0].messages == [Consumed(5), Consumed(1)]
 
 
+@pytest.mark.extensive
 def test_large_batch_is_acknowledged_in_parts() -> None:
     bench = Bench().run()
     bench.engine.events_of_a_message = EVENTS_AT_ONCE // 2 + 1

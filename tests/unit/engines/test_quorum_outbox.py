@@ -89,6 +89,7 @@ def test_a_merge_does_not_end_the_wait_of_a_quorate_node():
     assert dlm.received() == [LIST]
 
 
+@pytest.mark.extensive
 def test_events_beyond_the_limit_are_sent_and_none_is_lost():
     dlm = Tracker()
     dlm.form(1, 2)

@@ -76,6 +76,7 @@ def test_votes_weigh() -> None:
     assert ring.quorate() == [True, False, False]
 
 
+@pytest.mark.extensive
 @settings(max_examples=examples(25))
 @given(st.lists(st.lists(st.integers(0, 2), min_size=4, max_size=4), min_size=1, max_size=4), st.data())
 def test_however_a_cluster_splits_and_merges_at_most_one_part_is_quorate(history: list[list[int]], data: st.DataObject) -> None:

@@ -190,6 +190,7 @@ def test_absurd_votes_of_a_peer_stay_within_what_messages_hold() -> None:
 VOTES = st.lists(st.integers(0, 6), min_size=2, max_size=9).map(lambda votes: dict(enumerate(votes, start=1)))
 
 
+@pytest.mark.extensive
 @given(VOTES, st.data())
 def test_two_parts_of_a_cluster_are_never_both_quorate(votes: dict[int, int], data: st.DataObject) -> None:
     side = set(data.draw(st.sets(st.sampled_from(sorted(votes)), min_size=1, max_size=len(votes) - 1)))
@@ -204,6 +205,7 @@ def test_two_parts_of_a_cluster_are_never_both_quorate(votes: dict[int, int], da
     assert sum(split(together, part, part[0]).quorate for part in parts) <= 1
 
 
+@pytest.mark.extensive
 @given(st.integers(2, 12), st.sampled_from(list(TieBreaker)), st.data())
 def test_with_one_vote_each_no_tie_breaker_makes_two_parts_quorate(
     count: int, tie_breaker: TieBreaker, data: st.DataObject
@@ -216,6 +218,7 @@ def test_with_one_vote_each_no_tie_breaker_makes_two_parts_quorate(
     assert sum(split(together, part, part[-1]).quorate for part in parts) <= 1
 
 
+@pytest.mark.extensive
 @given(VOTES, st.data())
 def test_all_nodes_of_a_part_decide_alike(votes: dict[int, int], data: st.DataObject) -> None:
     part = tuple(sorted(data.draw(st.sets(st.sampled_from(sorted(votes)), min_size=1))))

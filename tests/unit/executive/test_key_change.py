@@ -156,6 +156,7 @@ class EncryptedCluster:
         return all(member.change.complete for member in self.members.values())
 
 
+@pytest.mark.extensive
 def test_a_ring_changes_its_key_without_a_new_membership() -> None:
     ring = EncryptedCluster()
     configurations = len(ring.cluster[1].configurations)
@@ -167,6 +168,7 @@ def test_a_ring_changes_its_key_without_a_new_membership() -> None:
     assert ring.members[2].log == ["the ring now uses the new key and encryption settings"] * 4
 
 
+@pytest.mark.extensive
 def test_a_file_that_is_read_late_holds_the_change_up_and_nobody_is_cut_off() -> None:
     ring = EncryptedCluster()
     installed = len(ring.cluster[1].configurations)
@@ -182,6 +184,7 @@ def test_a_file_that_is_read_late_holds_the_change_up_and_nobody_is_cut_off() ->
     assert len(ring.cluster[1].configurations) == installed
 
 
+@pytest.mark.extensive
 def test_a_node_with_another_file_holds_the_change_up_and_the_log_names_it() -> None:
     ring = EncryptedCluster()
     installed = len(ring.cluster[1].configurations)
@@ -265,6 +268,7 @@ def ring_with_a_lagging_upstream_node():
     return ring
 
 
+@pytest.mark.extensive
 def test_the_old_key_is_accepted_until_an_upstream_node_has_switched():
     ring = ring_with_a_lagging_upstream_node()
     installed = len(ring.cluster[1].configurations)
@@ -281,6 +285,7 @@ def test_the_old_key_is_accepted_until_an_upstream_node_has_switched():
     assert len(ring.cluster[1].configurations) == installed
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("failed", [None, 3])
 def test_the_old_key_is_dropped_in_time_if_that_node_never_switches(failed):
     ring = ring_with_a_lagging_upstream_node()

@@ -235,6 +235,7 @@ def test_copies_on_several_links_are_delivered_once() -> None:
     assert network.frames[2] == [frame(b"once"), LARGE]
 
 
+@pytest.mark.extensive
 def test_a_node_that_restarts_is_heard_from_its_first_message_on() -> None:
     network = Network()
     network.run(2.0)
@@ -335,6 +336,7 @@ def test_a_refused_link_goes_down_unless_its_host_answers_after_all() -> None:
         assert any("its port is closed" in text for text in network.notices[1]) is not answers
 
 
+@pytest.mark.extensive
 def test_octets_of_any_kind_do_no_harm() -> None:
     network = Network(keys={1: crypto("key"), 2: crypto("key")})
     clear = Network()

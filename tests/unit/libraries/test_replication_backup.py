@@ -13,6 +13,7 @@ from tests.simulation.replication.steps import ask, data, formed, restart, state
 from tests.simulation.replication.world import World
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(("replicas", "copies"), [(1, [1]), (2, [2]), (3, [2]), (3, [1, 2, 3])])
 def test_restored_backup_needs_a_forced_recovery_and_repeats_no_token(tmp_path, replicas, copies):
     world = World(replicas, machine=ManagedState, directory=tmp_path / "state")
@@ -34,6 +35,7 @@ def test_restored_backup_needs_a_forced_recovery_and_repeats_no_token(tmp_path, 
     assert ask(world, 1).token > token
 
 
+@pytest.mark.extensive
 def test_tokens_increase_when_every_directory_is_empty(tmp_path):
     world = World(3, machine=ManagedState, directory=tmp_path)
     token = ask(world, 1).token

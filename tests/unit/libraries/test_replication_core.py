@@ -18,6 +18,7 @@ def test_commands_are_applied_everywhere_in_submission_order(replicas):
     assert outcomes == [[b"%d" % number] for number in range(1, 21)]
 
 
+@pytest.mark.extensive
 def test_nothing_is_created_without_consent_or_before_all_replicas_are_present():
     world = World(3, machine=Journal, create=False)
     assert states(world) == [State.LOST] * 3
@@ -116,6 +117,7 @@ def test_state_is_not_lost_while_a_replica_can_still_fetch_it(leader_restarts):
     assert states(world) == [State.LOST if leader_restarts else State.READY] * 3
 
 
+@pytest.mark.extensive
 def test_real_loss_is_reported_without_waiting_for_a_replica_that_could_not_help():
     world = formed(5)
     world.pause(5, 10)
@@ -125,6 +127,7 @@ def test_real_loss_is_reported_without_waiting_for_a_replica_that_could_not_help
     assert not world.run(3, lambda: world[4].core.status.state is not State.LOST)
 
 
+@pytest.mark.extensive
 def test_lost_state_is_reported_until_recovery_is_forced():
     world = formed()
     submit(world, 3, b"survivor")
@@ -233,6 +236,7 @@ def test_any_exception_that_all_replicas_raise_fails_only_that_command(error):
     assert states(world) == [State.READY] * 3
 
 
+@pytest.mark.extensive
 def test_failing_snapshot_is_logged_and_does_not_stop_the_leader(caplog):
     world = formed()
     world.run(6 * FAILURE_TIMEOUT)
@@ -250,6 +254,7 @@ def test_other_replica_list_is_ignored_with_a_warning(caplog):
     assert "list of replicas differs from [1, 2, 3]" in caplog.text
 
 
+@pytest.mark.extensive
 def test_damaged_messages_change_nothing(caplog, tmp_path):
     world = formed(directory=tmp_path)
     seen = {}

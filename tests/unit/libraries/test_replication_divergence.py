@@ -36,6 +36,7 @@ def world(tmp_path):
     return world
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("end", [World.stop, World.kill])
 def test_rolling_deployment_keeps_the_past(world, end):
     for node in world.nodes:
@@ -49,6 +50,7 @@ def test_rolling_deployment_keeps_the_past(world, end):
     assert submit(world, 1, b"next") == b"3"
 
 
+@pytest.mark.extensive
 def test_differing_replay_does_not_serve_and_the_previous_code_resumes(world, caplog):
     restart(world, create=True)
     assert states(world) == [State.DIVERGED] * 3
@@ -72,6 +74,7 @@ def test_promise_does_not_erase_the_recorded_results(world):
         assert world[3].core.has_state == (code is Journal)
 
 
+@pytest.mark.extensive
 def test_forced_recovery_accepts_a_differing_replay(world):
     restart(world)
     assert states(world) == [State.DIVERGED] * 3
@@ -86,6 +89,7 @@ def test_list_cannot_change_from_a_differing_replay(world):
         restart(world, (1, 2), replicas=(1, 2))
 
 
+@pytest.mark.extensive
 def test_unfinished_list_change_does_not_adopt_a_differing_replay(tmp_path):
     world = formed(2, directory=tmp_path, sizes=Sizes())
     before = world.back_up(2)
@@ -196,6 +200,7 @@ def test_stray_log_of_format_3_is_never_ready(tmp_path, writes):
     assert (stopped, world.ready(2, 3)) == ({1: Diverged}, True)
 
 
+@pytest.mark.extensive
 def test_stray_log_that_is_too_old_to_compare_is_never_ready(tmp_path, monkeypatch, strict):
     monkeypatch.setattr(digests, "DIGEST_WINDOW", 2)
     world = fork(tmp_path, 12, World.kill, 0, strict=strict)
@@ -207,6 +212,7 @@ def test_stray_log_that_is_too_old_to_compare_is_never_ready(tmp_path, monkeypat
     assert stopped == {1: Diverged}
 
 
+@pytest.mark.extensive
 def test_replica_that_lags_does_not_count_towards_a_stray_majority(tmp_path, strict):
     world = formed(strict=strict, directory=tmp_path, sizes=Sizes())
     submit(world, 1, b"common")

@@ -45,6 +45,7 @@ ENDINGS = {
 }
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("node", [1, 2], ids=["leader", "follower"])
 @pytest.mark.parametrize("ending", ENDINGS)
 def test_lock_and_ephemeral_key_end_with_their_owner(ending, node):
@@ -82,6 +83,7 @@ def test_waiter_that_was_cut_off_queues_again():
     assert world.run(3, lambda: waiter.token)
 
 
+@pytest.mark.extensive
 def test_queues_and_owners_survive_a_state_transfer():
     world = formed()
     ask(world, 2), ask(world, 1), write(world, 2, "key", b"", ephemeral=True)
@@ -117,6 +119,7 @@ def test_tokens_and_revisions_increase_across_a_forced_recovery(tmp_path, surviv
     assert max(seen)[0] < 1 << 63
 
 
+@pytest.mark.extensive
 def test_lock_is_granted_after_a_power_failure_without_help(tmp_path):
     world = formed(directory=tmp_path)
     holder = ask(world, 1)

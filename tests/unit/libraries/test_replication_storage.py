@@ -106,6 +106,7 @@ def test_failed_compaction_is_repeated_without_new_entries():
     assert (journal.failed, journal.acknowledged) == (False, 1)
 
 
+@pytest.mark.extensive
 def test_compaction_bounds_the_log_on_disk(tmp_path):
     world = World(1, directory=tmp_path)
     for number in range(100):
@@ -157,6 +158,7 @@ def test_every_transaction_is_synced_and_private(world):
     assert {file.stat().st_mode & 0o777 for file in world.directory.iterdir()} == {0o600}
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("node", [1, 2, 3])
 def test_replica_with_a_full_disk_stops_voting_and_returns(world, node, caplog):
     world[node].disk_full_until = world.now + 6
@@ -178,6 +180,7 @@ def test_full_database_is_an_os_error(world):
         world[1].storage._database.append(bytes(100_000))
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("damage", [lambda old: old[:5000], lambda old: b"", lambda old: old.replace(b"kept", b"evil")])
 def test_damaged_file_costs_only_that_replica_its_state(world, damage):
     world.run(1)
@@ -188,6 +191,7 @@ def test_damaged_file_costs_only_that_replica_its_state(world, damage):
     assert (world[1].core.has_state, states(world), data(world)) == (False, [State.READY] * 3, [[b"kept"]] * 3)
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("damage", [lambda old: old[:-100], lambda old: old[:-100] + b"\xff" + old[-99:], lambda old: b""])
 def test_replica_whose_write_ahead_log_is_damaged_is_no_witness(lagging, tmp_path, damage):
     world, crashed = lagging, tmp_path / "crashed"
@@ -202,6 +206,7 @@ def test_replica_whose_write_ahead_log_is_damaged_is_no_witness(lagging, tmp_pat
     assert submit(world, 1, b"third") == b"3"
 
 
+@pytest.mark.extensive
 def test_lost_databases_are_not_a_first_start(world):
     restart(world, ())
     for file in world.directory.glob("*.db"):
@@ -210,6 +215,7 @@ def test_lost_databases_are_not_a_first_start(world):
     assert states(world) == [State.LOST] * 3
 
 
+@pytest.mark.extensive
 def test_forked_child_leaves_the_parents_log_alone(world):
     if (child := os.fork()) == 0:
         del world[1].storage._database._connection
@@ -264,6 +270,7 @@ def test_changed_list_resumes_once_all_of_it_runs(lagging, replicas):
     assert submit(world, replicas[-1], b"fourth") == b"4"
 
 
+@pytest.mark.extensive
 def test_change_that_could_miss_a_majority_is_refused(lagging, caplog):
     world = lagging
     restart(world, (1, 4, 5), create=True, replicas=(1, 4, 5))
@@ -275,6 +282,7 @@ def test_change_that_could_miss_a_majority_is_refused(lagging, caplog):
     assert submit(world, 1, b"third") == b"3"
 
 
+@pytest.mark.extensive
 def test_former_list_cannot_continue_after_the_change(world):
     restart(world, (1, 2, 4), replicas=(1, 2, 4))
     assert world.run(5, lambda: world[2].storage.epoch > 1)
@@ -289,6 +297,7 @@ def test_removed_replica_cannot_bring_back_its_old_state(tmp_path):
         assert submit(world, 1, b"x") == b"%d" % number
 
 
+@pytest.mark.extensive
 def test_removed_replica_cannot_vouch_for_a_later_list(world):
     restart(world, (1, 2, 4), replicas=(1, 2, 4))
     assert submit(world, 1, b"second") == b"2"
@@ -322,6 +331,7 @@ def test_change_survives_a_power_failure_at_any_moment(lagging, seconds):
 # Earlier formats
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(
     ("release", "token"),
     [(RC6, 1 << 40), (RC9, 1_843_200_000_017_814_529), ("1.0.0", 1_800_000_000_017_398)],
@@ -345,6 +355,7 @@ def test_directories_of_earlier_releases_resume_whole(tmp_path, release, token):
             previous(release)[2](tmp_path, "group", 1, world.nodes)
 
 
+@pytest.mark.extensive
 def test_cleanly_closed_directories_of_version_1_resume(tmp_path):
     world = World(3, machine=ManagedState, old=(1, 2, 3), release=RC1, directory=tmp_path)
     submit(world, 1, write_command("key", b"value"))
@@ -362,6 +373,7 @@ def test_cleanly_closed_directories_of_version_1_resume(tmp_path):
         previous(RC1)[2](tmp_path, "group", 1, world.nodes)
 
 
+@pytest.mark.extensive
 def test_copied_directories_of_version_1_are_imported_whole(tmp_path):
     """The files are from a56503e3. Version 1 regards a copy as possibly stale."""
     shutil.copytree(DATA / "replication-1.0.0rc1", tmp_path, dirs_exist_ok=True)

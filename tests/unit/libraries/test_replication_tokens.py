@@ -39,6 +39,7 @@ def restore(world, backup):
     force(world)
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("create", [True, False], ids=["created", "forced"])
 def test_new_tokens_are_exact_through_many_epochs_a_restore_and_a_change_of_the_list(tmp_path, create, caplog):
     world = World(1, machine=ManagedState, directory=tmp_path, create=create)
@@ -56,6 +57,7 @@ def test_new_tokens_are_exact_through_many_epochs_a_restore_and_a_change_of_the_
     assert "exceed 2**53" not in caplog.text
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("version", [RC6, RC9])
 def test_existing_tokens_do_not_fall_when_an_old_backup_is_restored(tmp_path, version, caplog):
     world = World(1, machine=ManagedState, directory=tmp_path, old=[1], release=version)

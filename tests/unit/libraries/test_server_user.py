@@ -97,6 +97,7 @@ def test_the_environment_names_a_user_too_but_not_to_a_set_user_id_program(monke
         handshake.server_user("no-such-user")
 
 
+@pytest.mark.extensive
 def test_a_server_of_another_user_cannot_hand_over_files_that_are_not_its_own() -> None:
     with running_server() as server:
         client = server.raw_client()

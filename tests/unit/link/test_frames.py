@@ -42,6 +42,7 @@ def encode(ring_id: RingId, messages: Sequence[ToEngine]) -> bytes:
     return finished(writer)
 
 
+@pytest.mark.extensive
 @given(ring_ids, st.lists(bodies_of_messages, max_size=4), st.integers(0, 2**64 - 1))
 def test_a_frame_to_an_engine_comes_back_as_it_was(ring_id: RingId, batches: list[list[bytes]], size: int) -> None:
     messages: list[ToEngine] = [Credit(size)]
@@ -50,6 +51,7 @@ def test_a_frame_to_an_engine_comes_back_as_it_was(ring_id: RingId, batches: lis
     assert decode(encode(ring_id, messages), TO_ENGINE) == (ring_id, messages)
 
 
+@pytest.mark.extensive
 @given(ring_ids, st.lists(bodies_of_messages, max_size=4), st.binary(max_size=20))
 def test_a_frame_to_the_executive_comes_back_as_it_was(ring_id: RingId, batches: list[list[bytes]], state: bytes) -> None:
     writer = FrameWriter(TO_EXECUTIVE)

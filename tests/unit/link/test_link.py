@@ -318,6 +318,7 @@ def test_a_sweep_removes_no_semaphore_that_another_users_segment_names(
         memory.remove()
 
 
+@pytest.mark.extensive
 def test_messages_larger_than_the_ring_come_back_whole_and_in_order() -> None:
     sizes = (1, 1 << 20, 60_000, 70_000, 300_000, 5, 1 << 20)
     sent = [os.urandom(size) for size in sizes]

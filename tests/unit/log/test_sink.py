@@ -177,6 +177,7 @@ def test_datagrams_that_are_no_records_are_ignored(setup: Setup) -> None:
     assert setup.stderr_text().count("\n") == 1
 
 
+@pytest.mark.extensive
 def test_the_process_writes_everything_before_it_ends(tmp_path: Path) -> None:
     with running_fork_server() as fork_server:
         process = HelperProcess(fork_server, "log", "corosyncd.log.sink:main")

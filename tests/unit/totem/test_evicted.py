@@ -29,6 +29,7 @@ def test_accusation_does_not_restart_the_wait_for_a_silent_member(early, stale_j
     assert member.ring.members == (2,)
 
 
+@pytest.mark.extensive
 def test_accusation_shortens_no_wait_for_a_member_that_has_replied():
     member = Member()
     run(member, member.config.token + member.config.consensus - 0.2)

@@ -126,6 +126,7 @@ def test_a_request_for_a_gather_ends_with_any_gather():
 # The join limit
 
 
+@pytest.mark.extensive
 def test_a_flood_from_invented_nodes_does_not_use_up_the_limit_of_a_known_one():
     local = Local()
     local.join(3, age=4)

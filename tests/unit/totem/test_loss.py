@@ -103,6 +103,7 @@ class DistantCluster(Cluster):
         return super().step() or bool(self.in_flight)
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("count", [2, 4])
 def test_a_distant_new_member_causes_no_retransmits(count):
     """Corosync counts duplicates as idle visits, and would hold the token in the middle of the recovery."""

@@ -236,6 +236,7 @@ def test_a_node_restarted_faster_than_it_was_missed_is_in_left_and_in_joined() -
     assert regular.joined == (3,)
 
 
+@pytest.mark.extensive
 def test_member_without_stored_ring_id_waits_for_token_loss() -> None:
     cluster = formed(3)
     cluster.kill(3)
@@ -354,6 +355,7 @@ def test_every_join_is_read_with_extensions_off() -> None:
     assert ring.statistics.memb_join_rx == 2 * JOINS_AT_MOST
 
 
+@pytest.mark.extensive
 def test_a_flood_of_joins_from_invented_nodes_is_not_read_either() -> None:
     ring = Ring(1, derive({}, 3), 0, 0.0)
     ring.start(0.0)
@@ -362,6 +364,7 @@ def test_a_flood_of_joins_from_invented_nodes_is_not_read_either() -> None:
     assert ring.statistics.dropped[Reason.JOIN_FLOOD] >= JOINS_AT_MOST
 
 
+@pytest.mark.extensive
 def test_idle_rings_find_each_other_by_merge_detects() -> None:
     cluster = formed(4)
     cut(cluster, {1, 2}, {3, 4})
@@ -436,6 +439,7 @@ def test_force_gather_forms_the_ring_anew_with_the_same_members() -> None:
         assert (regular.members, regular.joined) == ((1, 2, 3), ())
 
 
+@pytest.mark.extensive
 def test_a_cut_that_is_not_transitive_ends_in_one_ring_once_it_heals() -> None:
     cluster = formed(3)
     cluster.passes = lambda sender, receiver, frame: {sender, receiver} != {1, 3}
@@ -562,6 +566,7 @@ def test_send_join_spreads_the_joins_of_different_nodes() -> None:
     cluster.run_until(lambda: cluster.formed((1, 2, 3)))
 
 
+@pytest.mark.extensive
 def test_gathers_without_end_make_an_operator_look_at_the_firewall() -> None:
     """The other node agrees all the time, and its commit token never comes."""
     now = 0.0

@@ -298,6 +298,7 @@ def test_a_long_gap_is_asked_for_without_a_pause_behind_the_first_list() -> None
     assert lists == [[], [], [], [], [*range(1, 31)], [*range(31, 61)], [*range(61, 91)], [*range(91, 101)]]
 
 
+@pytest.mark.extensive
 def test_what_is_remembered_of_missing_frames_is_bounded() -> None:
     node, queue = ordering(miss_count_const=1), SortQueue(RING, (1, 2, 3))
     for last in range(2, 3 * WINDOW, 30):

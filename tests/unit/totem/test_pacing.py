@@ -32,6 +32,7 @@ def test_a_stream_that_rotations_starve_is_paced():
     assert rate > 75_000
 
 
+@pytest.mark.extensive
 def test_a_request_reply_client_is_never_paced():
     assert run(lambda seconds: 1)[1] == 0
 
@@ -42,6 +43,7 @@ def test_a_client_with_a_window_loses_almost_nothing(window):
     assert run(lambda seconds: window)[0] > 0.99 * window / ROTATION
 
 
+@pytest.mark.extensive
 def test_a_sender_with_a_fixed_rate_is_rarely_delayed():
     assert run(lambda seconds: round(20_000 * seconds))[1] < 0.03
 

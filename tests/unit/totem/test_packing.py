@@ -80,6 +80,7 @@ def test_a_node_discards_its_own_large_message_where_all_others_do() -> None:
     assert bodies(Receiver(sender).accept(*frames)) == bodies(Receiver().accept(*frames)) == [b"next"]
 
 
+@pytest.mark.extensive
 def test_sent_large_messages_are_freed_under_load() -> None:
     sender = packer(65000)
     own = Receiver(sender)
@@ -267,6 +268,7 @@ def test_withdrawing_leaves_the_backlog_exact() -> None:
     assert sender.backlog() == 0
 
 
+@pytest.mark.extensive
 @settings(max_examples=examples(60))
 @given(
     st.lists(

@@ -235,6 +235,7 @@ def test_a_node_gets_an_early_trial_only_if_no_health_check_applies_to_it(was_me
     assert local.releases() == [(3, Release.TRIAL)]
 
 
+@pytest.mark.extensive
 def test_each_report_postpones_the_trial():
     local = Local(OTHERS)
     local.notice(3)

@@ -114,6 +114,7 @@ def test_a_quarantined_node_whose_version_is_unknown_is_not_judged():
     assert local.quarantined() == {3: Cause.STALLED}
 
 
+@pytest.mark.extensive
 def test_lasting_loss_overrides_a_nodes_report_and_postpones_its_trial():
     local = Local(quarantine_hold=60_000)
     local.install(OTHERS)

@@ -135,6 +135,7 @@ def test_isolated_node_delivers_its_own_messages() -> None:
     assert cluster[1].messages == cluster[3].messages == [(3, b"before")]
 
 
+@pytest.mark.extensive
 def test_a_recovery_that_fails_loses_nothing() -> None:
     """The token of the forming ring is lost again and again; what the old ring owed stays owed."""
     cluster = lost_sender()
@@ -151,6 +152,7 @@ def test_a_recovery_that_fails_loses_nothing() -> None:
     assert (transitional.members, transitional.left) == ((1, 2), (3,))
 
 
+@pytest.mark.extensive
 def test_hundreds_of_frames_are_recovered_under_loss() -> None:
     cluster = formed(4)
     cluster.passes = lambda sender, receiver, frame: not (receiver == 2 and frame[3] == wire.FrameType.MCAST)
@@ -188,6 +190,7 @@ def test_a_member_that_lacks_as_much_as_one_can_recovers_under_loss() -> None:
     assert len(cluster[2].messages) >= sent
 
 
+@pytest.mark.extensive
 def test_an_old_frame_that_another_member_has_sent_is_not_sent_once_more() -> None:
     cluster = lost_sender(4)
     cluster.passes = lambda sender, receiver, frame: frame[3] != wire.FrameType.ORF_TOKEN
@@ -200,6 +203,7 @@ def test_an_old_frame_that_another_member_has_sent_is_not_sent_once_more() -> No
     assert len(places) == len(set(places))
 
 
+@pytest.mark.extensive
 def test_partitions_that_merge_bring_their_own_histories_and_share_the_next() -> None:
     cluster = formed(4)
     cluster.passes = lambda sender, receiver, frame: (sender <= 2) == (receiver <= 2)

@@ -45,6 +45,7 @@ def delivered(frames, delivers_runs):
     return messages
 
 
+@pytest.mark.extensive
 @settings(deadline=None)
 @given(STRETCHES, st.sampled_from([200, 1410, 65_000]))
 def test_runs_hold_the_same_messages_in_the_same_order(stretches, mtu):

@@ -49,6 +49,7 @@ def test_the_sender_delivers_after_one_rotation():
     assert sender.ring.statistics.orf_token_rx == visits + 1
 
 
+@pytest.mark.extensive
 def test_a_message_that_a_failed_member_lacked_is_transitional():
     cluster = formed(3)
     starts = {number: len(cluster[number].trace) for number in (1, 2)}
