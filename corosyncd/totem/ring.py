@@ -157,8 +157,7 @@ class Ring:
         # Process only the frames queued now, so that the driver polls its sockets before the frames that they generate are
         # processed.
         for _ in range(len(loopback)):
-            if loopback:
-                self._frame(loopback.popleft(), now)
+            self._frame(loopback.popleft(), now)
         state.set_drop_joins(False)
         if state.nearest() <= now and not self._silent:
             _expire(state, now)
