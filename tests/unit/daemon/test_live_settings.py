@@ -77,6 +77,27 @@ def test_a_quorum_section_that_could_not_start_rejects_the_file(file):
     assert "quorum.device.votes must be specified" in reason
 
 
+def test_a_quorum_device_that_conflicts_with_a_running_option_rejects_the_file(file):
+    file.keys = dict(file.load(quorum={"last_man_standing": 1}).keys)
+    (reason,) = file.refusals(file.load(quorum={"device": {"model": "net"}}))
+    assert reason.endswith("not compatible with last_man_standing (the running quorum options stay in force until a restart)")
+
+
+def test_replacing_the_only_link_of_udpu_rejects_the_file(file):
+    old, new = (file.load(totem={"transport": "udpu"}, nodelist={"node": [node(1, [link])]}) for link in (0, 1))
+    file.outcome, file.keys = old, dict(old.keys)
+    assert "cannot replace the only link of the udpu transport" in file.refusals(new)[0]
+
+
+@pytest.mark.parametrize(("link", "port"), [(0, 5405), (1, 6000)], ids=["the default port", "a new link"])
+def test_a_port_that_moves_no_running_link_needs_no_restart(link, port):
+    running = {"nodelist.node.0.ring0_addr": text("10.0.0.1")}
+    name = f"totem.interface.{link}.mcastport"
+    changes = plan(running, running | {"nodelist.node.0.ring1_addr": text("10.1.0.1"), name: uint64(port)})
+    assert changes.after_restart == []
+    assert (name, uint64(port)) in changes.changed
+
+
 # Totem
 
 

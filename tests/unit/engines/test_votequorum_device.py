@@ -376,3 +376,32 @@ def test_two_node_configured_beside_a_registered_device_is_ignored() -> None:
     ring.change(1, {"quorum.two_node": uint8(1)})
     assert ring.key("two_node") == 0
     assert register(ring) == Status.OK
+
+
+# Requests and messages that change nothing ----------------------------------------------------------------------------------
+
+
+def test_a_rename_to_an_empty_name_is_refused() -> None:
+    ring = cluster(1)
+    register(ring)
+    request = encode(messages.QdeviceUpdateRequest("qd", "new")).replace(b"new", bytes(3))  # The library refuses the name.
+    assert ask(ring, request) == Status.INVALID_PARAM
+    assert ring.info(1).qdevice_name == "qd"
+
+
+def test_the_second_of_two_concurrent_renames_is_ignored() -> None:
+    ring = cluster(1)
+    register(ring)
+    for name in ("first", "second"):
+        ring[1].request(ring[1].connect(), encode(messages.QdeviceUpdateRequest("qd", name)))
+    ring.run()
+    assert ring.info(1).qdevice_name == "first"
+
+
+def test_a_repeated_master_wins_request_sends_nothing() -> None:
+    ring = cluster(2, **DEVICE)
+    register(ring)
+    master_wins(ring, True)
+    (response,) = ring[1].request(ring[1].connect(), encode(messages.QdeviceMasterWinsRequest("qd", True)))
+    assert status_of(response) == Status.OK
+    assert not ring[1].host.multicasts

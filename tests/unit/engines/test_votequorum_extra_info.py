@@ -6,8 +6,10 @@ import pytest
 
 from coroipc.errors import Status
 from coroipc.layouts import decode, encode
-from corosyncd.engines.votequorum.wire import DeviceExtraInfo
+from corosyncd.engines.votequorum.wire import DeviceExtraInfo, Function
+from corosyncd.icmap.values import text
 from libvotequorum import messages
+from libvotequorum.messages import EXTRA_INFO_SIZE
 from tests.support.quorum_cluster import QuorumCluster, configuration
 
 
@@ -65,3 +67,26 @@ def test_a_client_whose_library_may_not_know_the_event_does_not_get_it(cluster, 
     monkeypatch.setattr(cluster[2].host, "notify", lambda client, event: events.append((client, messages.decode_event(event))))
     ask(cluster, 1, messages.SetExtraInfoRequest(b"x"))
     assert events == [(new, messages.ExtraInfoNotification(7, 1, b"x"))]
+
+
+def test_a_client_that_starts_tracking_gets_the_present_data(cluster, monkeypatch):
+    ask(cluster, 1, messages.SetExtraInfoRequest(b"x"))
+    events = []
+    monkeypatch.setattr(cluster[1].host, "notify", lambda _client, event: events.append(messages.decode_event(event)))
+    ask(cluster, 1, messages.TrackstartRequest(7, messages.Track.CURRENT))
+    assert [event for event in events if isinstance(event, messages.ExtraInfoNotification)] == [(7, 1, b"x")]
+
+
+def test_a_device_that_the_configuration_rules_out_can_neither_set_nor_get_data():
+    cluster = QuorumCluster((1, 2, 3), configuration((1, 2, 3), allow_downscale=1))
+    ask(cluster, 1, messages.QdeviceRegisterRequest("Q"))
+    cluster.change(1, {"quorum.device.model": text("net")})
+    assert status(ask(cluster, 1, messages.SetExtraInfoRequest(b"x"))) == Status.ACCESS
+    assert status(ask(cluster, 1, messages.GetExtraInfoRequest(1))) == Status.ACCESS
+
+
+@pytest.mark.parametrize(("source", "size"), [(1, EXTRA_INFO_SIZE + 1), (9, 1)], ids=["too long", "unknown node"])
+def test_invalid_data_from_the_ring_is_refused(cluster, source, size):
+    with pytest.raises(ValueError, match=f"information of {size} bytes from node {source}"):
+        cluster[2].engine.deliver(source, Function.DEVICE_EXTRA_INFO, encode(DeviceExtraInfo(source, bytes(size))))
+    assert info_of_node_1(cluster, 2) == b""

@@ -230,3 +230,7 @@ def test_all_nodes_of_a_part_decide_alike(votes: dict[int, int], data: st.DataOb
 def test_a_decision_is_stable(votes: dict[int, int]) -> None:
     once = settled(cluster(votes))
     assert settled(once) == once
+
+
+def test_no_partition_has_the_tie_breaker_if_the_option_is_off() -> None:
+    assert not arithmetic.tie_breaker_is_here(cluster({1: 1, 2: 1}))

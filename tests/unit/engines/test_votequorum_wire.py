@@ -9,6 +9,7 @@ import pytest
 from coroipc.layouts import encode
 from corosyncd.engines.votequorum import wire
 from corosyncd.engines.votequorum.wire import DeviceRegistration, DeviceRename, NodeInfo, Parameter, Reconfigure
+from tests.support.quorum_cluster import cluster
 
 GARBAGE = "a5"
 """What upstream daemons leave in undefined bytes; corosyncd are zero."""
@@ -78,3 +79,17 @@ def test_names_of_1_to_254_bytes_fit() -> None:
         True,
         False,
     ]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [Reconfigure(9, 5, Parameter.NODE_VOTES), Reconfigure(2, 0, Parameter.EXPECTED_VOTES)],
+    ids=["votes of an unknown node", "no expected votes"],
+)
+def test_a_reconfigure_that_upstream_ignores_changes_no_votes(change: Reconfigure) -> None:
+    ring = cluster(5, form=False)
+    ring.form((1, 2))
+    before = ring.info(1)
+    ring[1].engine.deliver(2, wire.Function.RECONFIGURE, encode(change))
+    ring.run()
+    assert ring.info(1) == before

@@ -13,8 +13,12 @@ from corosyncd.link.messages import (
     Consumed,
     Deliver,
     Multicast,
+    QuorateConfirmed,
+    QuorumChanged,
+    QuorumConfirmed,
     Ready,
     SaveState,
+    SetQuorate,
     SyncActivate,
     SyncComplete,
     SyncProcess,
@@ -242,3 +246,33 @@ def test_the_third_death_within_a_minute_ends_the_node() -> None:
     cluster.settle()
     assert [exit_.status for exit_ in node.exits()] == [15]
     assert node.ring.left
+
+
+def test_a_stateless_engine_that_restarts_before_the_first_ring_gets_no_configuration() -> None:
+    cluster = ScriptedCluster()
+    node = cluster.nodes[0]
+    node.kill(node.engines["cfg"])
+    cluster.settle()
+    assert node.executive.engines["cfg"].running
+    assert ConfigurationChanged not in words(node.engines["cfg"])
+
+
+def test_a_quorum_decision_is_confirmed_immediately_while_the_quorum_engine_is_dead() -> None:
+    _cluster, node = idle_node()
+    node.engines["quorum"].slow_start = True
+    node.kill(node.engines["quorum"])
+    node.send(node.engines["votequorum"], SetQuorate(True, (1,)))
+    node.settle()
+    assert words(node.engines["votequorum"]).count(QuorateConfirmed) == 1
+
+
+def test_a_restarting_engine_gets_no_confirmation_of_its_predecessors_decision() -> None:
+    cluster, node = idle_node()
+    votequorum, quorum = node.engines["votequorum"], node.engines["quorum"]
+    quorum.silent, votequorum.slow_start = {QuorumChanged}, True
+    node.send(votequorum, SetQuorate(True, (1,)))
+    cluster.settle()
+    node.kill(votequorum)
+    node.send(quorum, QuorumConfirmed(1))
+    cluster.settle()
+    assert QuorateConfirmed not in words(votequorum)

@@ -294,3 +294,27 @@ def test_the_old_key_is_dropped_in_time_if_that_node_never_switches(failed):
     passes = ring.cluster.passes
     ring.cluster.passes = lambda sender, receiver, frame: failed not in (sender, receiver) and passes(sender, receiver, frame)
     ring.run_until(lambda: ring.members[1].change.complete, 2 * ring.cluster[1].ring.config.token)
+
+
+def test_a_truncated_announcement_is_ignored():
+    ring = EncryptedCluster(1)
+    member = ring.members[1]
+    member.change.file_read(encryption("new"))
+    member.change.delivered(1, Function.CRYPTO_RECONFIG, encode(CryptoPhase(USE, encryption("new").mark()))[:16])
+    assert (member.knet.key, member.change.complete) == (0, False)
+
+
+def test_an_announcement_is_repeated_on_a_new_ring():
+    ring = EncryptedCluster(2)
+    member, announcement = ring.members[1], (1, encode(CryptoPhase(USE, encryption("new").mark())))
+    member.change.file_read(encryption("new"))
+    ring.run_until(lambda: announcement in ring.cluster[2].messages)
+    installed = member.node.ring.ring_id
+    member.node.ring.force_gather(ring.cluster.now)
+    member.node.act()
+    ring.run_until(lambda: member.node.ring.ring_id != installed and ring.cluster.formed((1, 2)))
+    ring.cluster.run(0.01)
+    assert ring.cluster[2].messages == [announcement]
+    member.change.handle_timer(ring.cluster.now + ring.cluster.parameters.token)
+    ring.cluster.run(0.01)
+    assert ring.cluster[2].messages == [announcement] * 2

@@ -3,14 +3,25 @@
 from __future__ import annotations
 
 import struct
+from unittest.mock import Mock
 
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.flow_control import OUTSTANDING_HIGH_MARK
 from corosyncd.executive.router import Router
-from corosyncd.link.messages import RUN, Deliver, SyncProcess
-from corosyncd.totem.events import Group
+from corosyncd.link.messages import (
+    INTERRUPTED,
+    RUN,
+    TRANSITIONAL,
+    Consumed,
+    Deliver,
+    Multicast,
+    MulticastClass,
+    SyncProcess,
+    TransitionalConfiguration,
+)
+from corosyncd.totem.events import Configuration, ConfigurationKind, Group, Queue, RingId
 from corosyncd.totem.messages import runs
-from tests.support.executive_cluster import ScriptedCluster, at_the_end_of_a_round
+from tests.support.executive_cluster import ScriptedCluster, at_the_end_of_a_round, idle_node
 
 BODY_SIZE = 20
 
@@ -96,3 +107,47 @@ def test_run_is_split_if_the_executive_must_see_its_messages():
     assert made.services[1].outstanding[0][0] == [(3, 0, body(1))] * 5
     assert seen == [(3, 0, body(2))] * 5
     assert made.dropped["unknown_service"] == 5
+
+
+def test_the_token_is_delayed_until_the_engine_has_caught_up():
+    cluster, node = idle_node()
+    cpg = node.engines["cpg"]
+    cpg.silent = {Deliver}
+    cluster.order.append((1, Group.ENGINES, cpg.message(3, bytes(OUTSTANDING_HIGH_MARK))))
+    cluster.settle()
+    node.send(cpg, Consumed(1))
+    assert node.ring.token_delay > 0.0
+    node.send(cpg, Consumed(OUTSTANDING_HIGH_MARK))
+    assert node.ring.token_delay == 0.0
+
+
+def test_a_safe_message_goes_to_the_safe_queue():
+    _cluster, node = idle_node()
+    cpg = node.engines["cpg"]
+    message = cpg.message(3, b"safe")
+    node.send(cpg, Multicast(MulticastClass.SAFE, [message]))
+    assert node.ring.used_queue[message] is Queue.SAFE
+
+
+def test_transitional_members_are_announced_once_before_the_first_transitional_message():
+    cluster, node = idle_node()
+    cpg = node.engines["cpg"]
+    message = cpg.message(3, b"safe")
+    node.executive.configuration(Configuration(ConfigurationKind.TRANSITIONAL, RingId(1, 9), (1,), (), (2,)), node.now)
+    cluster.settle()
+    cpg.heard.clear()
+    groups = (Group.INTERRUPTED, Group.TRANSITIONAL, Group.TRANSITIONAL)
+    node.executive.deliver([(1, group, message) for group in groups], node.now)
+    cluster.settle()
+    assert [each for each in cpg.heard if isinstance(each, Deliver | TransitionalConfiguration)] == [
+        Deliver([(1, 3 | INTERRUPTED, message)]),
+        TransitionalConfiguration((1,)),
+        Deliver([(1, 3 | TRANSITIONAL, message)] * 2),
+    ]
+
+
+def test_a_multicast_of_only_foreign_messages_does_not_reach_the_ring():
+    _cluster, node = idle_node()
+    node.ring.submit = Mock()
+    node.send(node.engines["cfg"], Multicast(MulticastClass.NORMAL, [node.engines["cpg"].message(3, b"forged")]))
+    node.ring.submit.assert_not_called()

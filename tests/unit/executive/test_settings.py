@@ -16,6 +16,7 @@ from corosyncd.executive.config_map_owner import SNAPSHOT_BYTES
 from corosyncd.icmap.changes import KeyOperation
 from corosyncd.icmap.values import text, uint8, uint32
 from corosyncd.link.messages import ChangeKeys, KeysChanged, KeysConfirmed, KeysResult, Reload, Reloaded
+from corosyncd.log.event import LogEvent
 from tests.support.executive_cluster import ScriptedCluster, ScriptedNode, idle_node
 
 
@@ -166,3 +167,20 @@ def test_an_engine_gets_a_large_map_whole_in_parts_that_its_link_carries() -> No
     parts = cmap.received(KeysChanged)
     assert names <= {change.name for _confirm, changes in parts for change in changes}
     assert all(sum(len(change.new.data) for change in changes) <= SNAPSHOT_BYTES + 10_000 for _confirm, changes in parts)
+
+
+def test_an_unknown_key_operation_is_refused_and_the_next_one_applied():
+    cluster, node = idle_node()
+    cmap = node.engines["cmap"]
+    node.send(cmap, ChangeKeys(7, [KeyOperation("swap", "program.a", uint8(1)), KeyOperation("set", "program.b", uint8(2))]))
+    cluster.settle()
+    assert cmap.received(KeysResult) == [KeysResult(7, (Status.INVALID_PARAM, Status.OK))]
+    assert [node.config_map.get(name) for name in ("program.a", "program.b")] == [None, uint8(2)]
+
+
+def test_a_reload_logs_a_setting_that_needs_a_restart_and_does_not_apply_it():
+    _cluster, node = idle_node()
+    node.executive.apply_configuration([("quorum.wait_for_all", uint8(1))], node.now)
+    events = [action for action in node.executive.actions() if isinstance(action, LogEvent)]
+    assert [dict(event.fields) for event in events if event.name == "setting_needs_restart"] == [{"key": "quorum.wait_for_all"}]
+    assert node.config_map.get("quorum.wait_for_all") is None

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from corosyncd.executive.actions import Ready
 from corosyncd.executive.sync import OverdueRound, Phase, Sync
 from corosyncd.executive.sync_wire import encode_barrier, encode_service_build
+from corosyncd.link.messages import AdmissionOpened, SyncActivated, SyncComplete
 from corosyncd.log.api import make_logger
 from corosyncd.totem.events import RingId
+from tests.support.executive_cluster import ScriptedCluster, at_the_end_of_a_round
 
 OLD, NEW = RingId(1, 5), RingId(1, 9)
 
@@ -178,3 +181,37 @@ def test_a_barrier_waits_for_the_activation_of_the_previous_service():
         assert (port.sent, port.activated) == ([encode_barrier(NEW)], [2])
         sync.deliver(1, encode_barrier(NEW))
         assert port.activated == [2, 3]
+
+
+def test_a_late_copy_of_a_service_list_changes_nothing():
+    port = Port((0, 5))
+    sync = Sync(port)
+    begun(NEW, (1, 2), sync, (0, 5), (0, 5))
+    sync.deliver(2, encode_service_build(NEW, (0, 3, 5)))
+    for member in (1, 2, 1, 2):
+        sync.deliver(member, encode_barrier(NEW))
+    assert port.stepped == [0, 5]
+    assert sync.phase is Phase.COMPLETE
+
+
+# Replies from an earlier round
+
+
+def test_an_activation_of_an_earlier_ring_is_no_sign_of_progress():
+    _cluster, node, _ring_id = at_the_end_of_a_round()
+    node.now = 1.0
+    node.send(node.engines["votequorum"], SyncActivated(), RingId(1, 1))
+    assert node.executive.engines["votequorum"].waiting_since == 0.0
+    assert node.executive.sync.phase is Phase.ACTIVATING
+
+
+def test_an_admission_of_an_earlier_ring_does_not_make_the_node_ready():
+    cluster = ScriptedCluster()
+    node = cluster.nodes[0]
+    node.engines["cpg"].silent = {SyncComplete}
+    current = cluster.configure()
+    cluster.settle()
+    for ring_id, ready in ((RingId(1, 1), False), (current, True)):
+        node.send(node.engines["cpg"], AdmissionOpened(), ring_id)
+        cluster.settle()
+        assert any(isinstance(action, Ready) for action in node.actions) == ready

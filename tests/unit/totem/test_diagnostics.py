@@ -9,12 +9,22 @@ import pytest
 from corosyncd.daemon.runtime.network_monitor import ISOLATION_WARNING_DELAY, NetworkMonitor
 from corosyncd.log.api import THROTTLE_SECONDS
 from corosyncd.log.event import LogEvent
-from corosyncd.totem.diagnostics import JOINS, LATE_FRAMES, REPEATED_FRAMES, TOKEN_LOSSES, UNREADABLE, Diagnostics
+from corosyncd.totem.diagnostics import (
+    JOINS,
+    LATE_FRAMES,
+    MAXIMUM_LACKING,
+    REPEATED_FRAMES,
+    TOKEN_LOSSES,
+    UNREADABLE,
+    Diagnostics,
+)
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.events import Configuration, ConfigurationKind, RingId
-from corosyncd.totem.wire import FrameType, Reason, encode_memb_join, memb_join
+from corosyncd.totem.messages.sort_queue import SortQueue
+from corosyncd.totem.wire import MAXIMUM_NODES, ORDINARY, FrameType, Reason, encode_memb_join, memb_join
 from corosyncd.transport.datagrams import Counters
 from tests.support.totem_cluster import Cluster
+from tests.support.totem_frames import Mcast, encode
 
 pytestmark = pytest.mark.extensive
 
@@ -210,3 +220,53 @@ def test_requests_that_a_node_has_no_room_to_serve_are_not_its_own_losses() -> N
     cluster[1].send(*[LARGE] * 20)
     cluster.run(0.05)
     assert warnings(cluster, 1) == []
+
+
+class Receiver:
+    """The diagnostics of node 1, and its sort queue."""
+
+    def __init__(self):
+        self.effects = EffectQueue(1)
+        self.diagnostics = Diagnostics(1, self.effects)
+        self.queue = SortQueue(RingId(1, 5), ())
+
+    def receive(self, node, payload=b"", *, late=False):
+        seq = self.queue.high_seq + 1
+        self.diagnostics.lacks([seq] if late else [], 1.0)
+        frame = encode(Mcast(ORDINARY, node, 0, node, seq, 0, *self.queue.ring_id, 0, 0, payload))
+        self.queue.insert(seq, frame)
+        return len(frame)
+
+    def check(self, now):
+        """Return the fields of the warnings, with a timeout of one second."""
+        self.diagnostics.check(self.queue, 1.0, now)
+        return [dict(event.fields) for event in self.effects.drain()]
+
+
+def test_missing_frames_are_tracked_only_up_to_a_limit():
+    receiver = Receiver()
+    receiver.diagnostics.lacks(range(1, 2 * MAXIMUM_LACKING), 1.0)
+    assert [warning["frames"] for warning in receiver.check(3.0)] == [MAXIMUM_LACKING]
+
+
+def test_a_frame_that_arrived_and_was_released_is_no_longer_missing():
+    receiver = Receiver()
+    receiver.receive(2, late=True)
+    receiver.queue.frames.clear()
+    assert receiver.check(3.0) == []
+    assert not receiver.diagnostics.lacking
+
+
+def test_frame_sizes_are_sampled_for_a_limited_number_of_originators():
+    receiver = Receiver()
+    (size,) = {receiver.receive(node, SMALL) for node in range(2, 2 + MAXIMUM_NODES)}
+    receiver.receive(9999, LARGE)
+    receiver.diagnostics.lacks([receiver.queue.high_seq + 1], 1.0)
+    assert [warning["largest_received"] for warning in receiver.check(3.0)] == [size]
+
+
+def test_late_frames_are_counted_for_a_limited_number_of_originators():
+    receiver = Receiver()
+    for node in [*range(2, 2 + MAXIMUM_NODES), *[9999] * LATE_FRAMES, *[2] * LATE_FRAMES]:
+        receiver.receive(node, late=True)
+    assert [warning["node"] for warning in receiver.check(1.0)] == [2]

@@ -6,9 +6,10 @@ import pytest
 
 from corosyncd.totem.events import RingId
 from corosyncd.totem.ring import State
-from corosyncd.totem.wire import ORDINARY
+from corosyncd.totem.wire import ENCAPSULATED, ORDINARY, Reason
 from tests.support.totem_cluster import Cluster, formed, inject, last_token
 from tests.support.totem_frames import Mcast, Packed, encode_packed
+from tests.unit.totem.scripted_peers import ALL, Local
 
 TOKEN = 0.5
 SETTINGS = {"token": 500, "token_coefficient": 0}
@@ -104,3 +105,24 @@ def test_a_frame_in_this_nodes_own_name_is_not_its_own() -> None:
     cluster[1].send(b"own")
     cluster.run(0.01)
     assert [node.messages for node in cluster.nodes.values()] == [[(1, b"own")]] * 3
+
+
+@pytest.mark.parametrize(
+    ("state", "encapsulated", "reason"),
+    [
+        (State.OPERATIONAL, ENCAPSULATED, Reason.NOT_RECOVERING),
+        (State.GATHER, ENCAPSULATED, Reason.NOT_OPERATIONAL),
+        (State.COMMIT, ORDINARY, Reason.NOT_OPERATIONAL),
+    ],
+)
+def test_a_frame_that_does_not_fit_the_state_of_its_ring_is_dropped(state, encapsulated, reason):
+    local = Local()
+    ring_id = local.ring.ring_id
+    if state is State.GATHER:
+        local.gather()
+    elif state is State.COMMIT:
+        token = local.commit(ALL)
+        ring_id = RingId(token.ring_representative, token.ring_sequence)
+    local.ring.statistics.clear()
+    local.receive(Mcast(encapsulated, 1, 0, 1, 1, 1, *ring_id, 0, 0, encode_packed(Packed(0, 0, 0, 0, (ENGINES,)))), 1)
+    assert (local.ring.state, local.ring.statistics.dropped) == (state, {reason: 1})

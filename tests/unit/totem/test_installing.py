@@ -47,3 +47,11 @@ def test_no_frame_leaves_before_the_configuration_that_it_belongs_to() -> None:
         ring.handle_timer(0.0)
     sent = next(index for index, output in enumerate(outputs) if is_data(output))
     assert outputs.index(regular) < sent
+
+
+def test_no_message_is_confirmed_while_a_configuration_waits() -> None:
+    ring = lone_ring()
+    assert ring.confirmed(0, everywhere=False)
+    transitional = Configuration(ConfigurationKind.TRANSITIONAL, ring.ring_id, (1,), (), ())
+    ring._state.delivery.install(barriers(3), 0, transitional, [], transitional._replace(kind=ConfigurationKind.REGULAR))
+    assert not ring.confirmed(0, everywhere=False)

@@ -4,7 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from corosyncd.totem.traffic.suspension import SHORTEST
+from corosyncd.totem.config import derive
+from corosyncd.totem.effects import EffectQueue
+from corosyncd.totem.srp.operational import BRIEF_HOLD, BRIEF_HOLDS
+from corosyncd.totem.srp.token import REPEAT, TokenSlot
+from corosyncd.totem.traffic.suspension import LONGEST, LONGEST_ROTATION, SHORTEST, Suspension
 from corosyncd.totem.wire import OrfToken, TokenHoldCancel
 from tests.support.totem_frames import Mcast
 from tests.unit.totem.scripted_ring import Member
@@ -221,3 +225,41 @@ def test_only_the_regular_timer_retransmits_if_it_is_configured_or_adaptation_is
     member = Member(**settings)
     assert member.wait(0.5) == pytest.approx([0.238, 0.476])
     assert member.loss_reports() == []
+
+
+def test_a_hold_cancel_brings_no_early_retransmit_behind_a_limiter():
+    member = with_frames_sent(1, stall_recovery=0, seqno_unchanged_const=1000)
+    behind_a_limiter(member, 1.5)
+    member.receive(TokenHoldCancel(0, 3, 0, *member.ring.ring_id))
+    assert member.wait(0.05) == []
+
+
+def test_suspensions_grow_while_the_limiter_stays_and_start_over_after_a_calm():
+    suspension, lengths, now = Suspension(), [], 0.0
+    for calm in [0.0] * 20 + [2 * SHORTEST]:
+        now += calm
+        for _ in range(20):
+            suspension.visited(True, True, now := now + LONGEST_ROTATION)
+        began = now
+        for _ in range(round(LONGEST) + 1):
+            if suspension.active:
+                suspension.visited(False, False, now := now + 1)
+        lengths.append(now - began)
+    assert [lengths[0], *lengths[-2:]] == pytest.approx([SHORTEST, LONGEST, SHORTEST], abs=1)
+
+
+@pytest.mark.pure
+@pytest.mark.parametrize(("knet", "brief"), [(True, BRIEF_HOLDS), (False, 0)])
+def test_the_first_holds_are_brief_on_knet_while_a_member_lacks_frames(knet, brief):
+    member = with_frames_sent(1, node=1, stall_recovery=0, seqno_unchanged_const=10)
+    member.ring._state.fragmenting = knet
+    holds = [member.wait(member.config.hold)[0] for _ in range(20) if not member.visit_lacking()]
+    assert holds[: brief + 1] == pytest.approx([BRIEF_HOLD] * brief + [member.config.hold])
+
+
+def test_repeats_of_a_commit_token_are_not_postponed_by_each_request_for_them():
+    slot = TokenSlot(1, derive({}, 2), EffectQueue(1))
+    slot.send(b"commit token", 2, 0.0)
+    for now in (0.0, REPEAT / 2):
+        slot.repeat(True, now)
+    assert slot.nearest() == REPEAT

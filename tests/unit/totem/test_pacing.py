@@ -5,7 +5,7 @@ from itertools import pairwise
 import pytest
 
 from corosyncd.totem.traffic.pacing import PERIOD, Pacing
-from corosyncd.totem.wire import RetransmitRequest
+from corosyncd.totem.wire import OrfToken, Reason, RetransmitRequest
 from tests.support.totem_cluster import formed, inject, last_token
 from tests.unit.totem.scripted_ring import Member
 
@@ -113,3 +113,13 @@ def test_the_token_does_not_wait_once_a_window_of_frames_is_queued(frames, held)
     member, _ = streaming()
     member.send(bytes(frames * member.config.net_mtu - 700))
     assert member.visit() is not held
+
+
+def test_a_waiting_token_is_dropped_if_a_frame_beyond_its_seq_arrives():
+    member = Member()
+    member.ring._state.traffic.pacing.until = member.now + 0.002
+    assert not member.visit()
+    member.receive_message(1, 10)
+    member.wait(0.002)
+    assert member.ring.statistics.dropped[Reason.TOKEN_RANGE] == 1
+    assert not member.sent(OrfToken)

@@ -418,3 +418,11 @@ def test_the_messages_of_a_captured_ring_are_reassembled() -> None:
     sizes = [int.from_bytes(body[8:12], "little") for _, _, body in messages]
     assert sizes == [len(body) for _, _, body in messages]
     assert any(size > 20000 for size in sizes)
+
+
+def test_partial_messages_are_kept_for_a_limited_number_of_originators() -> None:
+    receiver, nodes = Receiver(), range(1, wire.MAXIMUM_NODES + 2)
+    receiver.accept(*(frame_of(1, 0, ENGINES + b"begun ", node=node) for node in nodes))
+    assert receiver.statistics.dropped == {Reason.ASSEMBLY_LIMIT: 1}
+    messages = receiver.accept(*(frame_of(0, 1, b"and ended", node=node) for node in nodes))
+    assert messages == [(node, Group.ENGINES, b"begun and ended") for node in nodes[:-1]]

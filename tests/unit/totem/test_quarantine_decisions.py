@@ -2,10 +2,13 @@
 
 import pytest
 
-from corosyncd.totem.guards.quarantine.decisions import Release
+from corosyncd.log.api import make_logger
+from corosyncd.totem.guards.quarantine.decisions import Quarantine, Release
+from corosyncd.totem.guards.quarantine.detectors.pairs import BrokenPairs
+from corosyncd.totem.guards.quarantine.majority import Majority
 from corosyncd.totem.guards.quarantine.wire import FAILING
 from corosyncd.totem.guards.view import Cause
-from corosyncd.totem.wire import exit_notice
+from corosyncd.totem.wire import MAXIMUM_NODES, exit_notice
 from tests.support.totem_cluster import addresses
 from tests.unit.totem.scripted_peers import ALL, OTHERS, Local
 
@@ -346,3 +349,27 @@ def test_a_node_that_turns_the_quarantine_off_in_a_gather_adopts_no_notice():
     local.reload(quarantine=0)
     local.notice(3)
     assert local.status(3) is None
+
+
+# Limits
+
+
+def quorate_quarantine():
+    quarantine = Quarantine(0.0, make_logger(lambda event: None))
+    quarantine.majority, quarantine.enforcing = Majority({2: 1}, 1, 1, True), True
+    return quarantine
+
+
+def test_the_oldest_record_makes_room_for_a_new_one():
+    quarantine, nodes = quorate_quarantine(), range(3, MAXIMUM_NODES + 4)
+    quarantine.installed((2,), dict.fromkeys(nodes, False), True, 0.0)
+    assert list(quarantine.records) == list(nodes[1:])
+
+
+def test_the_last_ring_is_remembered_for_the_most_recent_members_only():
+    quarantine = quorate_quarantine()
+    pairs, many = BrokenPairs(2, quarantine), (2, *range(4, MAXIMUM_NODES + 3))
+    for members in ((2, 3), many, (2,)):
+        pairs.installed(members, 0.0)
+        quarantine.installed(members, {}, True, 0.0)
+    assert set(pairs._last_ring) == set(many)

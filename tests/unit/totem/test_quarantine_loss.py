@@ -212,3 +212,10 @@ def test_the_own_port_counts_as_lossy_until_a_link_is_clean(loss, lossy):
     local.measure({1: LOSSY, 3: LOSSY})
     local.measure({1: LOSSY, 3: loss})
     assert (local.status(2) is not None) is lossy
+
+
+def test_a_node_that_has_failed_all_members_including_itself_watches_every_lossy_one():
+    local = Local()
+    assert watching(local, {4: SOME, 5: SOME}).judged == []
+    view = local.ring._state.view()._replace(failed=frozenset(ALL))
+    assert local.ring._state.guards.watch(view, False, local.now).judged == [4, 5]

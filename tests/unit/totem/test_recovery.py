@@ -306,3 +306,13 @@ def test_frames_of_other_rings_and_wrecks_are_not_restored() -> None:
     assert old.frames == {}
     restore_frame(encode(outer._replace(payload=encode(inner, swapped=True))), old)
     assert list(old.frames) == [4]
+
+
+def test_a_member_with_old_frames_left_raises_the_flag_and_clears_it_after_the_last() -> None:
+    old = SortQueue(OLD, (1, 2, 3))
+    old.insert(1, b"1")
+    recovery = Recovery(2, commit_token(entry(0, 0), entry(1, 0)), old, (1, 2))
+    token = recovery.visit(OrfToken(0, 1, 0, 0, 1, 0, 0, 1, 9, 0, 0, 0, ()))
+    assert token.retrans_flg == 1
+    recovery.take(10, 1, 0, RingId(1, 9), 10_000)
+    assert recovery.visit(token).retrans_flg == 0
