@@ -60,13 +60,13 @@ demo: $(STAMP)  ## start three local nodes, kill one, and watch it rejoin
 lab: $(STAMP)  ## run a local three-node cluster with an interactive prompt
 	$(BIN)/python -m corosynclab
 
-test: $(STAMP)  ## run the quick tests (90 s; no root needed)
+test: $(STAMP)  ## run the quick tests (1 min; no root needed)
 	$(PYTEST) -m 'not extensive$(ON_BUILD)' --hypothesis-profile $(HYPOTHESIS) --numprocesses 3 --dist loadgroup tests/cluster tests/unit tests/simulation tests/fuzz
 
 extensive: $(STAMP)  ## run the slower tests that need no root
 	$(PYTEST) -m '($(MARKERS))$(ON_BUILD)' --hypothesis-profile $(HYPOTHESIS) --numprocesses 3 --dist loadfile --no-loadscope-reorder $(CLUSTER) tests/simulation tests/unit tests/fuzz
 
-coverage: $(STAMP)  ## measure branch coverage, with the daemons' processes (15 min; no root needed)
+coverage: $(STAMP)  ## measure branch coverage, with the daemons' processes (12 min; no root needed)
 	rm -rf build/coverage
 	$(COVERED) -m 'not exhaustive' tests/cluster tests/unit
 	$(COVERED) -m 'not extensive' tests/simulation tests/fuzz

@@ -28,7 +28,7 @@ STATUS: Final = {"corosyncctl doctor": (0, 1)}
 """The doctor may warn about the host, for example about its clock."""
 
 
-@pytest.mark.parametrize("command", series([line for line in commands() if not line.startswith(INTEROP)], 4))
+@pytest.mark.parametrize("command", series([line for line in commands() if not line.startswith(INTEROP)]))
 def test_documented_command(cluster: Lab, command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     node = cluster[1]
     line = f"{command} {FILE[command]} {node.file}" if command in FILE else command

@@ -75,6 +75,7 @@ def test_quorum_loss_kills_process_until_quorum_returns(pair: Lab, request: pyte
     pair[2].wait_ready()
 
 
+@pytest.mark.extensive
 def test_start_and_stop_wait_for_supervisor(cluster: Lab, cmap: Cmap) -> None:
     """With a surplus answer, a later call would return before the supervisor has done anything."""
     program = supervised(cluster)

@@ -27,6 +27,7 @@ def start(cluster, request):
         yield start
 
 
+@pytest.mark.extensive
 def test_restarted_replica_recovers_large_state(start):
     first, second = start(1, NODES, create=True), start(2, NODES)
     items = {f"key {number}": os.urandom(300_000) for number in range(8)}

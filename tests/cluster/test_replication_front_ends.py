@@ -170,6 +170,7 @@ def test_reentrant_query_raises(data):
     assert data.read(lambda _: data.get("absent", local=True), timeout=DEADLINE) is None
 
 
+@pytest.mark.extensive
 def test_timeouts_hold_while_the_replica_is_blocked(data):
     entered, leave = threading.Event(), threading.Event()
     data.read(lambda state: setattr(state, "observers", (lambda _: (entered.set(), leave.wait(DEADLINE)),)), timeout=DEADLINE)
@@ -186,6 +187,7 @@ def test_timeouts_hold_while_the_replica_is_blocked(data):
     assert data.items(timeout=DEADLINE) == {"blocking": b""}
 
 
+@pytest.mark.extensive
 def test_forked_child_cannot_use_replica(node):
     assert node.run(sys.executable, "-c", FORKING).stdout == "False False\nTrue True\n"
 
@@ -220,6 +222,7 @@ def test_threads_cannot_share_a_lock_request(data, monkeypatch):
     assert refusals
 
 
+@pytest.mark.extensive
 def test_confirmed_writes_outlast_a_fork_and_a_kill(node, tmp_path):
     assert node.popen(sys.executable, "-c", KILLED, tmp_path).wait(DEADLINE) < 0
     with node.connect(ReplicatedDictionary, "killed", [1], state_directory=tmp_path) as data:

@@ -33,6 +33,7 @@ def test_clients_wait_for_stopped_executive():
             future.result(60)
 
 
+@pytest.mark.extensive
 def test_client_connections_close_together():
     """After losing one connection, corosync-qdevice sends on another, and would delay the restart by 2 s if that were open."""
     with Lab(1) as lab, ExitStack() as stack:

@@ -25,6 +25,7 @@ def test_simple_dictionary(cluster: Lab) -> None:
     assert [next_line(first), next_line(first)] == ["{}", "{'colour': 'red'}"]
 
 
+@pytest.mark.extensive
 def test_asyncio_dictionary(cluster: Lab) -> None:
     program = cluster[1].popen(sys.executable, "-m", "docs.tutorial.service", "1", "--create", stderr=subprocess.DEVNULL)
     assert next_line(program) == "ready {}"

@@ -34,6 +34,7 @@ def test_vote_overflow_prevents_start(changes: dict[str, dict[str, Any]], what: 
         assert cluster[1].logged(REASON)
 
 
+@pytest.mark.extensive
 def test_vote_overflow_is_refused_at_run_time(local_cluster) -> None:
     cluster = local_cluster(1)
     node = cluster[1]

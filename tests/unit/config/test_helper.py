@@ -34,6 +34,7 @@ def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return path
 
 
+@pytest.mark.extensive
 def test_several_nodes_on_loopback_are_distinguished_by_the_local_node_option(file: Path) -> None:
     outcome = helper.run(str(file))
     assert (outcome.errors, outcome.exit_status) == ([], 0)
@@ -99,6 +100,7 @@ def test_long_lived_processes_import_nothing_heavy(module: str) -> None:
     assert subprocess.run([sys.executable, "-c", code], env=helper.environment(), check=False).returncode == 0
 
 
+@pytest.mark.extensive
 def test_the_example_file_is_good_under_strict(tmp_path: Path) -> None:
     example = Path(__file__).parents[3] / "etc" / "corosync.yaml.example"
     path = tmp_path / "corosync.yaml"

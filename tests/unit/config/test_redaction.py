@@ -54,7 +54,8 @@ def leaked(key, output):
     return [key[at : at + PIECE] for at in range(len(key) - PIECE + 1) if key[at : at + PIECE] in output][:1]
 
 
-@pytest.mark.parametrize("batch", [0, *(pytest.param(each, marks=pytest.mark.extensive) for each in range(1, 5))])
+@pytest.mark.extensive
+@pytest.mark.parametrize("batch", range(5))
 @pytest.mark.parametrize("suffix", FILES)
 def test_damaged_file_does_not_reveal_its_key(tmp_path, capsys, suffix, batch):
     good, bad, leaks = tmp_path / f"good.{suffix}", tmp_path / f"bad.{suffix}", []

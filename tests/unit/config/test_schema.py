@@ -223,6 +223,7 @@ def test_flags_of_quorum_are_u8(key: str, written: str, stored: int, tmp_path: P
     assert value_of(tmp_path, with_section(f"quorum: {{{key}: {written}}}\n"), f"quorum.{key}") == uint8(stored)
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(
     ("section", "key", "value"),
     [

@@ -6,6 +6,8 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from coroipc.liveness import is_dead
 
 
@@ -14,6 +16,7 @@ def test_a_running_process_is_not_dead() -> None:
     assert not is_dead(1)
 
 
+@pytest.mark.extensive
 def test_a_process_that_has_ended_is_dead_before_and_after_it_is_reaped() -> None:
     child = subprocess.Popen([sys.executable, "-c", ""])
     os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)

@@ -357,6 +357,7 @@ def test_convert_says_when_the_result_would_not_start(tmp_path: Path) -> None:
     assert "quorum.two_node: two_node is for clusters of two nodes" in refusal
 
 
+@pytest.mark.extensive
 def test_convert_says_when_yaml_would_reject_the_key_file(tmp_path: Path) -> None:
     (tmp_path / "key").write_bytes(bytes(256))
     (tmp_path / "key").chmod(0o644)

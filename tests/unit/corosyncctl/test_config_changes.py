@@ -40,6 +40,7 @@ def test_assignment_changes_one_setting_and_can_be_undone(name, setting):
     assert key not in settings_of(name, file.text)
 
 
+@pytest.mark.extensive
 def test_config_set_edits_each_nodes_own_file(cluster, capsys):
     cluster.files[3] += "# Mine.\n"
     cluster.checked = {node: {"needs_restart": ["totem.netmtu"]} for node in (1, 2, 3)}
@@ -97,6 +98,7 @@ def test_every_ring_setting_that_needs_a_restart_has_a_scope():
         assert needing_all_stopped(["totem.cluster_name"], settings)
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(
     "state",
     [

@@ -173,6 +173,7 @@ def test_a_refused_device_changes_nothing(cluster, capsys, state, line, reason):
     assert cluster.changes() == []
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(
     ("state", "reason"),
     [
@@ -246,6 +247,7 @@ def set_timers(cluster, totem, device=""):
     cluster.files = dict.fromkeys(cluster.files, cluster.in_force)
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(
     ("token", "device", "timeout", "configured", "notice"),
     [

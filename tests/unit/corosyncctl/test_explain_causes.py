@@ -119,6 +119,7 @@ def test_given_log_is_not_asked_for(explain, logs):
     assert "Read the last lines" not in text or "nothing to do" not in text
 
 
+@pytest.mark.extensive
 def test_lost_quorum_precedes_the_watchdog(explain):
     logs = quiet().stop().idle(600).stop_second().say([1], "pve-ha-lrm[9]", "status change active => lost_agent_lock")
     output = explain(logs.idle(50).say([1], "watchdog-mux[5]", EXPIRED).boot(1).files())

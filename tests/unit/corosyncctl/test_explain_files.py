@@ -127,6 +127,7 @@ def test_standard_input_needs_only_the_standard_library():
     assert out.startswith(ANSWER)
 
 
+@pytest.mark.extensive
 def test_timeline_points_to_the_lines_that_it_quotes(explain):
     logs = Journals().say([3], "kernel", "e1000e eno1: Detected Hardware Unit Hang: \x1b[2J").split(REST, [3]).condemn("{0}\a")
     noise = "2025-06-02T08:00:00+0000 oak sshd[1]: Linux version 6\n" * 300
@@ -181,6 +182,7 @@ def test_later_restarts_hide_nothing_and_each_incident_can_be_chosen(explain):
     assert explain({}, "fir", ".", "--until", "08:30", status=1).out.startswith("No departure or fence of fir")
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("host", ["workstation", "denied", "member"])
 def test_every_record_is_read_and_json_still_has_the_last_departure(explain, monkeypatch, host):
     def observed(_):

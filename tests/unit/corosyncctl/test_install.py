@@ -58,12 +58,14 @@ def test_what_others_have_made_stays(tmp_path: Path, capsys: pytest.CaptureFixtu
     assert f"keep    {theirs}  (not installed by corosyncctl)" in capsys.readouterr().out
 
 
+@pytest.mark.extensive
 def test_nothing_is_done_without_a_yes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("builtins.input", lambda _question: "")
     assert main(["install", "--root", str(tmp_path)]) == 1
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("stdin", [io.StringIO(), None], ids=["empty", "closed"])
 def test_without_a_terminal_the_error_names_the_option(tmp_path, monkeypatch, capsys, stdin):
     monkeypatch.setattr(sys, "stdin", stdin)
@@ -121,6 +123,7 @@ def test_our_former_logrotate_rule_makes_way_for_debian_s(tmp_path, content, sta
     assert former.exists() == stays
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(("output", "has_it"), [("logrotate 3.18.0\n", False), ("logrotate 3.21.0\n", True), (None, True)])
 def test_older_logrotate_gets_only_directives_that_it_knows(monkeypatch, output, has_it):
     monkeypatch.setattr("corosyncctl.cluster.programs.output_of", lambda _command: output)

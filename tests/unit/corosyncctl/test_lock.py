@@ -90,6 +90,7 @@ def test_the_lock_ends_with_its_holder(new_lock, number, lease):
             holder.kill()
 
 
+@pytest.mark.extensive
 def test_a_lost_connection_is_noticed(new_lock):
     mine = new_lock()
     mine.acquire([A, B])

@@ -54,12 +54,14 @@ def test_the_configured_file_and_its_predecessor_are_read_past_a_flood(peer, tmp
     assert [(each.time, each.text) for each in fetched()] == [(NOW, START), (NOW, KILLED)]
 
 
+@pytest.mark.extensive
 def test_the_journal_is_read_if_there_is_no_file(peer):
     entry = {"__REALTIME_TIMESTAMP": f"{NOW.timestamp():.0f}000000", "PRIORITY": "3", "MESSAGE": f"  [CFG   ] {KILLED}"}
     peer("journalctl", f"echo '{json.dumps(entry)}'")
     assert [(each.time, each.level, each.name) for each in fetched()] == [(NOW, "error", "node_killed")]
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(("age", "source"), [(1, "flight record"), (3600, "log")])
 def test_a_flight_record_is_used_unless_corosync_has_started_since(peer, tmp_path, age, source):
     recorded = event(NOW - timedelta(seconds=age), "MAIN", "notice", f"{START}: flight record")

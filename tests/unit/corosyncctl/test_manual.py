@@ -19,6 +19,7 @@ def text(page):
     return re.sub(r"\\f[BIPR]|\\[&%:]?", "", (PAGES / page).read_text())
 
 
+@pytest.mark.extensive
 def test_every_command_and_file_format_gets_a_page(tmp_path):
     installed = {item.path for item in items(tmp_path, openrc=False)}
     pages = {"man5/corosync.yaml.5", "man5/corosync.conf.5", *(f"man8/{name}.8" for name in COMMANDS)}
@@ -36,6 +37,7 @@ def test_corosyncctl_page_has_every_subcommand():
     assert [name for name in SUBCOMMANDS if f"corosyncctl {name} [-h]" not in text("corosyncctl.8")] == []
 
 
+@pytest.mark.extensive
 def test_the_page_of_the_daemon_has_every_exit_status():
     code = "".join(path.read_text() for path in (ROOT / "corosyncd").rglob("*.py"))
     statuses = set(re.findall(r"^(?:EXIT|STATUS)_\w+(?:: Final)? = (\d+)$", code, re.MULTILINE)) - {str(EXIT_ENGINE_FAILED)}

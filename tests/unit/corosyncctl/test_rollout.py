@@ -17,6 +17,7 @@ from corosyncctl.tool import Failed
 from tests.unit.corosyncctl.scripted_cluster import FILE, PATH, file_of
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("line", ["link remove 1", "config sync"])
 def test_a_rerun_finishes_an_interrupted_change_with_one_version(cluster, capsys, line):
     if line == "config sync":
@@ -108,6 +109,7 @@ def test_a_command_stops_when_its_lock_is_lost(cluster, monkeypatch, capsys):
     assert "lock was lost on n2.\nThe change is incomplete" in capsys.readouterr().err
 
 
+@pytest.mark.extensive
 def test_a_rerun_of_config_sync_accepts_the_name_of_a_node_that_was_deleted_by_hand(cluster):
     cluster.members, cluster.files = {1, 2}, {1: file_of(1, 2), 2: FILE}
     assert main(["config", "sync", "--assume-down", "n3"]) == 0
@@ -115,6 +117,7 @@ def test_a_rerun_of_config_sync_accepts_the_name_of_a_node_that_was_deleted_by_h
     assert main(["config", "sync", "--assume-down", "n3"]) == 0
 
 
+@pytest.mark.extensive
 def test_a_lone_survivor_may_repeat_a_finished_recovery(cluster, capsys):
     cluster.members, cluster.files = {1}, {1: file_of(1)}
     line = ["config", "sync", "--assume-down", "n2", "--assume-down", "n3"]
@@ -161,6 +164,7 @@ def test_a_second_node_gets_its_vote_once_it_has_joined(cluster, interrupted):
     assert keys_of({PATH: cluster.in_force}) == keys_of({PATH: cluster.files[2]}) == keys_of({PATH: file_of(1, 2)})
 
 
+@pytest.mark.extensive
 def test_a_joiner_gets_its_files_last_with_uidgid_d(cluster):
     cluster.users = {1: {"backup": "uidgid: {uid: 0}\n"}}
     assert main(["node", "add", "n4=192.0.2.4,198.51.100.4"]) == 0

@@ -79,6 +79,7 @@ def run_sbd(folder):
     (folder / "10/comm").write_text("sbd\n")
 
 
+@pytest.mark.extensive
 def test_a_command_finds_the_programs_that_its_path_lacks():
     script = "import os; from corosyncctl.startup import command_line; command_line(None); print(os.environ['PATH'])"
     path = subprocess.check_output([sys.executable, "-c", script], env=os.environ | {"PATH": "/opt/own:/usr/bin"}, text=True)
@@ -115,6 +116,7 @@ def test_a_setting_is_still_judged_under_a_silent_pacemaker(command, tmp_path, v
     assert command(f"map set quorum.expected_votes {value} --type u32") == result
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("line", ["expel n2", "leave", "map set quorum.expected_votes 9 --type u32"])
 @pytest.mark.parametrize(
     "tools",

@@ -80,6 +80,7 @@ def test_an_upgrade_is_refused_only_if_a_package_would_lose_corosync(monkeypatch
         apt.require_harmless("apt-get install -y --autoremove corosyncd")
 
 
+@pytest.mark.extensive
 def test_restart_starts_only_what_was_running(cluster, capsys):
     cluster.form(1, 2, 3, 4)
     cluster.services |= {2: [], 3: ["pacemaker", "corosync-notifyd"], 4: []}
@@ -139,6 +140,7 @@ def test_failed_command_leaves_one_node_down_and_maintenance_on(cluster, capsys)
     assert (cluster.commands, cluster.properties, cluster.most_down) == ([2, 3, 3, 1], {}, 1)
 
 
+@pytest.mark.extensive
 def test_start_gives_up_a_failed_restart(cluster):
     cluster.failing_command, cluster.transient[2] = {2}, {"standby": "on"}
     assert main([*UPGRADE, "--maintenance"]) == 1
@@ -154,6 +156,7 @@ def test_giving_up_forgets_the_finished_nodes(cluster):
     assert not any(cluster.records.values())
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("standby", [{}, {"standby": "on"}])
 def test_a_leftover_record_does_not_undo_later_choices(cluster, standby):
     cluster.failing_command, cluster.transient[2] = {2}, {} if standby else {"standby": "on"}

@@ -58,6 +58,7 @@ def host(request, tmp_path, monkeypatch):
     init_system._is_systemd.cache_clear()
 
 
+@pytest.mark.extensive
 def test_services_stop_and_start_in_order_and_repeatably(host):
     assert [node._stop("", ALL).how for _ in range(2)] == ["stopped pacemaker, corosync-qdevice and corosync", "already stopped"]
     assert (host / "stopped").read_text().split() == ["pacemaker", "corosync-qdevice", "corosync"]

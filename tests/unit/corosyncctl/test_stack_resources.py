@@ -128,6 +128,7 @@ def test_a_fence_is_reported_as_a_fence(cluster, capsys):
     assert "Failed action: web on n2" in output.out
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(("known", "upgraded"), [([], [2]), ([failure("web", 2, " last week")], [2, 3, 1])])
 def test_a_resource_that_begins_to_crash_on_an_upgraded_node_ends_the_restart(cluster, capsys, known, upgraded):
     cluster.failures = known

@@ -24,6 +24,7 @@ def stop_all(cluster):
         take_down(cluster, node)
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("uses_pacemaker", [True, False])
 def test_node_add_says_how_to_join_pacemaker(cluster, capsys, uses_pacemaker):
     cluster.services[4], cluster.installed[4], cluster.version[4] = [], OLD, OLD
@@ -61,6 +62,7 @@ def test_a_node_without_pacemaker_is_reported_and_still_votes(cluster, capsys, m
     assert text in "".join(capsys.readouterr())
 
 
+@pytest.mark.extensive
 def test_giving_up_a_restart_reports_that_pacemaker_stays_stopped(cluster):
     cluster.failing_command = {3}
     assert main(["restart", "n3", "--run", "false"]) == 1

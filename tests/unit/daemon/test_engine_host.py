@@ -366,6 +366,7 @@ def check_who_was_noted(fork_server: ForkServer, strike: Callable[[Executive, Sa
         files.sweep(lambda pid: pid == spawned.pid)
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("touch", TOUCHES.values(), ids=TOUCHES)
 def test_truncating_client_is_blamed_for_engine_crash(
     fork_server: ForkServer, touch: Callable[[Executive, Saboteur], object]
@@ -381,6 +382,7 @@ def test_truncating_client_is_blamed_for_engine_crash(
     check_who_was_noted(fork_server, strike, signal.SIGBUS)
 
 
+@pytest.mark.extensive
 def test_semaphore_corruption_is_blamed_on_client(fork_server: ForkServer) -> None:
     def strike(executive: Executive, saboteur: Saboteur) -> None:
         saboteur.harm(b"bad")

@@ -74,6 +74,7 @@ def test_the_members_names_need_no_name_server(node, names):
     assert node.running.addresses == {1: "10.0.0.1", 2: "10.0.0.2"}
 
 
+@pytest.mark.extensive
 def test_new_names_are_looked_up(node, names):
     names["three"] = "10.0.0.3"
     node.write("uidgid: {uid: root, gid: root}", three=3)
@@ -82,17 +83,20 @@ def test_new_names_are_looked_up(node, names):
     assert {"uidgid.config.uid.0", "uidgid.config.gid.0"} <= dict(outcome.keys).keys()
 
 
+@pytest.mark.extensive
 def test_the_name_of_an_absent_node_is_looked_up_again(node, names):
     names["two"] = "10.0.0.9"
     node.write(two=9)
     assert node.read(members=[1]).addresses == {1: "10.0.0.1", 9: "10.0.0.9"}
 
 
+@pytest.mark.extensive
 def test_an_unknown_user_is_an_error(node):
     node.write("uidgid: {uid: no-such-user}")
     assert 'there is no user "no-such-user"' in str(node.read().errors[0])
 
 
+@pytest.mark.extensive
 def test_a_slow_lookup_postpones_the_reload(node, monkeypatch, tmp_path):
     os.mkfifo(server := tmp_path / "server")
     monkeypatch.setattr(rereader, "LOOKUP_FRACTION", 0.0)
@@ -114,6 +118,7 @@ def test_a_silent_name_server_is_waited_for_once_and_a_corrected_file_needs_no_a
     assert node.read() == node.running
 
 
+@pytest.mark.extensive
 def test_a_silent_name_server_refuses_the_file_in_the_end(node, monkeypatch):
     monkeypatch.setattr(resolver, "TIMEOUT_SECONDS", 0.01)
     node.write(three=3)

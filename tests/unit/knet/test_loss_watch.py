@@ -2,6 +2,8 @@
 
 from itertools import pairwise
 
+import pytest
+
 from corosyncd.knet.loss_watch import PINGS, SLOWDOWN, LossWatch
 from corosyncd.link_loss import Watch
 from tests.support.knet_network import Network
@@ -33,6 +35,7 @@ def test_references_share_as_many_pings_as_the_suspect_gets_in_no_fixed_order():
     assert 0.3 < hosts[::2].count(2) / PINGS < 0.7
 
 
+@pytest.mark.extensive
 def test_extra_pings_back_off_without_a_verdict():
     times = [time for time, _ in extra_pings(Watch(judged=[2], references=(3,)), 3 * TIMEOUTS)]
     gaps = [round(later - earlier, 3) for earlier, later in pairwise(times)]

@@ -38,6 +38,7 @@ def test_direct_encoding_equals_the_generic_one(data, guarantee):
     assert encode_mcast(data, guarantee) == encode(McastRequest(data, guarantee))
 
 
+@pytest.mark.extensive
 @given(st.builds(Deliver, st.binary(max_size=128), WORDS, WORDS, st.binary()), st.data())
 def test_direct_decoding_equals_the_generic_one_also_after_damage(event, data):
     message = bytearray(event.encode())

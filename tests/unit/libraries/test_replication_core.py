@@ -83,6 +83,7 @@ def ever_lost(world, node, seconds):
     return world.run(seconds, lambda: world[node].core.status.state is State.LOST)
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("late_reports", [0, 2])
 def test_replica_that_has_not_heard_of_a_recovery_waits(late_reports):
     world = formed()
@@ -102,6 +103,7 @@ def test_replica_that_has_not_heard_of_a_recovery_waits(late_reports):
     assert outcomes == [b"2"]
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("leader_restarts", [False, True])
 def test_state_is_not_lost_while_a_replica_can_still_fetch_it(leader_restarts):
     world = formed()
@@ -144,6 +146,7 @@ def test_lost_state_is_reported_until_recovery_is_forced():
     assert world[1].core.status.history not in (0, history)
 
 
+@pytest.mark.extensive
 def test_replica_that_missed_a_forced_recovery_adopts_the_new_history(caplog):
     world = formed()
     world.partition({3})
@@ -206,6 +209,7 @@ def test_interrupted_transfer_continues_from_the_next_leader():
     assert world[5].state.data == [bytes(2000)]
 
 
+@pytest.mark.extensive
 def test_memory_is_bounded_while_a_replica_is_away():
     world = formed()
     world.kill(3)

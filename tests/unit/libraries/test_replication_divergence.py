@@ -102,6 +102,7 @@ def test_unfinished_list_change_does_not_adopt_a_differing_replay(tmp_path):
     assert states(world)[0] is State.DIVERGED
 
 
+@pytest.mark.extensive
 def test_strict_replica_that_catches_up_through_new_code_is_never_ready(tmp_path):
     world = formed(directory=tmp_path, sizes=Sizes(), strict=True)
     world.machine = Fixed

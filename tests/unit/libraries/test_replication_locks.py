@@ -63,6 +63,7 @@ def test_lock_and_ephemeral_key_end_with_their_owner(ending, node):
     assert world.run(3, lambda: list(world[3].state.data) == ["kept"])
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("ending", ENDINGS)
 def test_holder_keeps_the_lock_when_the_leader_fails(ending):
     world = formed()
@@ -157,6 +158,7 @@ def test_guarded_write_needs_the_lock_when_it_is_applied():
     assert (late, world[3].state.data) == ([NOT_HELD], {"key": b"holder"})
 
 
+@pytest.mark.extensive
 def test_write_does_not_visit_held_locks(monkeypatch):
     world, visits = formed(), []
     held = [ask(world, 1, str(number)) for number in range(20)]
@@ -240,6 +242,7 @@ def test_released_lock_is_free_for_the_next_request_of_that_replica(same_turn):
     assert not ask(world, 2).queued
 
 
+@pytest.mark.extensive
 def test_command_from_before_a_forced_recovery_yields_no_token(tmp_path):
     """Its token could repeat one from the lost part of the history. Here it is confirmed before its replica is ready again."""
     world = formed(directory=tmp_path)

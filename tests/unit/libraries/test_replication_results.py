@@ -78,6 +78,7 @@ def test_power_failure_needs_at_most_the_step_that_the_error_names(program, repl
     service.check_all_serve()
 
 
+@pytest.mark.extensive
 def test_different_results_are_logged_once_and_shown_until_the_state_is_fetched(caplog):
     world = formed()
     world[3].state.apply = lambda command: b"other"
@@ -98,6 +99,7 @@ def test_exception_that_is_not_due_to_one_host_stops_no_replica(error, nodes):
     assert states(world) == [State.READY] * 3
 
 
+@pytest.mark.extensive
 def test_replica_with_other_results_is_neither_trusted_nor_blamed_before_its_first_report(tmp_path, caplog):
     service = Service(PickledNumber, tmp_path)
     service.blocked = lambda sender, receiver, data: receiver == 2 and kind_of(data) == Kind.REPORT

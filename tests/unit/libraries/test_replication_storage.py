@@ -39,6 +39,7 @@ def test_majority_resumes_after_a_power_failure(world, nodes):
     assert (after.history, after.epoch > before.epoch) == (before.history, True)
 
 
+@pytest.mark.extensive
 def test_write_waits_for_a_majority_of_disks_but_a_read_does_not(world):
     world.run(1)
     world.sync_seconds = lambda node: 0.3 if node != 2 else 0.001
@@ -84,6 +85,7 @@ def test_slow_disk_of_the_leader_delays_nothing(world):
     assert world.now - began < 0.2
 
 
+@pytest.mark.extensive
 def test_follower_fills_a_gap_while_the_leaders_disk_hangs(world):
     world.run(1)
     world.sync_seconds = lambda node: 600 if node == 1 else 0.001
@@ -128,6 +130,7 @@ def compacting(tmp_path):
     return world, commands
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("writes", [0, 2, 20])
 @pytest.mark.parametrize("fault", [None, "full disk"])
 def test_writes_continue_during_a_compaction_and_survive_its_interruption(compacting, writes, fault):
@@ -308,6 +311,7 @@ def test_removed_replica_cannot_vouch_for_a_later_list(world):
     assert states(world) == [State.WAITING] * 3
 
 
+@pytest.mark.extensive
 def test_halves_of_a_list_share_no_token(tmp_path):
     """Neither half can know of the other."""
     world, tokens = World(2, machine=ManagedState, directory=tmp_path), []

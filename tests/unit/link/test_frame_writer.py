@@ -57,6 +57,7 @@ def test_a_new_ring_id_ends_the_frame() -> None:
 Step = tuple[str, int]
 
 
+@pytest.mark.extensive
 @given(st.lists(st.tuples(st.sampled_from(["message", "batch", "word"]), st.integers(0, 120_000)), max_size=40))
 def test_order_is_kept_and_no_frame_passes_its_limits(steps: list[Step]) -> None:
     writer = FrameWriter(TO_ENGINE)
