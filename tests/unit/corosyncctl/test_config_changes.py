@@ -40,6 +40,7 @@ def test_assignment_changes_one_setting_and_can_be_undone(name, setting):
     assert key not in settings_of(name, file.text)
 
 
+@pytest.mark.extensive
 def test_config_set_edits_each_nodes_own_file(cluster, capsys):
     cluster.files[3] += "# Mine.\n"
     cluster.checked = {node: {"needs_restart": ["totem.netmtu"]} for node in (1, 2, 3)}
@@ -97,6 +98,7 @@ def test_every_ring_setting_that_needs_a_restart_has_a_scope():
         assert needing_all_stopped(["totem.cluster_name"], settings)
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(
     "state",
     [
@@ -131,6 +133,7 @@ def test_a_current_node_updates_a_stale_one(cluster, state):
     assert cluster.files[3] == CHANGED
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(("token", "warned"), [(3000, False), (10000, True)])
 def test_a_token_that_outgrows_the_devices_timeout_is_reported(cluster, capsys, token, warned):
     device = "quorum:\n  device: {model: net, votes: 1, timeout: 10700, net: {host: q}}"

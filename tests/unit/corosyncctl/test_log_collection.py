@@ -47,18 +47,21 @@ def fetched():
     return remote.records_of(case, remote.Ssh())[2]
 
 
+@pytest.mark.extensive
 def test_the_configured_file_and_its_predecessor_are_read_past_a_flood(peer, tmp_path):
     (tmp_path / "a log.1.gz").write_bytes(gzip.compress(logged(START).encode()))
     (tmp_path / "a log").write_text("\0" * 100 + logged(KILLED) + logged("Retransmit List: 1a") * 20_000)
     assert [(each.time, each.text) for each in fetched()] == [(NOW, START), (NOW, KILLED)]
 
 
+@pytest.mark.extensive
 def test_the_journal_is_read_if_there_is_no_file(peer):
     entry = {"__REALTIME_TIMESTAMP": f"{NOW.timestamp():.0f}000000", "PRIORITY": "3", "MESSAGE": f"  [CFG   ] {KILLED}"}
     peer("journalctl", f"echo '{json.dumps(entry)}'")
     assert [(each.time, each.level, each.name) for each in fetched()] == [(NOW, "error", "node_killed")]
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize(("age", "source"), [(1, "flight record"), (3600, "log")])
 def test_a_flight_record_is_used_unless_corosync_has_started_since(peer, tmp_path, age, source):
     recorded = event(NOW - timedelta(seconds=age), "MAIN", "notice", f"{START}: flight record")
@@ -96,6 +99,7 @@ def test_explain_takes_a_nodes_lines_from_a_central_syslog_file(tmp_path, monkey
     assert "node1 killed its daemon (sick)" in capsys.readouterr().out
 
 
+@pytest.mark.extensive
 def test_the_local_log_is_read_when_corosync_is_down(tmp_path):
     (tmp_path / "log").write_text(f"{NOW.astimezone():%b %d %H:%M:%S} error   [CFG   ] {KILLED}\n")
     (tmp_path / "corosync.conf").write_text(

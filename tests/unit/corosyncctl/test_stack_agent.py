@@ -58,6 +58,7 @@ def host(request, tmp_path, monkeypatch):
     init_system._is_systemd.cache_clear()
 
 
+@pytest.mark.extensive
 def test_services_stop_and_start_in_order_and_repeatably(host):
     assert [node._stop("", ALL).how for _ in range(2)] == ["stopped pacemaker, corosync-qdevice and corosync", "already stopped"]
     assert (host / "stopped").read_text().split() == ["pacemaker", "corosync-qdevice", "corosync"]
@@ -148,6 +149,7 @@ def test_status_reports_a_record_that_a_rerun_would_use(tmp_path, monkeypatch, c
     assert ("restart-unfinished" in capsys.readouterr().out) is reported
 
 
+@pytest.mark.extensive
 def test_start_knows_the_other_units_that_stop_took_down(host, monkeypatch):
     monkeypatch.setattr(init_system, "has", lambda name: name != "uninstalled")
     monkeypatch.setattr(inspection, "inspect", lambda *_: Mock(daemon="stopped", files={}))

@@ -59,6 +59,7 @@ def test_reload_keeps_restart_only_settings(file):
             assert plan(before, after) == ([], [], [key])
 
 
+@pytest.mark.extensive
 def test_a_change_of_each_refused_setting_rejects_the_file(file):
     first, second = node(1, range(8)), node(2, range(8))
     nodelist = {"node": [first, second]}
@@ -74,6 +75,27 @@ def test_a_change_of_each_refused_setting_rejects_the_file(file):
 def test_a_quorum_section_that_could_not_start_rejects_the_file(file):
     (reason,) = file.refusals(file.load(quorum={"expected_votes": 5, "device": {"model": "net"}}))
     assert "quorum.device.votes must be specified" in reason
+
+
+def test_a_quorum_device_that_conflicts_with_a_running_option_rejects_the_file(file):
+    file.keys = dict(file.load(quorum={"last_man_standing": 1}).keys)
+    (reason,) = file.refusals(file.load(quorum={"device": {"model": "net"}}))
+    assert reason.endswith("not compatible with last_man_standing (the running quorum options stay in force until a restart)")
+
+
+def test_replacing_the_only_link_of_udpu_rejects_the_file(file):
+    old, new = (file.load(totem={"transport": "udpu"}, nodelist={"node": [node(1, [link])]}) for link in (0, 1))
+    file.outcome, file.keys = old, dict(old.keys)
+    assert "cannot replace the only link of the udpu transport" in file.refusals(new)[0]
+
+
+@pytest.mark.parametrize(("link", "port"), [(0, 5405), (1, 6000)], ids=["the default port", "a new link"])
+def test_a_port_that_moves_no_running_link_needs_no_restart(link, port):
+    running = {"nodelist.node.0.ring0_addr": text("10.0.0.1")}
+    name = f"totem.interface.{link}.mcastport"
+    changes = plan(running, running | {"nodelist.node.0.ring1_addr": text("10.1.0.1"), name: uint64(port)})
+    assert changes.after_restart == []
+    assert (name, uint64(port)) in changes.changed
 
 
 # Totem
@@ -200,6 +222,7 @@ def settings_id(value):
     return ",".join(value) if isinstance(value, dict) else ""
 
 
+@pytest.mark.extensive
 @observes("totem", *(name for settings, *_ in TOTEM for name in settings))
 @pytest.mark.parametrize(("settings", "measure", "expected"), TOTEM, ids=settings_id)
 def test_totem(file, settings, measure, expected):
@@ -270,6 +293,7 @@ LINK = [
 ]
 
 
+@pytest.mark.extensive
 @observes("totem", *(name for settings, *_ in KNET for name in settings))
 @observes("totem.interface", *(name for settings, *_ in LINK for name in settings))
 @pytest.mark.parametrize(

@@ -156,6 +156,7 @@ class EncryptedCluster:
         return all(member.change.complete for member in self.members.values())
 
 
+@pytest.mark.extensive
 def test_a_ring_changes_its_key_without_a_new_membership() -> None:
     ring = EncryptedCluster()
     configurations = len(ring.cluster[1].configurations)
@@ -167,6 +168,7 @@ def test_a_ring_changes_its_key_without_a_new_membership() -> None:
     assert ring.members[2].log == ["the ring now uses the new key and encryption settings"] * 4
 
 
+@pytest.mark.extensive
 def test_a_file_that_is_read_late_holds_the_change_up_and_nobody_is_cut_off() -> None:
     ring = EncryptedCluster()
     installed = len(ring.cluster[1].configurations)
@@ -182,6 +184,7 @@ def test_a_file_that_is_read_late_holds_the_change_up_and_nobody_is_cut_off() ->
     assert len(ring.cluster[1].configurations) == installed
 
 
+@pytest.mark.extensive
 def test_a_node_with_another_file_holds_the_change_up_and_the_log_names_it() -> None:
     ring = EncryptedCluster()
     installed = len(ring.cluster[1].configurations)
@@ -265,6 +268,7 @@ def ring_with_a_lagging_upstream_node():
     return ring
 
 
+@pytest.mark.extensive
 def test_the_old_key_is_accepted_until_an_upstream_node_has_switched():
     ring = ring_with_a_lagging_upstream_node()
     installed = len(ring.cluster[1].configurations)
@@ -281,6 +285,7 @@ def test_the_old_key_is_accepted_until_an_upstream_node_has_switched():
     assert len(ring.cluster[1].configurations) == installed
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("failed", [None, 3])
 def test_the_old_key_is_dropped_in_time_if_that_node_never_switches(failed):
     ring = ring_with_a_lagging_upstream_node()
@@ -289,3 +294,27 @@ def test_the_old_key_is_dropped_in_time_if_that_node_never_switches(failed):
     passes = ring.cluster.passes
     ring.cluster.passes = lambda sender, receiver, frame: failed not in (sender, receiver) and passes(sender, receiver, frame)
     ring.run_until(lambda: ring.members[1].change.complete, 2 * ring.cluster[1].ring.config.token)
+
+
+def test_a_truncated_announcement_is_ignored():
+    ring = EncryptedCluster(1)
+    member = ring.members[1]
+    member.change.file_read(encryption("new"))
+    member.change.delivered(1, Function.CRYPTO_RECONFIG, encode(CryptoPhase(USE, encryption("new").mark()))[:16])
+    assert (member.knet.key, member.change.complete) == (0, False)
+
+
+def test_an_announcement_is_repeated_on_a_new_ring():
+    ring = EncryptedCluster(2)
+    member, announcement = ring.members[1], (1, encode(CryptoPhase(USE, encryption("new").mark())))
+    member.change.file_read(encryption("new"))
+    ring.run_until(lambda: announcement in ring.cluster[2].messages)
+    installed = member.node.ring.ring_id
+    member.node.ring.force_gather(ring.cluster.now)
+    member.node.act()
+    ring.run_until(lambda: member.node.ring.ring_id != installed and ring.cluster.formed((1, 2)))
+    ring.cluster.run(0.01)
+    assert ring.cluster[2].messages == [announcement]
+    member.change.handle_timer(ring.cluster.now + ring.cluster.parameters.token)
+    ring.cluster.run(0.01)
+    assert ring.cluster[2].messages == [announcement] * 2

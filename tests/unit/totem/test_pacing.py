@@ -5,7 +5,7 @@ from itertools import pairwise
 import pytest
 
 from corosyncd.totem.traffic.pacing import PERIOD, Pacing
-from corosyncd.totem.wire import RetransmitRequest
+from corosyncd.totem.wire import OrfToken, Reason, RetransmitRequest
 from tests.support.totem_cluster import formed, inject, last_token
 from tests.unit.totem.scripted_ring import Member
 
@@ -32,6 +32,7 @@ def test_a_stream_that_rotations_starve_is_paced():
     assert rate > 75_000
 
 
+@pytest.mark.extensive
 def test_a_request_reply_client_is_never_paced():
     assert run(lambda seconds: 1)[1] == 0
 
@@ -42,6 +43,7 @@ def test_a_client_with_a_window_loses_almost_nothing(window):
     assert run(lambda seconds: window)[0] > 0.99 * window / ROTATION
 
 
+@pytest.mark.extensive
 def test_a_sender_with_a_fixed_rate_is_rarely_delayed():
     assert run(lambda seconds: round(20_000 * seconds))[1] < 0.03
 
@@ -111,3 +113,13 @@ def test_the_token_does_not_wait_once_a_window_of_frames_is_queued(frames, held)
     member, _ = streaming()
     member.send(bytes(frames * member.config.net_mtu - 700))
     assert member.visit() is not held
+
+
+def test_a_waiting_token_is_dropped_if_a_frame_beyond_its_seq_arrives():
+    member = Member()
+    member.ring._state.traffic.pacing.until = member.now + 0.002
+    assert not member.visit()
+    member.receive_message(1, 10)
+    member.wait(0.002)
+    assert member.ring.statistics.dropped[Reason.TOKEN_RANGE] == 1
+    assert not member.sent(OrfToken)

@@ -80,6 +80,7 @@ def test_a_node_discards_its_own_large_message_where_all_others_do() -> None:
     assert bodies(Receiver(sender).accept(*frames)) == bodies(Receiver().accept(*frames)) == [b"next"]
 
 
+@pytest.mark.extensive
 def test_sent_large_messages_are_freed_under_load() -> None:
     sender = packer(65000)
     own = Receiver(sender)
@@ -267,6 +268,7 @@ def test_withdrawing_leaves_the_backlog_exact() -> None:
     assert sender.backlog() == 0
 
 
+@pytest.mark.extensive
 @settings(max_examples=examples(60))
 @given(
     st.lists(
@@ -416,3 +418,11 @@ def test_the_messages_of_a_captured_ring_are_reassembled() -> None:
     sizes = [int.from_bytes(body[8:12], "little") for _, _, body in messages]
     assert sizes == [len(body) for _, _, body in messages]
     assert any(size > 20000 for size in sizes)
+
+
+def test_partial_messages_are_kept_for_a_limited_number_of_originators() -> None:
+    receiver, nodes = Receiver(), range(1, wire.MAXIMUM_NODES + 2)
+    receiver.accept(*(frame_of(1, 0, ENGINES + b"begun ", node=node) for node in nodes))
+    assert receiver.statistics.dropped == {Reason.ASSEMBLY_LIMIT: 1}
+    messages = receiver.accept(*(frame_of(0, 1, b"and ended", node=node) for node in nodes))
+    assert messages == [(node, Group.ENGINES, b"begun and ended") for node in nodes[:-1]]

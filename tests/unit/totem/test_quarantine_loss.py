@@ -114,6 +114,7 @@ def test_a_quarantined_node_whose_version_is_unknown_is_not_judged():
     assert local.quarantined() == {3: Cause.STALLED}
 
 
+@pytest.mark.extensive
 def test_lasting_loss_overrides_a_nodes_report_and_postpones_its_trial():
     local = Local(quarantine_hold=60_000)
     local.install(OTHERS)
@@ -211,3 +212,10 @@ def test_the_own_port_counts_as_lossy_until_a_link_is_clean(loss, lossy):
     local.measure({1: LOSSY, 3: LOSSY})
     local.measure({1: LOSSY, 3: loss})
     assert (local.status(2) is not None) is lossy
+
+
+def test_a_node_that_has_failed_all_members_including_itself_watches_every_lossy_one():
+    local = Local()
+    assert watching(local, {4: SOME, 5: SOME}).judged == []
+    view = local.ring._state.view()._replace(failed=frozenset(ALL))
+    assert local.ring._state.guards.watch(view, False, local.now).judged == [4, 5]

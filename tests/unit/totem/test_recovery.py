@@ -135,6 +135,7 @@ def test_isolated_node_delivers_its_own_messages() -> None:
     assert cluster[1].messages == cluster[3].messages == [(3, b"before")]
 
 
+@pytest.mark.extensive
 def test_a_recovery_that_fails_loses_nothing() -> None:
     """The token of the forming ring is lost again and again; what the old ring owed stays owed."""
     cluster = lost_sender()
@@ -151,6 +152,7 @@ def test_a_recovery_that_fails_loses_nothing() -> None:
     assert (transitional.members, transitional.left) == ((1, 2), (3,))
 
 
+@pytest.mark.extensive
 def test_hundreds_of_frames_are_recovered_under_loss() -> None:
     cluster = formed(4)
     cluster.passes = lambda sender, receiver, frame: not (receiver == 2 and frame[3] == wire.FrameType.MCAST)
@@ -188,6 +190,7 @@ def test_a_member_that_lacks_as_much_as_one_can_recovers_under_loss() -> None:
     assert len(cluster[2].messages) >= sent
 
 
+@pytest.mark.extensive
 def test_an_old_frame_that_another_member_has_sent_is_not_sent_once_more() -> None:
     cluster = lost_sender(4)
     cluster.passes = lambda sender, receiver, frame: frame[3] != wire.FrameType.ORF_TOKEN
@@ -200,6 +203,7 @@ def test_an_old_frame_that_another_member_has_sent_is_not_sent_once_more() -> No
     assert len(places) == len(set(places))
 
 
+@pytest.mark.extensive
 def test_partitions_that_merge_bring_their_own_histories_and_share_the_next() -> None:
     cluster = formed(4)
     cluster.passes = lambda sender, receiver, frame: (sender <= 2) == (receiver <= 2)
@@ -302,3 +306,13 @@ def test_frames_of_other_rings_and_wrecks_are_not_restored() -> None:
     assert old.frames == {}
     restore_frame(encode(outer._replace(payload=encode(inner, swapped=True))), old)
     assert list(old.frames) == [4]
+
+
+def test_a_member_with_old_frames_left_raises_the_flag_and_clears_it_after_the_last() -> None:
+    old = SortQueue(OLD, (1, 2, 3))
+    old.insert(1, b"1")
+    recovery = Recovery(2, commit_token(entry(0, 0), entry(1, 0)), old, (1, 2))
+    token = recovery.visit(OrfToken(0, 1, 0, 0, 1, 0, 0, 1, 9, 0, 0, 0, ()))
+    assert token.retrans_flg == 1
+    recovery.take(10, 1, 0, RingId(1, 9), 10_000)
+    assert recovery.visit(token).retrans_flg == 0
