@@ -465,9 +465,10 @@ def test_the_absence_of_the_other_end_counts_from_the_choice_of_the_excluded_nod
     assert (pairs.release(5.0, 14.0), pairs.release(5.0, 15.0)) == ([], [3])
 
 
-def test_the_end_whose_votes_are_needed_is_not_the_one_excluded():
+@pytest.mark.parametrize("quorate", [True, False])
+def test_the_end_whose_votes_are_needed_is_not_the_one_excluded(quorate):
     pairs = Node(2)
-    pairs.quarantine.majority = Majority({1: 1, 2: 1, 3: 2}, 3)
+    pairs.quarantine.majority = Majority({1: 1, 2: 1, 3: 2}, 3 if quorate else 0, 3, quorate)
     for now in (1.0, 2.0):
         pairs.suspected(1, [3], ROW, now)
         pairs.installed((2,), now)

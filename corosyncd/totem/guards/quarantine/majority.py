@@ -27,4 +27,4 @@ class Majority(NamedTuple):
 
     def spares(self, node: int) -> bool:
         """Return whether the other nodes can be quorate without ``node``."""
-        return sum(votes for other, votes in self.votes.items() if other != node) >= self.needed
+        return sum(votes for other, votes in self.votes.items() if other != node) >= max(self.needed, self.fewest)
