@@ -475,6 +475,16 @@ def test_the_end_whose_votes_are_needed_is_not_the_one_excluded(quorate):
     assert pairs.ignored(3.0) == {1}
 
 
+@pytest.mark.parametrize("met", [1, 3])
+def test_without_quorum_the_choice_does_not_depend_on_which_end_a_node_has_met(met):
+    pairs = Node(2)
+    pairs.quarantine.majority = Majority({2: 1, met: 1}, fewest=2)  # Half of four nodes, with a tie-breaker.
+    for now in (1.0, 2.0):
+        pairs.suspected(1, [3], ROW, now)
+        pairs.installed((2,), now)
+    assert pairs.ignored(3.0) == {3}
+
+
 def evicting(members, votes=None, *, quorate=True):
     """What node 2 knows when the first suspicion between nodes 1 and 3 has left these members."""
     pairs, votes = Node(2), dict.fromkeys(range(1, 6), 1) | (votes or {})

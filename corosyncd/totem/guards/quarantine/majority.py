@@ -25,6 +25,10 @@ class Majority(NamedTuple):
         own = sum(self.votes.get(node, 0) for node in nodes)
         return 0 < self.needed <= own and 2 * own > sum(self.votes.values())
 
-    def spares(self, node: int) -> bool:
-        """Return whether the other nodes can be quorate without ``node``."""
-        return sum(votes for other, votes in self.votes.items() if other != node) >= max(self.needed, self.fewest)
+    def indispensable(self, nodes: Collection[int]) -> list[int]:
+        """Return those of ``nodes`` without which the others cannot be quorate.
+
+        Without quorum, the votes of all of them must be known. Otherwise whichever this node has met would seem to be needed.
+        """
+        least = self.needed or (self.fewest if all(node in self.votes for node in nodes) else 0)
+        return [node for node in nodes if sum(self.votes.values()) - self.votes.get(node, 0) < least]

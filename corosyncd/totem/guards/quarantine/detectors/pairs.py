@@ -144,7 +144,8 @@ class BrokenPairs:
         before = {pair.suspect for pair in active.values()}
         for ends, pair in others.items():
             if pair.broken:
-                preferred = max(ends, key=lambda end: (end != pair.needed, quarantine.majority.spares(end), count[end], end))
+                indispensable = quarantine.majority.indispensable(ends)
+                preferred = max(ends, key=lambda end: (end != pair.needed, end not in indispensable, count[end], end))
                 suspect = self._evicted_first(ends) or preferred
                 if suspect != pair.suspect:
                     pair.suspect, pair.peer_absent_since = suspect, inf
