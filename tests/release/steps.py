@@ -75,7 +75,7 @@ GATE = {
     "ci": Step([".ci/run"], COMPILER),
     "compiled": Step(["make compiled", "make fuzz BUILD=build/compiled INPUTS=100000"], COMPILER),
     "simulation": Step(["python -m corosyncsim campaign --jobs 2 --seeds 1-150"]),
-    "search": Step(["make search WORLDS=1-1000"], COMPILER),
+    "search": Step(release("test_trades.py"), COMPILER),
     "faults": Step([f"make single-faults JOBS=3 ONLY='{' '.join(SAMPLE_FAULTS)}'"], (*C_CLIENTS, *DEVICE)),
     "upgrade": Step([*release("test_upgrade.py"), *release("test_upgrade_with_sick_node.py")], LAB),
     "database": Step(release("test_database.py -k bookworm"), (*LAB, *MACHINES, "dpkg-dev")),
