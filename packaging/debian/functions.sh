@@ -83,7 +83,7 @@ restore_files() {
 
 # 1.1.0 let dpkg replace that name, which cannot be undone. Our rule for needrestart lapses now, so leave one for this process.
 defer_false_restart() {
-    corosync_runs && [ -x /usr/sbin/needrestart ] || return 0
+    corosync_runs && command -v needrestart >/dev/null || return 0
     program=$(running_program)
     readlink "$program" | grep -q '(deleted)$' && cmp -s "$program" /usr/sbin/corosync || return 0
     rule=/etc/needrestart/conf.d/corosyncd-removed.conf
