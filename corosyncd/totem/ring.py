@@ -142,9 +142,11 @@ class Ring:
         self._begin(now)
         state = self._state
         view, guards = state.view(), state.guards
-        losses = measure(guards.watch(view, view.operational and state.packer.in_use is not Queue.SYNC, now), now)
+        watch = guards.watch(view, view.operational and state.packer.in_use is not Queue.SYNC, now)
+        losses = measure(watch, now)
         gather.regather(state, guards.check_losses(view, losses, state.exempt(), now), now)
-        state.traffic.suspension.pings_measured(losses.get(state.token.successor, NO_LOSS).losing)
+        successor = state.token.successor
+        state.traffic.pings_measured(losses.get(successor, NO_LOSS).losing, successor in watch.carried)
         state.token.repeat(state.memb_state is State.COMMIT and guards.awaits_lossy_node(view, now), now)
         self._end()
 

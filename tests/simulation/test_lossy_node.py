@@ -1,6 +1,7 @@
 """A node that loses few packets stays, and one that loses many leaves once. With knet, votequorum and the default timers."""
 
 from dataclasses import replace
+from statistics import mean
 from typing import NamedTuple
 
 import pytest
@@ -16,8 +17,11 @@ from corosyncsim.injection.sick_plans import HEAVY_LOSS, OUTAGE, PAUSE
 from corosyncsim.plan.faults import RATE_LIMIT
 from corosyncsim.plan.options import Options
 from corosyncsim.run import violations_of
+from corosyncsim.scenarios.comparison import world_of
+from corosyncsim.scenarios.scenario import command
 from corosyncsim.search.impact import impact_of
 from corosyncsim.search.probed import ProbedCluster
+from corosyncsim.search.trial import BASELINE, DEFAULTS, run_trial
 from tests.support.series import series
 
 pytestmark = pytest.mark.extensive
@@ -490,6 +494,13 @@ def test_operator_can_readmit_a_node_that_still_loses_packets():
 )
 def test_ring_that_cannot_hold_the_node_does_not_carry_it(nodes, options):
     assert 1 not in carried(losing(loss_at(1, 40), seconds=5, nodes=nodes, options=options))
+
+
+def test_lossy_node_of_two_stays_at_most_5_s_longer_than_on_corosync():
+    cluster = "cluster nodes=1,2 token=3000ms delay=0.2ms services=yes links=1 two_node=yes"
+    world = world_of([command(line) for line in (cluster, "loss 2 percent=40", "compare for=30s")])
+    ours, theirs = (mean(run_trial(world, each, seed).impact.useless for seed in range(30)) for each in (DEFAULTS, BASELINE))
+    assert ours < theirs + 5
 
 
 def test_ring_carries_nobody_unless_every_member_takes_part():

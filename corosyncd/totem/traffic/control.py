@@ -42,6 +42,7 @@ class Traffic:
         self._sizer = FrameSizer(config.net_mtu)
         self.copies = 1
         """How often knet may be sending each large retransmit. Fewer are then sent, to keep the load constant."""
+        self._left_to_timeouts = False
 
     def configure(self, config: TotemConfig) -> None:
         """Apply new parameters."""
@@ -115,9 +116,15 @@ class Traffic:
             return Announcement.FRAMES
         return Announcement.MERGE_DETECT if before <= SINGLETON_BYTES else Announcement.NOTHING
 
+    def pings_measured(self, losing: bool, carried: bool) -> None:
+        """Record the successor's state. Early retransmits would keep a lossy one in a ring that cannot quarantine it."""
+        self.suspension.pings_measured(losing)
+        self._left_to_timeouts = losing and not carried
+
     def late_timeout(self, successor: int) -> float:
         """Return the seconds after which a token that was sent to ``successor`` counts as late."""
-        return self.rotation.timeout() if self._config.adaptive_retransmit and successor != self._node_id else inf
+        early = self._config.adaptive_retransmit and successor != self._node_id and not self._left_to_timeouts
+        return self.rotation.timeout() if early else inf
 
     def token_late(self, now: float) -> bool:
         """Back off, and return whether to send a hold cancel too. A second timeout has the transport compare its links."""
