@@ -32,6 +32,8 @@ def memberships(node, seconds):
 def upgrade_while_it_stays_out(lab, order):
     lab.wait_ring(HEALTHY)
     lab[SICK].wait_members([SICK], quorate=False)
+    # This also outlasts the sick node's last gather, whose joins a restarted member would take for a request to be admitted.
+    assert memberships(lab[1], WATCHED) == {HEALTHY}, "before the upgrade"
     admissions = lab[SICK].logged("Members joined")
     lab.packages = PACKAGES
     for number in order:
