@@ -40,6 +40,12 @@ class Evidence(NamedTuple):
         quorate = [view[1:] for seen in self.views().values() for view in seen if view[:1] == (1,)]
         return {node for members in quorate for node in self.scenario.cluster.nodes if node not in members}
 
+    def dropped_only_lossy_nodes(self) -> bool:
+        """Return whether heavy loss is the only fault, and exactly the nodes that it struck were dropped."""
+        faults = self.scenario.faults
+        heavy = all(fault.kind is Kind.LOSSY_NODE and float(fault.detail) >= HEAVY_PERMILLE for fault in faults)
+        return heavy and bool(faults) and self.dropped() == {fault.nodes[0] for fault in faults}
+
 
 def _fast_failover(run: Evidence) -> set[Metric]:
     """Accept the losses of quorum in which only a daemon that had just crashed left, and took the majority with it."""
@@ -71,17 +77,21 @@ def _quarantine(run: Evidence) -> set[Metric]:
 
 def _fast_pings(run: Evidence) -> set[Metric]:
     """Accept that a very lossy node stays for longer, and so keeps its own quorum for longer."""
-    lossy = [fault for fault in run.scenario.faults if fault.kind is Kind.LOSSY_NODE and float(fault.detail) >= HEAVY_PERMILLE]
-    if len(lossy) < len(run.scenario.faults):
-        return set()
     brief = run.excess(Metric.TWO_QUORUMS) <= run.scenario.cluster.eviction_seconds
-    return {Metric.TWO_QUORUMS} if brief and run.dropped() == {fault.nodes[0] for fault in lossy} else set()
+    return {Metric.TWO_QUORUMS} if brief and run.dropped_only_lossy_nodes() else set()
+
+
+def _clean_links(run: Evidence) -> set[Metric]:
+    """Accept that a quarantined lossy node returns only after its links have been clean for the timeouts."""
+    brief = run.excess(Metric.RECOVERY) <= run.scenario.cluster.eviction_seconds
+    return {Metric.RECOVERY} if brief and run.dropped_only_lossy_nodes() and run.dropped() <= run.record.quarantined else set()
 
 
 ACCEPTED: Final[dict[str, Callable[[Evidence], set[Metric]]]] = {
     "Fast failover when the vote is needed": _fast_failover,
     "The quarantine's one eviction": _quarantine,
     "Fast pings evict a very lossy node later": _fast_pings,
+    "A lossy node stays out until it is clean": _clean_links,
 }
 
 

@@ -25,6 +25,7 @@ PATH = {
 FLAPS = {"scenario": draw(1003), "excess": {Metric.STALL: 9, Metric.NO_QUORUM: 8}}
 LOSS = {"scenario": SINGLE["heavy-loss.three.1"], "excess": {Metric.STALL: 20}}
 OVERLAP = LOSS | {"excess": {Metric.TWO_QUORUMS: 5}, "views": {2: "9 view 1 2 3", 1: "14 view 0 1"}}
+RETURN = OVERLAP | {"excess": {Metric.RECOVERY: 6}, "quarantined": {1}}
 
 
 def judge(folder, case):
@@ -41,16 +42,16 @@ def judge(folder, case):
     return decide(case["scenario"], rings, folder)
 
 
-def test_the_manual_lists_the_same_three_differences():
+def test_the_manual_lists_the_same_differences():
     page = (Path(__file__).parents[3] / "docs/internals/comparison.md").read_text()
     section = page.split("## Accepted differences\n")[1].split("\n## ")[0]
     assert re.findall(r"^- \*\*(.+?)\.\*\*", section, re.MULTILINE) == list(ACCEPTED)
-    assert section.count("\n- ") == len(ACCEPTED) == 3
+    assert section.count("\n- ") == len(ACCEPTED) == 4
 
 
 @pytest.mark.parametrize(
     ("case", "name"),
-    [(CRASH, "Fast failover"), (PATH, "The quarantine"), (OVERLAP, "Fast pings")],
+    [(CRASH, "Fast failover"), (PATH, "The quarantine"), (OVERLAP, "Fast pings"), (RETURN, "A lossy node")],
 )
 def test_an_accepted_difference_passes_and_is_named(tmp_path, case, name):
     result = judge(tmp_path, case)
@@ -58,7 +59,7 @@ def test_an_accepted_difference_passes_and_is_named(tmp_path, case, name):
     assert sum(f"accepted: {name}" in line for line in result.excused) == len(case["excess"])
 
 
-@pytest.mark.parametrize("case", [CRASH, PATH, OVERLAP])
+@pytest.mark.parametrize("case", [CRASH, PATH, OVERLAP, RETURN])
 def test_every_other_metric_still_fails(tmp_path, case):
     others = set(Metric) - {Metric.UNDUE_OVERLAP, Metric.OLD_QUORUM, Metric.THROUGHPUT, *case["excess"]}
     result = judge(tmp_path, case | {"excess": case["excess"] | dict.fromkeys(others, 9)})
@@ -81,6 +82,12 @@ UNACCEPTED = {
     "a healthy node is the second quorum": OVERLAP | {"views": {2: "9 view 1 1 2", 3: "14 view 0 3"}},
     "two quorums outlast the timeouts": OVERLAP | {"excess": {Metric.TWO_QUORUMS: 9}},
     "the loss is light": OVERLAP | {"scenario": SINGLE["loss.three.1"]},
+    "the return takes longer than the timeouts": RETURN | {"excess": {Metric.RECOVERY: 9}},
+    "a node that is not quarantined returns late": RETURN | {"quarantined": set()},
+    "a healthy node returns late": RETURN | {"views": {2: "9 view 1 1 2"}, "quarantined": {1, 3}},
+    "the ring recovers late with all its nodes": RETURN | {"views": {}},
+    "a node returns late after light loss": RETURN | {"scenario": SINGLE["loss.three.1"]},
+    "a node returns late after an outage": RETURN | {"scenario": SINGLE["unplug.three.1"]},
 }
 
 
