@@ -172,20 +172,3 @@ def test_clients_of_one_node_have_the_same_holes():
 def test_no_bug_of_corosync_excuses_a_fault_within_a_senders_messages(fault):
     builder = planted(fork(), fault, 13, 2)
     assert None in [known_upstream_bugs.find(each, members(builder), ALL) for each in violations(builder)]
-
-
-@pytest.mark.parametrize(
-    ("survivors", "upstream", "excused"),
-    [((1, 2, 3), (2, 3), True), ((1, 2, 3), (2, 4), False), ((1, 2, 3, 4), (2, 3, 4), False), ((1, 2, 3), (), False)],
-    ids=["only Corosync had it", "corosyncd had it too", "its sender stayed", "no node runs Corosync"],
-)
-def test_a_lost_last_message_is_excused_only_if_corosync_can_have_freed_it(survivors, upstream, excused):
-    builder = HistoryBuilder(5)
-    builder.all_join()
-    builder.say(4, 40, 1, 2, 3, 4, 5)
-    builder.say(4, 41, 2, 3, 4, 5)
-    others = [client for client in (4, 5) if client not in survivors]
-    new_ring(builder, *survivors, left=others)
-    new_ring(builder, *others, left=survivors)
-    found = {known_upstream_bugs.find(each, members(builder), upstream) for each in violations(builder)}
-    assert found == {known_upstream_bugs.FREED_EARLY if excused else None}

@@ -183,7 +183,7 @@ def _end_visit(state: RingState, token: OrfToken, queue: SortQueue, now: float) 
 
 def _spare_the_link(state: RingState, now: float) -> None:
     """Do not hurry a token that would gain nothing. Behind a rate limiter, it takes the packets that the next message needs."""
-    idle = state.ordering.is_idle() and state.recovery is None and state.config.adaptive_retransmit
+    idle = state.ordering.is_idle() and state.recovery is None and state.traffic.retransmits_early()
     if idle and not state.token.came_promptly():
         state.ordering.end_idle_count()
     elif idle or state.traffic.suspension.active:

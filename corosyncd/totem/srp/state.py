@@ -10,6 +10,7 @@ from enum import IntEnum
 from typing import Final
 
 from corosyncd.named_tuples import maker
+from corosyncd.totem import capabilities
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.diagnostics import Diagnostics
 from corosyncd.totem.effects import EffectQueue
@@ -110,6 +111,7 @@ class RingState:
         self.memb_state = State.RECOVERY
         self.recovery = Recovery(self.node_id, token, self.queue, self.membership.members, self.config.first_sequence)
         self.guards.recovering(self.recovery.transitional)
+        self.traffic.recover(capabilities.shared(token, self.node_id).corosyncd)
         self.ordering.recover()
         self.statistics.recovery_entered += 1
 

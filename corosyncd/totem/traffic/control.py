@@ -43,10 +43,15 @@ class Traffic:
         self.copies = 1
         """How often knet may be sending each large retransmit. Fewer are then sent, to keep the load constant."""
         self._left_to_timeouts = False
+        self._all_corosyncd = False
 
     def configure(self, config: TotemConfig) -> None:
         """Apply new parameters."""
         self._config = config
+
+    def recover(self, all_corosyncd: bool) -> None:
+        """Record whether every member of the new ring runs corosyncd."""
+        self._all_corosyncd = all_corosyncd
 
     def paced_until(self, requested: bool, backlog: int, backlog_bytes: int) -> float:
         """Return the earliest time for a visit. A token does not wait if retransmits are requested or a full batch is queued."""
@@ -121,9 +126,13 @@ class Traffic:
         self.suspension.pings_measured(losing)
         self._left_to_timeouts = losing and not carried
 
+    def retransmits_early(self) -> bool:
+        """Return whether a late token is sent again. Corosync would free frames that a member lacks (totem.md §8, item 35)."""
+        return self._config.adaptive_retransmit and self._all_corosyncd
+
     def late_timeout(self, successor: int) -> float:
         """Return the seconds after which a token that was sent to ``successor`` counts as late."""
-        early = self._config.adaptive_retransmit and successor != self._node_id and not self._left_to_timeouts
+        early = self.retransmits_early() and successor != self._node_id and not self._left_to_timeouts
         return self.rotation.timeout() if early else inf
 
     def token_late(self, now: float) -> bool:

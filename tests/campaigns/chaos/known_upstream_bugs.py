@@ -9,7 +9,6 @@ from enum import Enum
 from typing import Final
 
 from corosyncsim.checkers.violation import Violation
-from corosyncsim.record.group_views import DeliveredMessage, RingChange
 from tests.campaigns.chaos.workload import Member
 
 
@@ -68,9 +67,6 @@ EXCUSES: Final = (
         re.compile(r"(node )?(?P<id>\d+)(\.\d+ should see the transition| came to .* not from)"),
     ),
 )
-FREED_EARLY: Final = "docs/protocol/totem.md §8, item 35: a duplicate token frees frames that another member lacks"
-"""Any node can be the one that lacks them, so this is excused only if their sender has left and only upstream nodes had them."""
-_NOT_DELIVERED: Final = re.compile(r"message (\d+\.\d+:)?(?P<number>\d+)( from \S+)? should be delivered in")
 
 
 def find(violation: Violation, members: Sequence[Member], upstream: Sequence[int]) -> str | None:
@@ -85,23 +81,7 @@ def find(violation: Violation, members: Sequence[Member], upstream: Sequence[int
         node = observer.node.number if known_bug.where is Where.OBSERVER else _node_of(match.groupdict(), members)
         if node in upstream:
             return known_bug.name
-    match = _NOT_DELIVERED.match(violation.expected)
-    return FREED_EARLY if match and _was_freed_early(int(match["number"]), observer, members, upstream) else None
-
-
-def _was_freed_early(number: int, observer: Member, members: Sequence[Member], upstream: Sequence[int]) -> bool:
-    """Return whether the observer's next ring had only upstream nodes to recover a message from. Its number is unique."""
-    holders = set()
-    for member in members:
-        told = member.program.told
-        for place, event in enumerate(told):
-            if isinstance(event, DeliveredMessage) and event.number == number:
-                ring = next((later.nodes for later in told[place:] if isinstance(later, RingChange)), frozenset())
-                if observer.node.number in ring:
-                    holders.add(member.node.number)
-                    if event.sender.node_id in ring:
-                        return False
-    return bool(holders) and holders <= set(upstream) - {observer.node.number}
+    return None
 
 
 def _node_of(named: dict[str, str | None], members: Sequence[Member]) -> int | None:

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from corosyncd.totem import capabilities
 from corosyncd.totem.config import derive
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.srp.operational import BRIEF_HOLD, BRIEF_HOLDS
@@ -233,6 +234,17 @@ def test_only_the_regular_timer_retransmits_if_it_is_configured_or_adaptation_is
     member = Member(**settings)
     assert member.wait(0.5) == pytest.approx([0.238, 0.476])
     assert member.loss_reports() == []
+
+
+@pytest.mark.pure
+def test_only_the_regular_timer_retransmits_beside_a_corosync_member(monkeypatch):
+    """A duplicate token makes Corosync free frames too early, and so can a hold cancel: its representative answers with one."""
+    count = capabilities.count
+    monkeypatch.setattr(capabilities, "count", lambda mine, token: count(mine, token)._replace(retrans_flg=2))
+    member = busy()
+    regular = member.config.token_retransmit
+    assert member.wait(3.5 * regular) == pytest.approx([regular, 2 * regular, 3 * regular])
+    assert member.sent(TokenHoldCancel) == []
 
 
 def test_a_hold_cancel_brings_no_early_retransmit_behind_a_limiter():
