@@ -33,6 +33,8 @@ CLEARED: Final = 16
 """Consecutive replies after which a link that has lost a ping needs no extra ones."""
 LOSING: Final = 5
 """Losses among the last RECENT pings from which a link gets no fast pings, unless its host is carried."""
+STILL_LOSING: Final = 2
+"""The same for a losing link whose share of lost pings is HEAVY. It would otherwise be helped through every lucky stretch."""
 PENDING_LIMIT: Final = 1024
 """Maximum number of unanswered pings that are remembered."""
 _BACKGROUND: Final = 0.25
@@ -47,6 +49,8 @@ class LossMeter:
         """The number of lost pings in the window."""
         self.recent = 0
         """The same, among the last RECENT pings."""
+        self.losing = False
+        """Whether many of the last few pings were lost."""
         self.round_trip = inf
         """The seconds that the latest reply took."""
         self._recovers_at = self._clean_since = -inf
@@ -60,11 +64,6 @@ class LossMeter:
     def suspect(self) -> bool:
         """Whether a ping was lost lately."""
         return self.lost > 0 and self._run < CLEARED
-
-    @property
-    def losing(self) -> bool:
-        """Whether many of the last few pings were lost."""
-        return self.recent >= LOSING
 
     def ping(self, now: float, timeouts: float, *, extra: bool = False) -> None:
         """Record a ping, and forget old ones."""
@@ -107,6 +106,8 @@ class LossMeter:
         if self.lost:
             self.lost = sum([lost for _, lost in self._outcomes])
             self.recent = sum([lost for _, lost in islice(reversed(self._outcomes), RECENT)])
+            heavy = self.losing and self.lost * WINDOW >= HEAVY * len(self._outcomes)
+            self.losing = self.recent >= (STILL_LOSING if heavy else LOSING)
 
     def is_steady(self, now: float) -> bool:
         """Return whether the link loses few pings, and has had no outage for the timeouts."""

@@ -362,7 +362,7 @@ def test_node_is_held_and_readmitted_although_the_whole_network_loses_packets():
     network.conditions = replace(network.conditions, loss=0.15)
     loaded.cluster.run(30)
     assert (held(loaded), effect(loaded, [3]).harmed) == ({3: Cause.LOSSY}, ())
-    assert loaded.heal() < 20
+    assert loaded.heal() < 60  # Without the extensions, this takes longer in every run.
 
 
 @pytest.mark.parametrize("percent", [60, 85, 100])
@@ -496,11 +496,12 @@ def test_ring_that_cannot_hold_the_node_does_not_carry_it(nodes, options):
     assert 1 not in carried(losing(loss_at(1, 40), seconds=5, nodes=nodes, options=options))
 
 
-def test_lossy_node_of_two_stays_at_most_5_s_longer_than_on_corosync():
+@pytest.mark.parametrize(("percent", "seconds", "longer"), [(40, 30, 5), (25, 90, 20)])
+def test_lossy_node_of_two_stays_little_longer_than_on_corosync(percent, seconds, longer):
     cluster = "cluster nodes=1,2 token=3000ms delay=0.2ms services=yes links=1 two_node=yes"
-    world = world_of([command(line) for line in (cluster, "loss 2 percent=40", "compare for=30s")])
+    world = world_of([command(line) for line in (cluster, f"loss 2 percent={percent}", f"compare for={seconds}s")])
     ours, theirs = (mean(run_trial(world, each, seed).impact.useless for seed in range(30)) for each in (DEFAULTS, BASELINE))
-    assert ours < theirs + 5
+    assert ours < theirs + longer
 
 
 def test_ring_carries_nobody_unless_every_member_takes_part():

@@ -82,6 +82,19 @@ def test_unanswered_pings_count_against_a_reference_but_do_not_make_it_a_suspect
     assert (meter.measure(10.4, TIMEOUTS).current > 0.3, meter.suspect, meter.losing) == (True, False, False)
 
 
+@pytest.mark.parametrize(
+    ("pattern", "losing"),
+    [
+        pytest.param(CLEAN + "x." * 5, True, id="five of twelve"),
+        pytest.param(CLEAN + "x." * 5 + "..." * 2, False, id="a burst has ended"),
+        pytest.param("." + "x." * 40 + "..." * 2, True, id="a lucky stretch in heavy loss"),
+        pytest.param("." + "x." * 40 + "..." * 3, False, id="heavy loss has ended"),
+    ],
+)
+def test_a_link_is_losing_through_a_lucky_stretch_only_if_its_loss_is_heavy(pattern, losing):
+    assert metered(pattern).losing is losing
+
+
 def test_paused_peer_and_duplicate_replies_lose_nothing():
     meter = LossMeter()
     for index in range(1, 100):
