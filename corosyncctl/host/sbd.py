@@ -13,18 +13,17 @@ from corosyncctl.cluster.programs import NoReply, output_of
 from corosyncctl.guard.facts import Sbd
 from corosyncctl.guard.sbd import seconds_of
 from corosyncctl.host import init_system
+from corosyncd import sbd_processes
 
 SERVICE: Final = "sbd"
 FILES: Final = (Path("/etc/default/sbd"), Path("/etc/sysconfig/sbd"), Path("/etc/conf.d/sbd"))
-PID_FILE: Final = Path("/run/sbd.pid")
-PROCESSES: Final = Path("/proc")
 _OPTIONS: Final = "czC:DPRTWZhvw:d:n:p:1:2:3:4:5:t:I:F:S:s:r:"
 _DEFAULT_TIMEOUT: Final = "15" if platform.machine().startswith("s390") else "5"
 
 
 def read() -> Sbd | None:
     """Return sbd's settings, or None if it neither runs nor starts with the daemon."""
-    running, file = has_process(), next((each for each in FILES if each.exists()), None)
+    running, file = sbd_processes.inquisitor() is not None, next((each for each in FILES if each.exists()), None)
     try:
         running = running or init_system.is_active(SERVICE)
         if not (running or (file and init_system.is_enabled(SERVICE))):
@@ -40,8 +39,8 @@ def read() -> Sbd | None:
     outdated, usable = False, len(disks)
     if running:
         with suppress(OSError, ValueError):
-            outdated = file is not None and file.stat().st_mtime > PID_FILE.stat().st_mtime
-            usable = _watched_disks(int(PID_FILE.read_text())) if disks else 0
+            outdated = file is not None and file.stat().st_mtime > sbd_processes.PID_FILE.stat().st_mtime
+            usable = sbd_processes.watched_disks(int(sbd_processes.PID_FILE.read_text())) if disks else 0
     # One of two disks is enough. With -z, the cluster's health counts even if the disks work.
     diskless = usable < (2 if len(disks) > 2 else 1) or "-z" in dict(options)
     if disks:
@@ -49,14 +48,6 @@ def read() -> Sbd | None:
         return Sbd(running, diskless, header.get("watchdog"), outdated, header.get("msgwait"))
     timeout = dict(options).get("-1") or variables.get("SBD_WATCHDOG_TIMEOUT") or _DEFAULT_TIMEOUT
     return Sbd(running, diskless, seconds_of(timeout), outdated)
-
-
-def has_process() -> bool:
-    """Return whether sbd's pid file names a running sbd, whatever the init system reports."""
-    try:
-        return (PROCESSES / str(int(PID_FILE.read_text())) / "comm").read_bytes() == b"sbd\n"
-    except (OSError, ValueError):
-        return False
 
 
 def _variables(text: str) -> dict[str, str]:
@@ -68,13 +59,3 @@ def _header(disks: list[str]) -> dict[str, int]:
     """Return the timeouts on the first disk that can be read. sbd requires the same ones on all."""
     dump = next(filter(None, (output_of(["sbd", "-d", disk, "dump"], 10) for disk in disks)), "")
     return {name: int(value) for name, value in re.findall(r"^Timeout \((\w+)\) *: (\d+)", dump, re.MULTILINE)}
-
-
-def _watched_disks(inquisitor: int) -> int:
-    """Count the processes that have a slot on a disk. Such a process exits when its disk fails."""
-    count = 0
-    for process in PROCESSES.glob("[0-9]*"):
-        with suppress(OSError):
-            if f"\nPPid:\t{inquisitor}\n".encode() in (process / "status").read_bytes():
-                count += bool(re.match(rb"sbd: watcher: /", (process / "cmdline").read_bytes()))
-    return count

@@ -23,6 +23,7 @@ from corosyncctl.cluster.programs import NoReply, output_of, reply_of
 from corosyncctl.cluster.snapshot import time_limit
 from corosyncctl.host import dlm, init_system, pacemaker, sbd
 from corosyncctl.tool import Failed, listed
+from corosyncd import sbd_processes
 from libcfg import Cfg, ShutdownFlag
 from libcmap import Cmap
 
@@ -90,7 +91,7 @@ def _request(force: bool) -> list[str]:
     with Cfg() as cfg:
         flag = ShutdownFlag.REGARDLESS if force else ShutdownFlag.REQUEST
         if not (managed := _is_run_by_systemd(cfg)):
-            if not force and sbd.has_process() and _is_in_unit(cfg):
+            if not force and sbd_processes.inquisitor() is not None and _is_in_unit(cfg):
                 raise Failed("systemd does not respond, and without it sbd would reset this host; see systemctl status corosync")
             risks = ["systemd does not respond, and may start the daemon again"] if managed is None and _is_in_unit(cfg) else []
             if risks and not force:

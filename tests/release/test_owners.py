@@ -22,6 +22,11 @@ SCRIPTS = {
     "hang": "systemctl kill --kill-whom=main --signal=STOP corosync",
     "cpg-crash": kill_engine("cpg"),
 }
+DELAY_STARTS = """
+mkdir /run/systemd/system/corosync.service.d
+printf '[Service]\\nExecStartPre=sleep 6\\n' >/run/systemd/system/corosync.service.d/slow.conf
+systemctl daemon-reload
+"""
 
 
 @pytest.fixture
@@ -102,6 +107,11 @@ class TestLossyNode(Suite):
 
 class TestTwoWithSbd(Failures):
     layout = "two-sbd"
+
+    def test_a_daemon_that_is_restarted_after_its_eviction_does_not_cancel_the_reset(self, cluster, victim):
+        """corosync-qdevice's unit starts it. On Corosync, the service then runs twice."""
+        cluster.run(victim, DELAY_STARTS)
+        fail_over(cluster, victim, "crash")
 
 
 class TestTwoNode(Suite):

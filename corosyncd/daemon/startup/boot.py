@@ -44,7 +44,7 @@ from corosyncd.daemon.system.life_cycle import crash, describe, set_up
 from corosyncd.daemon.system.pid_lock import EXIT_NO_LOCK, PidLock
 from corosyncd.daemon.system.priority import Priority
 from corosyncd.daemon.system.start_error import EXIT_SERVICES, StartError
-from corosyncd.daemon.system.watchdog_marker import WatchdogMarker
+from corosyncd.daemon.system.watchdog_marker import WatchdogMarker, await_reset
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.executive import Executive
 from corosyncd.executive.node_list_change import NodeListChange
@@ -180,6 +180,9 @@ class Boot:
             logger.warning("config_warning", reason=reason)
         former_member.remember(settings, logger)
         marker.wait_for_reset(logger)
+        parameters = derive(settings["totem"], settings["node_count"], packet_headers(self._outcome))
+        if lock.unclean and pacemaker.must_await_sbd(parameters, settings["instance"], abs(time.time() - exit_notice.crashed_at)):
+            await_reset(pacemaker.SBD_RESET_TIME, logger)
         confinement = Confinement(logger)
         fork_server.on_confined = confinement.record
         locked = _set_up_executive(policies, confinement, logger)
@@ -205,7 +208,6 @@ class Boot:
                 self._on_exit(close_listener, listeners[spec.name])
         start_steps.check_shared_memory(specs, settings)
         addresses = self._outcome.addresses
-        parameters = derive(settings["totem"], settings["node_count"], packet_headers(self._outcome))
         # Without an exit notice, the other nodes may still count the crashed daemon as a member.
         still_a_member = lock.unclean and not parameters.fast_failover
         link_delay = pacemaker.link_delay(parameters, settings["instance"]) if still_a_member else None

@@ -6,6 +6,7 @@ import pytest
 
 from corosyncctl.guard.facts import Dlm, Sbd
 from corosyncctl.host import dlm, init_system, sbd
+from corosyncd import sbd_processes
 
 
 def write(folder, files):
@@ -18,8 +19,8 @@ def write(folder, files):
 def read_sbd(tmp_path, monkeypatch):
     monkeypatch.setattr(init_system, "is_active", lambda _: True)
     monkeypatch.setattr(sbd, "FILES", [tmp_path / "sbd"])
-    monkeypatch.setattr(sbd, "PID_FILE", tmp_path / "pid")
-    monkeypatch.setattr(sbd, "PROCESSES", tmp_path)
+    monkeypatch.setattr(sbd_processes, "PID_FILE", tmp_path / "pid")
+    monkeypatch.setattr(sbd_processes, "PROCESSES", tmp_path)
     monkeypatch.setattr(sbd, "output_of", lambda *_: "Timeout (watchdog) : 20\nTimeout (msgwait)  : 40\n")
 
     def read(text, disks=0, *, edited=0):

@@ -26,6 +26,7 @@ from corosyncctl.stack import apt, node_cache, operations
 from corosyncctl.stack import pacemaker as stack_pacemaker
 from corosyncctl.stack.removal import Removal
 from corosyncctl.tool import Failed
+from corosyncd import sbd_processes
 from tests.unit.corosyncctl.guarded_nodes import ONLINE, cluster, expect
 
 HANGS = "hangs"
@@ -58,8 +59,8 @@ def host(tmp_path, monkeypatch):
     (tmp_path / "sockets").touch()
     monkeypatch.setattr(pacemaker, "UNIX_SOCKETS", tmp_path / "sockets", raising=False)
     monkeypatch.setattr(sbd, "FILES", ())
-    monkeypatch.setattr(sbd, "PID_FILE", tmp_path / "sbd.pid")
-    monkeypatch.setattr(sbd, "PROCESSES", tmp_path)
+    monkeypatch.setattr(sbd_processes, "PID_FILE", tmp_path / "sbd.pid")
+    monkeypatch.setattr(sbd_processes, "PROCESSES", tmp_path)
     monkeypatch.setattr(dlm, "LOCKSPACES", tmp_path / "lockspaces")
     init_system._is_systemd.cache_clear()
     yield install
