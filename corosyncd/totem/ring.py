@@ -341,6 +341,11 @@ class Ring:
         return self._state.membership.members
 
     @property
+    def was_evicted(self) -> bool:
+        """Whether this node has found, on its first return since the start, that the others had formed a ring without it."""
+        return bool(self._state.was_evicted)
+
+    @property
     def config(self) -> TotemConfig:
         """The effective parameters."""
         return self._state.config

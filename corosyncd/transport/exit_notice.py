@@ -12,7 +12,6 @@ import os
 import socket
 from collections.abc import Sequence
 from contextlib import suppress
-from math import inf
 from typing import Final, NamedTuple
 
 from msgpack import Unpacker, packb
@@ -39,10 +38,7 @@ class ExitNotice:
 
     def __init__(self, path: str) -> None:
         """Replace the file of an earlier run; the caller holds the pid lock. Raises OSError."""
-        self.crashed_at = -inf
-        """The wall-clock time at which the earlier run's notice was sent. Only a crash leaves its file behind."""
         with suppress(FileNotFoundError):
-            self.crashed_at = os.stat(path).st_mtime
             os.unlink(path)
         self._path = path
         self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
@@ -85,9 +81,8 @@ def announce(path: str) -> bool:
 
 def _send(descriptor: int) -> None:
     """Send the stored notice on a best-effort basis. If it is lost, the token timeout detects the failure."""
-    status = os.fstat(descriptor)
-    if not status.st_nlink or not status.st_size:
-        return  # The daemon has been restarted already, or the notice has been sent. The file's time must then stay.
+    if not os.fstat(descriptor).st_nlink:
+        return  # The daemon has been restarted already.
     routes = _read(descriptor)
     if routes:
         # If this process were preempted between two peers, the second would get the notice after the new ring has formed.

@@ -2,12 +2,11 @@
 
 import os
 import signal
-import time
 
 import pytest
 
 from coroipc.server.listener import listen
-from corosynclab import DEADLINE, Lab
+from corosynclab import Lab
 from tests.cluster.steps import ctl
 
 pytestmark = pytest.mark.extensive
@@ -53,19 +52,6 @@ def test_announce_exit_needs_a_dead_daemon(pair):
     node.run(*node.command("--announce-exit"))
     pair[1].wait_members([1], quorate=False)
     pair[1].wait_logged(EXITED)
-
-
-def test_the_notice_dates_a_crash_even_without_fast_failover():
-    with Lab(1, totem={"fast_failover": "no"}) as lab:
-        lab.start()
-        node, (notice,) = lab[1], lab.folder.rglob("corosync.pid.exit")
-        os.utime(notice, (0, 0))
-        node.signal(signal.SIGKILL)
-        node.wait_end()
-        crashed_at = notice.stat().st_mtime
-        assert 0 <= time.time() - crashed_at < DEADLINE
-        node.run(*node.command("--announce-exit"))
-        assert notice.stat().st_mtime == crashed_at
 
 
 def test_exit_notice_uses_current_key(pair):

@@ -38,13 +38,13 @@ from corosyncd.daemon.runtime.rereader import Rereader
 from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, process_keys, quarantine_keys, ring_keys, transport_keys
 from corosyncd.daemon.runtime.transports import NAMES, TransportControl, announce_links, open_transport, packet_headers
 from corosyncd.daemon.startup import background, former_member, start_steps
-from corosyncd.daemon.system import outdated_unit, pacemaker, process
+from corosyncd.daemon.system import outdated_unit, pacemaker, process, sbd_reset
 from corosyncd.daemon.system.event_loop import new_event_loop
 from corosyncd.daemon.system.life_cycle import crash, describe, set_up
 from corosyncd.daemon.system.pid_lock import EXIT_NO_LOCK, PidLock
 from corosyncd.daemon.system.priority import Priority
 from corosyncd.daemon.system.start_error import EXIT_SERVICES, StartError
-from corosyncd.daemon.system.watchdog_marker import WatchdogMarker, await_reset
+from corosyncd.daemon.system.watchdog_marker import WatchdogMarker
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.executive import Executive
 from corosyncd.executive.node_list_change import NodeListChange
@@ -180,9 +180,6 @@ class Boot:
             logger.warning("config_warning", reason=reason)
         former_member.remember(settings, logger)
         marker.wait_for_reset(logger)
-        parameters = derive(settings["totem"], settings["node_count"], packet_headers(self._outcome))
-        if lock.unclean and pacemaker.must_await_sbd(parameters, settings["instance"], abs(time.time() - exit_notice.crashed_at)):
-            await_reset(pacemaker.SBD_RESET_TIME, logger)
         confinement = Confinement(logger)
         fork_server.on_confined = confinement.record
         locked = _set_up_executive(policies, confinement, logger)
@@ -208,9 +205,11 @@ class Boot:
                 self._on_exit(close_listener, listeners[spec.name])
         start_steps.check_shared_memory(specs, settings)
         addresses = self._outcome.addresses
+        parameters = derive(settings["totem"], settings["node_count"], packet_headers(self._outcome))
         # Without an exit notice, the other nodes may still count the crashed daemon as a member.
         still_a_member = lock.unclean and not parameters.fast_failover
         link_delay = pacemaker.link_delay(parameters, settings["instance"]) if still_a_member else None
+        may_be_reset = lock.unclean and sbd_reset.is_relied_on(settings["instance"])
         control = open_transport(self._outcome, link_delay=link_delay)
         transport = control.transport
         self._on_exit(transport.close)
@@ -267,6 +266,7 @@ class Boot:
             delays=delays,
             exit_notice=exit_notice,
             key_change=change,
+            sbd_reset=sbd_reset.SbdReset(marker, loop.time()) if may_be_reset else None,
         )
         parts.reload.publish()
         executive.reloads.read = parts.reload.run

@@ -55,13 +55,8 @@ class WatchdogMarker:
             return
         has_rebooted = armed_in != _UNKNOWN_BOOT and boot_id() not in (armed_in, "")
         if not has_rebooted and seconds > 0:
-            await_reset(seconds, log)
+            log.crit("watchdog_reset_pending", seconds=seconds)
+            if signal.sigtimedwait(STOP_SIGNALS, seconds) is not None:
+                raise StartError("stopped while waiting for the watchdog to reset this host", 1)
+            log.error("watchdog_reset_missed")
         self.path.unlink(missing_ok=True)
-
-
-def await_reset(seconds: float, log: Logger) -> None:
-    """Give a watchdog this long to reset the host. Stop signals must be blocked; one that arrives raises StartError."""
-    log.crit("watchdog_reset_pending", seconds=seconds)
-    if signal.sigtimedwait(STOP_SIGNALS, seconds) is not None:
-        raise StartError("stopped while waiting for the watchdog to reset this host", 1)
-    log.error("watchdog_reset_missed")

@@ -208,6 +208,13 @@ class Membership:
         self.left_on_purpose = set()
 
 
+def others_moved_on(token: CommitToken, node_id: int, sequence: int) -> bool:
+    """Return whether another member comes from a later ring than ``sequence``, and has not merely been restarted since then."""
+    restarted = (sequence + 1, sequence + 1 + RING_SEQUENCE_STEP)
+    rings = [entry.ring_sequence for node, entry in zip(token.addresses, token.entries, strict=True) if node != node_id]
+    return any(ring > sequence and ring not in restarted for ring in rings)
+
+
 def fill_entry(token: CommitToken, mine: CommitEntry) -> CommitToken:
     """Put this node's entry into the commit token (§3.5 step 2).
 
