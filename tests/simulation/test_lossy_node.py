@@ -496,7 +496,7 @@ def test_ring_that_cannot_hold_the_node_does_not_carry_it(nodes, options):
     assert 1 not in carried(losing(loss_at(1, 40), seconds=5, nodes=nodes, options=options))
 
 
-@pytest.mark.parametrize(("percent", "seconds", "longer"), [(40, 30, 5), (25, 90, 20)])
+@pytest.mark.parametrize(("percent", "seconds", "longer"), [(40, 30, 5), pytest.param(25, 90, 20, marks=pytest.mark.exhaustive)])
 def test_lossy_node_of_two_stays_little_longer_than_on_corosync(percent, seconds, longer):
     cluster = "cluster nodes=1,2 token=3000ms delay=0.2ms services=yes links=1 two_node=yes"
     world = world_of([command(line) for line in (cluster, f"loss 2 percent={percent}", f"compare for={seconds}s")])
