@@ -127,7 +127,7 @@ class Traffic:
         self._left_to_timeouts = losing and not carried
 
     def retransmits_early(self) -> bool:
-        """Return whether a late token is sent again. Corosync would free frames that a member lacks (totem.md §8, item 35)."""
+        """Return whether a late token is retransmitted. Corosync would free frames that a member lacks (totem.md §8, 35)."""
         return self._config.adaptive_retransmit and self._all_corosyncd
 
     def late_timeout(self, successor: int) -> float:
