@@ -77,11 +77,13 @@ def check(programs: Sequence[Program]) -> Iterator[Violation]:
             rings.setdefault(segment.first_view.key.ring_id, []).append(segment)
     yield from _one_ring_each(rings)
     for segments in rings.values():
-        reported: set[int] = set()  # A fault would otherwise be repeated for every other client.
+        # One report for each client and sender. A fault would otherwise be repeated for every other client.
+        reported: set[tuple[int, Address | None]] = set()
         for one, other in permutations(segments, 2):
-            if one.client not in reported and (violation := next(_compare(one, other), None)):
-                reported.add(one.client)
-                yield violation
+            for sender, violation in _compare(one, other):
+                if (one.client, sender) not in reported:
+                    reported.add((one.client, sender))
+                    yield violation
 
 
 def _streams(client: int, steps: Sequence[Step], sent: Mapping[_Message, _Sent]) -> Iterator[Violation]:
@@ -157,15 +159,15 @@ def _one_ring_each(rings: Mapping[RingId, Sequence[_Segment]]) -> Iterator[Viola
                     yield duplication.PROPERTY.broken(segment.client, receipt.time, expected)
 
 
-def _compare(one: _Segment, other: _Segment) -> Iterator[Violation]:
-    """Yield the faults of ``one`` that another client on its ring reveals."""
+def _compare(one: _Segment, other: _Segment) -> Iterator[tuple[Address | None, Violation]]:
+    """Yield the faults of ``one`` that another client on its ring reveals, each with the sender that it concerns."""
     if list(one.events) == list(other.events):
         return
     common = [event for event in other.events if event in one.events]
     for mine, theirs in zip((event for event in one.events if event in other.events), common, strict=True):
         if mine != theirs:
             expected = f"{_name(theirs)} should precede {_name(mine)}, as it does at client {other.client}"
-            yield total_order.PROPERTY.broken(one.client, one.events[mine].time, expected)
+            yield None, total_order.PROPERTY.broken(one.client, one.events[mine].time, expected)
     together = one.next_ring == other.next_ring and one.address in other.companions and other.address in one.companions
     skipped = _skipped(one, other, common)
     joined = one.first_view.by_ring
@@ -181,11 +183,11 @@ def _compare(one: _Segment, other: _Segment) -> Iterator[Violation]:
             continue
         if together and (own is None or own.view != receipt.view):
             expected = f"{event} should be delivered in the same view as at client {other.client}, a companion"
-            yield atomicity.PROPERTY.broken(one.client, receipt.time, expected)
+            yield event.sender, atomicity.PROPERTY.broken(one.client, receipt.time, expected)
         elif event in skipped:
-            yield _missing(one.client, receipt.time, event, of_companion=event.sender not in heard)
+            yield event.sender, _missing(one.client, receipt.time, event, of_companion=event.sender not in heard)
         elif own is None and event.sender in one.companions:
-            yield _missing(one.client, receipt.time, event, of_companion=True)
+            yield event.sender, _missing(one.client, receipt.time, event, of_companion=True)
 
 
 def _skipped(one: _Segment, other: _Segment, common: Sequence[_Message | ViewKey]) -> set[_Message | ViewKey]:

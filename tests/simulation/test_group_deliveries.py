@@ -172,3 +172,43 @@ def test_clients_of_one_node_have_the_same_holes():
 def test_no_bug_of_corosync_excuses_a_fault_within_a_senders_messages(fault):
     builder = planted(fork(), fault, 13, 2)
     assert None in [known_upstream_bugs.find(each, members(builder), ALL) for each in violations(builder)]
+
+
+def excuses(deliveries, upstream=(2, 3), survivors=(1, 2, 3)):
+    """Return the excuses for these (sender, receivers) pairs before a split of five nodes. None stands for a finding."""
+    builder = HistoryBuilder(5)
+    builder.all_join()
+    everyone = ALL[:5]
+    for number, (sender, receivers) in enumerate([*((sender, everyone) for sender in everyone), *deliveries]):
+        builder.say(sender, 100 * sender + number, *receivers)
+    others = [client for client in everyone if client not in survivors]
+    new_ring(builder, *survivors, left=others)
+    new_ring(builder, *others, left=survivors)
+    return {known_upstream_bugs.find(each, members(builder), upstream) for each in violations(builder)}
+
+
+MISSED_BY_1 = 4, (2, 3, 4, 5)
+
+
+@pytest.mark.parametrize("then", [[], [MISSED_BY_1], [(2, (1, 2, 3, 4, 5))], [(1, (1, 2, 3))]])
+def test_last_messages_that_only_corosync_could_recover_are_excused(then):
+    found = excuses([MISSED_BY_1, *then])
+    assert known_upstream_bugs.FREED_EARLY in found
+    assert None not in found
+
+
+@pytest.mark.parametrize(
+    ("then", "settings"),
+    [
+        pytest.param([], {"upstream": ()}, id="no node runs Corosync"),
+        pytest.param([], {"upstream": (2, 4)}, id="corosyncd had it too"),
+        pytest.param([], {"upstream": (2, 3, 4), "survivors": (1, 2, 3, 4)}, id="its sender stayed"),
+        pytest.param([(1, (1, 2, 3, 4, 5))], {}, id="the ring went on"),
+        pytest.param([(4, (1, 2, 3, 4, 5))], {}, id="its successor is delivered"),
+        pytest.param([(2, (2, 3))], {}, id="a survivor's message is lost too"),
+        pytest.param([(2, (2, 3)), (1, (1, 2, 3))], {}, id="and is not the last"),
+        pytest.param([(1, (2, 3))], {}, id="its own message is lost too"),
+    ],
+)
+def test_any_other_loss_of_a_last_message_is_reported(then, settings):
+    assert None in excuses([MISSED_BY_1, *then], **settings)

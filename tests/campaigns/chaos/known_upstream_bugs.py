@@ -9,6 +9,7 @@ from enum import Enum
 from typing import Final
 
 from corosyncsim.checkers.violation import Violation
+from corosyncsim.record.group_views import DeliveredMessage, View, steps_of
 from tests.campaigns.chaos.workload import Member
 
 
@@ -67,6 +68,9 @@ EXCUSES: Final = (
         re.compile(r"(node )?(?P<id>\d+)(\.\d+ should see the transition| came to .* not from)"),
     ),
 )
+FREED_EARLY: Final = "docs/protocol/totem.md §8, item 35: a duplicate token frees frames that another member lacks"
+"""The bug is in the nodes that had the frames. The node that lacks them can run either daemon."""
+_NOT_DELIVERED: Final = re.compile(r"message (\d+\.\d+:)?(?P<number>\d+)( from \S+)? should be delivered in")
 
 
 def find(violation: Violation, members: Sequence[Member], upstream: Sequence[int]) -> str | None:
@@ -81,7 +85,40 @@ def find(violation: Violation, members: Sequence[Member], upstream: Sequence[int
         node = observer.node.number if known_bug.where is Where.OBSERVER else _node_of(match.groupdict(), members)
         if node in upstream:
             return known_bug.name
+    match = _NOT_DELIVERED.match(violation.expected)
+    if match and _was_freed_early(int(match["number"]), observer.node.number, members, upstream):
+        return FREED_EARLY
     return None
+
+
+def _was_freed_early(number: int, node: int, members: Sequence[Member], upstream: Sequence[int]) -> bool:
+    """Return whether ``node`` could get a message only in recovery, and only from upstream nodes. Its number is unique."""
+    holders = set()
+    for member in members:
+        message, senders, companions = _after(number, member)
+        if message is None:
+            continue
+        if node in companions:
+            if message.sender.node_id in companions:
+                return False
+            holders.add(member.node.number)
+        elif node in senders:  # The token reached the node afterwards, so it could have requested the frames.
+            return False
+    return bool(holders) and holders <= set(upstream) - {node}
+
+
+def _after(number: int, member: Member) -> tuple[DeliveredMessage | None, set[int], set[int]]:
+    """Return a client's delivery of a message, the nodes that it then heard from on that ring, and its companions' nodes."""
+    message, senders = None, set()
+    for step in steps_of(member.program):
+        if isinstance(step, View):
+            if message is not None and step.by_ring:
+                return message, senders, {each.node_id for each in step.companions}
+        elif message is not None:
+            senders.add(step.sender.node_id)
+        elif step.number == number:
+            message = step
+    return message, senders, set()
 
 
 def _node_of(named: dict[str, str | None], members: Sequence[Member]) -> int | None:
