@@ -341,9 +341,9 @@ class Ring:
         return self._state.membership.members
 
     @property
-    def was_evicted(self) -> bool:
-        """Whether this node has found, on its first return since the start, that the others had formed a ring without it."""
-        return bool(self._state.was_evicted)
+    def evicted_by(self) -> frozenset[int]:
+        """The nodes that had formed a ring without this one when it first returned after its start."""
+        return self._state.evicted_by or frozenset()
 
     @property
     def config(self) -> TotemConfig:

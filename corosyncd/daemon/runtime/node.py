@@ -24,12 +24,10 @@ from corosyncd.daemon.runtime.statistics_keys import Delays
 from corosyncd.daemon.system import process
 from corosyncd.daemon.system.life_cycle import crash
 from corosyncd.daemon.system.notify import notify
-from corosyncd.daemon.system.sbd_reset import REASON, SbdReset
 from corosyncd.daemon.system.start_error import EXIT_SERVICES
 from corosyncd.executive import actions
 from corosyncd.executive.driver import Driver, dispatch
 from corosyncd.executive.executive import Executive
-from corosyncd.executive.supervision import EXIT_FATAL
 from corosyncd.link.frames import Frame
 from corosyncd.log.api import Logger
 from corosyncd.log.event import LogEvent
@@ -73,7 +71,6 @@ class Parts:
     """Records the periods in which this process was not scheduled."""
     exit_notice: ExitNotice
     key_change: CryptoKeyChange | None
-    sbd_reset: SbdReset | None
 
 
 class NodeRuntime:
@@ -205,21 +202,17 @@ class NodeRuntime:
             log.notice("signal_ignored", signal=name)
         self._driver.step(now)
 
-    def _on_fork_server_death(self, reason: str) -> None:
+    def shut_down(self, reason: str, status: int) -> None:
+        """Begin an orderly shutdown that ends with this exit status."""
         now = self._now()
-        self._executive.shutdown(reason, now, EXIT_FAILED)
+        self._executive.shutdown(reason, now, status)
         self._driver.step(now)
 
-    def _leave_for_reset(self, reset: SbdReset) -> None:
-        now = self._now()
-        reset.hold_next_start()
-        self._executive.shutdown(REASON, now, EXIT_FATAL)
-        self._driver.step(now)
+    def _on_fork_server_death(self, reason: str) -> None:
+        self.shut_down(reason, EXIT_FAILED)
 
     def _on_no_space(self, reason: str) -> None:
-        now = self._now()
-        self._executive.shutdown(reason, now, EXIT_SERVICES)
-        self._driver.step(now)
+        self.shut_down(reason, EXIT_SERVICES)
 
     def _on_votes_store_lost(self, reason: str) -> None:
         self._parts.votes_store = None
@@ -274,9 +267,6 @@ class NodeRuntime:
     def ring_event(self, output: Output, now: float) -> None:
         if isinstance(output, Configuration):
             self._network_monitor.configuration(output, now)
-            reset = self._parts.sbd_reset
-            if reset is not None and self._ring.was_evicted and now < reset.expected_until:
-                self._loop.call_soon(self._leave_for_reset, reset)
         elif isinstance(output, PacketLoss):
             self._transport.packet_loss(output.persistent, now, output.spacing)
         elif isinstance(output, StoreRingSequence):

@@ -48,6 +48,7 @@ from corosyncd.daemon.system.watchdog_marker import WatchdogMarker
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.executive import Executive
 from corosyncd.executive.node_list_change import NodeListChange
+from corosyncd.executive.supervision import EXIT_FATAL
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, VOTEQUORUM_READ_ONLY_KEYS
@@ -179,7 +180,7 @@ class Boot:
         if "INVOCATION_ID" in os.environ and (reason := outdated_unit.warning()):
             logger.warning("config_warning", reason=reason)
         former_member.remember(settings, logger)
-        marker.wait_for_reset(logger)
+        reset_missed = marker.wait_for_reset(logger)
         confinement = Confinement(logger)
         fork_server.on_confined = confinement.record
         locked = _set_up_executive(policies, confinement, logger)
@@ -209,7 +210,6 @@ class Boot:
         # Without an exit notice, the other nodes may still count the crashed daemon as a member.
         still_a_member = lock.unclean and not parameters.fast_failover
         link_delay = pacemaker.link_delay(parameters, settings["instance"]) if still_a_member else None
-        may_be_reset = lock.unclean and sbd_reset.is_relied_on(settings["instance"])
         control = open_transport(self._outcome, link_delay=link_delay)
         transport = control.transport
         self._on_exit(transport.close)
@@ -248,6 +248,10 @@ class Boot:
         erase(self._outcome.knet_key)
         if change is not None:
             executive.router.watchers["cfg"].append(change.delivered)
+        reset = None
+        if lock.unclean and not reset_missed and sbd_reset.is_relied_on(settings["instance"]):
+            reset = sbd_reset.SbdReset(ring, settings["instance"], marker, loop.time)
+            executive.router.watchers.setdefault("votequorum", []).append(reset.delivered)
         node_list = NodeListChange(ring, addresses, transport.set_members, control.reaches, udpu=settings["transport"] == "udpu")
         self._announce(addresses, logger)
         rereader = Rereader(loop, self._config_file, self._strict, self._node_id)
@@ -266,11 +270,12 @@ class Boot:
             delays=delays,
             exit_notice=exit_notice,
             key_change=change,
-            sbd_reset=sbd_reset.SbdReset(marker, loop.time()) if may_be_reset else None,
         )
         parts.reload.publish()
         executive.reloads.read = parts.reload.run
         runtime = NodeRuntime(loop, parts)
+        if reset is not None:
+            reset.on_due = lambda: loop.call_soon(runtime.shut_down, sbd_reset.REASON, EXIT_FATAL)
         rereader.on_answers = runtime.resume_reload
         if self._outcome.unresolved:
             self._on_exit(LateNames(parts.reload, logger, runtime.step).start(loop).cancel)

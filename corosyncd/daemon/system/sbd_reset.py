@@ -6,12 +6,18 @@ watchdog again, and the node's resources run twice. See docs/reference/failover.
 
 from __future__ import annotations
 
+import struct
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
 from corosyncd import sbd_processes
 from corosyncd.daemon.system import pacemaker
 from corosyncd.daemon.system.watchdog_marker import WatchdogMarker
+from corosyncd.engines.votequorum import wire
+from corosyncd.engines.votequorum.votes import NodeFlag
+from corosyncd.engines.wire import decode
+from corosyncd.totem.ring import Ring
 
 LONGEST_TIMEOUT: Final = 120
 """Seconds above any advised watchdog timeout. A node that is still running after them is not about to be reset."""
@@ -25,13 +31,34 @@ def is_relied_on(instance: str) -> bool:
 
 
 class SbdReset:
-    """The reset that is expected if the failure before this start has led to an eviction."""
+    """Decides whether the failure before this start has led to an eviction by nodes that can fence."""
 
-    def __init__(self, marker: WatchdogMarker, now: float) -> None:
+    def __init__(self, ring: Ring, instance: str, marker: WatchdogMarker, clock: Callable[[], float]) -> None:
+        self._ring = ring
+        self._instance = instance
         self._marker = marker
-        self.expected_until: Final = now + LONGEST_TIMEOUT
+        self._clock = clock
+        self._expected_until = clock() + LONGEST_TIMEOUT
+        self._heard: set[int] = set()
+        self.on_due: Callable[[], object] = lambda: None
+        """Called when the daemon must exit."""
 
-    def hold_next_start(self) -> None:
-        """Make the next daemon wait for the reset. If that fails, it finds the eviction again."""
-        with suppress(OSError):
-            self._marker.write(LONGEST_TIMEOUT)
+    def delivered(self, source: int, function: int, message: bytes) -> None:
+        """Handle a message of the votequorum service.
+
+        A node's first NODEINFO after the merge shows whether it had quorum without this node. If it had none, it has fenced
+        nobody, and sbd will reset it too unless this node stays.
+        """
+        if function != wire.Function.NODE_INFO or source not in self._ring.evicted_by or source in self._heard:
+            return
+        try:
+            info = decode(wire.NodeInfo, message)
+        except struct.error:
+            return  # The votequorum engine reports the error.
+        if info.node_id != source:
+            return
+        self._heard.add(source)
+        if info.flags & NodeFlag.QUORATE and self._clock() < self._expected_until and is_relied_on(self._instance):
+            with suppress(OSError):  # Then the next daemon does not wait, but finds the eviction again.
+                self._marker.write(LONGEST_TIMEOUT)
+            self.on_due()

@@ -46,17 +46,22 @@ class WatchdogMarker:
             if not self.path.stat().st_size:
                 self.path.unlink()
 
-    def wait_for_reset(self, log: Logger) -> None:
-        """Block until a pending reset is overdue. Stop signals must be blocked; one that arrives raises StartError."""
+    def wait_for_reset(self, log: Logger) -> bool:
+        """Block until a pending reset is overdue, and return whether there was one.
+
+        Stop signals must be blocked; one that arrives raises StartError.
+        """
         try:
             timeout, armed_in = self.path.read_text().split()
             seconds = TIMEOUTS_TO_WAIT * int(timeout)
         except (OSError, ValueError):
-            return
+            return False
         has_rebooted = armed_in != _UNKNOWN_BOOT and boot_id() not in (armed_in, "")
-        if not has_rebooted and seconds > 0:
+        pending = not has_rebooted and seconds > 0
+        if pending:
             log.crit("watchdog_reset_pending", seconds=seconds)
             if signal.sigtimedwait(STOP_SIGNALS, seconds) is not None:
                 raise StartError("stopped while waiting for the watchdog to reset this host", 1)
             log.error("watchdog_reset_missed")
         self.path.unlink(missing_ok=True)
+        return pending

@@ -208,11 +208,11 @@ class Membership:
         self.left_on_purpose = set()
 
 
-def others_moved_on(token: CommitToken, node_id: int, sequence: int) -> bool:
-    """Return whether another member comes from a later ring than ``sequence``, and has not merely been restarted since then."""
+def from_later_rings(token: CommitToken, node_id: int, sequence: int) -> frozenset[int]:
+    """Return the other members that come from a later ring than ``sequence``, and have not merely been restarted since then."""
     restarted = (sequence + 1, sequence + 1 + RING_SEQUENCE_STEP)
-    rings = [entry.ring_sequence for node, entry in zip(token.addresses, token.entries, strict=True) if node != node_id]
-    return any(ring > sequence and ring not in restarted for ring in rings)
+    rings = {node: entry.ring_sequence for node, entry in zip(token.addresses, token.entries, strict=True)}
+    return frozenset(node for node, ring in rings.items() if node != node_id and ring > sequence and ring not in restarted)
 
 
 def fill_entry(token: CommitToken, mine: CommitEntry) -> CommitToken:

@@ -20,7 +20,7 @@ from corosyncd.totem.guards.view import View
 from corosyncd.totem.messages.delivery import Delivery
 from corosyncd.totem.messages.packing import Packer
 from corosyncd.totem.messages.sort_queue import SortQueue
-from corosyncd.totem.srp.membership import Membership, others_moved_on
+from corosyncd.totem.srp.membership import Membership, from_later_rings
 from corosyncd.totem.srp.ordering import Ordering
 from corosyncd.totem.srp.recovery import Recovery
 from corosyncd.totem.srp.timers import Timers
@@ -55,8 +55,8 @@ class RingState:
         self.ring_id = RingId(node_id, stored_sequence + 1)
         """The ring that this node belongs to or is forming."""
         self._stored_sequence = stored_sequence
-        self.was_evicted: bool | None = None
-        """Whether the others had replaced the previous process's last ring. None until this process has a ring with them."""
+        self.evicted_by: frozenset[int] | None = None
+        """The nodes that had replaced the previous process's last ring. None until this process has a ring with others."""
         self.new_members: tuple[int, ...] = ()
         """The members of the ring being formed."""
         self.queue = SortQueue(self.ring_id, (node_id,), node_id, config.first_sequence)
@@ -125,8 +125,8 @@ class RingState:
         self.queue.mark_all_delivered()
         self.ordering.operational()
         self.membership.install(recovery.members)
-        if self.was_evicted is None and len(recovery.members) > 1:
-            self.was_evicted = others_moved_on(recovery.commit_token, self.node_id, self._stored_sequence)
+        if self.evicted_by is None and len(recovery.members) > 1:
+            self.evicted_by = from_later_rings(recovery.commit_token, self.node_id, self._stored_sequence)
         self.statistics.operational_entered += 1
         self.statistics.continuous_gather = self.statistics.firewall_enabled_or_nic_failure = 0
 

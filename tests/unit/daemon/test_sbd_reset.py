@@ -1,12 +1,17 @@
 """When the other nodes rely on sbd to reset a host whose daemon has failed."""
 
 import uuid
+from types import SimpleNamespace
 
 import pytest
 
+from coroipc.layouts import encode
 from coroipc.server.listener import listen
 from corosyncd import sbd_processes
 from corosyncd.daemon.system import sbd_reset
+from corosyncd.daemon.system.watchdog_marker import WatchdogMarker
+from corosyncd.engines.votequorum.votes import NodeFlag
+from corosyncd.engines.votequorum.wire import Function, NodeInfo
 from tests.support.totem_cluster import formed
 
 DISKLESS = ["sbd: inquisitor", "sbd: watcher: Pacemaker", "sbd: watcher: Cluster"]
@@ -41,9 +46,10 @@ def test_a_restarted_node_learns_whether_it_was_evicted(count, absence, evicted)
     cluster = formed(count)
     cluster.kill(2)
     cluster.run(absence)
-    assert not cluster.restart(2).ring.was_evicted
+    assert not cluster.restart(2).ring.evicted_by
     cluster.run_until(lambda: cluster.formed(range(1, count + 1)))
-    assert (cluster[1].ring.was_evicted, cluster[2].ring.was_evicted) == (False, evicted)
+    assert not cluster[1].ring.evicted_by
+    assert cluster[2].ring.evicted_by == (set(range(1, count + 1)) - {2} if evicted else set())
 
 
 def test_nodes_that_fail_together_do_not_evict_each_other():
@@ -54,4 +60,31 @@ def test_nodes_that_fail_together_do_not_evict_each_other():
         cluster.run(30)
         cluster.restart(node)
     cluster.run_until(lambda: cluster.formed([1, 2]))
-    assert (cluster[1].ring.was_evicted, cluster[2].ring.was_evicted) == (False, False)
+    assert not cluster[1].ring.evicted_by | cluster[2].ring.evicted_by
+
+
+QUORATE, INQUORATE = NodeFlag.QUORATE, NodeFlag.DEVICE_REGISTERED
+
+
+@pytest.mark.parametrize(
+    ("reports", "seconds", "sbd_runs", "leaves"),
+    [
+        pytest.param([(1, 1, QUORATE)], 10, True, True, id="evicted by a quorate node"),
+        pytest.param([(1, 0, 0), (1, 1, QUORATE)], 10, True, True, id="its device reports first"),
+        pytest.param([(1, 1, INQUORATE), (1, 1, QUORATE)], 10, True, False, id="it has quorum only with this node"),
+        pytest.param([(1, 1, INQUORATE), (3, 3, QUORATE)], 10, True, False, id="the quorate node did not evict it"),
+        pytest.param([(1, 1, QUORATE)], 121, True, False, id="the reset is overdue"),
+        pytest.param([(1, 1, QUORATE)], 10, False, False, id="sbd has stopped"),
+    ],
+)
+def test_an_evicted_node_leaves_only_if_the_others_can_expect_its_reset(
+    reports, seconds, sbd_runs, leaves, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(sbd_reset, "is_relied_on", lambda _: sbd_runs)
+    marker, times, due = WatchdogMarker(str(tmp_path)), iter([0, seconds]), []
+    reset = sbd_reset.SbdReset(SimpleNamespace(evicted_by={1}), "", marker, lambda: next(times))
+    reset.on_due = lambda: due.append(True)
+    reset.delivered(1, Function.NODE_INFO, bytes(16))
+    for source, node, flags in reports:
+        reset.delivered(source, Function.NODE_INFO, encode(NodeInfo(node, 1, 3, flags)))
+    assert (bool(due), marker.path.exists()) == (leaves, leaves)
