@@ -164,24 +164,27 @@ def incarnations(programs: Sequence[Program]) -> list[list[list[Step]]]:
     for number, sequence in enumerate(steps):
         for ring_id, index in _forks(number, sequence, successors, had):
             holes[number][ring_id] = min(index, holes[number].get(ring_id, index))
-    _share_holes(steps, holes)
+    _share_holes([program.address.node_id for program in programs], steps, holes)
     return [_cut(sequence, behind, program.ended) for program, sequence, behind in zip(programs, steps, holes, strict=True)]
 
 
-def _share_holes(steps: Sequence[Sequence[Step]], holes: Sequence[dict[RingId, int]]) -> None:
+def _share_holes(nodes: Sequence[int], steps: Sequence[Sequence[Step]], holes: Sequence[dict[RingId, int]]) -> None:
     """Extend each gap in a client's deliveries to the clients whose joins it received later, even though they missed nothing.
 
-    After a hole, a node delivers only from the nodes that share it.
+    After a hole, a node delivers only from the nodes that share it. An older client on the joiner's node overrules that
+    inference, because Corosync can misreport companions, and a legal omission then looks like a hole.
     """
-    late = {
-        (ring_id, item)
-        for sequence, behind in zip(steps, holes, strict=True)
-        for index, ring_id, item in _items(sequence)
-        if isinstance(item, ViewKey) and index >= behind.get(ring_id, len(sequence))
-    }
-    for sequence, behind in zip(steps, holes, strict=True):
+    late: set[tuple[RingId, _Item | None]] = set()
+    unbroken: set[tuple[int, RingId, _Item | None]] = set()
+    for node, sequence, behind in zip(nodes, steps, holes, strict=True):
+        for index, ring_id, item in _items(sequence):
+            if isinstance(item, ViewKey) and index >= behind.get(ring_id, len(sequence)):
+                late.add((ring_id, item))
+            elif isinstance(item, ViewKey) and index:
+                unbroken.add((node, ring_id, item))
+    for node, sequence, behind in zip(nodes, steps, holes, strict=True):
         for index, ring_id, join in islice(_items(sequence), 1):
-            if (ring_id, join) in late:
+            if (ring_id, join) in late and (node, ring_id, join) not in unbroken:
                 behind[ring_id] = index
 
 

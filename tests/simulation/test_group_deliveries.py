@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from corosyncd.totem.events import RingId
-from corosyncsim.record.group_views import Address, DeliveredMessage, Program
+from corosyncsim.record.group_views import Address, DeliveredMessage, Program, incarnations
 from tests.campaigns.chaos import known_upstream_bugs
 from tests.campaigns.chaos.checks import of_programs
 from tests.simulation.group_histories import QUIET, R1, HistoryBuilder
@@ -212,3 +212,19 @@ def test_last_messages_that_only_corosync_could_recover_are_excused(then):
 )
 def test_any_other_loss_of_a_last_message_is_reported(then, settings):
     assert None in excuses([MISSED_BY_1, *then], **settings)
+
+
+@pytest.mark.parametrize(("node", "shares_the_hole"), [(3, False), (4, True)])
+def test_a_joiner_shares_anothers_hole_unless_its_own_node_shows_none(node, shares_the_hole):
+    builder = HistoryBuilder(4)
+    builder[4].address = Address(node, 104)
+    for client in (1, 2, 3, 4):
+        builder.ring(R1, client)
+    for client in (1, 2, 3):
+        builder.change((1, 2, 3)[:client], joined=[client])
+    builder.say(1, 10, 1, 2, 3)
+    builder.say(1, 11, 1, 3)
+    builder.say(3, 30, 1, 2, 3)
+    builder.change((1, 2, 3, 4), joined=[4])
+    builder.ring(RingId(1, 12), 1, 2, 3, 4)
+    assert [len(each) > 1 for each in incarnations(builder.programs)] == [False, True, False, shares_the_hole]
