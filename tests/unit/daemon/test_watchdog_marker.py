@@ -15,5 +15,5 @@ def test_unknown_boot_does_not_cancel_the_reset(tmp_path, monkeypatch, armed_in,
     monkeypatch.setattr(watchdog_marker, "boot_id", lambda: armed_in)
     marker.write(6)
     monkeypatch.setattr(watchdog_marker, "boot_id", lambda: now)
-    marker.wait_for_reset(Mock())
+    assert marker.wait_for_reset(Mock()) == waits
     assert wait.called == waits
