@@ -29,6 +29,10 @@ class LostKeys:
         self._closed = False
 
     def add(self, keys: Collection[str], level: int, reason: str) -> None:
+        """Log these keys as lost at ``level``, store them for ``wait``, wake the waiters, and call the callback.
+
+        Of the keys from earlier losses, only the newest UNREAD_LIMIT are kept. An exception from the callback is logged.
+        """
         log_keys(level, f"lost ephemeral keys, because {reason}", keys)
         unread = list(self._unread)
         for key in unread[: max(len(unread) - UNREAD_LIMIT, 0)]:
@@ -42,6 +46,7 @@ class LostKeys:
                 logger.exception("on_keys_lost raised an exception")
 
     def close(self) -> None:
+        """Mark the replica as closed, and wake the waiters. A wait then raises BadHandle unless one of its keys is unread."""
         self._closed = True
         self._wake()
 
