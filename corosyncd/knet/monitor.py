@@ -117,10 +117,10 @@ class LinkMonitor:
         self._update_limits()
 
     def delay_links(self, wanted: float) -> None:
-        """Keep the links down after a crash, or a peer's fast pings would bring them up before clients have reconnected.
+        """Keep all links down for a while after a crash. Call this before the first tick.
 
         The delay is the longer of ``wanted`` seconds and the time that Corosync spends counting pongs, but at most
-        MANAGER_RECONNECT_SECONDS. Call this before the first tick.
+        MANAGER_RECONNECT_SECONDS. Without it, a peer's fast pings would bring the links up before clients have reconnected.
         """
         if not self._links:
             return
@@ -152,6 +152,10 @@ class LinkMonitor:
     # Heartbeat and path MTU
 
     def _control(self, host: KnetHost, kind: int, packet: bytes, address: str, now: float) -> None:
+        """Handle a ping, a pong, a path MTU probe or a probe's reply from a host.
+
+        A pong echoes the timestamp of its ping. A negative timestamp is not a time, but identifies a burst (``survey``).
+        """
         link = host.links.get(packet[LINK_AT] % LINKS)
         if link is None or (self.config.block_unlisted and link.address != address):
             self._foreign(host.node_id, address, now)
@@ -196,7 +200,10 @@ class LinkMonitor:
             self._up(host, link, now)
 
     def _returns_early(self, host: KnetHost, link: Link, now: float) -> bool:
-        """Bring a link up before its configured number of pongs, if it is entitled to that. Return whether it came up."""
+        """Bring a link up before its configured number of pongs if an exception applies, and return whether it came up.
+
+        The last link of a carried host needs one pong. A link to a host that has just become unreachable needs RECONNECT_PINGS.
+        """
         if self._watch.keeps_up(host, link):
             return link.fast_up(1)
         return self._reconnects(host, link, now) and link.fast_up(RECONNECT_PINGS)
@@ -206,7 +213,10 @@ class LinkMonitor:
         return self._has_fast_pings(link) and host.reconnects(link, self.config.timeouts, now)
 
     def _has_fast_pings(self, link: Link) -> bool:
-        """Return whether a link may get fast pings. On one that keeps failing, they would only keep a sick node in the ring."""
+        """Return whether a link may get fast pings.
+
+        A link that keeps failing gets none unless its host is carried, because they would only keep a sick node in the ring.
+        """
         return self.config.fast_ping and (link.merits_fast_pings or self._watch.is_carried(link.host))
 
     def _answer(self, link: Link, kind: PacketType, packet: bytes, what: str) -> None:
@@ -215,16 +225,18 @@ class LinkMonitor:
         self._put_control(link, what, answer)
 
     def _put_control(self, link: Link, what: str, packet: bytes) -> None:
+        """Queue a control packet, sealed with the current key if there is one. Count it in the statistic ``what``, if given."""
         packets = self._keyring.current.seal([packet]) if self._keyring.current else [packet]
         if what:  # Upstream does not count its probe replies.
             link.count(what, packets)
         self.datagrams.append(make_datagrams((link.number, link.address, packets)))
 
     def _ping(self, link: Link, now: float, *, timed: bool, extra: bool = False) -> None:
+        """Send a ping with the timestamp ``now``, which is negative for a burst. ``extra`` marks a ping that measures loss."""
         time = TIME.pack(int(now), int(now % 1 * 1e9))
         packet = PING.pack(VERSION, PacketType.PING, self.config.node_id, link.number, time, self._sequence, timed)
         self._put_control(link, "tx_ping", packet)
-        if now > 0:  # Other pings do not carry the time.
+        if now > 0:  # The pings of a burst carry no time, and do not count towards the link's loss.
             link.loss.ping(now, self.config.timeouts, extra=extra)
 
     def handle_timer(self, now: float) -> None:
@@ -247,7 +259,7 @@ class LinkMonitor:
             for link in host.links.values():
                 if link.silent(now, self.config.timeouts if self._watch.keeps_up(host, link) else 0.0):
                     self._down(host, link, now)
-                # A host that answers late has lost nothing, and would only fall further behind.
+                # Wait longer for a host that replies late: it has lost nothing, and more pings would delay it further.
                 overdue = now - link.pinged_at >= 2 * (link.loss.round_trip - link.latency_min / 1e6)
                 reconnects = overdue and self._reconnects(host, link, now)
                 # A node's links must return together: a commit token that meets a link that is still down is lost.
@@ -268,6 +280,7 @@ class LinkMonitor:
             self._update_limits()
 
     def _compare_links(self, now: float) -> None:
+        """Act on the finished bursts and start the next: move traffic off links that lose packets, or back to clean ones."""
         for link in self._survey.evaluate(now):
             if link in self._links:  # A reload may have removed it.
                 self._select_links(self.hosts[link.host])
@@ -280,8 +293,13 @@ class LinkMonitor:
             self._ping(link, float(self._survey.stamp), timed=True)
 
     def _probe(self, link: Link, now: float) -> None:
+        """Send a link's next path MTU probe.
+
+        While a known MTU is being verified, a ping follows the probe. If both are lost, the probe's size was not the cause.
+        """
         link.path.excuse(link.seen_at)
-        # Random loss must not pass for a small MTU: more fragments would lose even more frames.
+        # Retry more often on a link that is kept up despite its loss. If random loss were mistaken for a small MTU, frames
+        # would be split into more fragments, and even more of them would be lost.
         extra_tries = 2 * link.loss.recently_lost if self._watch.keeps_up(self.hosts[link.host], link) else 0
         size, plain = link.path.probe(now, link.config.ping_timeout, extra_tries)
         if not link.path.usable:
@@ -329,6 +347,10 @@ class LinkMonitor:
                 self.refused_hosts.append(host.node_id)
 
     def _up(self, host: KnetHost, link: Link, now: float) -> None:
+        """Log that a link has come up, and reselect the host's active links.
+
+        Path MTU discovery restarts, except on the troubled last link of a carried host.
+        """
         if not self._watch.keeps_up(host, link):
             link.path.restart(self._overhead, now)
         self._logger.info("link_up", node=link.host, name=self._name(link), link=link.number, address=link.address)
@@ -336,6 +358,7 @@ class LinkMonitor:
         self._update_limits()
 
     def _down(self, host: KnetHost, link: Link, now: float) -> None:
+        """Take a link down. If it was connected, log the reason and reselect the host's active links."""
         silence, was_connected = now - link.seen_at, link.connected
         link.down(now)
         if not was_connected:
@@ -391,6 +414,7 @@ class LinkMonitor:
             self._logger.info("link_mtu", node=link.host, name=name, link=link.number, address=link.address, mtu=mtu)
 
     def _unreadable(self, packet: bytes | None, address: str, now: float) -> None:
+        """Warn that a peer's encryption settings differ from this node's. ``packet`` is None if decryption failed."""
         link = next((link for link in self._links if link.address == address), None)
         if link is None or link.connected:
             # Do not warn: the transport counts unknown sources, and on a connected link the cause is a key change in progress.
@@ -405,4 +429,5 @@ class LinkMonitor:
         )
 
     def _foreign(self, node_id: int, address: str, now: float) -> None:
+        """Warn about a packet whose sender does not match the configured nodes and addresses."""
         self._logger.throttled(now, address).warning("sender_mismatch", node=node_id, address=address)

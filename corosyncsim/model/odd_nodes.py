@@ -1,4 +1,9 @@
-"""Runs the nodes that have wrong node lists, and checks whether the logs identify them."""
+"""Simulates *odd nodes*: hosts whose node list differs from that of the other nodes.
+
+A plan's ``mistakes`` say which hosts have a wrong list. Such a host either starts with it, or is a member that reloads it
+during the run. This module runs both cases, and collects what the node list checker needs to verify that the other nodes keep
+delivering, and that a log identifies the misconfigured host.
+"""
 
 from __future__ import annotations
 
@@ -25,10 +30,16 @@ GAP_BOUND: Final = 2.0
 
 
 class OddNodes:
-    """The nodes whose initial node list keeps them out of the ring. Properties are not checked on those with a wrong node id."""
+    """Runs the nodes whose initial node list keeps them out of the ring, and makes members reload a wrong list.
+
+    A node that has a wrong id for itself gets a separate recorder, so the properties are not checked on it.
+    """
 
     def __init__(self, cluster: World, make: Callable[[int, Recorder, Callable[[SimulatedNode, RingCore], Bare]], SimulatedNode]):
-        """``make`` builds a node from its host number, its recorder and a factory for its ring user."""
+        """Create a node for each misconfigured host that is not one of the plan's regular nodes.
+
+        ``make`` builds a node from its host number, its recorder and a factory for its ring user.
+        """
         plan = cluster.plan
         for checker in (cluster.recorder.suspicions, cluster.recorder.deadlines):
             checker.odd_nodes.update(mistake.host for mistake in plan.mistakes)
@@ -46,6 +57,7 @@ class OddNodes:
                 self.nodes[mistake.host] = make(mistake.host, recorder, self._upper)
 
     def _upper(self, node: SimulatedNode, core: RingCore) -> Bare:
+        """Create the ring user through which an odd node sends its messages."""
         bare = Bare(self._recorders[node.node_id], node, core, lambda *_: None, barrier=self._cluster.plan.barrier)
         self._bare[node.node_id] = bare
         return bare
@@ -55,7 +67,7 @@ class OddNodes:
         return next(mistake.node_id for mistake in self._cluster.plan.mistakes if mistake.host == host)
 
     def start(self) -> None:
-        """Start each node at a random time."""
+        """Schedule each odd node to start at a random time, and to send messages from LATE in the run onwards."""
         plan, kernel = self._cluster.plan, self._cluster.kernel
         random = Random(f"odd nodes of seed {plan.seed}")
         for host, node in self.nodes.items():
@@ -63,6 +75,7 @@ class OddNodes:
             kernel.at(LATE * plan.duration, self._send, host)
 
     def _send(self, host: int) -> None:
+        """Send a message from an odd node, and schedule the next."""
         self._bare[host].submit(SIZE)
         self._cluster.kernel.after(PAUSE, self._send, host)
 
@@ -74,7 +87,11 @@ class OddNodes:
         return lambda: node.reload(true_listing(cluster.hosts))
 
     def expectations(self) -> NodeLists | None:
-        """Return the input for the node list checker, or None if all lists are correct."""
+        """Return the input for the node list checker, or None if all lists are correct.
+
+        It names the nodes that must keep delivering, the nodes that a reload removes, and the harmful mistakes in initial lists
+        that no log has identified. Call this after the run.
+        """
         cluster, plan = self._cluster, self._cluster.plan
         if not plan.mistakes:
             return None
@@ -90,6 +107,7 @@ class OddNodes:
         return lists
 
     def _histories(self) -> list[list[str]]:
+        """Return the log messages of the cluster's recorder and of each odd node's."""
         recorders = [self._cluster.recorder, *self._recorders.values()]
         return [[note.text for note in recorder.history.notes] for recorder in recorders]
 
@@ -103,6 +121,7 @@ def listing_at_start(cluster: World, host: int) -> Listing:
 
 
 def _named(mistake: Mistake, notes: list[str]) -> bool:
+    """Return whether a log message identifies the misconfigured host, either by its address or in its own log."""
     address = f"The host at 10.0.0.{mistake.host} identifies as node {mistake.node_id}, but"
     odd = f"Node {mistake.node_id} (this node) has a different node list from most nodes"
     return any(address in note or odd in note for note in notes)

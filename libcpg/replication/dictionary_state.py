@@ -1,4 +1,11 @@
-"""The state machine of the replicated dictionary, and the encoding of its commands."""
+"""The state machine of the replicated dictionary, and the encoding of its commands.
+
+A *plain* command sets or deletes one key, optionally only if the key has an expected value. Every version understands it. An
+*extended* command adds locks, ephemeral keys and conditions on a key's revision (see ``Operation``). Extended commands are
+refused until an UPGRADE command enables them, so that replicas of different versions keep the same state.
+
+An *owner* is one incarnation of a replica. Its locks and ephemeral keys are removed when it expires.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +31,9 @@ NOT_HELD: Final = b"\2"
 _COMMAND: Final = struct.Struct("<Hii")
 """Lengths of the key, the expected value and the new value, which follow."""
 _ABSENT: Final = -1
+"""In place of a length: the key is expected to be absent, or is to be deleted."""
 _ANY: Final = -2
+"""In place of the expected value's length: the write does not depend on the current value."""
 _ESCAPE: Final = _COMMAND.pack(1, _ANY, _ABSENT) + b"\xff"
 """The prefix of an extended command.
 
@@ -36,7 +45,7 @@ _EXTENDED: Final = struct.Struct("<BIQQQ")
 A lock's name or a plain command follows.
 """
 _TOKENS_PER_MICROSECOND: Final = 1024
-"""The scale of the tokens of a service that was created by a version up to 1.0.0rc9."""
+"""The factor from the time of day to a lock token, in a service that was created by a version up to 1.0.0rc9."""
 _LOCKS: Final = ("locks", "guarding locks")
 NOT_UPGRADED: Final = (
     "locks, guarded writes, revisions and ephemeral keys need all replicas to have run this version at the same time"
@@ -91,11 +100,19 @@ def swap_command(key: str, expected: bytes | None, value: bytes | None) -> bytes
 
 
 def extended_command(operation: Operation, owner: Owner, number: int, counter: int, rest: bytes) -> bytes:
+    """Encode an extended command.
+
+    ``number`` is the owner's request number, or a flag for UPGRADE and WRITE. ``counter`` is an epoch for a lock, or the
+    expected revision for WRITE. ``rest`` is the name of the lock, or the command to wrap.
+    """
     return _ESCAPE + _EXTENDED.pack(operation, *owner, number, counter) + rest
 
 
 def written_key(command: bytes, result: bytes) -> tuple[str, bool] | None:
-    """Return the key that an applied command has set or deleted, if any, and whether it has made that key ephemeral."""
+    """Return the key that an applied command has set or deleted, and whether it has made that key ephemeral.
+
+    ``result`` is what ``apply`` returned. Return None if the command is not a write, or if its condition failed.
+    """
     has_owner = has_revision = False
     while command.startswith(_ESCAPE):
         operation, node, _, number, _ = _EXTENDED.unpack_from(command, len(_ESCAPE))
@@ -121,6 +138,7 @@ def encode_key(key: str) -> bytes:
 
 
 def _length(value: bytes | None) -> int:
+    """Return a value's length for a command's header, or ``_ABSENT`` for None. Raises TypeError."""
     if value is not None and not isinstance(value, bytes):
         raise TypeError(f"expected a value as bytes, got {type(value).__name__}")
     return _ABSENT if value is None else len(value)
@@ -139,14 +157,18 @@ class DictionaryState:
         self.revision = 0
         self.observers: tuple[Callable[[Change], object], ...] = ()
         self.watches: dict[ref[Any], object] = {}
-        """Observers that remove themselves when they are garbage, each with an object that must outlive it."""
+        """Weak references to further observers, which are removed when they are garbage-collected.
+
+        Each maps to an object that is kept alive for as long as the observer.
+        """
         self.upgraded = False
         """Whether extended commands are enabled. Until then, commands and snapshots use the format of version 0.6."""
         self.has_guards = False
         """Whether TRY and GUARDED are enabled."""
         self.exact_tokens = False
-        """Whether the tokens have only ever skipped ahead to the clock's microseconds, which are exact as doubles.
+        """Whether the locks' tokens have never been scaled by ``_TOKENS_PER_MICROSECOND``.
 
+        Such tokens only skip ahead to the time of day in microseconds, so a double represents them exactly.
         ``apply`` must not depend on it, since versions up to 1.0.0rc9 drop it from their snapshots.
         """
         self.locks = LockTable()
@@ -163,6 +185,11 @@ class DictionaryState:
         return Entry(self.data[key], self._revisions[key], owner and owner[0]) if key in self.data else None
 
     def apply(self, command: bytes) -> bytes:
+        """Apply a command, and return its result.
+
+        A write returns SUCCEEDED or an empty result, and a lock request returns a packed number. A guarded command returns
+        NOT_HELD if its lock is not held. Raises NotSupported for an operation that no UPGRADE has enabled yet.
+        """
         if not command.startswith(_ESCAPE):
             return self._write(command, None)
         operation, node, incarnation, number, counter = _EXTENDED.unpack_from(command, len(_ESCAPE))
@@ -190,16 +217,27 @@ class DictionaryState:
         return b""
 
     def _expire(self, owner: Owner) -> None:
+        """Release all of an owner's lock requests, and delete its ephemeral keys."""
         for number in list(self.locks.requests.get(owner, ())):
             self.locks.release(owner, number)
         for key in sorted(self.ephemeral.get(owner, ())):
             self._write(write_command(key, None), None)
 
     def _raise_tokens(self, microseconds: int) -> None:
-        """Make the tokens skip ahead to a scaled time of day. After a forced recovery, the revision is such a time."""
+        """Raise the locks' token counter to at least ``microseconds`` times ``_TOKENS_PER_MICROSECOND``.
+
+        This keeps new tokens above those that were issued before a forced recovery. Such a recovery sets the revision to the
+        time of day in microseconds, so callers may pass the revision.
+        """
         self.locks.token = max(self.locks.token, microseconds * _TOKENS_PER_MICROSECOND)
 
     def _write(self, command: bytes, owner: Owner | None, revision: int | None = None) -> bytes:
+        """Apply a plain command, and notify the observers if it sets a key or deletes an existing one.
+
+        An ``owner`` makes the key ephemeral. With a ``revision``, the key must have that revision, where 0 means absent. A
+        conditional write returns SUCCEEDED if its condition held, and an unconditional one if the key existed. Raises
+        ValueError if the dictionary would exceed DICTIONARY_LIMIT.
+        """
         key_length, expected_length, value_length = _COMMAND.unpack_from(command)
         start = _COMMAND.size + key_length
         key = command[_COMMAND.size : start].decode()
@@ -232,6 +270,7 @@ class DictionaryState:
         return b"" if expected_length == _ANY and previous is None and revision is None else SUCCEEDED
 
     def _assign(self, key: str, owner: Owner | None) -> None:
+        """Make a key an ephemeral key of ``owner``, or an ordinary key if that is None."""
         if former := self._owners.pop(key, None):
             self.ephemeral[former].remove(key)
             if not self.ephemeral[former]:
@@ -241,10 +280,11 @@ class DictionaryState:
             self.ephemeral.setdefault(owner, set()).add(key)
 
     def snapshot(self) -> bytes:
-        """Serialise the state.
+        """Serialise the state as a list: a header, then all keys, then all values.
 
-        The extensions go in the first item, so that version 0.6 fails on them rather than ignoring them. For the same
-        reason, the key of the locks changes with the operations that they support.
+        The header holds the revision and, after the upgrade, the keys' revisions, their owners and the locks. These are in the
+        header so that version 0.6 fails on them rather than ignoring them. Likewise, the locks are stored under another JSON
+        key once TRY and GUARDED are enabled, so that a version without those operations fails too.
         """
         head = NUMBER.pack(self.revision)
         if self.upgraded:
@@ -255,7 +295,10 @@ class DictionaryState:
         return pack_list([head, *map(str.encode, self.data), *self.data.values()])
 
     def restore(self, snapshot: bytes) -> None:
-        """Replace the data. Observers get the net change of each key, since the individual changes are gone."""
+        """Replace the state with a snapshot's.
+
+        Observers get one Change for each key whose value differs, because a snapshot does not have the individual changes.
+        """
         items = unpack_list(snapshot)
         values = 1 + len(items) // 2
         before, self.data = self.data, dict(zip(map(bytes.decode, items[1:values]), items[values:], strict=True))
@@ -267,6 +310,10 @@ class DictionaryState:
                 self._notify(Change(key, self.data.get(key), before.get(key), self.revision))
 
     def _restore_extensions(self, data: bytes) -> None:
+        """Restore the keys' revisions, their owners and the locks from a snapshot's header.
+
+        ``data`` is empty before the upgrade.
+        """
         self.upgraded, self.has_guards, self.locks = bool(data), False, LockTable()
         self.ephemeral, self._owners, self._revisions = {}, {}, {}
         self.exact_tokens = False

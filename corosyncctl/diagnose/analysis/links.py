@@ -1,4 +1,9 @@
-"""Diagnosis rules for the links between members. Each rule receives only the links that no earlier finding explains."""
+"""Diagnosis rules for the links between members: duplicate addresses, a small path MTU, packet loss, and links that are down.
+
+Most rules judge what one node has observed, which they receive as ``seen``. ``narrow``, ``lossy`` and ``down`` run in that
+order, and also receive ``inner``, the findings of the earlier rules. Their ``links`` exclude those that an earlier finding
+explains, so that one fault is reported once.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +28,9 @@ LARGEST_OVERHEAD: Final = 180
 UNDISCOVERED_MTU: Final = 540
 """knet reports at most this payload until path MTU discovery has finished."""
 _SAME_OUTAGE: Final = timedelta(seconds=3)
+"""Events that are at most this far apart belong to one outage."""
 _MTU_AFTERMATH: Final = timedelta(seconds=30)
+"""How long after knet has lowered its payload a first sign of loss is still blamed on the path MTU."""
 _MTU_STEP: Final = (
     "Correct the MTU of the switches, tunnels and interfaces on that path. Test it with: ping -M do -s SIZE\n"
     + measured_loss.MOVE_SERVICES
@@ -40,6 +47,7 @@ _DOWN: Final = {
     "starting": ("link-down", "not up yet: the other node's packets are arriving", "Wait a token timeout, and check again."),
     "silent": ("link-down", "down", "Check the cables, switch ports and firewalls of that network."),
 }
+"""For each symptom of a link that is down: the finding's id, the words for the link's state, and the remedy."""
 
 
 def _describe(links: Links) -> str:
@@ -83,7 +91,10 @@ def down(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Find
 
 
 def down_by_record(case: Case) -> Iterator[Finding]:
-    """Report links that are down according to the record of a member that was not queried."""
+    """Report links that are down according to the recorded events of members whose current state was not queried.
+
+    These findings are marked as uncertain, because a record may be outdated.
+    """
     members = {node.id for node in case.snapshot.nodes if node.member} if case.snapshot else set()
     for witness in sorted((members & case.history.keys()) - case.vantages.keys()):
         last: dict[tuple[int, int], Event] = {}
@@ -102,10 +113,12 @@ def down_by_record(case: Case) -> Iterator[Finding]:
 
 
 def _is_fresh(seen: Vantage, went_down: Event | None) -> bool:
+    """Return whether the link went down within the last two token timeouts."""
     return went_down is not None and abs(seen.now - went_down.time).total_seconds() < 2 * seen.view.token_timeout_seconds
 
 
 def _symptom(seen: Vantage, node: ObservedNode, link: ObservedLink, went_down: Event | None) -> str:
+    """Classify a link that is down by its handshake, its last outage and the ping test. Return a key of ``_DOWN``."""
     if link.handshake in (Handshake.HEARD, Handshake.ANSWERED):
         return "starting"
     if _is_fresh(seen, went_down):
@@ -118,7 +131,10 @@ def _symptom(seen: Vantage, node: ObservedNode, link: ObservedLink, went_down: E
 
 
 def narrow(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
-    """Report a path MTU below the interface's MTU, as measured by knet or ping."""
+    """Report connected links whose path MTU is below the interface's MTU, as measured by knet or ping.
+
+    Nothing is reported if the MTU is fixed in the configuration, or for a link with a lossy end.
+    """
     mtus = {**seen.network.mtus, **{each.link: each.mtu for each in seen.view.interfaces}}
     links = [(node, link) for node, link in links if link.connected and not (seen.view.fixed_mtu or _is_lossy(seen, node))]
     severity = Severity.FAIL if seen.view.stalled else Severity.WARN
@@ -155,7 +171,11 @@ def lossy(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Fin
 
 
 def _loss(seen: Vantage, links: Links, names: Sequence[str], events: list[Event]) -> Finding:
-    """Describe the loss that these events show."""
+    """Return the finding for logged signs of loss on the paths to the nodes in ``names``.
+
+    It blames the path MTU if knet lowered its payload around then or the daemon suspected the MTU, unless an end is known to be
+    lossy. Otherwise it reports flapping links if all the events are outages, and packet loss if they are not.
+    """
     where = f"on the path to {listed(names)}, last logged at {events[-1].time:%H:%M:%S}."
     shrunk = [each for each in seen.last("link_mtu_low") if each.time >= events[0].time - _MTU_AFTERMATH]
     if (shrunk or any(each.fields.get("mtu_suspected") for each in events)) and not any(_is_lossy(seen, end) for end, _ in links):
@@ -169,16 +189,24 @@ def _loss(seen: Vantage, links: Links, names: Sequence[str], events: list[Event]
 
 
 def _is_lossy(seen: Vantage, peer: ObservedNode) -> bool:
-    """Return whether either end is known to lose small packets too, which makes any probe of the MTU fail."""
+    """Return whether the daemon reports the peer or the observing node as losing packets.
+
+    Such a node loses packets of any size, so a lost MTU probe is no evidence of a small path MTU.
+    """
     return any(end.quarantine and end.quarantine.is_lossy for end in seen.view.nodes if end.id in (peer.id, seen.view.node))
 
 
 def _concerns(signs: Sequence[Event], link: ObservedLink) -> bool:
+    """Return whether any of these events applies to the link. An event that names no link applies to all."""
     return any(each.fields.get("link", link.number) == link.number for each in signs)
 
 
 def _signs_of_loss(seen: Vantage, node: int) -> list[Event]:
-    """Return the evidence of packet loss since the node last joined. Earlier events are explained by the node's absence."""
+    """Return the logged events that show packet loss on the path to a node.
+
+    These are ``link_lossy`` events that still hold, the latest recent report of retransmits, and recent link outages if there
+    were at least FLAPS separate ones. Events from before the node last joined are left out, because its absence explains them.
+    """
     events: list[Event] = []
     for each in seen.run:
         if each.kind == "ring":
@@ -199,7 +227,7 @@ def _signs_of_loss(seen: Vantage, node: int) -> list[Event]:
 
 
 def _is_due_to_pause(outage: Event, seen: Vantage, node: int) -> bool:
-    """Return whether a link timed out while either of its ends was not scheduled."""
+    """Return whether a link went down during a pause of the daemon at either end, or within ``_SAME_OUTAGE`` of one."""
     pauses = [each for end in (seen.view.node, node) for each in seen.history.get(end, []) if each.name == "process_paused"]
     spans = ((each.time - timedelta(milliseconds=each.fields["pause_ms"]), each.time) for each in pauses)
     return any(began - _SAME_OUTAGE <= outage.time <= ended + _SAME_OUTAGE for began, ended in spans)

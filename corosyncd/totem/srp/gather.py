@@ -43,7 +43,7 @@ def enter_gather(state: RingState, reason: GatherReason, now: float, cause: Memb
 
 
 def regather(state: RingState, decision: Regather | None, now: float) -> bool:
-    """Carry out a decision to form a new ring, and return whether there was one."""
+    """Enter GATHER if the guards have decided to form a new ring, and return whether they have."""
     if decision is None:
         return False
     if decision.reason is GatherReason.FAILED_TO_RECEIVE:
@@ -92,6 +92,7 @@ def send_leave(state: RingState) -> None:
 
 
 def _suspect_firewall(state: RingState, silent: tuple[int, ...], now: float) -> None:
+    """Count a gather that formed no ring. After CONTINUOUS_GATHER_LIMIT in a row, log that a firewall may be the cause."""
     statistics = state.statistics
     statistics.continuous_gather += 1
     if statistics.continuous_gather > CONTINUOUS_GATHER_LIMIT:
@@ -100,7 +101,10 @@ def _suspect_firewall(state: RingState, silent: tuple[int, ...], now: float) -> 
 
 
 def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin | None:
-    """Decode a join and record its ring sequence; None if the join is to be ignored."""
+    """Decode a join, record its ring sequence number, and return it as the guards admit it, or None if it is to be ignored.
+
+    If the guards decide that this node must withdraw, its sets are also reset, so that it forms a ring of its own.
+    """
     if state.config.join_flood_limit and state.guards.is_flood(frame, now):
         state.statistics.drop(Reason.JOIN_FLOOD)
         return None
@@ -129,7 +133,11 @@ def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin
 
 
 def _defers_merge(state: RingState) -> bool:
-    """Return whether to ignore other rings until the token returns. A node that was just dropped asks to merge right then."""
+    """Return whether to ignore other rings for now, because this ring is so new that its token has not yet returned.
+
+    A node that has just been dropped asks to merge at exactly that time, when some members may not have installed the ring. A
+    gather would report those members as failed. This applies only while the quarantine is enforced.
+    """
     return state.just_installed() and state.guards.enforces_quarantine()
 
 
@@ -151,7 +159,7 @@ def join_operational(state: RingState, frame: bytes, swapped: bool, now: float) 
 
 
 def join_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """Process a join in GATHER."""
+    """Process a join in GATHER: restart the gather if this node's sets change, or else count the join towards consensus."""
     join = _join(state, frame, swapped, now)
     if join is None:
         if _fail_excluded(state):
@@ -168,10 +176,13 @@ def join_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> No
 
 
 def _overtakes_consensus_timeout(state: RingState, join: MembJoin, now: float) -> bool:
-    """Return whether a member fails this node just as its own consensus timeout is due, or has been extended.
+    """Return whether a member's join lists this node as failed just when this node's own consensus timeout is due.
 
-    Both ends of a broken path time out together. If the join restarted the timeout, this node would keep its quorum for another
-    one after its eviction. The extension protects nobody any more, because the sender's has ended.
+    The caller then fails the silent nodes, as the timeout would have. Both ends of a broken path time out together, so the join
+    can arrive just before the timeout and restart it. This node would then keep its quorum for another consensus timeout after
+    its eviction.
+
+    A timeout that has been extended also counts as due. The sender's extension has ended, so this node's protects nobody.
     """
     membership, sender = state.membership, join.system_from
     same_ring = sender in membership.members and join.ring_seq == state.ring_id.sequence
@@ -189,7 +200,10 @@ def _gather_with(state: RingState, join: MembJoin, reason: GatherReason, now: fl
 
 
 def follow(state: RingState, verdict: Verdict, now: float) -> None:
-    """Create the commit token and enter COMMIT if ``verdict`` calls for a new ring and no failed member delays it."""
+    """Act on the verdict about a join: if it calls for a new ring, create the commit token and enter COMMIT.
+
+    Nothing happens while a failed member may still be using the old ring.
+    """
     if verdict is Verdict.CREATE_RING and not state.guards.delays_commit(now):
         if now < state.guards.no_join_before():
             send_join(state)  # Otherwise a node that hears only this one would not learn of its eviction, and keep its quorum.
@@ -226,7 +240,11 @@ def join_forming(state: RingState, frame: bytes, swapped: bool, now: float) -> N
 
 
 def expire_consensus(state: RingState, reason: GatherReason, now: float) -> None:
-    """Handle the consensus timeout, or the token timeout in GATHER."""
+    """Handle the consensus timeout, or the token timeout in GATHER.
+
+    Usually the silent nodes are failed and the gather restarts. If consensus has already been reached, this node waits for the
+    commit token instead. The guards may extend the timeout, to give a silent member time to give up the old ring.
+    """
     membership = state.membership
     silent = membership.silent()
     not_before = state.guards.consensus_not_before(membership.members, silent, now)
@@ -249,7 +267,11 @@ def expire_consensus(state: RingState, reason: GatherReason, now: float) -> None
 
 
 def foreign(state: RingState, node: int, ring: RingId, reason: GatherReason, now: float) -> None:
-    """Process a frame of another ring."""
+    """Enter GATHER to merge with ``node``, which has sent a frame of another ring.
+
+    The frame is ignored if it is stale, if the merge is deferred or refused, or if the current gather already includes the
+    node.
+    """
     membership = state.membership
     if not node:
         state.statistics.drop(Reason.NODE_ID)
@@ -286,7 +308,11 @@ def lose_token(state: RingState, now: float) -> None:
 
 
 def detect_merge(state: RingState) -> None:
-    """At the representative, announce a ring that is idle or withholds its frames. Otherwise its frames announce it."""
+    """Multicast a merge detect if this node is the representative of an operational ring.
+
+    Other rings normally discover this one by its frames. The merge detect replaces them while the ring is idle or withholds
+    them.
+    """
     if state.memb_state is State.OPERATIONAL and state.ring_id[0] == state.node_id:
         merge = wire.MergeDetect(0, state.node_id, 0, state.node_id, *state.ring_id)
         state.effects.multicast_and_loop(wire.encode_merge_detect(merge))

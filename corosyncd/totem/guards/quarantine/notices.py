@@ -1,4 +1,9 @@
-"""The members' part of the quarantine's traffic: they send notices and probes, and judge a quarantined node's reports."""
+"""Sends and receives the quarantine's frames on behalf of a member of the ring.
+
+Members multicast a *notice* to announce that a node is quarantined or released. The quarantined node tests its network with
+*probes*, which the members echo, and sends *reports* of how long it has passed that health check. The members release it when
+that time reaches its hold-down. ``health_check`` has the quarantined node's side, and ``wire`` the frames.
+"""
 
 from __future__ import annotations
 
@@ -32,12 +37,15 @@ from corosyncd.totem.statistics import Statistics
 from corosyncd.totem.wire import Reason
 
 ANNOUNCERS: Final = 2
-"""Number of members (those with the lowest ids) that send the periodic notices. A quarantined node may not hear a single one."""
+"""The number of members that send the periodic notices: those with the lowest ids.
+
+One would not be enough, because the quarantined node may be unable to hear that member.
+"""
 
 
 @dataclass(slots=True, eq=False)
 class Notices:
-    """Sends and receives the quarantine's frames. Those about this node go to ``LocalNode``."""
+    """Sends and receives notices, probes and reports. Notices about this node are passed to ``LocalNode``."""
 
     _quarantine: Quarantine
     _local: LocalNode
@@ -49,7 +57,11 @@ class Notices:
     _statistics: Statistics
 
     def tick(self, view: View, now: float) -> None:
-        """Send the notices and probes that are due, and begin the trials."""
+        """Release the nodes that are due for a trial, send notices and probes, and schedule the next tick.
+
+        Ticks are TICK seconds apart, and slow to LONGEST_TICK while the quarantined nodes are silent. They start at URGENT_TICK
+        for a lossy node that may still have quorum, because it loses many notices and must leave its ring promptly.
+        """
         quarantine = self._quarantine
         quarantine.expire(now)
         self._announce(view, now)
@@ -57,7 +69,7 @@ class Notices:
         due = now + TICK if quarantine.released else inf
         urgent = self._loss.may_have_quorum(view, now)
         for node, stay in sorted(quarantine.stays().items()):
-            if quarantine.enforcing:  # The echo shows whether to wait for the node if its vote is needed.
+            if quarantine.enforcing:  # An echo shows that the node is alive, and worth waiting for if its vote is needed.
                 self._local.probe(node, SMALL_PROBE)
             due = min(due, now + backoff(TICK, now - max(stay.began, stay.answered_at), LONGEST_TICK))
             if node in urgent:
@@ -65,6 +77,11 @@ class Notices:
         quarantine.wake_at(min(due, self._local.hurry(view, now)))
 
     def _announce(self, view: View, now: float) -> None:
+        """Send the notices that are due.
+
+        The announcers multicast them at every tick. The other members multicast one per ring, announce releases, and notify a
+        lossy node directly while it may still have quorum.
+        """
         quarantine = self._quarantine
         members = tuple(node for node in view.members if not quarantine.has(node))
         regular = view.node_id in members[:ANNOUNCERS]
@@ -75,6 +92,7 @@ class Notices:
                 self._effects.unicast(node, self._encode(view, node, members))
 
     def _encode(self, view: View, node: int, members: tuple[int, ...]) -> bytes:
+        """Encode a notice that ``node`` is quarantined or, if it no longer is, that it has been released."""
         facts = (False, Cause.DEPARTED, 0, 0, 0.0)
         if (stay := self._quarantine.stay_of(node)) is not None:
             record = self._quarantine.records[node]
@@ -82,7 +100,13 @@ class Notices:
         return wire.encode(Notice(view.node_id, view.installed_sequence, node, *facts, members))
 
     def receive(self, view: View, content: bytes, stale: bool, now: float) -> Regather | None:
-        """Process a frame. It is ``stale`` if it was queued during a long pause."""
+        """Process a notice, probe or report, and return the decision to form a new ring if it causes one.
+
+        A frame must come from its sender's listed address, if the source is known. The exception is a lossy node's report that
+        a member has forwarded, which only shows that the node has left the ring.
+
+        ``stale`` means that the frame was queued during a long pause of this process. Stale notices are dropped.
+        """
         frame = wire.decode(content)
         sender, nodes = frame.sender, self._node_list
         forwarded = nodes.source != sender and (nodes.source in view.members or sender == view.node_id)
@@ -104,10 +128,15 @@ class Notices:
         return None
 
     def _awaits(self, view: View, node: int) -> bool:
-        """Return whether the next ring waits for this lossy member's report."""
+        """Return whether ``node`` is a member that is quarantined for loss. The next ring waits for it to report that it left."""
         return node in view.members and self._quarantine.has(node, Cause.LOSSY)
 
     def _probe(self, view: View, probe: Probe, now: float) -> None:
+        """Echo a probe, or record an echo.
+
+        An echo counts towards this node's own health check if one is running. Otherwise it shows that its sender is reachable
+        with packets of that size.
+        """
         if not probe.echo:
             self._effects.unicast(probe.sender, wire.encode(Probe(view.node_id, True, min(probe.size, LARGEST_PROBE))))
         elif not self._local.echoed(view, probe, now):
@@ -115,7 +144,12 @@ class Notices:
             self._sizes.echoed(probe.sender, probe.size > SMALL_PROBE)
 
     def _report(self, view: View, report: Report, now: float) -> None:
-        """The health check tolerates loss, so a lossy node must also have a clean link."""
+        """Pass a node's health report to the quarantine, which may release the node.
+
+        A lossy node reports only after it has left the ring, so its report also ends the wait for it, and is forwarded to the
+        other members. The report counts as failing until the node's link is clean, because the health check tolerates loss.
+        That does not apply to LONGEST_TIME, which means that the operator has released the node.
+        """
         if self._node_list.source == report.sender and self._awaits(view, report.sender):
             self._effects.multicast([wire.encode(report)])  # Its link to a member that waits for this may be down.
         if self._quarantine.has(report.sender, Cause.LOSSY):
@@ -125,7 +159,11 @@ class Notices:
         self._quarantine.reported(report, now)
 
     def _notice(self, view: View, notice: Notice, now: float) -> None:
-        """Follow a member's notice about another node, unless that is a candidate for the next ring."""
+        """Quarantine or release another node, as a member's notice says.
+
+        Only notices from the installed ring count, and none from a failed member. A release is followed only in OPERATIONAL,
+        and a quarantine only if the node is not a candidate for the next ring.
+        """
         node = notice.node
         if notice.sender not in view.members or notice.sender in view.failed or self._node_list.lacks((node,)):
             return
