@@ -19,7 +19,6 @@ from corosyncd.interrupts import reraise_lost_interrupts
 K = TypeVar("K")
 R = TypeVar("R")
 
-FORK: Final = process_pool.FORK
 _PR_SET_PDEATHSIG: Final = 1
 
 
