@@ -40,7 +40,7 @@ import pytest
 from coroipc.syscalls import pidfd_open
 
 PACKAGES = {
-    "corosyncd/totem": "totem/test_*.py",
+    "corosyncd/totem": "totem/**/test_*.py",
     "corosyncd/executive": "executive/test_*.py",
     "coroipc/server": "coroipc/test_*.py",
 }

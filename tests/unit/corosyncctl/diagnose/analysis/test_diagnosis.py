@@ -396,7 +396,7 @@ def test_an_address_that_this_host_lacks_is_observed():
 
 
 def test_every_id_has_a_check_and_a_section_in_the_manual():
-    root = Path(__file__).parents[3]
+    root = Path(__file__).parents[5]
     assert sorted(re.findall(r"^### (\S+)$", (root / "docs/reference/findings.md").read_text(), re.MULTILINE)) == sorted(IDS)
     assert set(IDS.values()) <= RULES.keys()
     assert set(WORDS) == set(Cause)

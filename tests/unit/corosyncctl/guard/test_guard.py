@@ -1,4 +1,4 @@
-"""The conditions of sbd, DLM, Proxmox VE and Pacemaker. Those on votes are in test_quorum_guard.py."""
+"""The conditions of sbd, DLM, Proxmox VE and Pacemaker. Those on votes are in test_quorum.py."""
 
 from dataclasses import replace
 

@@ -409,7 +409,7 @@ def test_messages_in_the_other_byte_order_are_counted_and_not_delivered() -> Non
 
 
 def test_the_messages_of_a_captured_ring_are_reassembled() -> None:
-    capture = Path(__file__).parents[2] / "data" / "captures" / "udpu-3-cpg.pcap"
+    capture = Path(__file__).parents[3] / "data" / "captures" / "udpu-3-cpg.pcap"
     mcasts = {frame.seq: data for _, _, data in udp_payloads(capture) if isinstance(frame := decode(data), Mcast)}
     receiver = Receiver()
     messages = receiver.accept(*(mcasts[seq] for seq in sorted(mcasts)))

@@ -15,7 +15,7 @@ from corosyncctl.change.protocol import HostFailure
 from corosyncctl.commands.agent import HANDLERS
 
 RECORDED = [
-    json.loads(line) for line in (Path(__file__).parents[2] / "data/agent_exchanges_1.0.0rc1.jsonl").read_text().splitlines()
+    json.loads(line) for line in (Path(__file__).parents[3] / "data/agent_exchanges_1.0.0rc1.jsonl").read_text().splitlines()
 ]
 RUNNING = next(each["reply"] for each in RECORDED if each["reply"].get("snapshot"))
 HOST = TargetHost("n2")

@@ -88,7 +88,7 @@ def test_systemd_knows_files_outside_the_usual_directories(host):
 
 
 def test_the_documented_drop_in_is_found(host):
-    manual = (Path(__file__).parents[3] / "docs/reference/failover.md").read_text()
+    manual = (Path(__file__).parents[5] / "docs/reference/failover.md").read_text()
     write(host, {f"{LOCAL}.d/restart.conf": re.search(r"```ini\n(.*?)```", manual, re.DOTALL)[1]})
     assert find(host).setting == "Restart=on-failure"
 
