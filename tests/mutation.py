@@ -46,7 +46,7 @@ PACKAGES = {
 }
 """The packages to mutate, and their unit tests."""
 DIFFERENCES: dict[str, tuple[str, ...]] = {
-    **{str(path): () for part in ("guards", "traffic") for path in sorted(Path("corosyncd/totem", part).glob("*.py"))},
+    **{str(path): () for part in ("guards", "traffic") for path in sorted(Path("corosyncd/totem", part).rglob("*.py"))},
     "corosyncd/totem/srp/pause.py": (),
     "corosyncd/totem/srp/operational.py": ("request_gather", "_expect_token", "token_late"),
     "corosyncd/totem/ring.py": ("Ring.exit_notice",),
@@ -255,6 +255,7 @@ class Mutation:
         began = time.monotonic()
         self._runs = _record(session)
         print(f"{len(self._runs)} tests pass, recorded in {time.monotonic() - began:.0f} s", flush=True)
+        gc.unfreeze()  # conftest.py has frozen the collected modules, which hides them from get_objects.
         for each in gc.get_objects():
             if isinstance(each, FunctionType):
                 self._functions.setdefault(_identity(each.__code__), []).append(each)
@@ -420,7 +421,8 @@ def main() -> int:
     parser.add_argument("--count", type=int, help="stop after this many mutants (no limit)")
     options = parser.parse_args()
     prefix, _, line = options.module.partition(":")
-    scope = DIFFERENCES if options.differences else {str(path): () for package in PACKAGES for path in Path(package).glob("*.py")}
+    everything = {str(path): () for package in PACKAGES for path in Path(package).rglob("*.py")}
+    scope = DIFFERENCES if options.differences else everything
     paths = sorted(path for path in scope if path.startswith(prefix))
     chosen = [mutant for path in paths for mutant in mutants(path) if not scope[path] or mutant.function.name in scope[path]]
     chosen = [mutant for mutant in chosen if not line or mutant.line == int(line)]
