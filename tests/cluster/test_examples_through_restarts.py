@@ -31,7 +31,7 @@ def blocks(page):
 
 
 def test_clients_survive_the_restart_of_another_node(expendable):
-    examples = [blocks("README.md")[0]]
+    examples = [blocks("README.md")[-1]]
     for name in PACKAGES:
         examples.append(f"from {name} import *\n" + textwrap.dedent(import_module(name).__doc__.partition("Example::")[2]))
     # Without their pauses, the examples make calls throughout the restart.

@@ -65,6 +65,13 @@ def test_seed_finds_the_mistake_and_the_printed_command_repeats_it(tmp_path):
     assert notes(repeated) == notes(output)
 
 
+def test_the_test_in_the_readme_finds_the_mistake(tmp_path):
+    test = re.search(r"```python\n(@pytest.*?)```", (HERE.parents[2] / "README.md").read_text(), re.DOTALL)[1]
+    output = run_pytest(tmp_path, EXAMPLE.partition("@pytest.mark")[0] + test, "-x", "-pno:asyncio")
+    assert re.search(r"^> +assert len\(set\(issued\)\) == len\(issued\)", output, re.MULTILINE)
+    assert "replay it with" in output
+
+
 def test_fix_passes(tmp_path):
     assert "\n10 passed" in run_pytest(tmp_path, EXAMPLE.replace(FIX.strip().replace(", lock=lock", ""), FIX.strip()))
 

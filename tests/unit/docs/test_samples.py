@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from corosyncctl.__main__ import main
 from corosyncctl.cluster.timers import STANDARD
 from tests.release.samples import ADDRESSES, PAGES, PROMPT, SETUP, with_sample
 from tests.support.checkout import ROOT
@@ -22,6 +23,15 @@ def test_sample_has_output_with_only_documentation_addresses(command):
 
 def test_setup_sample_shows_the_default_timers():
     assert STANDARD.notice() in sample(SETUP), "run make samples"
+
+
+def test_the_readme_quotes_what_explain_prints(capsys):
+    quoted = (ROOT / "README.md").read_text().partition("$ corosyncctl explain logs/\n")[2].partition("```")[0]
+    main(["explain", str(ROOT / "tests/data/fences/corosyncd-three-sbd-partition")])
+    printed = capsys.readouterr().out
+    excerpts = [each.strip() for line in quoted.splitlines() for each in line.split("…")]
+    assert excerpts
+    assert [each for each in excerpts if each not in printed] == []
 
 
 def test_only_the_command_s_block_is_rewritten():
