@@ -7,7 +7,7 @@ from typing import Final
 from bench.pacemaker.cluster import Cluster
 from bench.pacemaker.service import CLIENT_HOST
 
-PAGE: Final = Path(__file__).parents[2] / "docs/howto/networks.md"
+PAGE: Final = Path(__file__).parents[2] / "docs/howto/bad_networks.md"
 GATEWAY, SERVICE = "192.0.2.1", "web"
 """The names in the manual."""
 TOOLS: Final = {"pcs": "pcs", "crmsh": "crm"}
