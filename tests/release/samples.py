@@ -34,8 +34,15 @@ PAGES = {
 """The page that shows each command."""
 PROMPT = "root@node1:~# "
 DIFF = re.compile(r"^@@ .*\n(?:\+.*\n)+", re.MULTILINE)
-"""The new file that ``setup`` prints. It is the only output that is shortened."""
+"""The new file that ``setup`` prints."""
+PASSED = re.compile(r"^(PASS .*\n)(?:PASS .*\n){2,}(PASS .*\n)", re.MULTILINE)
+"""A series of checks that ``doctor`` has passed."""
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
+
+
+def abridged(output):
+    """Return the output without the file that ``setup`` prints, and with only the ends of each series of passed checks."""
+    return PASSED.sub(r"\1…\n\2", DIFF.sub("…\n", output))
 
 
 def with_sample(page, command, output):
@@ -93,7 +100,7 @@ def main():
         samples = record(node1, node3)
     for command, output in samples.items():
         page = CHECKOUT / PAGES[command]
-        page.write_text(with_sample(page.read_text(), command, DIFF.sub("…\n", output)))
+        page.write_text(with_sample(page.read_text(), command, abridged(output)))
     picture.retake()
 
 

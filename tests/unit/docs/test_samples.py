@@ -6,7 +6,7 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.timers import STANDARD
-from tests.release.samples import ADDRESSES, PAGES, PROMPT, SETUP, with_sample
+from tests.release.samples import ADDRESSES, PAGES, PROMPT, SETUP, abridged, with_sample
 from tests.support.checkout import ROOT
 
 
@@ -37,6 +37,10 @@ def test_the_readme_quotes_what_explain_prints(capsys):
 def test_only_the_command_s_block_is_rewritten():
     page = f"```console\n{PROMPT}first\nold\n```\ntext\n```console\n{PROMPT}second\nold\n```\n"
     assert with_sample(page, "first", "new \\1\n") == page.replace("old", "new \\1", 1)
+
+
+def test_only_the_ends_of_a_series_of_passed_checks_are_shown():
+    assert abridged("PASS a\nPASS b\nPASS c\nPASS d\nWARN e\nPASS f\n") == "PASS a\n…\nPASS d\nWARN e\nPASS f\n"
 
 
 def test_missing_block_is_an_error():
