@@ -85,7 +85,8 @@ class LibraryReplica(Replica):
         return self.expect(f"{key} is now") == "b'value'"
 
 
-BUILDS = {PREVIOUS: Replica} | dict.fromkeys(("c1725da", "a56503e3", "da2a78a2", "abd02701", EARLIER), LibraryReplica)
+WITH_LIBRARY = ("c1725da", "a56503e3", "da2a78a2", "abd02701", EARLIER, "74dc2965")
+BUILDS = {PREVIOUS: Replica} | dict.fromkeys(WITH_LIBRARY, LibraryReplica)
 """The builds from which upgrades are tested, each with its example client."""
 
 
@@ -94,7 +95,8 @@ def configure(lab):
     for node in lab:
         node.file.unlink()
         node.key_file.unlink()
-    lab[1].run(*PYTHON, "-m", "corosyncctl", "config", "new", *(f"node{node.number}={node.address}" for node in lab))
+    output = f"--output={lab[1].file}"  # The default is corosync.conf where pcs or crmsh is installed.
+    lab[1].run(*PYTHON, "-m", "corosyncctl", "config", "new", output, *(f"node{node.number}={node.address}" for node in lab))
     sections = yaml.safe_load(lab[1].file.read_text())
     assert sections["totem"]["crypto_cipher"] == "aes256"
     sections["quorum"]["expected_votes_tracking"] = 1
