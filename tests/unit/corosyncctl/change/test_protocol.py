@@ -2,7 +2,6 @@
 
 import io
 import json
-from pathlib import Path
 
 import pytest
 
@@ -13,10 +12,9 @@ from corosyncctl.change.codec import decode, encode
 from corosyncctl.change.hosts import Agents, TargetHost
 from corosyncctl.change.protocol import HostFailure
 from corosyncctl.commands.agent import HANDLERS
+from tests.support.checkout import ROOT
 
-RECORDED = [
-    json.loads(line) for line in (Path(__file__).parents[3] / "data/agent_exchanges_1.0.0rc1.jsonl").read_text().splitlines()
-]
+RECORDED = [json.loads(line) for line in (ROOT / "tests/data/agent_exchanges_1.0.0rc1.jsonl").read_text().splitlines()]
 RUNNING = next(each["reply"] for each in RECORDED if each["reply"].get("snapshot"))
 HOST = TargetHost("n2")
 

@@ -24,6 +24,7 @@ from corosyncctl.diagnose import log_files
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.diagnose.model.case import Case
 from corosyncctl.logs import archives, formats
+from tests.support.checkout import ROOT
 from tests.support.journals import ALL, REST, Journals
 from tests.unit.corosyncctl.explanations import journal
 from tests.unit.corosyncctl.observations import view
@@ -122,8 +123,8 @@ def test_node_is_told_from_a_folder_of_the_same_name(explain, words):
 @pytest.mark.extensive
 def test_standard_input_needs_only_the_standard_library():
     program = "import corosyncctl.diagnose.bundle, corosyncctl.diagnose.collect.remote, corosyncctl.__main__ as m; m.main()"
-    command, root = [sys.executable, "-S", "-c", program, "explain", "-"], Path(__file__).parents[4]
-    out = subprocess.check_output(command, input="".join(FILES.values()), text=True, cwd=root, env={"TZ": "UTC0"})
+    command = [sys.executable, "-S", "-c", program, "explain", "-"]
+    out = subprocess.check_output(command, input="".join(FILES.values()), text=True, cwd=ROOT, env={"TZ": "UTC0"})
     assert out.startswith(ANSWER)
 
 
@@ -326,7 +327,7 @@ def test_large_tar_header_is_not_read(explain, monkeypatch, kind, words):
 
 def test_bundle_of_1_0_0_is_explained(explain):
     """``report --ssh`` wrote it after the daemon of node3 was killed."""
-    answer = json.loads(explain({}, "--json", str(Path(__file__).parents[3] / "data/bundle-1.0.0.tar.gz")).out)
+    answer = json.loads(explain({}, "--json", str(ROOT / "tests/data/bundle-1.0.0.tar.gz")).out)
     (found,) = answer["explanations"]
     assert (answer["records"], answer["quorate"]) == ([1, 2, 3], True)
     assert (found["name"], found["cause"], found["confidence"]) == ("node3", "daemon failed", "certain")
@@ -335,7 +336,7 @@ def test_bundle_of_1_0_0_is_explained(explain):
 
 def test_bundle_of_1_1_0_is_explained_with_its_system_logs(explain):
     """``report --ssh`` wrote it after the daemon of node3 was killed."""
-    answer = json.loads(explain({}, "--json", str(Path(__file__).parents[3] / "data/bundle-1.1.0.tar.gz")).out)
+    answer = json.loads(explain({}, "--json", str(ROOT / "tests/data/bundle-1.1.0.tar.gz")).out)
     (found,) = answer["explanations"]
     assert (answer["records"], answer["quorate"], answer["notes"]) == ([1, 2, 3], True, [])
     assert (found["name"], found["cause"], found["confidence"]) == ("node3", "daemon failed", "certain")

@@ -20,8 +20,9 @@ from corosyncctl.logs import files
 from corosyncctl.logs.reader import Reader, read_file
 from corosyncctl.logs.skipped import Reason
 from corosyncctl.tool import Failed
+from tests.support.checkout import ROOT
 
-DATA = Path(__file__).parents[3] / "data"
+DATA = ROOT / "tests/data"
 RING = "A new membership (1.d) was formed. Members left: 3"
 AT = datetime(2025, 10, 12, 10, 0, 1, tzinfo=UTC)
 FILE = "Oct 12 10:00:01.000 [77] node1 corosync notice  [TOTEM ] "

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import tracemalloc
-from pathlib import Path
 
 import pytest
 from hypothesis import given, settings
@@ -17,6 +16,7 @@ from corosyncd.totem.messages.assembly import NORMAL_SET, Assembly
 from corosyncd.totem.messages.packing import MAXIMUM_MESSAGE, ROUND_TAG, Packer, QueueFull
 from corosyncd.totem.statistics import Statistics
 from corosyncd.totem.wire import Reason
+from tests.support.checkout import ROOT
 from tests.support.pcap import udp_payloads
 from tests.support.series import examples
 from tests.support.totem_frames import Mcast, Packed, decode, decode_packed, encode, encode_packed
@@ -409,7 +409,7 @@ def test_messages_in_the_other_byte_order_are_counted_and_not_delivered() -> Non
 
 
 def test_the_messages_of_a_captured_ring_are_reassembled() -> None:
-    capture = Path(__file__).parents[3] / "data" / "captures" / "udpu-3-cpg.pcap"
+    capture = ROOT / "tests/data/captures/udpu-3-cpg.pcap"
     mcasts = {frame.seq: data for _, _, data in udp_payloads(capture) if isinstance(frame := decode(data), Mcast)}
     receiver = Receiver()
     messages = receiver.accept(*(mcasts[seq] for seq in sorted(mcasts)))

@@ -3,7 +3,6 @@
 import json
 import re
 from dataclasses import replace
-from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
@@ -24,6 +23,7 @@ from corosyncctl.diagnose.model.findings import IDS, Severity, exit_status
 from corosyncctl.monitor import metrics
 from corosyncctl.monitor.readings import Reading
 from corosyncd.daemon.system import sbd_reset
+from tests.support.checkout import ROOT
 from tests.support.departures import why_left
 from tests.support.series import series
 from tests.unit.corosyncctl.observations import (
@@ -396,8 +396,7 @@ def test_an_address_that_this_host_lacks_is_observed():
 
 
 def test_every_id_has_a_check_and_a_section_in_the_manual():
-    root = Path(__file__).parents[5]
-    assert sorted(re.findall(r"^### (\S+)$", (root / "docs/reference/findings.md").read_text(), re.MULTILINE)) == sorted(IDS)
+    assert sorted(re.findall(r"^### (\S+)$", (ROOT / "docs/reference/findings.md").read_text(), re.MULTILINE)) == sorted(IDS)
     assert set(IDS.values()) <= RULES.keys()
     assert set(WORDS) == set(Cause)
     assert {words.id for words in WORDS.values()} <= IDS.keys()

@@ -1,16 +1,16 @@
 """The diagnosis reads fields where a record has them, and text where it does not."""
 
 import json
-from pathlib import Path
 
 import pytest
 
 from corosyncctl.diagnose.collect.events import parse, read
 from corosyncctl.diagnose.history.event import members_changed
 from corosyncctl.diagnose.history.explanation import Cause
+from tests.support.checkout import ROOT
 from tests.support.departures import why_left
 
-OLD_RECORD = Path(__file__).parents[4] / "data" / "flight_record_without_fields.jsonl"
+OLD_RECORD = ROOT / "tests/data/flight_record_without_fields.jsonl"
 """Written by node 1 at commit 2941238: node 3 was killed with SIGKILL, then node 2 was expelled."""
 RING = "A new membership (1.d) was formed. Members left: 3"
 

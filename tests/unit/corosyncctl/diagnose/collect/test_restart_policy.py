@@ -1,7 +1,6 @@
 """Nothing that is shipped restarts the daemon, and ``doctor`` finds whatever does."""
 
 import re
-from pathlib import Path
 
 import pytest
 
@@ -10,6 +9,7 @@ from corosyncctl.cluster import programs
 from corosyncctl.diagnose.collect.restart_policy import find
 from corosyncctl.diagnose.collect.unit_settings import UnitSetting, first_enabled
 from corosyncd.daemon.system import outdated_unit
+from tests.support.checkout import ROOT
 
 LOCAL = "etc/systemd/system/corosync.service"
 PACKAGED = "usr/lib/systemd/system/corosync.service"
@@ -88,7 +88,7 @@ def test_systemd_knows_files_outside_the_usual_directories(host):
 
 
 def test_the_documented_drop_in_is_found(host):
-    manual = (Path(__file__).parents[5] / "docs/reference/failover.md").read_text()
+    manual = (ROOT / "docs/reference/failover.md").read_text()
     write(host, {f"{LOCAL}.d/restart.conf": re.search(r"```ini\n(.*?)```", manual, re.DOTALL)[1]})
     assert find(host).setting == "Restart=on-failure"
 

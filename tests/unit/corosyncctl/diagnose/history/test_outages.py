@@ -2,7 +2,6 @@
 
 import re
 from datetime import timedelta
-from pathlib import Path
 from random import Random
 
 import pytest
@@ -11,6 +10,7 @@ from corosyncctl.diagnose.analysis.narrative import headline, of_past
 from corosyncctl.diagnose.analysis.past import past
 from corosyncctl.diagnose.history.explanation import Cause, Confidence
 from corosyncctl.diagnose.log_files import LogFiles
+from tests.support.checkout import ROOT
 from tests.support.journals import ALL, LOST, REST, Journals
 from tests.support.series import series
 
@@ -77,7 +77,7 @@ STORIES = {
 LOGS = {name: {host: logs.lines(node) for node, host in logs.hosts.items()} for name, (logs, _) in STORIES.items()}
 TRUTHS = {name: truth for name, (_, truth) in STORIES.items()}
 # Journals of real fences in guest kernels, without most other programs' lines. The resets destroyed the victims' last lines.
-for folder in sorted((Path(__file__).parents[4] / "data/fences").iterdir()):
+for folder in sorted((ROOT / "tests/data/fences").iterdir()):
     LOGS[folder.name] = {path.name: path.read_text().splitlines(True) for path in sorted(folder.iterdir())}
 TRUTHS |= {
     "corosync-two-power-crash": "node2: fell silent | node2: fenced",
