@@ -69,6 +69,7 @@ def test_the_test_in_the_readme_finds_the_mistake(tmp_path):
     test = re.search(r"```python\n(@pytest.*?)```", (HERE.parents[2] / "README.md").read_text(), re.DOTALL)[1]
     output = run_pytest(tmp_path, EXAMPLE.partition("@pytest.mark")[0] + test, "-x", "-pno:asyncio")
     assert re.search(r"^> +assert issued and len\(set\(issued\)\) == len\(issued\)", output, re.MULTILINE)
+    assert re.search(r"^E +assert \(\[.+\] and \d+ == \d+\)", output, re.MULTILINE), "a duplicate must fail it, not an empty list"
     assert "replay it with" in output
 
 
