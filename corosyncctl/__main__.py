@@ -10,13 +10,11 @@ from contextlib import nullcontext
 from typing import Final
 
 from coroipc.errors import AccessDenied, CorosyncError, LibraryError, SecurityError, TryAgain
-from corosyncctl.commands.arguments import COMMANDS, MULTI_STEP, common_options, parse, parser
+from corosyncctl.commands.arguments import MULTI_STEP, common_options, parse
 from corosyncctl.hangup import outliving_terminal
 from corosyncctl.startup import command_line
 from corosyncctl.tool import FAILURE, UNREACHABLE, Failed, printable_lines
 from corosyncd.extras import needs
-
-__all__ = ["COMMANDS", "main", "parser"]
 
 BUSY_SECONDS: Final = 10.0
 """How long a command is retried while the daemon replies with TRY_AGAIN."""

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 SHARED_MEMORY: Final = Path("/dev/shm")
 _TITLE: Final = re.compile(r"^corosyncd?: ")
-"""The prefix of a process title. The executive uses "corosync" rather than "corosyncd", except in version 0.1.0."""
+"""The prefix of a process title. The executive uses "corosync", and its children "corosyncd"."""
 _CONNECTION: Final = re.compile(r"qb-(\d+)-(\d+)-\d+-.{6}")
 _OWN: Final = re.compile(r"(?:(?:sem\.)?corosyncd|qb-corosync)-(\d+)-.*")
 

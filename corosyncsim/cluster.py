@@ -23,7 +23,7 @@ from corosyncsim.model.recorder import Recorder
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.network import Network
 from corosyncsim.plan.faults import Plan
-from corosyncsim.record.history import Process
+from corosyncsim.record.process import Process
 from corosyncsim.record.trace import Trace
 from corosyncsim.services.member import Member
 from corosyncsim.services.population import Population

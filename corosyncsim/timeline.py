@@ -13,8 +13,9 @@ from typing import Any, Final
 
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers.violation import Violation
-from corosyncsim.record.history import Delivered, Failed, History, InjectedFault, Installed, Process
+from corosyncsim.record.history import Delivered, Failed, History, InjectedFault, Installed
 from corosyncsim.record.journal import Death, Decided, Journal, MessageReceived
+from corosyncsim.record.process import Process
 
 _PLACE: Final = "@DATA@"
 _PLACES: Final = 6

@@ -15,7 +15,7 @@ from sphinx.util import logging
 from sphinx.util.docutils import SphinxDirective
 
 from coroipc import errors
-from corosyncctl.__main__ import COMMANDS, parser
+from corosyncctl.commands.arguments import COMMANDS, parser
 from corosyncd import TRANSPORTS
 from corosyncd.config import schema
 from corosyncd.config.kinds import Text

@@ -14,9 +14,8 @@ from corosyncctl.change.codec import Malformed, decode, encode
 from corosyncctl.change.lock import ClusterLock
 from corosyncctl.change.operations import INSPECT, Inspect
 from corosyncctl.change.protocol import PROTOCOL, Envelope, HostFailure, Operation, Reply, Request
-from corosyncctl.change.state import State as State
-from corosyncctl.change.state import known_hosts as known_hosts
-from corosyncctl.ssh import TargetHost as TargetHost
+from corosyncctl.change.state import State
+from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, printable
 
 THIS_HOST: Final = TargetHost("this host", local=True)

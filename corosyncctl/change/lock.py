@@ -51,7 +51,7 @@ _SCRIPT: Final = "; ".join(
 )
 
 
-def lock_folder(config: str) -> str:
+def _lock_folder(config: str) -> str:
     """Return the directory of the lock files, which is the one that contains the configuration file."""
     return os.path.dirname(source.choose(config)[0]) or "."
 
@@ -65,7 +65,7 @@ class ClusterLock:
     def __init__(self, ssh: Ssh, config: str) -> None:
         """Initialise the lock without contacting any host."""
         self._ssh = ssh
-        self._folder = lock_folder(config)
+        self._folder = _lock_folder(config)
         self._token = secrets.token_hex(16)
         self._sessions: dict[TargetHost, Session] = {}
         self._heard: dict[TargetHost, float] = {}
@@ -153,17 +153,14 @@ def _now() -> float:
 
 
 @contextmanager
-def fenced(folder: str, token: str | None = None) -> Iterator[None]:
-    """Guard one step on this host.
-
-    Raises Failed if ``token`` no longer holds the lock. Earlier versions of corosyncctl send no token.
-    """
+def fenced(folder: str, token: str) -> Iterator[None]:
+    """Guard one step on this host. Raises Failed if ``token`` no longer holds the lock."""
     os.makedirs(folder, exist_ok=True)
     with open(os.open(Path(folder, STEP_FILE), os.O_WRONLY | os.O_CREAT, 0o600), "wb") as step:
         fcntl.flock(step, fcntl.LOCK_EX)
         holder = b""
         with suppress(FileNotFoundError):
             holder = Path(folder, LOCK_FILE).read_bytes()
-        if token is not None and not holder.startswith(f"{token} ".encode()):
+        if not holder.startswith(f"{token} ".encode()):
             raise Failed("the command no longer holds the cluster lock")
         yield

@@ -1,7 +1,7 @@
 """How the operations of ``corosyncctl agent`` are declared.
 
-A request and its reply are each one JSON object. Released versions must understand each other, so a message's fields are never
-removed or retyped, and a new field has a default that means "not reported".
+A request and its reply are each one JSON object. During a rolling upgrade, this version and the oldest supported release call
+each other's agents. A field that either needs is therefore not removed or retyped, and a new field has a default.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class Proof:
     """The caller's claim to the cluster lock."""
 
     folder: str
-    token: str | None = None
+    token: str
 
 
 @dataclass(frozen=True)

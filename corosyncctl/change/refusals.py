@@ -9,12 +9,31 @@ from collections.abc import Collection, Mapping
 from ipaddress import ip_address
 
 from corosyncctl.change.edits import settings_of
-from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.change.operations import Checked
 from corosyncctl.change.protocol import PROXMOX_FILE
+from corosyncctl.change.state import State
 from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.cluster.versions import is_too_old
+from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed
+from corosyncd import OLDEST_RELEASE
+
+
+def refuse_old_release(state: State, name: str) -> None:
+    """Raise Failed if a host's daemon, package or agent predates OLDEST_RELEASE.
+
+    The inspection must have asked for ``installed`` and for the dependents, without which the guard would overlook sbd.
+    """
+    if state.snapshot and is_too_old(state.version):
+        found = f"runs {state.version}"
+    elif is_too_old(installed := state.installed or state.version):
+        found = f"has {installed} installed"
+    elif state.dependents is None:
+        found = "has an old corosyncctl"
+    else:
+        return
+    raise Failed(f"{name} {found}; first upgrade it to {OLDEST_RELEASE}, and restart it with the corosyncctl of that release")
 
 
 def refuse_proxmox(state: State, name: str) -> None:

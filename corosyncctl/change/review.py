@@ -10,10 +10,10 @@ from typing import Final
 from corosyncctl import terminal
 from corosyncctl.change.edits import settings_of, shared_settings
 from corosyncctl.change.file_keys import keys_of
-from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.change.operations import Checked
-from corosyncctl.change.state import facts_of
+from corosyncctl.change.state import State, facts_of
 from corosyncctl.guard.quorum import end_state
+from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import listed, printable
 from corosyncd.config.load import USERS_DIRECTORY
 from corosyncd.config.redaction import redacted

@@ -19,10 +19,10 @@ from corosyncctl.change import operations, review
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import TOTEM, settings_of, shared_settings, version_of
 from corosyncctl.change.file_keys import all_keys_of, keys_of
-from corosyncctl.change.hosts import Agents, State, TargetHost, known_hosts
+from corosyncctl.change.hosts import Agents
 from corosyncctl.change.protocol import HostFailure, Message, Operation, Reply, Request
-from corosyncctl.change.refusals import refuse_bystanders, refuse_isolation, refuse_loopback, refuse_proxmox
-from corosyncctl.change.state import facts_of
+from corosyncctl.change.refusals import refuse_bystanders, refuse_isolation, refuse_loopback, refuse_old_release, refuse_proxmox
+from corosyncctl.change.state import State, facts_of, known_hosts
 from corosyncctl.change.uploads import uploads
 from corosyncctl.cluster.prediction import keys_from
 from corosyncctl.cluster.snapshot import Snapshot
@@ -30,6 +30,7 @@ from corosyncctl.guard.judge import judge
 from corosyncctl.guard.steps import How, Reconfigure, Step, Stop
 from corosyncctl.guard.verdict import Verdict
 from corosyncctl.guard.vote_change import Participant, Plan
+from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed, printable
 from corosyncd.config.differences import differences
 
@@ -182,9 +183,10 @@ class Rollout:
 
     def inspect(self, hosts: Iterable[TargetHost], *, key_file: str = "") -> None:
         """Read the state of hosts that must take part."""
-        requests = dict.fromkeys(hosts, operations.Inspect(details=True, key_file=key_file))
+        requests = dict.fromkeys(hosts, operations.Inspect(details=True, installed=True, key_file=key_file))
         self.states |= self.step("inspect", operations.INSPECT, requests, lambda each: f"{each.version}, {each.daemon}")
         for host, state in self.states.items():
+            refuse_old_release(state, host.name)
             if self._edits_files:
                 refuse_proxmox(state, host.name)
             if state.daemon == "hung":
@@ -204,10 +206,11 @@ class Rollout:
         self.inspect(hosts)
 
     def _inspect_leaver(self, leaver: TargetHost) -> None:
-        state = self.agents.states([leaver], compare=False, dependents=True)[leaver]
+        state = self.agents.states([leaver], compare=False, installed=True, dependents=True)[leaver]
         if isinstance(state, str):
             self.leaver_failure = state
             return
+        refuse_old_release(state, leaver.name)
         refuse_proxmox(state, leaver.name)
         cluster = {_cluster_name(each.files) for each in (state, self.local) if each.files}
         if state.node not in (None, leaver.id) or len(cluster) > 1:
@@ -310,17 +313,13 @@ class Rollout:
 
     def _plan(self, device_stopped: bool) -> Plan:
         known = {host.name: host.id for state in self.states.values() for host in known_hosts(state)}
-        fallback = next((state.voting for state in self.states.values() if state.voting), None)
         participants = []
         for host, files in self.files.items():
             state = self.states[host]
             if not state.snapshot and (not state.files or _cluster_name(state.files) != _cluster_name(files)):
                 self.joiners.add(host)
             current = None if host in self.joiners else keys_of(state.files)
-            voting = state.voting or fallback  # Agents of earlier releases do not report ``voting``.
-            participants.append(
-                Participant(host.id, state.snapshot, keys_from(voting) if voting else current or {}, current, keys_of(files))
-            )
+            participants.append(Participant(host.id, state.snapshot, keys_from(state.voting or {}), current, keys_of(files)))
         return Plan(
             participants,
             names={node: name for name, node in known.items()} | {host.id: host.name for host in self.files},
@@ -363,18 +362,14 @@ class Rollout:
         self.wait("leave", self.views, f"continues without {leaver.name}", obstacle)
 
     def _write(self, hosts: Iterable[TargetHost]) -> None:
-        """Install the changed files.
-
-        The node with the lowest id is written first. Older versions take no lock, so a concurrent command fails on that node.
-        """
+        """Install the changed files."""
         requests = {}
         for host in sorted(hosts):
             if files := uploads(self.states[host], self.files[host], self.keys.get(host), self.users.get(host, {})):
                 requests[host] = operations.Write(files, self.superseded.get(host, []), self._backup)
         self.begun |= bool(requests)
-        order = sorted(requests, key=lambda host: host.id)
-        for batch in filter(None, (order[:1], order[1:])):
-            self.step("write", operations.WRITE, {host: requests[host] for host in batch}, "written")
+        if requests:
+            self.step("write", operations.WRITE, requests, "written")
 
     def _reload(self) -> None:
         """Reload each partition once, unless everything is in force, and verify the result on every running node."""

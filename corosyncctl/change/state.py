@@ -23,7 +23,7 @@ class State(Message):
     """A host's daemon and files."""
 
     version: str
-    """The running daemon, or else the installed one. Before 1.0.0rc4, the agent reports its own version instead."""
+    """The running daemon, or else the installed one."""
     daemon: str
     """The daemon's state: "running", "stopped" or "hung"."""
     snapshot: Snapshot | None
@@ -39,30 +39,30 @@ class State(Message):
     key_digest: str | None
     proxmox: bool
     needing_corosync_conf: Sequence[str] = ()
-    """The installed programs that need corosync.conf, such as pcs. Version 0.1.0 does not report them."""
+    """The installed programs that need corosync.conf, such as pcs."""
     voting: dict[str, int | str] | None = None
-    """votequorum's keys in force. This field and the next two are reported on request, and not before version 0.3.0."""
+    """votequorum's keys in force. This field and the next two are reported with the details."""
     previous_files: dict[str, str] = field(default_factory=dict)
     """The content of each FILE.bak, by FILE."""
     users: dict[str, str] = field(default_factory=dict)
     """The files in uidgid.d, by name."""
     has_pacemaker: bool = False
-    """Whether Pacemaker has a configuration here. It is reported with the details, and not before version 1.0.0rc4."""
+    """Whether Pacemaker has a configuration here. It is reported with the details."""
     installed: str | None = None
-    """The daemon that a restart would start. It is reported on request, and not before version 1.0.0rc4."""
+    """The daemon that a restart would start. It is reported on request."""
     boot: str = ""
-    """The host's boot id. This field and the next are not reported before version 1.0.0rc5."""
+    """The host's boot id."""
     refused: Sequence[str] = ()
     """The entries of ``pending`` that are reasons for refusing a reload."""
     has_only_example: bool = False
-    """Whether the one file in ``files`` is a distribution's unedited example. Older agents do not report it."""
+    """Whether the one file in ``files`` is a distribution's unedited example."""
     dependents: Dependents | None = None
-    """It is reported on request. This field and the next are not reported before version 1.0.0rc8."""
+    """Pacemaker, sbd and DLM. They are reported with the details, or on request."""
     restart_unfinished: bool = False
     uptime: float = 0
-    """The seconds since the host booted. It is not reported before version 1.1.0."""
+    """The seconds since the host booted."""
     encrypts_by_default: bool = False
-    """Whether Corosync encrypts without being told to. It is reported with the details, and not before version 1.1.0."""
+    """Whether Corosync encrypts without being told to. It is reported with the details."""
 
     @property
     def outdated(self) -> bool:
@@ -89,14 +89,11 @@ class State(Message):
 
 
 def facts_of(states: Mapping[TargetHost, State]) -> Nodes:
-    """Return the guard's facts. A running node whose agent is too old to report some is assumed to be like this one."""
-    local = next((state for host, state in states.items() if host.local), None)
+    """Return the guard's facts."""
     nodes = {}
     for host, state in states.items():
-        similar = local if local and state.snapshot else state
-        voting = state.voting if state.dependents else {**(similar.voting or {}), **(state.voting or {})}
-        keys = keys_from(voting) if voting else all_keys_of(state.files)
-        dependents = state.dependents or similar.dependents or Dependents()
+        keys = keys_from(state.voting) if state.voting else all_keys_of(state.files)
+        dependents = state.dependents or Dependents()
         nodes[host.id] = Node(host.name, state.daemon != "stopped", state.snapshot, keys, dependents, state.daemon == "hung")
     return nodes
 

@@ -7,8 +7,8 @@ import hashlib
 import os
 from collections.abc import Mapping
 
-from corosyncctl.change.hosts import State
 from corosyncctl.change.operations import Upload
+from corosyncctl.change.state import State
 from corosyncd.config.load import USERS_DIRECTORY
 from corosyncd.config.redaction import redacted
 

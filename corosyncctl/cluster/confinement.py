@@ -24,7 +24,7 @@ class Confinement(NamedTuple):
 
 
 def confinement(statistics: Cmap) -> list[Confinement]:
-    """Return each process's confinement, sorted by name. The list is empty for Corosync and for older corosyncd releases."""
+    """Return each process's confinement, sorted by name. The list is empty for Corosync."""
     values = {key.removeprefix(PREFIX): printable(str(entry.value)) for key, entry in statistics.items(PREFIX)}
     processes = []
     for name in sorted({key.rpartition(".")[0] for key in values}):

@@ -10,7 +10,6 @@ from contextlib import suppress
 from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import DEVICE, NET, NODES, QUORUM, TOTEM, addresses_of, is_on, name_of
-from corosyncctl.change.hosts import TargetHost
 from corosyncctl.change.options import add_common_arguments
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster.snapshot import VOTING
@@ -18,6 +17,7 @@ from corosyncctl.device import clients, heuristic, settings
 from corosyncctl.device.clients import Clients
 from corosyncctl.device.server import Server, ServerState
 from corosyncctl.guard.verdict import Harm
+from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed, printable
 
 

@@ -14,14 +14,15 @@ from dataclasses import replace
 from typing import Final, NoReturn
 
 from coroipc.errors import CorosyncError, TryAgain
-from corosyncctl.change.hosts import TargetHost
 from corosyncctl.change.key_files import KeyFiles, Unfinished, checksum
 from corosyncctl.change.operations import RELOAD, Reloaded
 from corosyncctl.change.protocol import Message
+from corosyncctl.change.refusals import refuse_old_release
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster.encryption import fingerprint_in_force, fingerprint_of
 from corosyncctl.cluster.reload import reload_cluster, table
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
+from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, printable
 from corosyncd.config.problems import Outcome
 from corosyncd.knet.key import LARGEST_KEY
@@ -77,10 +78,16 @@ def _check_reload(rollout: Rollout, hosts: list[TargetHost]) -> Collection[int]:
 
     A node without a usable corosyncctl is assumed to have this node's file.
     """
-    states = rollout.agents.states(hosts, compare=False, details=True)
+    states = rollout.agents.states(hosts, compare=False, details=True, installed=True)
     local = next(state for host, state in states.items() if host.local)
     if isinstance(local, str) or local.snapshot is None:
         raise Failed(f"Nothing was changed: {local if isinstance(local, str) else 'the daemon has stopped'}.")
+    try:
+        for host, state in states.items():
+            if not isinstance(state, str):
+                refuse_old_release(state, host.name)
+    except Failed as refusal:
+        raise Failed(f"Nothing was changed: {refusal}.") from None
     members = [node.id for node in local.snapshot.nodes if node.member]
     for host, state in states.items():
         if isinstance(state, str) or state.node != host.id or state.errors:

@@ -7,9 +7,9 @@ import argparse
 from corosyncctl.change import edits
 from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.edits import NODES, TOTEM, addresses_of, name_of
-from corosyncctl.change.hosts import State
 from corosyncctl.change.options import add_common_arguments
 from corosyncctl.change.rollout import Rollout
+from corosyncctl.change.state import State
 from corosyncctl.cluster.node_list import LINKS
 from corosyncctl.commands import new_cluster
 from corosyncctl.commands.new_cluster import NewNode

@@ -12,11 +12,10 @@ from corosyncctl.change import edits
 from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import NODES, QUORUM, TOTEM, addresses_of, copy_for, name_of, settings_of, shared_settings
-from corosyncctl.change.hosts import State, TargetHost, known_hosts
 from corosyncctl.change.new_key import KEY_BYTES
 from corosyncctl.change.options import add_common_arguments, add_outage_argument
 from corosyncctl.change.rollout import Rollout
-from corosyncctl.change.state import facts_of
+from corosyncctl.change.state import State, facts_of, known_hosts
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.timers import PROFILES, STANDARD, Profile
 from corosyncctl.commands import new_cluster
@@ -27,6 +26,7 @@ from corosyncctl.compat.conventions import LARGEST_U32
 from corosyncctl.device.clients import Clients
 from corosyncctl.guard.verdict import Harm
 from corosyncctl.guard.vote_change import TWO_NODE
+from corosyncctl.ssh import TargetHost
 from corosyncctl.stack.removal import Removal
 from corosyncctl.tool import Failed, counted, listed, printable
 from corosyncd.config import source

@@ -9,12 +9,13 @@ import re
 import time
 
 from corosyncctl import terminal
-from corosyncctl.change.hosts import Agents, TargetHost
+from corosyncctl.change.hosts import Agents
 from corosyncctl.change.operations import REPORT, Report
 from corosyncctl.change.protocol import HostFailure, Message
 from corosyncctl.cluster.snapshot import SCHEMA
 from corosyncctl.diagnose.bundle import case_of, collect, write_bundle
 from corosyncctl.diagnose.collect.remote import other_hosts
+from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, printable
 
 

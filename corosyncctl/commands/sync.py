@@ -7,10 +7,11 @@ from contextlib import suppress
 
 from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.edits import copy_for, settings_of, version_of
-from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.change.staleness import refuse_stale
+from corosyncctl.change.state import State
 from corosyncctl.device.overlap import warn_of_outgrown_timeout
+from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed
 from corosyncd.config import source
 

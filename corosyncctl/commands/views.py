@@ -19,7 +19,7 @@ from rich.table import Table
 from rich.text import Text
 
 from corosyncctl.change.edits import shared_settings
-from corosyncctl.change.hosts import State, TargetHost
+from corosyncctl.change.state import State
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.snapshot import SCHEMA, ObservedLink, Snapshot
 from corosyncctl.cluster.verdict import verdict
@@ -30,6 +30,7 @@ from corosyncctl.diagnose.model import findings
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.monitor import overview
 from corosyncctl.monitor.sampler import Sampler
+from corosyncctl.ssh import TargetHost
 from corosyncctl.terminal import console, table, text
 from corosyncctl.tool import UNREACHABLE, listed
 from corosyncd.config.differences import differences

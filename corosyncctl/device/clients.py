@@ -13,11 +13,12 @@ from typing import Final
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import DEVICE, NET, NODES, TOTEM
 from corosyncctl.change.file_keys import keys_of
-from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.change.protocol import Message
 from corosyncctl.change.rollout import Rollout
+from corosyncctl.change.state import State
 from corosyncctl.device import heuristic, operations, settings
 from corosyncctl.device.server import Server
+from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, counted, listed, printable
 
 _PREFIX: Final = "quorum.device."

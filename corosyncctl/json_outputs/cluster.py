@@ -168,7 +168,7 @@ class Snapshot(Versioned):
     device_host: str | None
     """The server of the quorum device; null without a device."""
     version: str | None
-    """The version of the running corosyncd; null for Corosync, and before 1.0.0rc4."""
+    """The version of the running corosyncd; null for Corosync."""
     config_file: str
     """The file that the daemon was told to read; empty if it uses the default, or does not report it."""
     problems: list[str]

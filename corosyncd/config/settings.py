@@ -1,6 +1,6 @@
 """The settings that the daemon needs before it has a configuration map, with defaults applied.
 
-These are typed dictionaries because the helper process sends them as msgpack, possibly to a daemon of an earlier release.
+These are typed dictionaries because the helper process sends them as msgpack.
 """
 
 import os

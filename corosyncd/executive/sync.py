@@ -258,5 +258,4 @@ class OverdueRound:
         elif not self._warned and now - self._since >= self.token_timeout:
             self._warned = True
             what = "the list of services" if waits[1] is None else f"the barrier of service {waits[1]}"
-            # ``reforming`` is a released field of the event.
-            self._log.warning("sync_overdue", nodes=waits[2], step=what, seconds=now - self._since, reforming=False)
+            self._log.warning("sync_overdue", nodes=waits[2], step=what, seconds=now - self._since)

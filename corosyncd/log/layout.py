@@ -12,8 +12,9 @@ from collections.abc import Callable
 from datetime import datetime
 from enum import Enum
 
+from corosyncd.log.event import Where
 from corosyncd.log.levels import WORDS
-from corosyncd.log.records import Record, Where
+from corosyncd.log.records import Record
 from corosyncd.log.settings import Settings
 from corosyncd.log.text import VISIBLE, one_line
 

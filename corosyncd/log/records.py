@@ -7,8 +7,7 @@ from typing import Any, NamedTuple
 
 from msgpack import packb, unpackb
 
-from corosyncd.log.event import MAXIMUM_NAME_LENGTH, NO_FIELDS, Fields, serializable
-from corosyncd.log.event import Where as Where
+from corosyncd.log.event import MAXIMUM_NAME_LENGTH, NO_FIELDS, Fields, Where, serializable
 from corosyncd.log.levels import Priority
 from corosyncd.log.settings import Settings
 from corosyncd.log.text import one_line

@@ -7,9 +7,8 @@ every member has that capability.
 Capability        Field             Change   Why the field is free
 ================  ================  =======  ==========================================================================
 ``corosyncd``     ``retrans_flg``   +1       Corosync forwards it unchanged.
-``early_gather``  ``encapsulated``  +1       The same. The byte wraps from 255 to 1, because corosyncd 0.1.0 resets it.
-``quarantine``    ``token_seq``     -65,536  Corosync only increments it. Versions up to 1.0.0rc1 add 65,536, so they
-                                             never count a later one, and do not expect it to answer their roll calls.
+``early_gather``  ``encapsulated``  +1       The same. The byte wraps from 255 to 1.
+``quarantine``    ``token_seq``     -65,536  Corosync only increments it.
 ``lossy``         ``token_seq``     +1       It passes for an extra hop.
 ================  ================  =======  ==========================================================================
 """

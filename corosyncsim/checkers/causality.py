@@ -12,7 +12,8 @@ from heapq import merge
 
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.record.history import Delivered, Event, History, Installed, Message, Process, Ring, Sent
+from corosyncsim.record.history import Delivered, Event, History, Installed, Message, Ring, Sent
+from corosyncsim.record.process import Process
 
 PROPERTY = Property(9, "causal order")
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.record.history import History, Message, Process, Ring
+from corosyncsim.record.history import History, Message, Ring
+from corosyncsim.record.process import Process
 
 PROPERTY = Property(2, "no duplication")
 

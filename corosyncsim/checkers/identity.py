@@ -12,7 +12,8 @@ from itertools import groupby
 
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.record.history import History, Installed, Process, Ring
+from corosyncsim.record.history import History, Installed, Ring
+from corosyncsim.record.process import Process
 
 PROPERTY = Property(4, "configuration identity")
 

@@ -9,8 +9,9 @@ from collections.abc import Iterator, Sequence
 
 from corosyncd.icmap.values import Value
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.record.history import History, Process
+from corosyncsim.record.history import History
 from corosyncsim.record.journal import KeyChanged, KeyNotified, NodeEvent, Reloaded
+from corosyncsim.record.process import Process
 
 PROPERTY = Property(20, "the map")
 

@@ -13,8 +13,9 @@ from typing import NamedTuple
 
 from corosyncd.totem.events import RingId
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.record.history import Failed, History, Process, Ring
+from corosyncsim.record.history import Failed, History, Ring
 from corosyncsim.record.journal import Decided, Journal, QuorumNotified
+from corosyncsim.record.process import Process
 
 PROPERTY = Property(18, "quorum")
 

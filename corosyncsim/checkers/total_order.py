@@ -11,7 +11,8 @@ from graphlib import CycleError, TopologicalSorter
 
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.record.history import NO_RING, Delivered, Event, History, Installed, Process, Ring
+from corosyncsim.record.history import NO_RING, Delivered, Event, History, Installed, Ring
+from corosyncsim.record.process import Process
 
 PROPERTY = Property(10, "total order")
 

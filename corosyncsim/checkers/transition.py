@@ -11,7 +11,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.record.history import NO_RING, Epoch, History, Process, Ring
+from corosyncsim.record.history import NO_RING, Epoch, History, Ring
+from corosyncsim.record.process import Process
 
 PROPERTY = Property(6, "transitional shape")
 

@@ -14,7 +14,8 @@ from typing import Final
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers.violation import Property, Violation
 from corosyncsim.plan import faults
-from corosyncsim.record.history import History, InjectedFault, Installed, Process
+from corosyncsim.record.history import History, InjectedFault, Installed
+from corosyncsim.record.process import Process
 
 PROPERTY = Property(22, "one ring over links that are not transitive")
 SETTLING: Final = 4.0

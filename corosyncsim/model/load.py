@@ -12,8 +12,9 @@ from corosyncsim.model.node import SimulatedNode
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.model.world import World
 from corosyncsim.plan.faults import Fault, Load
-from corosyncsim.record.history import Message, Process
+from corosyncsim.record.history import Message
 from corosyncsim.record.payload import SMALLEST
+from corosyncsim.record.process import Process
 
 WAITING_LIMIT: Final = 60
 """Maximum undelivered messages per node. The workload stops submitting at this limit."""

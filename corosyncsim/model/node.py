@@ -36,7 +36,7 @@ from corosyncsim.model.ring_user import RefusalObserver, RingCore, RingUser
 from corosyncsim.model.socket_buffer import SocketBuffer
 from corosyncsim.network import FRAME_TYPE_OFFSET, Network
 from corosyncsim.plan.listing import Listing
-from corosyncsim.record.history import Process
+from corosyncsim.record.process import Process
 
 
 class Power(Enum):

@@ -27,13 +27,13 @@ from corosyncsim.record.history import (
     LinkChange,
     Message,
     Note,
-    Process,
     Ring,
     RingNames,
     Sent,
     Submitted,
 )
 from corosyncsim.record.mechanisms import LOGGED, Mechanism
+from corosyncsim.record.process import Process
 from corosyncsim.record.trace import Trace
 from corosyncsim.record.wiretap import BadFrame
 

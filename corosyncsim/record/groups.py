@@ -33,12 +33,12 @@ from corosyncsim.record.history import (
     History,
     Installed,
     Message,
-    Process,
     Quiet,
     Ring,
     Sent,
     Submitted,
 )
+from corosyncsim.record.process import Process
 
 T = TypeVar("T")
 

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from corosyncd.totem.events import ConfigurationKind, RingId
 from corosyncsim.record.journal import Journal
 from corosyncsim.record.mechanisms import Mechanism
-from corosyncsim.record.process import Process as Process
+from corosyncsim.record.process import Process
 from corosyncsim.record.standings import Standings
 
 

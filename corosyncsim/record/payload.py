@@ -10,7 +10,8 @@ from random import Random
 from struct import Struct
 from typing import Final
 
-from corosyncsim.record.history import Message, Process
+from corosyncsim.record.history import Message
+from corosyncsim.record.process import Process
 
 SMALLEST: Final = 4
 LARGEST: Final = 1_048_576 - 16

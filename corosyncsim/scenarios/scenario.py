@@ -40,8 +40,7 @@ from corosyncsim.injection.link_faults import PER_LINK_KINDS
 from corosyncsim.model.knet import LINKS_LIMIT
 from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
-from corosyncsim.plan.faults import IDLE as IDLE
-from corosyncsim.plan.faults import TYPE_NAMES, Fault, Load, Plan
+from corosyncsim.plan.faults import IDLE, TYPE_NAMES, Fault, Load, Plan
 from corosyncsim.plan.options import KnetOptions, Options
 from corosyncsim.services import service_faults
 

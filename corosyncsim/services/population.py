@@ -18,8 +18,9 @@ from corosyncsim.model.node import Power, SimulatedNode
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.model.world import World
 from corosyncsim.plan.options import BATCHES, Options
-from corosyncsim.record.history import Message, Process
+from corosyncsim.record.history import Message
 from corosyncsim.record.journal import Changed, ClientJournal, MessageReceived, Place
+from corosyncsim.record.process import Process
 from corosyncsim.services.device.qdevice import QuorumDevice
 from corosyncsim.services.member import AGAIN, Member
 from corosyncsim.services.program import Park, Program, ReadEvent, Script, mcast, with_retries

@@ -13,8 +13,8 @@ from typing import Any, Final, NamedTuple, Protocol
 from coroipc.errors import CorosyncError, LibraryError, TryAgain
 from coroipc.library import Call, Sleep, Step
 from corosyncsim.kernel import Kernel
-from corosyncsim.record.history import Process
 from corosyncsim.record.journal import ClientJournal
+from corosyncsim.record.process import Process
 from corosyncsim.services.connections import IpcConnection, Peer
 from libcpg.session import MCAST_FLOW_LIMIT, Session
 

@@ -20,8 +20,8 @@ from corosyncsim.model.ring_user import RingCore
 from corosyncsim.model.world import World
 from corosyncsim.plan.options import SYNC_TIMEOUT, Options
 from corosyncsim.record.electorate import Electorate
-from corosyncsim.record.history import Process
 from corosyncsim.record.journal import ClientJournal, Journal, NodeEvent
+from corosyncsim.record.process import Process
 from corosyncsim.services.connections import Peer
 from corosyncsim.services.program import Program, ReadEvent, Script
 from corosyncsim.services.round_watch import RoundWatch

@@ -47,7 +47,6 @@ from corosyncsim.model.knet import salts
 from corosyncsim.model.node import Power, SimulatedNode
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.plan.options import Options
-from corosyncsim.record.history import Process
 from corosyncsim.record.journal import (
     Death,
     Decided,
@@ -60,6 +59,7 @@ from corosyncsim.record.journal import (
     Synchronised,
 )
 from corosyncsim.record.mechanisms import Mechanism
+from corosyncsim.record.process import Process
 from corosyncsim.record.trace import Trace
 from corosyncsim.services.connections import Peer
 from corosyncsim.services.engine_process import EngineProcess

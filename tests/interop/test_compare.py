@@ -1,4 +1,4 @@
-"""Three fixed scenarios of ``make compare``. Version 0.1.0 fails the first.
+"""Three fixed scenarios of ``make compare``.
 
 A busy host shifts most metrics by seconds, so only those that these scenarios change by a whole timeout are compared. The other
 assertions are bounds that a slow host cannot violate.

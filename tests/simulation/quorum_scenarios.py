@@ -1,10 +1,9 @@
 """Idle clusters of full nodes on a LAN, for the quorum tests."""
 
 from corosyncsim.network import Conditions
-from corosyncsim.plan.faults import Fault, Plan
+from corosyncsim.plan.faults import IDLE, Fault, Plan
 from corosyncsim.plan.options import Options
 from corosyncsim.record.journal import Decided
-from corosyncsim.scenarios.scenario import IDLE
 
 TIMEOUTS = {"token": 1000, "token_coefficient": 0}
 SETTLED = 4.0

@@ -9,19 +9,8 @@ import pytest
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers import ABOVE_THE_RING, HISTORY_CHECKERS, Violation, node_lists
 from corosyncsim.plan import faults
-from corosyncsim.record.history import (
-    Delivered,
-    Failed,
-    History,
-    InjectedFault,
-    Installed,
-    Message,
-    Process,
-    Quiet,
-    Ring,
-    Sent,
-    Submitted,
-)
+from corosyncsim.record.history import Delivered, Failed, History, InjectedFault, Installed, Message, Quiet, Ring, Sent, Submitted
+from corosyncsim.record.process import Process
 
 ONE, TWO, THREE = Process(1, 1), Process(2, 1), Process(3, 1)
 R1, R2, R3 = Ring(1, 8), Ring(1, 12), Ring(2, 16)

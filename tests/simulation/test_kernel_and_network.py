@@ -13,7 +13,7 @@ from corosyncsim.kernel import Kernel, Stuck
 from corosyncsim.network import PATH_DATAGRAMS_LIMIT, Bottleneck, Conditions, Network
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import KINDS, Fault, draw
-from corosyncsim.record.history import Message, Process, RingNames
+from corosyncsim.record.history import Message, RingNames
 from corosyncsim.record.payload import (
     EARLY_INCARNATIONS,
     INCARNATIONS_LIMIT,
@@ -24,6 +24,7 @@ from corosyncsim.record.payload import (
     body,
     identity,
 )
+from corosyncsim.record.process import Process
 from corosyncsim.run import execute
 
 Arrival = tuple[float, int, bytes, int]

@@ -7,8 +7,9 @@ import pytest
 from corosyncd.totem.events import ConfigurationKind, RingId
 from corosyncsim.checkers import process_groups
 from corosyncsim.kernel import Kernel
-from corosyncsim.record.history import Event, Failed, History, Installed, Process, Ring
+from corosyncsim.record.history import Event, Failed, History, Installed, Ring
 from corosyncsim.record.journal import Changed, ClientJournal, Journal, MessageReceived, RingNotified, Sent
+from corosyncsim.record.process import Process
 from corosyncsim.record.trace import Trace
 from libcpg.messages import Reason
 

@@ -6,9 +6,8 @@ from corosyncd.engines.host import EngineHost
 from corosyncd.link.messages import Deliver
 from corosyncsim.cluster import Cluster
 from corosyncsim.network import Conditions
-from corosyncsim.plan.faults import Plan
+from corosyncsim.plan.faults import IDLE, Plan
 from corosyncsim.plan.options import Options
-from corosyncsim.scenarios.scenario import IDLE
 
 NODES, STEPS = 6, 3
 

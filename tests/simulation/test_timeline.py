@@ -17,7 +17,8 @@ from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Fault, Load, Plan
 from corosyncsim.plan.options import Options
-from corosyncsim.record.history import History, Installed, Process
+from corosyncsim.record.history import History, Installed
+from corosyncsim.record.process import Process
 from corosyncsim.run import execute
 from corosyncsim.services import service_faults
 from tests.simulation.failover_scenarios import SHORT_TIMEOUTS

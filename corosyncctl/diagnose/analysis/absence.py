@@ -19,8 +19,7 @@ from corosyncctl.diagnose.history.outages import completed
 from corosyncctl.diagnose.history.quorum_losses import loss_before_reset
 from corosyncctl.diagnose.history.resets import awaited_reset
 from corosyncctl.diagnose.history.signs import with_first_sign
-from corosyncctl.diagnose.model.case import REPEATED, Daemon, Files, since_start
-from corosyncctl.diagnose.model.case import Case as Case
+from corosyncctl.diagnose.model.case import REPEATED, Case, Daemon, Files, since_start
 from corosyncctl.tool import listed
 
 BRIEF: Final = timedelta(seconds=10)

@@ -7,9 +7,10 @@ from typing import Final
 
 from corosyncctl.diagnose.analysis import logged
 from corosyncctl.diagnose.analysis.absence import why
+from corosyncctl.diagnose.analysis.chain import moment
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.analysis.links import down_by_record
-from corosyncctl.diagnose.analysis.wording import findings_of, moment
+from corosyncctl.diagnose.analysis.wording import findings_of
 from corosyncctl.diagnose.history import departure
 from corosyncctl.diagnose.history.explanation import Cause, Explanation
 from corosyncctl.diagnose.model.case import Case

@@ -10,8 +10,9 @@ from typing import Final
 
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.analysis import chain, logged
+from corosyncctl.diagnose.analysis.chain import moment
 from corosyncctl.diagnose.analysis.past import NO_PAST, Past
-from corosyncctl.diagnose.analysis.wording import findings_of, label, moment
+from corosyncctl.diagnose.analysis.wording import findings_of, label
 from corosyncctl.diagnose.history.clocks import zone_difference
 from corosyncctl.diagnose.history.event import Event
 from corosyncctl.diagnose.history.explanation import Evidence, Explanation

@@ -10,8 +10,9 @@ from typing import Final
 from corosyncctl.cluster.snapshot import VOTING
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.analysis.absence import EXITS, quarantine_history, signs_of_life
+from corosyncctl.diagnose.analysis.chain import moment
 from corosyncctl.diagnose.analysis.vote_advice import DO_NOT, quorum_advice, removal_advice, to_lower_expected_votes
-from corosyncctl.diagnose.analysis.wording import WORDS, moment
+from corosyncctl.diagnose.analysis.wording import WORDS
 from corosyncctl.diagnose.history.event import Event, members_changed
 from corosyncctl.diagnose.history.explanation import Cause, Explanation
 from corosyncctl.diagnose.model.case import Case, Daemon, Vantage

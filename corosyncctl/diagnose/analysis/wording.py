@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.diagnose.analysis import chain, fence_wording, missing_logs
 from corosyncctl.diagnose.analysis.absence import EXITS
-from corosyncctl.diagnose.analysis.chain import moment as moment
+from corosyncctl.diagnose.analysis.chain import moment
 from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanation
 from corosyncctl.diagnose.model.case import Case, Daemon, Files
 from corosyncctl.diagnose.model.findings import STILL_DOWN, Finding, Severity

@@ -16,8 +16,7 @@ from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.analysis.links import UNDISCOVERED_MTU
 from corosyncctl.diagnose.checks.facts import Facts
 from corosyncctl.diagnose.checks.installation import file_format, fips, restart, selinux, version
-from corosyncctl.diagnose.checks.result import NO_DAEMON
-from corosyncctl.diagnose.checks.result import Result as Result
+from corosyncctl.diagnose.checks.result import NO_DAEMON, Result
 from corosyncctl.diagnose.checks.scheduling import locking, pauses, priority
 from corosyncctl.diagnose.checks.stack import sbd, unfinished
 from corosyncctl.diagnose.checks.timers import FENCING_SECONDS, TOKEN_AND_CONSENSUS, consensus, timeouts, token

@@ -76,7 +76,7 @@ def selinux(facts: Facts) -> Result:
     """SELinux lets sbd, DLM and other confined clients use the daemon's sockets and shared memory only in the cluster's domain.
 
     The policy labels Corosync's executable, so a daemon that is started from another file runs in another domain. So does
-    one whose unit has NoNewPrivileges, as that of 1.2.0 did; if its file is labelled, it cannot even start.
+    one whose unit has NoNewPrivileges; if its file is labelled, it cannot even start.
     """
     if facts.selinux_enforces is None:
         return Result(Severity.PASS, "SELinux is disabled")
@@ -103,9 +103,7 @@ def _removal(blocker: UnitSetting) -> str:
     """Return how to remove a setting from the unit."""
     if not blocker.file:
         return printable(f"First run systemctl daemon-reload, since the loaded unit still has {blocker.setting}.")
-    step = f"First remove {blocker.setting} from {blocker.file}, and run systemctl daemon-reload."
-    is_installed = blocker.file.endswith("/etc/systemd/system/corosync.service")
-    return printable(step + " If an earlier release wrote that file, corosyncctl install does both." * is_installed)
+    return printable(f"First remove {blocker.setting} from {blocker.file}, and run systemctl daemon-reload.")
 
 
 def restart(facts: Facts) -> Result:
@@ -129,8 +127,7 @@ def restart(facts: Facts) -> Result:
     if not facts.relying_on_fencing:
         return Result(Severity.PASS, f"{text}; neither sbd nor Pacemaker is installed")
     advice = "Run systemctl daemon-reload."
-    if policy.file.endswith("/corosync.service"):
-        advice = "Run corosyncctl install to replace the unit of 0.1.0, or remove the setting and run systemctl daemon-reload."
-    elif policy.file:
-        advice = "Remove the setting" + (", then run systemctl daemon-reload." if policy.file.endswith(".conf") else ".")
+    if policy.file:
+        is_systemd = policy.file.endswith((".service", ".conf"))
+        advice = "Remove the setting" + (", then run systemctl daemon-reload." if is_systemd else ".")
     return Result(Severity.FAIL, f"{text}, which defeats fencing for {listed(facts.relying_on_fencing)}", advice)

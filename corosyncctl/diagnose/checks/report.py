@@ -7,8 +7,9 @@ import textwrap
 from collections import Counter
 from typing import Final
 
-from corosyncctl.diagnose.checks.catalog import RULES, Result
+from corosyncctl.diagnose.checks.catalog import RULES
 from corosyncctl.diagnose.checks.facts import Facts
+from corosyncctl.diagnose.checks.result import Result
 from corosyncctl.diagnose.model.findings import IDS, Severity, worst
 from corosyncctl.tool import counted, printable
 

@@ -12,11 +12,7 @@ from corosyncd.icmap.runtime_keys import MEMORY_LOCKED_KEY, REALTIME_KEY
 
 PAUSES_SECONDS: Final = 86400.0
 _UNKNOWN_PROCESS: Final = Result(Severity.SKIP, "the daemon's process is not known")
-_GRANTED: Final = {
-    "always": "real time",
-    "on demand": "real-time priority is permitted, and used when the host is overloaded",  # Up to 1.0.0rc6.
-    "off": "normal priority, as system.sched_rr asks",
-}
+_GRANTED: Final = {"always": "real time", "off": "normal priority, as system.sched_rr asks"}
 
 
 def priority(facts: Facts) -> Result:
@@ -37,13 +33,11 @@ def priority(facts: Facts) -> Result:
 
 def _priority_from_outside(facts: Facts) -> str:
     """Return the status of a daemon that does not publish it; empty if it cannot be told."""
-    assert facts.snapshot is not None
-    wanted = facts.running.get("system.sched_rr", "auto" if facts.snapshot.corosyncd else "yes")
-    if facts.process is None or (wanted == "auto" and not facts.process.real_time):
+    if facts.process is None:
         return ""
     if facts.process.real_time:
-        return "on demand" if wanted == "auto" else "always"
-    return "denied" if wanted == "yes" else "off"
+        return "always"
+    return "off" if facts.running.get("system.sched_rr") == "no" else "denied"
 
 
 def locking(facts: Facts) -> Result:

@@ -10,7 +10,8 @@ from dataclasses import replace
 from typing import Final
 
 from corosyncctl.change.edits import shared_settings
-from corosyncctl.change.hosts import Agents, State, TargetHost
+from corosyncctl.change.hosts import Agents
+from corosyncctl.change.state import State
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.cluster.snapshot import Snapshot
@@ -21,7 +22,7 @@ from corosyncctl.diagnose.history.event import Event
 from corosyncctl.diagnose.model.case import Case, Daemon, Files
 from corosyncctl.logs.hosts import fetch
 from corosyncctl.logs.reader import Log
-from corosyncctl.ssh import Ssh
+from corosyncctl.ssh import Ssh, TargetHost
 from corosyncctl.tool import Failed
 
 _EVENTS: Final = ("corosyncctl", "events", "--json")

@@ -1,7 +1,7 @@
 """Every event that corosyncd logs, with its subsystem and its text.
 
-Event names and fields are stable (docs/reference/api.md). Texts marked as upstream's must not change: monitoring tools match
-them.
+Event names and fields are stable (docs/reference/stability.md). Texts marked as upstream's must not change: monitoring tools
+match them.
 """
 
 from __future__ import annotations

@@ -43,7 +43,7 @@ MAIN: Final[Templates] = {
     "expected_votes_not_stored": "Expected votes will not survive a restart: {reason}",
     "cgroup_move_failed": "Could not move to the root cgroup: {reason}",
     "nice_failed": "Could not set nice value {nice}: {reason}",
-    # Only in the records of versions up to 1.0.0rc6.
+    # No longer logged, but stored flight records have it.
     "realtime_enabled": "Scheduling delay of {delay_ms:.0f} ms: using real-time priority for {seconds:.0f} s",
     "realtime_denied": "Could not set {wanted} ({reason}): a busy host can delay the token",
     "engine_realtime_denied": "Engines run at normal priority: {reason}",
@@ -77,7 +77,7 @@ SYNC: Final[Templates] = {
     "sync_overdue": (
         "Synchronisation has waited for {seconds:.1f} s for {step} from {nodes:nodes}; clients are not served until it "
         "completes. Check the log there for a hung or busy engine.",
-        If("reforming", " Re-forming the ring."),
+        If("reforming", " Re-forming the ring."),  # Only stored flight records have this field.
     ),
 }
 

@@ -9,7 +9,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import Enum
 
-from corosyncd.totem.events import GatherReason as GatherReason
 from corosyncd.totem.events import RingId
 from corosyncd.totem.sequence import precedes
 from corosyncd.totem.wire import MAXIMUM_NODES, MAXIMUM_RING_SEQUENCE, CommitEntry, CommitToken, MembJoin, is_exit_notice, sets_of

@@ -10,7 +10,8 @@ from corosyncsim.checkers import check_history, group_changes, group_deliveries,
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.checkers.violation import Violation
 from corosyncsim.record import groups
-from corosyncsim.record.history import History, Installed, Message, Process, Quiet, Ring
+from corosyncsim.record.history import History, Installed, Message, Quiet, Ring
+from corosyncsim.record.process import Process
 from tests.campaigns.chaos.workload import Member
 
 STALE_REPLY_SECONDS: Final = 1.0

@@ -8,9 +8,10 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any, Final
 
+from corosyncd.log.event import Where
 from corosyncd.log.levels import Priority
 from corosyncd.log.log_relay import parse_event
-from corosyncd.log.records import Record, Where, pack, parse
+from corosyncd.log.records import Record, pack, parse
 from corosyncd.log.settings import Settings
 from corosyncd.log.sink import Sink
 from tests.fuzz.target import claim

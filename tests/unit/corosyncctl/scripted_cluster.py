@@ -15,6 +15,7 @@ from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot, V
 from corosyncctl.commands import agent
 from corosyncctl.commands.new_cluster import NewNode, configuration
 from corosyncctl.ssh import Reply
+from corosyncd import VERSION
 
 PATH = "/etc/corosync/corosync.yaml"
 
@@ -68,7 +69,8 @@ class Cluster:
         return Snapshot("test", node, count.total >= count.needed, 1, 4, count, nodes, 1, 0, 0)
 
     def inspect(self, node, _request):
-        state = {"version": "corosyncd", "daemon": "stopped", "snapshot": None, "node": node, "default_file": PATH}
+        state = {"version": f"corosyncd {VERSION}", "daemon": "stopped", "snapshot": None, "node": node, "default_file": PATH}
+        state["dependents"] = {}
         if node in self.members:
             voting = keys_of({PATH: self.in_force})
             state |= {"daemon": "running", "snapshot": self.view(node, voting).as_json()}

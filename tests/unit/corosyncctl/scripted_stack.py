@@ -4,9 +4,10 @@ from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import NODES, settings_of
 from corosyncctl.change.file_keys import keys_of
 from corosyncctl.tool import Failed
+from corosyncd import OLDEST_RELEASE, VERSION
 from tests.unit.corosyncctl.scripted_cluster import PATH, Cluster
 
-OLD, NEW = "corosyncd 1.0.0rc4", "corosyncd 2.0.0"
+OLD, NEW = f"corosyncd {OLDEST_RELEASE}", f"corosyncd {VERSION}"
 UPGRADE = ["restart", "--all", "--run", NEW]
 READDRESS = ["node", "set", "n2=192.0.2.22,198.51.100.22"]
 ONLINE = {node: ["pacemaker"] for node in (1, 2, 3)}
@@ -95,9 +96,6 @@ class Stacks(Cluster):
         if node in self.rejected:
             raise Failed("the installed daemon would not start")
         return {"how": "accepted"}
-
-    def stack_apt(self, _node, _request):
-        return {}
 
     def stack_store(self, node, request):
         self.records[node] = request.get("record")

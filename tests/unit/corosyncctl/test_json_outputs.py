@@ -4,7 +4,7 @@ import argparse
 
 import pytest
 
-from corosyncctl.__main__ import parser
+from corosyncctl.commands.arguments import parser
 from corosyncctl.json_outputs import OUTPUTS, Groups
 from tests.support.json_shapes import deviations
 

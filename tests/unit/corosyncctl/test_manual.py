@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from corosyncctl.__main__ import COMMANDS as SUBCOMMANDS
+from corosyncctl.commands.arguments import COMMANDS as SUBCOMMANDS
 from corosyncctl.commands.install import COMMANDS, items
 from corosyncd.daemon.children.fork_server import EXIT_ENGINE_FAILED
 

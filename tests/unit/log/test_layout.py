@@ -8,9 +8,10 @@ from collections.abc import Iterator
 
 import pytest
 
+from corosyncd.log.event import Where
 from corosyncd.log.layout import Target, json_renderer, syslog_timestamp, timestamp, upstream_renderer
 from corosyncd.log.levels import Priority, syslog_level
-from corosyncd.log.records import Record, Where
+from corosyncd.log.records import Record
 from corosyncd.log.settings import Settings
 
 # 22 November 2024, 10:56:24.298 in UTC.

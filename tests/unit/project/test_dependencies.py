@@ -60,4 +60,4 @@ def test_daemon_loads_structlog_without_rich():
 
 @pytest.mark.extensive
 def test_corosyncctl_does_not_need_structlog():
-    assert "structlog" not in loaded_by("from corosyncctl.__main__ import parser; parser(None)")
+    assert "structlog" not in loaded_by("from corosyncctl.commands.arguments import parser; parser(None)")

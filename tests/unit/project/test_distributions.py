@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from corosyncctl.__main__ import COMMANDS
+from corosyncctl.commands.arguments import COMMANDS
 from tests.support.checkout import ROOT, tracked_files
 
 pytestmark = pytest.mark.extensive

@@ -1,6 +1,6 @@
 """The quarantine's frames: notices, reports and probes, with their rates and sizes.
 
-Each is a token hold cancel for ring 0.0 with extra fields appended, which Corosync and earlier releases of corosyncd ignore.
+Each is a token hold cancel for ring 0.0 with extra fields appended, which Corosync ignores.
 The layout is in docs/internals/quarantine.md.
 """
 
@@ -48,7 +48,7 @@ class Report(NamedTuple):
 
     sender: int
     uptime: float
-    """Versions up to 1.0.0rc1 end a hold-down when this shows a restart, as for an upgrade."""
+    """Unused, but part of the frame."""
     healthy: float
 
 

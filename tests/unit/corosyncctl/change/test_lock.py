@@ -131,7 +131,9 @@ def test_a_step_that_arrives_after_the_lock_has_passed_on_is_refused(new_lock, m
 @pytest.mark.extensive
 def test_a_running_step_of_a_dead_holder_keeps_the_next_one_out(new_lock, monkeypatch, tmp_path):
     monkeypatch.setattr(lock, "LEASE_SECONDS", 1)
-    with fenced(str(tmp_path / "a/etc")):
+    (tmp_path / "a/etc").mkdir()
+    (tmp_path / "a/etc" / lock.LOCK_FILE).write_text("token holder\n")
+    with fenced(str(tmp_path / "a/etc"), "token"):
         assert "still running" in new_lock().acquire([A])[A].error
 
 

@@ -9,9 +9,10 @@ from corosyncctl import ssh
 from corosyncctl.__main__ import main
 from corosyncctl.change import operations
 from corosyncctl.change.codec import decode, encode
-from corosyncctl.change.hosts import Agents, TargetHost
+from corosyncctl.change.hosts import Agents
 from corosyncctl.change.protocol import HostFailure
 from corosyncctl.commands.agent import HANDLERS
+from corosyncctl.ssh import TargetHost
 from tests.support.checkout import ROOT
 
 RECORDED = [json.loads(line) for line in (ROOT / "tests/data/agent_exchanges_1.0.0rc1.jsonl").read_text().splitlines()]
@@ -47,6 +48,7 @@ def test_check_omits_consequences_without_a_daemon():
         ("stand-alone", {"on": 1}, "on: expected a boolean, got an integer"),
         ("device-inspect", {"host": "a", "port": True}, "port: expected an integer, got a boolean"),
         ("write", {"files": {}, "lock": {"token": "a"}}, "expected a request from another corosyncctl"),
+        ("write", {"files": {}}, "does not hold the cluster lock; use corosyncctl 1.3.0 or later"),
         ("inspect", {"protocol": 2}, "incompatible version"),
     ],
 )

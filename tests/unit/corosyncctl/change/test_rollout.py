@@ -105,7 +105,7 @@ def test_a_command_stops_when_its_lock_is_lost(cluster, monkeypatch, capsys):
 
     monkeypatch.setattr(lock.ClusterLock, "verify", verify)
     assert main(["link", "remove", "1"]) == 1
-    assert cluster.changes() == [("write", 1)]
+    assert cluster.changes() == [("write", 1), ("write", 2), ("write", 3)]
     assert "lock was lost on n2.\nThe change is incomplete" in capsys.readouterr().err
 
 

@@ -4,8 +4,9 @@ import json
 
 import pytest
 
-from corosyncctl.__main__ import main, parser
+from corosyncctl.__main__ import main
 from corosyncctl.commands import local_guard
+from corosyncctl.commands.arguments import parser
 from corosyncctl.device.server import Server
 from corosyncctl.guard import proxmox
 from corosyncctl.guard.facts import Dependents, Pacemaker, PacemakerNode

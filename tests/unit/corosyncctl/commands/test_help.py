@@ -4,7 +4,8 @@ import shlex
 
 import pytest
 
-from corosyncctl.__main__ import COMMANDS, main, parser
+from corosyncctl.__main__ import main
+from corosyncctl.commands.arguments import COMMANDS, parser
 from corosyncctl.commands.help import GROUPS
 from tests.unit.corosyncctl.command_tree import commands
 

@@ -113,14 +113,6 @@ def test_missing_directories_are_created_and_existing_ones_keep_their_mode(tmp_p
     assert [(tmp_path / name).stat().st_mode & 0o777 for name in names] == [0o700, 0o755, 0o755, 0o755]
 
 
-@pytest.mark.extensive
-@pytest.mark.parametrize(("content", "stays"), [("# Installed by corosyncctl.\n", False), ("# Debian's\n", True)])
-def test_our_former_logrotate_rule_makes_way_for_debian_s(tmp_path, content, stays):
-    former = tmp_path / "etc/logrotate.d/corosync"
-    former.parent.mkdir(parents=True)
-    former.write_text(content)
-    assert main(["install", "--root", str(tmp_path), "--yes"]) == 0
-    assert former.exists() == stays
 
 
 @pytest.mark.extensive

@@ -75,7 +75,6 @@ def test_the_commit_token_makes_two_rotations_and_the_representative_starts_the_
     sent = [(receiver, token) for node in cluster.nodes.values() for _, receiver, token in frames(node, CommitToken)]
     commits = sorted((token.token_seq % QUARANTINE_COUNT, token.nodeid, receiver, token.memb_index) for receiver, token in sent)
     assert [seq for seq, *_ in commits] == [2, 4, 6, 7, 8, 9]  # The ``lossy`` capability counts the first rotation twice.
-    # Counting down keeps a 1.0.0rc1 member, which counts up, from expecting answers to its roll calls.
     assert sorted(token.token_seq >> 16 for _, token in sent) == [0xFFFD] * 4 + [0xFFFE, 0xFFFF]
     assert [commit[1:] for commit in commits] == [(1, 2, 1), (2, 3, 2), (3, 1, 3), (1, 2, 3), (2, 3, 3), (3, 1, 3)]
     first = frames(cluster[1], OrfToken)[0][2]

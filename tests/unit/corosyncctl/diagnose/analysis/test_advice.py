@@ -117,7 +117,7 @@ def test_config_sync_is_offered_only_if_it_would_discard_nothing(usual, offered)
 def test_every_warning_in_the_catalog_has_a_finding_or_an_exemption():
     warnings = {name for name, _, level in calls() if level not in ("notice", "info", "debug")} - {"cpg_mcast_requested"}
     accounted = [*" ".join(logged.COVERED.values()).split(), *logged.EXEMPT, *logged.LASTING, *logged.PASSING]
-    assert sorted(accounted) == sorted({*warnings, "realtime_enabled"})  # Daemons up to 1.0.0rc6 log it.
+    assert sorted(accounted) == sorted({*warnings, "realtime_enabled"})  # Stored flight records have it.
     assert logged.COVERED.keys() <= {*IDS, *RULES}
 
 
