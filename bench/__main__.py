@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from bench import chart, command_line, profiler, report
+from bench import command_line, profiler, report
 from bench.figures import COMPILED, SIDES, USUAL, WINDOWS, rows
 from bench.programs import MissingRequirement, compiled
 from bench.run import run
@@ -38,16 +38,9 @@ def main() -> None:
             profiler.record(py_spy, programs, plan.windows[0], options.sched_rr, options.profile)
     table = list(rows(samples, plan.sides))
     report.show(table, facts)
-    if options.chart is not None:
-        window = plan.windows[0]
-        scheduling = "default scheduling" if options.sched_rr == "auto" else f"sched_rr: {options.sched_rr}"
-        title = f"{window.title.capitalize()}; {scheduling}"
-        options.chart.write_text(chart.draw((row for row in table if row.window is window), title))
     if options.json is not None:
         chosen = {
-            name: value
-            for name, value in vars(options).items()
-            if name not in ("json", "chart", "profile", "compiled", "libraries")
+            name: value for name, value in vars(options).items() if name not in ("json", "profile", "compiled", "libraries")
         }
         options.json.write_text(json.dumps(report.as_json(table, facts, chosen), indent=2, ensure_ascii=False) + "\n")
 
@@ -83,9 +76,6 @@ def _options() -> argparse.Namespace:
         help="trials of each side in each setting; the table has median and range (5; quick: 1)",
     )
     command_line.add_scheduling_option(parser)
-    parser.add_argument(
-        "--chart", type=command_line.writable, metavar="FILE", help="draw the ratios of the first ring there, as SVG"
-    )
     parser.add_argument("--json", type=command_line.writable, metavar="FILE", help="write all samples there as well")
     parser.add_argument(
         "--profile",

@@ -106,12 +106,6 @@ class Row:
         ratio = self.ratio
         return ratio if self.figure.is_rate or not ratio else 1 / ratio
 
-    @property
-    def is_tie(self) -> bool:
-        """Whether the ranges of the samples behind ``ratio`` overlap."""
-        own, upstream = self.values.get(COMPILED) or self.values[PURE], self.values[UPSTREAM]
-        return min(own) <= max(upstream) and min(upstream) <= max(own)
-
 
 def rows(samples: Samples, sides: Collection[str]) -> Iterator[Row]:
     """Yield the measured rows in table order."""

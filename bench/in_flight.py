@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import argparse
-import statistics
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
-from bench import command_line, in_flight_chart
+from bench import charts, command_line
 from bench.figures import COMPILED, LAN, OWN_CORES, PURE, SPARE, UPSTREAM
 from bench.programs import Programs, compiled
 from bench.report import ratio_row
@@ -24,6 +23,7 @@ LATENCIES: Final = {
     "a request that the other node answers, µs": ("request", "p50_us"),
 }
 ROUND_TRIPS: Final = 600
+TITLE: Final = "Thousands of 64-byte messages per second"
 
 
 def rate(ring: Cluster, programs: Programs, seconds: float, in_flight: str) -> float:
@@ -32,13 +32,13 @@ def rate(ring: Cluster, programs: Programs, seconds: float, in_flight: str) -> f
     return float(run_load(ring, programs, "throughput", SMALL, seconds, "1", *limit)["per_second"]) / 1000
 
 
-def measure(rings: list[Cluster], programs: Programs, seconds: float, repeats: int) -> in_flight_chart.Curves:
-    """Print one layout's rows, and return its median rates."""
+def measure(rings: list[Cluster], programs: Programs, seconds: float, repeats: int) -> charts.Curves:
+    """Print one layout's rows, and return its rates."""
     curves = {}
     for in_flight in IN_FLIGHT:
         runs = [[rate(ring, programs, seconds, in_flight) for ring in rings] for _ in range(repeats)]
         print(ratio_row(f"{in_flight} in flight, 1,000/s", runs), flush=True)
-        curves[in_flight] = [statistics.median(side) for side in zip(*runs, strict=True)]
+        curves[in_flight] = list(zip(*runs, strict=True))
     for label, (mode, figure) in LATENCIES.items():
         runs = [[run_load(ring, programs, mode, SMALL, ROUND_TRIPS)[figure] for ring in rings] for _ in range(repeats)]
         print(ratio_row(label, runs, digits=0), flush=True)
@@ -50,7 +50,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="bench.in_flight", description=(__doc__ or "").splitlines()[0])
     command_line.add_comparison_options(parser)
     parser.add_argument("--seconds", type=command_line.seconds, default=0.5, help="of each load (0.5)")
-    parser.add_argument("--chart", type=command_line.writable, metavar="FILE", help="draw the curves there, as SVG")
+    parser.add_argument("--chart", type=command_line.writable, metavar="FILE", help="draw the curves there, as SVG or PNG")
     options = parser.parse_args()
     command_line.require_lab()
     sides: dict[str, Path] = {COMPILED if options.compiled else PURE: options.compiled or PACKAGES, UPSTREAM: PACKAGES}
@@ -65,7 +65,7 @@ def main() -> None:
                 print(f"| **{title}** | | | |")
                 panels[title] = measure(rings, programs, options.seconds, options.repeats)
     if options.chart:
-        options.chart.write_text("\n".join(in_flight_chart.draw(panels)))
+        charts.save(charts.curves(TITLE, "Messages in flight", panels, one_scale=True), options.chart)
 
 
 if __name__ == "__main__":

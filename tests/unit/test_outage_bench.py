@@ -1,10 +1,9 @@
 """The arithmetic of the outage benchmark, its table and its chart."""
 
-from xml.etree import ElementTree
-
 import pytest
+from matplotlib.colors import to_hex
 
-from bench.chart import BETTER, WORSE
+from bench.charts import COLOURS, curves
 from bench.pacemaker import chart, results
 from bench.pacemaker.client import Request, read_log
 from bench.pacemaker.results import Run, seconds_without_service
@@ -91,13 +90,19 @@ def test_table_has_the_median_the_range_and_the_fences_of_valid_runs():
     assert line == "| 40 % loss | 3, 2 | 10.0 (9.0–20.0) | 35.0 (30.0–40.0) | | struck | struck in 1, **healthy** in 1 | |"
 
 
+@pytest.mark.extensive
 def test_bars_are_the_medians_in_each_daemons_colour():
-    svg = chart.draw([*(run("corosyncd", outage) for outage in (9, 20, 10)), run("Corosync", 30, healthy=1)])
-    bars = [element for element in ElementTree.fromstring(svg) if element.get("x") == str(chart.LEFT) and element.get("width")]
-    assert {bar.get("fill"): int(bar.get("width")) / chart.SECOND for bar in bars} == {BETTER: 10, WORSE: 30}
-    assert ">10.0 (9.0–20.0)<" in svg
-    assert ">30.0 †<" in svg
-    assert "†" not in chart.draw([run("corosyncd", 9), run("Corosync", 30)])
+    (axes,) = chart.draw([*(run("corosyncd", outage) for outage in (9, 20, 10)), run("Corosync", 30, healthy=1)]).axes
+    assert [(to_hex(bar.get_facecolor()), bar.get_width()) for bar in axes.patches] == [(COLOURS[0], 10), (COLOURS[1], 30)]
+    assert [label.get_text() for label in axes.texts] == ["10.0 (9.0–20.0)", "30.0 †"]
+
+
+@pytest.mark.extensive
+def test_curves_join_the_medians_and_one_scale_fits_the_highest_sample():
+    panels = {"slow": {"1": [[1, 2, 9], [4]], "any": [[5], [6]]}, "fast": {"1": [[1], [1]], "any": [[10, 20, 700], [1]]}}
+    slow, fast = curves("title", "x", panels, one_scale=True).axes
+    assert [list(each.lines[0].get_ydata()) for each in slow.containers] == [[2, 5], [4, 6]]
+    assert slow.get_ylim() == fast.get_ylim() == (0, pytest.approx(700, rel=0.1))
 
 
 def test_chart_needs_both_daemons():
