@@ -24,31 +24,14 @@ CONFIGURE = f"""
 corosyncctl config new {NAME}=127.0.0.1 --output /root/corosync.yaml
 corosyncctl config convert /root/corosync.yaml --output /etc/corosync/corosync.conf
 """
-OLD_UNIT = """
-unit=/etc/systemd/system/corosync.service
-sed '1i# Installed by corosyncctl.
-/^Type=/aRestart=on-failure' /lib/systemd/system/corosync.service >$unit
-systemctl reenable corosync
-"""
-"""A unit such as `corosyncctl install` of 0.1.0 left behind."""
 SERVICES = ("corosync.service", "pacemaker.service")
 
 
-def restart_policy(machine: Machine) -> str:
-    return machine.run("systemctl", "show", "--property=Restart", "--value", "corosync").stdout.strip()
-
-
-def migrate(machine: Machine, *packages: str, previous: bool = False) -> None:
+def migrate(machine: Machine, *packages: str) -> None:
     """Install our package while the distribution's corosync and Pacemaker run, configure it, and power off."""
     machine.boot()
     machine.run("systemctl", "enable", "--now", *SERVICES)
-    if previous:  # The previous release neither replaces an outdated unit nor leaves a failed daemon down.
-        install(machine, *packages)
-    else:
-        machine.run("sh", "-euc", OLD_UNIT)
-        install(machine, *packages)
-        assert restart_policy(machine) == "no"
-        machine.run("rm", "/etc/systemd/system/corosync.service.dpkg-old")
+    install(machine, *packages)
     machine.run("sh", "-euc", CONFIGURE)
     machine.power_off()
 

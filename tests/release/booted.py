@@ -130,7 +130,7 @@ class BootedCluster:
         self.numbers = CLUSTERS[layout]
         self.has_device = ARBITER not in self.numbers
         self.units = [unit for unit in UNITS if self.has_device or unit != "corosync-qdevice"]
-        self.earlier_package, self.current_package = packages.earlier_package(), packages.current_package()
+        self.oldest_package, self.current_package = packages.oldest_package(), packages.current_package()
         self.machines = {}
         """All machines by number, including the arbiter."""
 
@@ -162,7 +162,7 @@ class BootedCluster:
         shutil.copy(AGENTS / "fence_lab", root / "usr/sbin")
         shutil.copy(AGENTS / "Recorded", root / "usr/lib/ocf/resource.d/heartbeat")
         shutil.copytree(packages.corosync_archive(self.release), root / "srv/debian")
-        for file in (self.earlier_package, self.current_package, packages.portable_tool()):
+        for file in (self.oldest_package, self.current_package, packages.portable_tool()):
             shutil.copy(file, root / "root")
         switch = self.folder / f"node{number}/power-off"
         switch.write_text(POWER_OFF.format(name=machine.name))

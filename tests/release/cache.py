@@ -8,13 +8,14 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from corosyncd import OLDEST_RELEASE
 from corosynclab import LabError
 from tests.interop.machine import Machine
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 CACHE = Path(os.environ.get("RELEASE_CACHE") or "/var/cache/corosyncd-release-check")
-PREVIOUS = "2941238"
-"""The early build of 0.1.0 from which upgrades are tested."""
+OLDEST_COMMIT = "767f1723"
+"""The commit of ``corosyncd.OLDEST_RELEASE``, from which upgrades are tested."""
 TIME_LIMIT = 3600
 """Seconds for one download or build."""
 
@@ -87,9 +88,12 @@ def build(name, release, script, source, recipe):
     return cached_by(f"{name}-{release}", (script, recipe), fill)
 
 
-def commit(name):
-    """Return the files of an earlier commit."""
-    return cached_by(f"commit-{name}", name, lambda to: shell('git archive "$COMMIT" | tar -x -C "$TO"', COMMIT=name, TO=to))
+def oldest_release():
+    """Return the files of the oldest release from which one can upgrade."""
+    script = 'git archive "$COMMIT" | tar -x -C "$TO"'
+    folder = cached_by("oldest-release", OLDEST_COMMIT, lambda to: shell(script, COMMIT=OLDEST_COMMIT, TO=to))
+    assert f'\nVERSION = "{OLDEST_RELEASE}"' in (folder / "corosyncd/__init__.py").read_text(), "update OLDEST_COMMIT"
+    return folder
 
 
 def source_files(*pathspecs):

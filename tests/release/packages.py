@@ -1,17 +1,9 @@
 """The software of booted machines: a cluster's root file system, and the packages that they migrate between."""
 
 from tests.interop.packaged import DEBIAN
-from tests.release.cache import CHECKOUT, build, commit, debian, source_files
+from tests.release.cache import CHECKOUT, OLDEST_COMMIT, build, debian, oldest_release, source_files
 
 RELEASE = "bookworm"
-EARLIER = "5be302e9"
-"""The previous release, 1.0.0, whose package conflicts with Corosync's."""
-INTRUSIVE = "953650fe"
-"""1.1.0, whose package deletes Debian's record of the unit, and makes a running Corosync's executable look deleted."""
-SINGLE = ("a56503e3", "15c73cd8")
-"""Builds of 1.0.0rc1 and 1.0.0rc4, whose one package is tied to a minor version of Python."""
-_EARLIER_TIME, _CURRENT_TIME = 1_780_000_000, 1_790_000_000
-"""Fixed build times, so that the order of the versions does not depend on the order in which the cache was filled."""
 PURE = """
 ln -sf /bin/true /usr/bin/dh_strip_nondeterminism  # It only normalises timestamps, and takes a third of the time.
 rm -rf dist
@@ -19,11 +11,11 @@ COROSYNCD_COMPILE=0 DPKG_DEB_COMPRESSOR_TYPE=none packaging/debian/build
 mkdir /root/dist
 mv dist/corosyncd_*.deb /root/dist
 """
-COMPILED = f"""
+COMPILED = """
 apt-get update
 apt-get build-dep --yes ./packaging
 rm -rf dist
-SOURCE_DATE_EPOCH={_CURRENT_TIME} packaging/debian/build
+packaging/debian/build
 cp -r dist /root
 cd /root/dist
 lintian --allow-root --fail-on none *.dsc *.deb >lintian.txt
@@ -49,12 +41,15 @@ def root_file_system(name="cluster", services=(), release=RELEASE):
     return debian(name, release, (*DEBIAN, *tools, *libraries, *services))
 
 
-def earlier_package(name=EARLIER):
-    """Return the pure package of a commit."""
-    (package,) = build(
-        f"pure-package-{name}", RELEASE, f"export SOURCE_DATE_EPOCH={_EARLIER_TIME}{PURE}", commit(name), name
-    ).iterdir()
+def oldest_package():
+    """Return the pure package of the oldest release from which one can upgrade."""
+    (package,) = build("oldest-pure-package", RELEASE, PURE, oldest_release(), OLDEST_COMMIT).iterdir()
     return package
+
+
+def oldest_dist(release):
+    """Return the output of ``make deb`` for that release."""
+    return build("oldest-package", release, COMPILED, oldest_release(), OLDEST_COMMIT)
 
 
 def current_package(release=RELEASE):

@@ -9,8 +9,6 @@ from tests.release import packages
 
 PORTABLE = "/root/corosyncctl"
 ROLL_BACK = "apt-get remove -y corosyncd"
-FORMER_ROLL_BACK = "apt-get install -y -o Dpkg::Options::=--force-confold corosync"
-"""The command for 1.0.0 and earlier."""
 
 
 def restart(program, mode, command=None):

@@ -89,13 +89,12 @@ def test_each_pass_keeps_every_write_and_moves_the_primary_at_most_once(database
         playbook.play(cluster, tmp_path / "first-play.txt")
         assert playbook.play(cluster, tmp_path / "second-play.txt") == [0, 0, 0]
 
-    downgrade = f"apt-get install -y --allow-downgrades /root/{cluster.earlier_package.name}"
+    downgrade = f"apt-get install -y --allow-downgrades /root/{cluster.oldest_package.name}"
     restart_all(database, PORTABLE, mode, downgrade, tmp_path / "downgrade.txt")
-    check_daemons(cluster, cluster.earlier_package)
-    shell(cluster[2], "apt-get purge -y corosync")  # Its return is then a new installation here, and an upgrade elsewhere.
+    check_daemons(cluster, cluster.oldest_package)
     if mode:
-        upgrade = f"apt-get install -y /root/{cluster.current_package.name} corosync"
-        restart_all(database, PORTABLE, mode, upgrade, tmp_path / "upgrade.txt")
+        upgrade = f"apt-get install -y /root/{cluster.current_package.name}"
+        restart_all(database, "corosyncctl", mode, upgrade, tmp_path / "upgrade.txt")
     else:
         install_and_restart(database, mode, tmp_path / "upgrade.txt")
     check_daemons(cluster, cluster.current_package)

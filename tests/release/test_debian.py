@@ -7,12 +7,14 @@ from contextlib import contextmanager
 
 import pytest
 
+from corosyncd import OLDEST_RELEASE, VERSION
 from corosynclab import wait_until
 from tests.interop.machine import NAME, Machine
-from tests.interop.packaged import DEBIAN, SERVICES, STOCK, enabled, install, migrate, restart_policy, running, wait_online
+from tests.interop.packaged import DEBIAN, SERVICES, STOCK, enabled, install, migrate, running, wait_online
 from tests.interop.test_package import *  # noqa: F403 - its tests, which use the fixture ``installed`` of this module
 from tests.release import packages
-from tests.release.cache import CHECKOUT, PREVIOUS, TIME_LIMIT, build, commit, debian
+from tests.release.booted import shell
+from tests.release.cache import CHECKOUT, TIME_LIMIT, debian
 
 pytestmark = pytest.mark.timeout(2 * TIME_LIMIT)
 
@@ -50,6 +52,14 @@ printf 'logging {\n to_syslog: yes\n to_logfile: yes\n logfile: /var/log/corosyn
 printf 'system {\n state_dir: /srv/state\n}\n' >>corosync.conf
 """
 """A quorum device, an unprivileged client, paths of the administrator's choice, and a drop-in that needs CAP_SYS_ADMIN."""
+AGE_PACKAGES = f"sed -i '/^Package: corosyncd/,/^$/s/{OLDEST_RELEASE}+git/1.2.0+git/g' /var/lib/dpkg/status"
+AGE_DAEMON = f"""
+file=/usr/lib/corosyncd/lib/common/corosyncd/__init__.py
+sed -i.orig 's/^VERSION = .*/VERSION = "1.2.0"/' $file
+systemctl restart {" ".join(SERVICES)}
+mv $file.orig $file
+"""
+"""These make the installed packages, or only the running daemon, pass for a release that is too old."""
 
 
 @pytest.fixture(scope="module", params=["bookworm", "trixie"])
@@ -175,53 +185,70 @@ def test_metrics_unit_is_disabled_and_works_with_the_recommended_packages(instal
         )
 
 
-def test_upgrade_from_the_previous_package_keeps_configuration_and_state(release, dist):
-    previous = build("previous-package", release, "packaging/debian/build; cp -r dist /root", commit(PREVIOUS), PREVIOUS)
-    files = ("sh", "-euc", "sha256sum /etc/corosync/authkey /etc/corosync/corosync.conf /var/lib/corosync/ringid_1")
-    with stocked(release, dist) as node:
-        shutil.copy(*previous.glob("*.deb"), node.root / "root/corosyncd-previous.deb")
-        migrate(node, "/root/corosyncd-previous.deb", previous=True)
-        node.boot()
-        wait_online(node)
-        daemon, stored = running(node), node.run(*files).stdout
-        record = node.run("sh", "-c", "cat /var/lib/corosync/fdata-events-*").stdout
-        assert "the running daemon is still the old version" in install(node, *BOTH, "corosync")
-        assert restart_policy(node) == "no"
-        node.run("corosync-cfgtool", "-R", check=False)  # The old daemon may refuse, but must survive the new files.
-        assert node.run("corosyncctl", "status").stdout.startswith("cluster")
-        assert (running(node), node.run(*files).stdout, enabled(node)) == (daemon, stored, "enabled")
-        assert node.run("dpkg", "--verify", "corosyncd").stdout == ""
-        node.run("systemctl", "restart", *SERVICES)
-        wait_online(node)
-        assert running(node) != daemon
-        assert record
-        assert record in node.run("sh", "-c", "cat /var/lib/corosync/fdata-events-*").stdout
-        node.run("corosyncctl", "reload")
+@pytest.fixture(scope="module")
+def on_oldest(release, dist):
+    """A machine with both packages of the oldest supported release, which are also in /root/previous."""
+    with stocked(release, dist) as machine:
+        shutil.copytree(packages.oldest_dist(release), machine.root / "root/previous")
+        migrate(machine, *(f"/root/previous/{path.name}" for path in machine.root.glob("root/previous/*.deb")))
+        yield machine
 
 
-@pytest.mark.parametrize("release", ["bookworm"], indirect=True)
-@pytest.mark.parametrize("earlier", [*packages.SINGLE, "da2a78a2", "abd02701", packages.EARLIER])
-def test_daemon_of_an_earlier_package_survives_the_replacement_of_its_modules(release, dist, earlier):
+def running_version(node):
+    return node.run("corosync-cmapctl", "-g", "runtime.daemon.version").stdout.split()[-1]
+
+
+def test_upgrade_and_rollback_keep_the_daemon_its_configuration_and_its_state(on_oldest):
     def journal():
-        return node.run("journalctl", "--boot", "--unit=corosync").stdout
+        return shell(node, "journalctl --sync; journalctl --boot --unit=corosync")
 
-    with stocked(release, dist) as node:
-        shutil.copy(packages.earlier_package(earlier), node.root / "root/corosyncd-previous.deb")
-        migrate(node, "/root/corosyncd-previous.deb")
+    files = "sha256sum /etc/corosync/authkey /etc/corosync/corosync.conf /var/lib/corosync/ringid_1"
+    with Machine(on_oldest.root) as node:
         node.boot()
         wait_online(node)
-        daemon = running(node)
-        assert "slower pure Python" not in install(node, *BOTH, "corosync")
-        rules = {path.name: "corosyncctl" in path.read_text() for path in node.root.glob("etc/logrotate.d/*corosync*")}
-        assert rules == {"00-corosyncd": True, "corosync": False}
-        node.run("sh", "-ec", "corosyncctl reload; corosyncctl reopen-logs; kill -KILL $(pgrep --full '^corosyncd: .*cmap')")
-        wait_until(lambda: "Engine cmap is back" in journal(), "the engine's restart", journal)
-        assert running(node) == daemon
+        for archives, version in ((" ".join(BOTH), VERSION), ("/root/previous/*.deb", OLDEST_RELEASE)):
+            daemon, stored = running(node), shell(node, files)
+            record = shell(node, "cat /var/lib/corosync/fdata-events-*")
+            output = shell(node, f"apt-get install --yes --no-remove --allow-downgrades {archives}")
+            assert "the running daemon is still the old version" in output
+            assert (running(node), shell(node, files), enabled(node)) == (daemon, stored, "enabled")
+            assert shell(node, "dpkg --verify corosyncd corosyncd-compiled") == ""
+
+            restarts = journal().count("Engine cmap is back")
+            shell(node, "corosyncctl status; corosyncctl reload; corosyncctl reopen-logs")
+            shell(node, "kill -KILL $(pgrep --full '^corosyncd: .*cmap')")
+            wait_until(lambda before=restarts: journal().count("Engine cmap is back") > before, "the engine's restart", journal)
+            assert running(node) == daemon
+
+            node.run("systemctl", "restart", *SERVICES)
+            wait_online(node)
+            assert running_version(node) == version
+            assert record
+            assert record in shell(node, "cat /var/lib/corosync/fdata-events-*")
         assert "Traceback" not in journal()
-        node.power_off()
+        assert journal().count("corosyncd runs compiled") == 3
+
+
+@pytest.mark.parametrize(
+    ("ageing", "refusal"),
+    [
+        (AGE_PACKAGES, f"cannot upgrade from 1.2.0; first upgrade to {OLDEST_RELEASE}"),
+        (AGE_DAEMON, f"version 1.2.0 is still running; first restart the daemon with {OLDEST_RELEASE} installed"),
+    ],
+    ids=["package", "daemon"],
+)
+def test_an_older_release_is_refused_before_anything_changes(on_oldest, ageing, refusal):
+    state = "dpkg-query --show --showformat='${Status} ${Version}\\n' corosyncd corosyncd-compiled; dpkg-divert --list"
+    with Machine(on_oldest.root) as node:
         node.boot()
+        shell(node, ageing)
         wait_online(node)
-        assert "corosyncd runs compiled" in journal()
+        before = running(node), shell(node, state)
+        for command in (("apt-get", "install", "--yes", "--no-remove", *BOTH), ("dpkg", "--install", BOTH[1])):
+            done = node.run(*command, check=False)
+            assert (done.returncode != 0, refusal in done.stdout + done.stderr) == (True, True), done
+            assert (running(node), shell(node, state)) == before
+            assert shell(node, "dpkg --verify corosyncd corosyncd-compiled") == ""
 
 
 def test_the_portable_tool_accepts_an_encrypted_cluster_on_a_host_without_our_libraries(release, dist):

@@ -2,7 +2,7 @@
 
 import shutil
 
-from corosyncd import VERSION
+from corosyncd import OLDEST_RELEASE, VERSION
 from tests.release import packages
 from tests.release.guests.suite import Suite
 
@@ -26,14 +26,11 @@ class Migration(Suite):
     daemon = "corosync"
 
     def test_migration_upgrade_and_rollback(self, cluster, admin):
-        distribute(cluster, packages.earlier_package())
+        distribute(cluster, packages.oldest_package())
         admin.does("/root/dist/corosyncctl config check")
         admin.does(INSTALL)
-        (earlier,) = daemons(cluster)
-        assert earlier not in ("", VERSION)
+        assert daemons(cluster) == {OLDEST_RELEASE}
 
-        shutil.copytree(packages.corosync_archive(), cluster.folder / "debian")
-        cluster.each("apt-get update")
         distribute(cluster, packages.current_package())
         admin.does(INSTALL)
         assert daemons(cluster) == {VERSION}

@@ -18,7 +18,6 @@ from corosynclab import DEADLINE
 from tests.release.booted import Command, booted_cluster, shell
 from tests.release.cache import TIME_LIMIT
 from tests.release.restarts import (
-    FORMER_ROLL_BACK,
     PORTABLE,
     ROLL_BACK,
     check_daemons,
@@ -141,13 +140,13 @@ def test_corosync_is_migrated_upgraded_downgraded_and_rolled_back(on_corosync, l
     cluster = on_corosync
     with attributes(cluster, STANDBY[layout]):
         since = now()
-        for package in (cluster.earlier_package, cluster.current_package, cluster.earlier_package):
+        for package in (cluster.oldest_package, cluster.current_package, cluster.oldest_package):
             command = f"apt-get install -y --allow-downgrades --install-recommends /root/{package.name}"
             with rolling_restart(cluster, mode):
                 succeed(type_in(restart_beside_standby(PORTABLE, mode, command)))
             check_daemons(cluster, package)
         with rolling_restart(cluster, mode):
-            succeed(type_in(restart_beside_standby(PORTABLE, mode, FORMER_ROLL_BACK)))
+            succeed(type_in(restart_beside_standby(PORTABLE, mode, ROLL_BACK)))
         check_rolled_back(cluster)
         assert {host for host, _ in cluster.events("start", since=since)} <= {"node1"}, "a node in standby ran the resource"
 
