@@ -8,6 +8,7 @@ from itertools import groupby
 from typing import Any
 
 from bench.figures import Row
+from corosyncctl.tool import aligned
 
 
 def show(rows: Sequence[Row], conditions: Mapping[str, str]) -> None:
@@ -17,14 +18,13 @@ def show(rows: Sequence[Row], conditions: Mapping[str, str]) -> None:
     for window, group in groupby(rows, key=lambda row: row.window):
         lines.append([f"**{window.title}**", *[""] * (len(sides) + 1)])
         lines += map(_cells, group)
-    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    lines.insert(1, ["-" * widths[0], *("-" * (width - 1) + ":" for width in widths[1:])])
-    for label, *cells in lines:
-        values = (f"{cell:>{width}}" for cell, width in zip(cells, widths[1:], strict=True))
-        print(f"| {label:{widths[0]}} | {' | '.join(values)} |")
+    head, *body = aligned(lines, right=range(1, len(lines[0])))
+    rule = ["-" * len(head[0]), *("-" * (len(cell) - 1) + ":" for cell in head[1:])]
+    for line in (head, rule, *body):
+        print(f"| {' | '.join(line)} |")
     print()
-    for name, value in conditions.items():
-        print(f"{name:{max(map(len, conditions))}}  {value}")
+    for name, value in aligned(list(conditions.items())):
+        print(f"{name}  {value}".rstrip())
 
 
 def as_json(rows: Iterable[Row], conditions: Mapping[str, str], options: Mapping[str, Any]) -> dict[str, Any]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import os
 import sys
-import time
 from contextlib import nullcontext
 from typing import Final
 
@@ -13,7 +12,7 @@ from coroipc.errors import AccessDenied, CorosyncError, LibraryError, SecurityEr
 from corosyncctl.commands.arguments import MULTI_STEP, common_options, parse
 from corosyncctl.hangup import outliving_terminal
 from corosyncctl.startup import command_line
-from corosyncctl.tool import FAILURE, UNREACHABLE, Failed, printable_lines
+from corosyncctl.tool import FAILURE, UNREACHABLE, Failed, polling, printable_lines
 from corosyncd.extras import needs
 
 BUSY_SECONDS: Final = 10.0
@@ -35,17 +34,13 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def _run(options: argparse.Namespace) -> int:
-    deadline = time.monotonic() + BUSY_SECONDS
-    while True:
+    for _ in polling(BUSY_SECONDS, RETRY_SECONDS):
         try:
             with needs("ctl"):
                 status: int = options.run(options)
             return status
         except TryAgain as error:  # The daemon is synchronising a new membership, so the command had no effect.
-            if time.monotonic() > deadline:
-                print(f"corosyncctl: {error}", file=sys.stderr)
-                return UNREACHABLE
-            time.sleep(RETRY_SECONDS)
+            busy = error
         except CorosyncError as error:
             print(f"corosyncctl: {explain(error)}", file=sys.stderr)
             return UNREACHABLE if isinstance(error, (LibraryError, SecurityError, AccessDenied)) else FAILURE
@@ -55,6 +50,8 @@ def _run(options: argparse.Namespace) -> int:
         except OSError as error:  # For example, a file argument is missing or not writable.
             print(f"corosyncctl: {error.filename or 'the system'}: {error.strerror}", file=sys.stderr)
             return FAILURE
+    print(f"corosyncctl: {busy}", file=sys.stderr)
+    return UNREACHABLE
 
 
 def explain(error: CorosyncError) -> str:

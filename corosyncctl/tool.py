@@ -1,13 +1,14 @@
-"""Errors, exit statuses and text formatting that all commands share."""
+"""Errors, exit statuses, polling and text formatting that all commands share."""
 
 from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from typing import Final, TypeVar
 
 from coroipc.errors import TryAgain
+from corosyncd.escaping import printable as printable
 
 T = TypeVar("T")
 
@@ -25,6 +26,15 @@ class Failed(Exception):
         self.status = status
 
 
+def polling(seconds: float, interval: float) -> Iterator[None]:
+    """Yield immediately, and again after each pause of ``interval``, until an iteration has ended after ``seconds``."""
+    deadline = time.monotonic() + seconds
+    yield
+    while time.monotonic() < deadline:
+        time.sleep(interval)
+        yield
+
+
 def retry_while_busy(ask: Callable[[], T], attempts: int) -> T:
     """Call ``ask`` up to ``attempts`` times, a second apart, while it raises TryAgain. The last attempt's error propagates."""
     for _ in range(attempts - 1):
@@ -35,16 +45,15 @@ def retry_while_busy(ask: Callable[[], T], attempts: int) -> T:
     return ask()
 
 
-def printable(text: str) -> str:
-    """Escape control characters, so that text from a file or another node cannot control the terminal."""
-    if text.isprintable():
-        return text
-    return "".join(letter if letter.isprintable() else ascii(letter)[1:-1] for letter in text)
-
-
 def printable_lines(text: str) -> str:
     """Escape control characters other than line breaks."""
-    return "\n".join(map(printable, text.split("\n")))
+    return printable(text, keep="\n")
+
+
+def aligned(rows: Sequence[Sequence[str]], right: Container[int] = ()) -> list[list[str]]:
+    """Pad each cell to the width of its column. ``right`` has the indexes of the right-aligned columns."""
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return [[(cell.rjust if at in right else cell.ljust)(widths[at]) for at, cell in enumerate(row)] for row in rows]
 
 
 def listed(names: Iterable[str], limit: int = 4) -> str:

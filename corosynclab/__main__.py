@@ -17,7 +17,6 @@ from types import FrameType
 from typing import Final, NoReturn
 
 from corosyncd.extras import needs
-from corosyncd.interrupts import reraise_lost_interrupts
 
 with needs("daemon"):
     from corosynclab.lab import Lab
@@ -167,7 +166,6 @@ def main() -> int:
     options = parser.parse_args()
     with suppress(ImportError):
         import readline  # noqa: F401  # Gives input() its history.
-    reraise_lost_interrupts()
     # A shell starts background jobs with SIGINT ignored, so install a handler for it too.
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # nohup ignores it.

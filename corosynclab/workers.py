@@ -8,13 +8,13 @@ from __future__ import annotations
 import ctypes
 import os
 import signal
+import sys
 import traceback
 from collections.abc import Callable, Generator, Mapping
 from functools import partial
 from typing import Final, TypeVar
 
-from corosyncd import process_pool
-from corosyncd.interrupts import reraise_lost_interrupts
+from corosyncsim import process_pool
 
 K = TypeVar("K")
 R = TypeVar("R")
@@ -33,7 +33,12 @@ def interrupt_once() -> None:
             signal.signal(number, lambda *_: None)
         raise KeyboardInterrupt
 
-    reraise_lost_interrupts()
+    def discarded(unraisable: sys.UnraisableHookArgs) -> None:
+        sys.__unraisablehook__(unraisable)
+        if unraisable.exc_type is KeyboardInterrupt:  # It hit a finalizer, so no cleanup has begun.
+            interrupt_once()
+
+    sys.unraisablehook = discarded
     for number in numbers:
         signal.signal(number, interrupt)
 

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from coroipc.caller import BlockingCaller
 from coroipc.errors import AccessDenied, CorosyncError, Exist, TimedOut, TryAgain
 from coroipc.layouts import decode, encode
+from corosyncctl.tool import polling
 from libcpg import ConfigurationChange, Cpg, Deliver
 from libcpg.messages import PingRequest, PingResponse
 
@@ -60,18 +61,17 @@ class Probe:
         return self._wait_for_ping(self._read_only, deadline)
 
     def _wait_for_ping(self, caller: BlockingCaller, deadline: float) -> float:
-        while (started := self._started) is not None:
+        if (started := self._started) is None:
+            return 0.0
+        for _ in polling(deadline - time.monotonic(), _POLL_SECONDS):
             with suppress(TryAgain, TimedOut):
                 delivered = decode(PingResponse, caller.call(encode(PingRequest()), _CALL_SECONDS)).delivered
                 if self._pings_before is None:
                     self._pings_before = delivered
                 elif delivered != self._pings_before:
                     self._started = None
-                    break
-            if time.monotonic() >= deadline:
-                return time.monotonic() - started
-            time.sleep(_POLL_SECONDS)
-        return 0.0
+                    return 0.0
+        return time.monotonic() - started
 
     def _wait_for_message(self, deadline: float) -> float:
         while self._started is not None:

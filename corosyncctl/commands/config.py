@@ -14,7 +14,7 @@ from corosyncctl.change.options import add_common_arguments
 from corosyncctl.cluster.encryption import STATE_IT, UNSTATED, encrypts_by_default
 from corosyncctl.cluster.in_force import in_force, quorum_contradiction
 from corosyncctl.commands import new_cluster
-from corosyncctl.tool import counted, printable
+from corosyncctl.tool import aligned, counted, printable
 from corosyncd.config import redaction, source
 from corosyncd.config.differences import Difference, comparable, differences
 from corosyncd.config.document import read_document
@@ -150,9 +150,8 @@ def _diff(options: argparse.Namespace) -> int:
     else:
         table = [("", *_short(files))]
         table += [(row.key, *(value or "-" for value in values)) for row, values in zip(rows, shown, strict=True)]
-        widths = [max(len(line[column]) for line in table) for column in range(len(files) + 1)]
-        for line in table:
-            print(printable("  ".join(f"{word:{width}}" for word, width in zip(line, widths, strict=True)).rstrip()))
+        for line in aligned(table):
+            print(printable("  ".join(line).rstrip()))
     return BAD if rows else 0
 
 

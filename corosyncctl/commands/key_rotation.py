@@ -7,7 +7,6 @@ rolled back.
 from __future__ import annotations
 
 import signal
-import time
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
@@ -23,7 +22,7 @@ from corosyncctl.cluster.encryption import fingerprint_in_force, fingerprint_of
 from corosyncctl.cluster.reload import reload_cluster, table
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
 from corosyncctl.ssh import TargetHost
-from corosyncctl.tool import Failed, printable
+from corosyncctl.tool import Failed, polling, printable
 from corosyncd.config.problems import Outcome
 from corosyncd.knet.key import LARGEST_KEY
 
@@ -146,13 +145,11 @@ def _activate(loaded: Outcome) -> bool:
     """Reload, and wait until the key of ``loaded`` is in force. Return False for Corosync, which cannot report it."""
     if failed := [result for result in reload_cluster() if result.failed]:
         raise Unfinished(table(failed))
-    deadline = time.monotonic() + CHANGE_SECONDS
-    while time.monotonic() < deadline:
+    for _ in polling(CHANGE_SECONDS, POLL_SECONDS):
         with suppress(TryAgain), time_limit(ANSWER_SECONDS):
             fingerprint = fingerprint_in_force()
             if fingerprint in (None, fingerprint_of(loaded)):
                 return fingerprint is not None
-        time.sleep(POLL_SECONDS)
     raise Unfinished("The ring has not switched keys: a member read a different key file, cipher or hash. The log names it.")
 
 

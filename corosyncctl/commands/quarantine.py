@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import time
 from contextlib import suppress
 from typing import Final
 
@@ -14,7 +13,7 @@ from corosyncctl.cluster.snapshot import ANSWER_SECONDS, SCHEMA, ObservedNode, S
 from corosyncctl.cluster.verdict import WARNING
 from corosyncctl.diagnose.analysis.ring import quarantines
 from corosyncctl.diagnose.collect.observe import of_snapshot
-from corosyncctl.tool import Failed, listed
+from corosyncctl.tool import Failed, listed, polling
 from corosyncd.icmap.runtime_keys import RELEASE_KEY
 from libcmap import Cmap, Map
 
@@ -71,12 +70,9 @@ def _release(options: argparse.Namespace) -> int:
 
 
 def _wait_released(statistics: Cmap, node: ObservedNode) -> None:
-    deadline = time.monotonic() + RELEASE_SECONDS
-    while True:
+    for _ in polling(RELEASE_SECONDS, POLL_SECONDS):
         with suppress(TryAgain):  # The node is joining. Retrying the whole command would report that it is not quarantined.
             entry = read(statistics, node.id)
             if entry is None or not entry.held:
                 return
-        if time.monotonic() > deadline:
-            raise Failed(f"{node.name} is still quarantined after {RELEASE_SECONDS:g} s; see corosyncctl events")
-        time.sleep(POLL_SECONDS)
+    raise Failed(f"{node.name} is still quarantined after {RELEASE_SECONDS:g} s; see corosyncctl events")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-import time
 from collections.abc import Iterable
 from typing import Any, Final
 
@@ -19,7 +18,7 @@ from corosyncctl.diagnose.analysis.vote_advice import why_expected_votes_stay
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.guard.judge import judge
 from corosyncctl.guard.steps import Expect
-from corosyncctl.tool import FAILURE, Failed, counted, listed
+from corosyncctl.tool import FAILURE, Failed, counted, listed, polling
 from libvotequorum import Votequorum
 
 ESTIMATES: Final = {
@@ -107,13 +106,11 @@ def _preview(snapshot: Snapshot, options: argparse.Namespace) -> int:
 
 def decided() -> None:
     """Wait until the quorum state matches the votes. A change takes effect only once the ring has delivered it."""
-    deadline = time.monotonic() + DECISION_SECONDS
-    while True:
+    for _ in polling(DECISION_SECONDS, POLL_SECONDS):
         snapshot = take()
         votes = snapshot.votes
-        if votes is None or snapshot.quorate == (votes.total >= votes.needed) or time.monotonic() > deadline:
+        if votes is None or snapshot.quorate == (votes.total >= votes.needed):
             return
-        time.sleep(POLL_SECONDS)
 
 
 def partition_of(snapshot: Snapshot) -> Partition:

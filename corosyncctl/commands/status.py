@@ -14,6 +14,7 @@ from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.diagnose.model import findings
 from corosyncctl.diagnose.model.findings import Finding
+from corosyncctl.tool import aligned
 
 Row = tuple[str, ...]
 RED: Final = "\x1b[31m{}\x1b[0m"
@@ -94,10 +95,7 @@ def _device_row(snapshot: Snapshot) -> Row:
 
 
 def _aligned(rows: Sequence[Row]) -> Iterator[str]:
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    for row in rows:
-        name, votes, *texts = (cell.ljust(width) for cell, width in zip(row, widths, strict=True))
-        yield "  ".join((name, votes.strip().rjust(widths[1]), *texts)).rstrip()
+    return ("  ".join(row).rstrip() for row in aligned(rows, right=[1]))
 
 
 def _link(snapshot: Snapshot, node: ObservedNode, link: ObservedLink) -> str:

@@ -12,7 +12,6 @@ import shutil
 import socket
 import subprocess
 import tempfile
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -22,7 +21,7 @@ from corosyncctl.change.protocol import Message
 from corosyncctl.cluster.programs import NoReply, brief, run
 from corosyncctl.device import operations, probe
 from corosyncctl.host import init_system
-from corosyncctl.tool import Failed
+from corosyncctl.tool import Failed, polling
 from corosyncd.environment import for_tools
 
 SERVICE: Final = "corosync-qdevice"
@@ -209,11 +208,8 @@ def stop(*, forget: bool) -> None:
         init_system.retire(SERVICE)
     with suppress(Failed):
         _run("corosync-qdevice-tool", "-H")  # It may have been started by hand.
-    deadline = time.monotonic() + PROGRAM_SECONDS
-    while _status():
-        if time.monotonic() > deadline:
-            raise Failed(f"{SERVICE} is still running")
-        time.sleep(0.1)
+    if all(_status() for _ in polling(PROGRAM_SECONDS, 0.1)):
+        raise Failed(f"{SERVICE} is still running")
     if forget:
         shutil.rmtree(DATABASE, ignore_errors=True)
 

@@ -22,7 +22,7 @@ from corosyncctl.cluster import units
 from corosyncctl.cluster.programs import NoReply, output_of, reply_of
 from corosyncctl.cluster.snapshot import time_limit
 from corosyncctl.host import dlm, init_system, pacemaker, sbd
-from corosyncctl.tool import Failed, listed
+from corosyncctl.tool import Failed, listed, polling
 from corosyncd import sbd_processes
 from corosyncd.environment import for_tools
 from libcfg import Cfg, ShutdownFlag
@@ -60,11 +60,8 @@ def shut_down_and_wait(*, ask_clients: bool) -> None:
     except Busy:
         raise Failed("a client objects to the shutdown; stop it on this node first") from None
     # sbd stops with the daemon, but not in order with it. A start would cancel its stop.
-    deadline = time.monotonic() + EXIT_SECONDS
-    while not _is_named_instance() and init_system.is_active(sbd.SERVICE):
-        if time.monotonic() > deadline:
-            raise Failed("sbd has not stopped with the daemon; see journalctl -u sbd")
-        time.sleep(0.2)
+    if not _is_named_instance() and all(init_system.is_active(sbd.SERVICE) for _ in polling(EXIT_SECONDS, 0.2)):
+        raise Failed("sbd has not stopped with the daemon; see journalctl -u sbd")
 
 
 def require_released() -> None:

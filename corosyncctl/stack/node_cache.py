@@ -9,11 +9,10 @@ from __future__ import annotations
 
 import ctypes
 import re
-import time
 from typing import Final
 
 from corosyncctl.cluster.programs import output_of, reply_of
-from corosyncctl.tool import Failed
+from corosyncctl.tool import Failed, polling
 
 PURGE_SECONDS: Final = 10.0
 _POLL_SECONDS: Final = 0.1
@@ -41,11 +40,8 @@ def purge(node: int) -> None:
             or library.pcmk_ipc_purge_node(connection, None, ctypes.c_uint32(node))
         ):
             raise Failed(f"cannot reach Pacemaker's controller: {library.pcmk_rc_str(error).decode(errors='replace')}")
-        deadline = time.monotonic() + PURGE_SECONDS
-        while _may_be_cached(node):
-            if time.monotonic() > deadline:
-                raise Failed(f"Pacemaker's controller still has node {node} after {PURGE_SECONDS:g} s; see crm_node --list")
-            time.sleep(_POLL_SECONDS)
+        if all(_may_be_cached(node) for _ in polling(PURGE_SECONDS, _POLL_SECONDS)):
+            raise Failed(f"Pacemaker's controller still has node {node} after {PURGE_SECONDS:g} s; see crm_node --list")
     finally:
         library.pcmk_free_ipc_api(connection)
 

@@ -7,6 +7,7 @@ from typing import NamedTuple, cast
 
 from corosyncd.config.redaction import Secrets
 from corosyncd.config.settings import DaemonSettings, KnetSettings
+from corosyncd.escaping import printable
 from corosyncd.icmap.values import Value
 
 STATUS_LOGGING = 7
@@ -50,8 +51,7 @@ class Problem:
     def __str__(self) -> str:
         """Format the problem as ``file:line:column: key: message``."""
         place = str(Place(self.file, self.line, self.column))
-        line = f"{place}: {self.key}: {self.message}" if self.key else f"{place}: {self.message}"
-        return "".join(letter if letter.isprintable() else ascii(letter)[1:-1] for letter in line)
+        return printable(f"{place}: {self.key}: {self.message}" if self.key else f"{place}: {self.message}")
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,8 +7,7 @@ stays ``010``. Aliases, tags and multiple documents are rejected, so the result 
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterator
-from contextlib import suppress
+from collections.abc import Container
 from typing import Any
 
 import yaml
@@ -17,10 +16,8 @@ from corosyncd.config.problems import Place, Problems
 from corosyncd.config.tree import MAXIMUM_ENTRIES, TOO_MANY_ENTRIES, Mapping, Node, Scalar, Sequence, Span
 
 MAXIMUM_DEPTH = 16
-LARGE_FILE = 128 << 10
-"""The size in characters above which a file is parsed by libyaml, which is much faster but has less helpful error messages."""
-_NOT_PLAIN = re.compile(r"[^\n -~]|^[^#\n]*[\[{?]", re.MULTILINE)
-"""Matches what the two parsers may read differently: tabs, other unusual characters, flow style and explicit keys."""
+MAXIMUM_SIZE = 512 << 10
+"""The size limit in bytes. The ring waits while a reload parses the file, which takes about a second at worst."""
 _BLANKS = re.compile(r"[ \t]*")
 
 # The opening and closing lines of a corosync.conf section. A file that is invalid YAML and has both is probably a corosync.conf.
@@ -69,6 +66,8 @@ def parse(path: str, data: bytes, problems: Problems) -> Mapping:
     """Parse a file's contents into a tree, reporting errors to ``problems``. Invalid YAML gives an empty mapping."""
     problems.add_source(data)
     try:
+        if len(data) > MAXIMUM_SIZE:
+            raise _Refused(Place(path), f"the file is larger than {MAXIMUM_SIZE >> 10} KiB; shorten its comments")
         root = _Builder(path, data.decode("utf-8"), problems).document()
         if isinstance(root, Scalar) and root.plain and not root.text:
             return Mapping([], root.place)
@@ -100,16 +99,6 @@ def parse(path: str, data: bytes, problems: Problems) -> Mapping:
     return Mapping([], Place(path))
 
 
-def _events(text: str) -> tuple[type[Any], Iterator[Any]]:
-    """Return the loader and its events. The ring waits for a reload, so a plain and valid file gets the faster libyaml too."""
-    if yaml.__with_libyaml__ and len(text) > LARGE_FILE:
-        return yaml.CBaseLoader, yaml.parse(text, Loader=yaml.CBaseLoader)
-    if yaml.__with_libyaml__ and not _NOT_PLAIN.search(text):
-        with suppress(yaml.YAMLError):
-            return yaml.CBaseLoader, iter(list(yaml.parse(text, Loader=yaml.CBaseLoader)))
-    return _Loader, yaml.parse(text, Loader=_Loader)
-
-
 class _Builder:
     """Turns parser events into nodes."""
 
@@ -117,10 +106,8 @@ class _Builder:
         self._path = path
         self._problems = problems
         self._entries = 0
-        loader, self._events = _events(text)
+        self._events = yaml.parse(text, Loader=_Loader)
         self._text = text
-        # libyaml does not count a byte order mark in its character offsets.
-        self._uncounted = int(loader is not _Loader and text.startswith("\ufeff"))
 
     def document(self) -> Node:
         """Return the root of the stream's only document. An empty stream gives an empty scalar."""
@@ -139,7 +126,7 @@ class _Builder:
 
     def _span(self, event: Any) -> Span:
         """Return an event's span, excluding the line breaks that end a block scalar."""
-        start, end = event.start_mark.index + self._uncounted, event.end_mark.index + self._uncounted
+        start, end = event.start_mark.index, event.end_mark.index
         return start, start + len(self._text[start:end].rstrip(" \t\r\n"))
 
     def _collection_span(self, opening: Any, closing: Any, last: Node | None) -> Span:

@@ -14,10 +14,11 @@ find = ctypes.CDLL.__getitem__
 ctypes.CDLL.__getitem__ = lambda library, name: find(library, "missing" if name in ("mallopt", "malloc_trim") else name)
 """
 OLD_KERNEL = """
-import errno, os
-def pidfd_open(pid, flags=0):
+import errno
+from coroipc import syscalls
+def pidfd_open(pid):
     raise OSError(errno.ENOSYS, "Function not implemented")
-os.pidfd_open = pidfd_open
+syscalls.pidfd_open = pidfd_open
 """
 
 

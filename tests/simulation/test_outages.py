@@ -18,8 +18,8 @@ pytestmark = pytest.mark.extensive
 OUTAGE = FAST.tolerated_seconds
 MARGIN = 0.9
 """After a loss of carrier, ARP may keep the path closed for up to a second longer."""
-FORMER_TIMERS = {"token": 1700, "token_coefficient": 0}
-"""Written by version 0.1.0, without link timers."""
+SHORT_TOKEN = {"token": 1700, "token_coefficient": 0}
+"""A short token timeout, without link timers."""
 GENERATED = LinkConfig(
     LINK_TIMERS["knet_ping_interval"] / 1000, LINK_TIMERS["knet_ping_timeout"] / 1000, LINK_TIMERS["knet_pong_count"]
 )
@@ -27,9 +27,9 @@ CLUSTERS = {
     "generated": {"outage": OUTAGE + MARGIN},
     "two links": {"outage": OUTAGE + MARGIN, "links": 2},
     "no link timers": {"outage": OUTAGE + MARGIN, "link": None},
-    "0.1.0": {"outage": OUTAGE + 0.5, "timers": FORMER_TIMERS, "link": None},
+    "short token": {"outage": OUTAGE + 0.5, "timers": SHORT_TOKEN, "link": None},
     "200 ms round trip": {"outage": OUTAGE + 0.3, "delay": 0.1},
-    "0.1.0 with a 200 ms round trip": {"outage": OUTAGE, "timers": FORMER_TIMERS, "link": None, "delay": 0.1},
+    "short token with a 200 ms round trip": {"outage": OUTAGE, "timers": SHORT_TOKEN, "link": None, "delay": 0.1},
 }
 
 

@@ -22,7 +22,7 @@ from corosyncctl.diagnose.history.timeline import without_copies
 from corosyncctl.diagnose.model.case import Case
 from corosyncctl.diagnose.model.findings import IDS, Finding, Severity
 from corosyncctl.logs.times import JITTER
-from corosyncctl.tool import counted, listed, printable
+from corosyncctl.tool import aligned, counted, listed, printable
 
 WIDTH: Final = 160
 LISTED: Final = 10
@@ -171,15 +171,14 @@ def _timeline(case: Case, lines: Evidence) -> str:
         return "\n".join(_quoted(case, lines))
     files = {(node, each.file) for node, each in lines}
     rows = [(case.name(node), _place(each, [file for other, file in files if other == node])) for node, each in lines]
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     found, day = [], None
-    for (_, each), (name, place) in zip(lines, rows, strict=True):
+    for (_, each), (name, place) in zip(lines, aligned(rows), strict=True):
         if day != each.time.date():
             day = each.time.date()
             found.append(f"{each.time:%Y-%m-%d (%Z)}")
         program = each.subsystem if each.is_remark else "corosync"
         text = _shortened(f"{program}: {each.text}", 60 if each.kind == "start" else _QUOTED)
-        found.append(f"{each.time:%H:%M:%S}  {name:{widths[0]}}  {place:{widths[1]}}  {text}")
+        found.append(f"{each.time:%H:%M:%S}  {name}  {place}  {text}")
     return "\n".join(map(printable, [*found, *clock_notes(case, lines)]))
 
 

@@ -32,8 +32,9 @@ def priority(facts: Facts) -> Result:
 
 
 def _priority_from_outside(facts: Facts) -> str:
-    """Return the status of a daemon that does not publish it; empty if it cannot be told."""
-    if facts.process is None:
+    """Return the status of Corosync, which does not publish it; empty if it cannot be told."""
+    assert facts.snapshot is not None
+    if facts.process is None or facts.snapshot.corosyncd:
         return ""
     if facts.process.real_time:
         return "always"

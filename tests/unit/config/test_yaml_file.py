@@ -10,7 +10,7 @@ from corosyncd.config import source
 from corosyncd.config.problems import MAXIMUM_PROBLEMS, Place, Problems
 from corosyncd.config.source import read
 from corosyncd.config.tree import Mapping, Scalar, Sequence
-from corosyncd.config.yaml_file import parse
+from corosyncd.config.yaml_file import MAXIMUM_SIZE, parse
 
 
 def tree(text: str) -> Mapping:
@@ -127,3 +127,15 @@ def test_problems_beyond_the_limit_are_counted() -> None:
     assert len(found) == MAXIMUM_PROBLEMS + 1
     assert found[-1].message == "and 7 more errors; correct these first"
     assert [problem.line for problem in found[:-1]] == sorted(problem.line for problem in found[:-1])
+
+
+@pytest.mark.extensive
+def test_the_size_limit_is_twice_what_the_largest_cluster_needs() -> None:
+    links = "".join(f"      ring{link}_addr: 2001:0db8:1234:5678:9abc:def0:1234:5678\n" for link in range(8))
+    nodes = (f"    - name: node{node}.cluster.example.org\n      nodeid: {node}\n{links}" for node in range(1, 385))
+    text = f"nodelist:\n  node:\n{''.join(nodes)}"
+    assert 2 * len(text) < MAXIMUM_SIZE
+    for excess, errors in ((0, []), (1, ["the file is larger than 512 KiB; shorten its comments"])):
+        problems = Problems()
+        root = parse("f", text.ljust(MAXIMUM_SIZE + excess, "#").encode(), problems)
+        assert (len(root.entries), [each.message for each in problems.errors]) == (1 - excess, errors)

@@ -1,4 +1,4 @@
-"""The fallbacks for builds of Python that lack these functions."""
+"""The system calls that some builds of Python lack."""
 
 import os
 import select
@@ -8,12 +8,6 @@ import subprocess
 import pytest
 
 from coroipc.syscalls import memfd_create, pidfd_open, pidfd_send_signal
-
-
-@pytest.fixture(autouse=True)
-def _without_the_functions(monkeypatch):
-    for module, name in ((os, "pidfd_open"), (os, "memfd_create"), (os, "MFD_CLOEXEC"), (signal, "pidfd_send_signal")):
-        monkeypatch.delattr(module, name, raising=False)
 
 
 def test_process_descriptor_signals_and_reports_the_exit():

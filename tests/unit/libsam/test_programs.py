@@ -312,11 +312,12 @@ def test_an_interrupted_supervisor_dies_of_it_and_never_runs_the_program() -> No
 def test_a_program_that_cannot_be_watched_does_not_run() -> None:
     lines, status = run("""
         from coroipc.errors import LibraryError
+        from libsam import supervisor
 
         def too_many(pid):
             raise OSError(24, "too many open files")
 
-        os.pidfd_open = too_many
+        supervisor.pidfd_open = too_many
         sam = Sam()
         sam.initialize(0, Policy.RESTART)
         try:

@@ -67,7 +67,7 @@ def test_interruption_waits_for_the_cleanup(campaign, tmp_path, monkeypatch):
         finally:
             (folder / "cleaned").touch()
 
-    monkeypatch.setattr("corosyncd.process_pool.wait", lambda _: signal.default_int_handler(len(os.read(reader, 1)), None))
+    monkeypatch.setattr("corosyncsim.process_pool.wait", lambda _: signal.default_int_handler(len(os.read(reader, 1)), None))
     with open(reader), open(writer, "w"):
         assert campaign(a=blocks) == 130
     assert (tmp_path / "a/cleaned").exists()

@@ -184,10 +184,9 @@ def test_a_value_that_the_format_cannot_hold_is_refused():
         editor("a.conf", CONF).put(edits.TOTEM, "cluster_name", "a\ntoken: 1")
 
 
-def test_a_file_that_goes_to_libyaml_is_edited(monkeypatch):
-    monkeypatch.setattr(yaml_file, "LARGE_FILE", 0)
+def test_a_file_with_a_byte_order_mark_is_edited():
     text = "\ufeff# \u00e9\u20ac\n" + BLOCK
-    file = editor("large.yaml", text)
+    file = editor("a.yaml", text)
     edits.add_node(file, "c", 3, {0: "10.0.0.3"})
     edits.remove_node(file, "c", two_node=True)
     assert file.text == text

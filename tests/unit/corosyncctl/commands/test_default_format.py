@@ -68,7 +68,7 @@ def setup(monkeypatch, tools, *options, files=None, has_only_example=False):
         state = {"version": "", "daemon": "stopped", "snapshot": None, "node": None, "files": files or {}, "proxmox": False}
         state |= {"default_file": source.DEFAULT_FILES[0], "key_file": "key", "key_digest": None}
         state |= {name: [] for name in ("errors", "pending", "needs_restart")}
-        state |= {"how": "started", "has_only_example": has_only_example}
+        state |= {"how": "started", "has_only_example": has_only_example, "dependents": {}}
         return {host: decode(operation.reply, state | {"needing_corosync_conf": tools * (host.id == 2)}) for host in requests}
 
     monkeypatch.setattr(hosts.Agents, "ask", ask)

@@ -113,8 +113,6 @@ def test_missing_directories_are_created_and_existing_ones_keep_their_mode(tmp_p
     assert [(tmp_path / name).stat().st_mode & 0o777 for name in names] == [0o700, 0o755, 0o755, 0o755]
 
 
-
-
 @pytest.mark.extensive
 @pytest.mark.parametrize(("output", "has_it"), [("logrotate 3.18.0\n", False), ("logrotate 3.21.0\n", True), (None, True)])
 def test_older_logrotate_gets_only_directives_that_it_knows(monkeypatch, output, has_it):

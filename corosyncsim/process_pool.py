@@ -1,4 +1,4 @@
-"""The process pool of the simulator and the lab, which may not import each other. It forks one worker per call.
+"""The process pool of the simulator and the lab. It forks one worker per call.
 
 Unlike with ``concurrent.futures``, a worker's crash fails only its own call, and running workers can be terminated.
 """
