@@ -115,7 +115,7 @@ _COMMON: dict[str, tuple[str, Callable[[str], Any]]] = {
     "debug": ("debug", _DEBUG),
 }
 _GLOBAL: dict[str, tuple[str, Callable[[str], Any]]] = {
-    "format": ("format", {"corosync": "corosync", "json": "json"}.__getitem__),
+    "format": ("format", {"corosync": "corosync", "json": "json", "stock": "corosync"}.__getitem__),
     "timestamp": ("timestamp", {word: word for word in ("on", "off", "hires")}.__getitem__),
     "fileline": ("fileline", _ON_OFF),
     "function_name": ("function_name", _ON_OFF),

@@ -37,7 +37,7 @@ COVERED: Final = {
 }
 """The findings and ``doctor`` checks that report a warning's condition for as long as it lasts."""
 EXEMPT: Final = {
-    "realtime_enabled": "the daemon has dealt with the delay, and the check pauses reports a long one",
+    "realtime_enabled": "only stored flight records have it, and the daemon has dealt with the delay",
     "watchdog_off": "it states a choice in the configuration",
     "resource_without_recovery": "the built-in resources have no recovery by default",
     "client_denied": "any local user can cause it, and the client gets an error",

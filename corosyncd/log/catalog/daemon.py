@@ -43,8 +43,6 @@ MAIN: Final[Templates] = {
     "expected_votes_not_stored": "Expected votes will not survive a restart: {reason}",
     "cgroup_move_failed": "Could not move to the root cgroup: {reason}",
     "nice_failed": "Could not set nice value {nice}: {reason}",
-    # No longer logged, but stored flight records have it.
-    "realtime_enabled": "Scheduling delay of {delay_ms:.0f} ms: using real-time priority for {seconds:.0f} s",
     "realtime_denied": "Could not set {wanted} ({reason}): a busy host can delay the token",
     "engine_realtime_denied": "Engines run at normal priority: {reason}",
     "memory_lock_denied": "Could not lock memory ({reason}): swapping can delay the token",
@@ -76,8 +74,7 @@ SYNC: Final[Templates] = {
     "sync_message_malformed": "dropped a malformed message from node {node}: {reason}",
     "sync_overdue": (
         "Synchronisation has waited for {seconds:.1f} s for {step} from {nodes:nodes}; clients are not served until it "
-        "completes. Check the log there for a hung or busy engine.",
-        If("reforming", " Re-forming the ring."),  # Only stored flight records have this field.
+        "completes. Check the log there for a hung or busy engine."
     ),
 }
 

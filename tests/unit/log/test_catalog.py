@@ -27,7 +27,7 @@ def placeholders(name, given=None):
 
 @pytest.mark.extensive
 def test_catalog_has_exactly_the_events_that_are_logged():
-    logged = {name for name, *_ in calls()} | {"realtime_enabled"}  # Old flight records still need its text.
+    logged = {name for name, *_ in calls()}
     assert sorted(logged) == sorted(name for section in SECTIONS.values() for name in section)
 
 

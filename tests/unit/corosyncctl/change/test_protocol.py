@@ -1,4 +1,7 @@
-"""The agent's messages: compatibility with 1.0.0rc1, whose exchanges are recorded without their secrets, and validation."""
+"""The agent's messages: compatibility with the oldest supported release, and validation.
+
+That release encoded the recorded exchanges. They omit secrets, and the ``votes`` of ``check``, which it never read.
+"""
 
 import io
 import json
@@ -13,9 +16,10 @@ from corosyncctl.change.hosts import Agents
 from corosyncctl.change.protocol import HostFailure
 from corosyncctl.commands.agent import HANDLERS
 from corosyncctl.ssh import TargetHost
+from corosyncd import OLDEST_RELEASE
 from tests.support.checkout import ROOT
 
-RECORDED = [json.loads(line) for line in (ROOT / "tests/data/agent_exchanges_1.0.0rc1.jsonl").read_text().splitlines()]
+RECORDED = [json.loads(line) for line in (ROOT / "tests/data/agent_exchanges.jsonl").read_text().splitlines()]
 RUNNING = next(each["reply"] for each in RECORDED if each["reply"].get("snapshot"))
 HOST = TargetHost("n2")
 
@@ -32,6 +36,10 @@ def restricted(new, old):
 def test_released_messages_are_read_and_written_unchanged(exchange, part):
     kind = getattr(HANDLERS[exchange["operation"]].operation, part)
     assert restricted(json.loads(json.dumps(encode(decode(kind, exchange[part])))), exchange[part]) == exchange[part]
+
+
+def test_the_exchanges_are_those_of_the_oldest_release():
+    assert RUNNING["version"] == f"corosyncd {OLDEST_RELEASE}"
 
 
 def test_check_omits_consequences_without_a_daemon():

@@ -327,7 +327,7 @@ def test_large_tar_header_is_not_read(explain, monkeypatch, kind, words):
 
 def test_bundle_of_1_0_0_is_explained(explain):
     """``report --ssh`` wrote it after the daemon of node3 was killed."""
-    answer = json.loads(explain({}, "--json", str(ROOT / "tests/data/bundle-1.0.0.tar.gz")).out)
+    answer = json.loads(explain({}, "--json", str(ROOT / "tests/data/stored/bundle-1.0.0.tar.gz")).out)
     (found,) = answer["explanations"]
     assert (answer["records"], answer["quorate"]) == ([1, 2, 3], True)
     assert (found["name"], found["cause"], found["confidence"]) == ("node3", "daemon failed", "certain")
@@ -336,7 +336,7 @@ def test_bundle_of_1_0_0_is_explained(explain):
 
 def test_bundle_of_1_1_0_is_explained_with_its_system_logs(explain):
     """``report --ssh`` wrote it after the daemon of node3 was killed."""
-    answer = json.loads(explain({}, "--json", str(ROOT / "tests/data/bundle-1.1.0.tar.gz")).out)
+    answer = json.loads(explain({}, "--json", str(ROOT / "tests/data/stored/bundle-1.1.0.tar.gz")).out)
     (found,) = answer["explanations"]
     assert (answer["records"], answer["quorate"], answer["notes"]) == ([1, 2, 3], True, [])
     assert (found["name"], found["cause"], found["confidence"]) == ("node3", "daemon failed", "certain")

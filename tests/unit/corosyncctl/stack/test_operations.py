@@ -128,7 +128,7 @@ def test_pacemakers_status_is_parsed():
 
 def test_a_record_of_version_1_is_read_and_a_later_version_is_refused(tmp_path):
     config, path = f"{tmp_path}/corosync.yaml", tmp_path / restart_record.FILE
-    path.write_bytes((ROOT / "tests/data/restart_record_1.0.0rc6.json").read_bytes())
+    path.write_bytes((ROOT / "tests/data/stored/restart_record_1.json").read_bytes())
     record = node._read_record(config)[0]
     assert record == Record('["restart", [], "true"]', Stage.STOPPING, ["pacemaker"], True, [], {}, {"standby": "on"})
     node._store(config, Store(record))

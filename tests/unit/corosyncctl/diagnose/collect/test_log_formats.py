@@ -10,7 +10,7 @@ from corosyncctl.diagnose.history.explanation import Cause
 from tests.support.checkout import ROOT
 from tests.support.departures import why_left
 
-OLD_RECORD = ROOT / "tests/data/flight_record_without_fields.jsonl"
+OLD_RECORD = ROOT / "tests/data/stored/flight_record_without_fields.jsonl"
 """Written by node 1 at commit 2941238: node 3 was killed with SIGKILL, then node 2 was expelled."""
 RING = "A new membership (1.d) was formed. Members left: 3"
 
