@@ -1,7 +1,4 @@
-"""Lists the subcommands, arguments and choices that the installed commands accept, one per line.
-
-Run it as a script from the root of any release to list that release's.
-"""
+"""Lists the subcommands, arguments and choices that the users' commands accept, one per line."""
 
 import argparse
 import getopt
@@ -72,13 +69,13 @@ def getopt_lines(command, short, long):
 
 def command_lines():
     commands = tomllib.loads(Path("pyproject.toml").read_text())["project"]["scripts"]
-    if Path("corosynclab/__main__.py").exists():
-        commands["corosynclab"] = "corosynclab.__main__:main"
+    del commands["corosyncsim"]  # It is a tool for developers of corosyncd.
+    commands["corosynclab"] = "corosynclab.__main__:main"
     for command, target in commands.items():
         yield command
         if command == "corosync-blackbox":  # It has no options.
             continue
-        parser = resolve_name("corosyncsim.__main__:_parser")() if command == "corosyncsim" else parser_of(target, "-h")
+        parser = parser_of(target, "-h")
         yield from getopt_lines(command, *parser) if isinstance(parser, tuple) else argparse_lines(command, parser)
         if command == "corosyncctl":  # It declares only the arguments of the chosen subcommand.
             for name in subcommands(parser):
