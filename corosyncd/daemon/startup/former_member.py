@@ -23,7 +23,7 @@ MARKER: Final = "configured"
 def refuse_example(settings: DaemonSettings, node_id: int) -> None:
     """Raise StartError if the file is the example, and the state directory shows that the host has run on another.
 
-    Corosync and earlier versions leave no marker, but their ring id file gives away a node id that is not the example's.
+    Corosync leaves no marker, but its ring id file gives away a node id that is not the example's.
     """
     if not is_packaged_example(settings["file"]):
         return

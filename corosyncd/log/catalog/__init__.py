@@ -1,7 +1,7 @@
 """Every event that corosyncd logs, with its subsystem and its text.
 
-Event names and fields are stable (docs/reference/stability.md). Texts marked as upstream's must not change: monitoring tools
-match them.
+The events that the manual names are stable (docs/reference/stability.md). Texts marked as upstream's must not change: monitoring
+tools match them.
 """
 
 from __future__ import annotations

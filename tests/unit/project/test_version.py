@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 from corosyncctl.change import portable
-from corosyncd import VERSION
+from corosyncd import OLDEST_RELEASE, VERSION
 from tests.release.interpreters import SUPPORTED
 
 ROOT = Path(__file__).parents[3]
@@ -12,11 +12,17 @@ ROOT = Path(__file__).parents[3]
 
 def test_the_changelog_starts_with_this_version_and_versions_only_rise():
     headings = re.findall(
-        r"^## ((\d+)\.(\d+)\.(\d+)(?:rc(\d+))?) \(\d{4}-\d\d-\d\d\)$", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE
+        r"^## ((\d+)\.(\d+)\.(\d+)(?:rc(\d+))?) \((?:\d{4}-\d\d-\d\d|unreleased)\)$",
+        (ROOT / "CHANGELOG.md").read_text(),
+        re.MULTILINE,
     )
     versions = [tuple(float(part or "inf") for part in parts) for _, *parts in headings]  # A release follows its candidates.
     assert headings[0][0] == VERSION
     assert versions == sorted(set(versions), reverse=True)
+
+
+def test_the_manual_names_the_oldest_release():
+    assert f"**{OLDEST_RELEASE} is the oldest release" in (ROOT / "docs/reference/stability.md").read_text()
 
 
 def test_user_documentation_cites_no_commits():
