@@ -35,8 +35,8 @@ HEADING = re.compile(r"^#{1,6} (.+)$", re.MULTILINE)
 
 @cache
 def tracked() -> dict[Path, str]:
-    """The text files of the repository, but for this one."""
-    paths = [ROOT / path for path in sorted(tracked_files()) if path.suffix in SUFFIXES]
+    """The text files of the repository, but for this one and the samples of stored data."""
+    paths = [ROOT / path for path in sorted(tracked_files()) if path.suffix in SUFFIXES and path.parent.name != "stored"]
     return {path: path.read_text("utf-8") for path in paths if path != Path(__file__).resolve()}
 
 

@@ -19,6 +19,8 @@ pytestmark = pytest.mark.extensive
 ROOT = Path(__file__).parents[3]
 NOT_TESTS = {"tests.release", "tests.mutation", "tests.release.samples", "tests.release.guests"}
 """The gate itself, a tool whose output needs judgement, the generator of the manual's samples, and the lab of guest kernels."""
+PINNING = {"tests.unit.project.test_public_api", "tests.unit.project.test_released_options", "tests.cluster.test_stability"}
+"""``make pin`` runs these as scripts."""
 COLLECT = """
 import json, sys, pytest
 
@@ -79,7 +81,7 @@ def test_every_test_is_in_a_gate_and_at_most_once_in_ci(gates, tmp_path):
 def test_every_long_run_is_in_a_gate(gates):
     runs = set(re.findall(r"python -m (tests\.[\w.]+)", (ROOT / "Makefile").read_text()))
     runs |= {".".join(path.parent.relative_to(ROOT).parts) for path in ROOT.glob("tests/**/__main__.py")}
-    assert runs - NOT_TESTS - {module for module, *_ in gates} == set()
+    assert runs - NOT_TESTS - PINNING - {module for module, *_ in gates} == set()
 
 
 def test_no_long_run_is_defined_in_both_the_makefile_and_a_step():
