@@ -17,6 +17,8 @@ PACEMAKER_CIB: Final = "/var/lib/pacemaker/cib/cib.xml"
 RUN_SECONDS: Final = 90.0
 OUTPUT_BYTES: Final = 1 << 14
 """How much of the end of a command's output is kept."""
+PING_SEND_BUFFER: Final = ("-S", "212992")
+"""The option that gives iputils' ping Linux's default send buffer. With its own, it drops pings on a port that queues them."""
 _FENCING: Final = {"sbd": "sbd", "pacemakerd": "Pacemaker", "dlm_controld": "DLM"}
 _COROSYNC_CONF: Final = {"pcs": "pcs", "crm": "crmsh", "pmxcfs": "pmxcfs"}
 

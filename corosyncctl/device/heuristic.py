@@ -5,6 +5,9 @@ sick or not. So each corosync-qdevice pings the server when the membership chang
 tie-breakers (qnetd-algo-ffsplit.c). The command sends 40 pings at once and up to nine more, and passes with the 40th reply. That
 takes a healthy node one round trip. With a fifth of the pings lost, it fails after a second.
 
+The burst needs a larger send buffer than ping's own, which holds about 12 packets. A packet occupies the buffer until the network
+card has sent it, and ping discards the rest of its burst when the buffer is full (``pinger`` in iputils' ping_common.c).
+
 The result only decides between two nodes that are both connected, so a lone survivor gets the vote even if it fails. But it also
 outranks the preference for the node that has the vote, which has three consequences. The command must not be stricter. It must
 work on both nodes, or one would lose every tie. And it runs only at membership changes (``mode: sync``), because a periodic run
@@ -22,17 +25,22 @@ The command names the server by its address. With a name, a failover would wait 
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from corosyncctl.change.editor import Editor
 from corosyncctl.change.edits import DEVICE, NODES
+from corosyncctl.cluster.programs import PING_SEND_BUFFER
 
 SECTION: Final = (*DEVICE, "heuristics")
 KEY: Final = "exec_packet_loss"
 MODE: Final = {"mode": "sync"}
 PING: Final = "/bin/ping"
 """corosync-qdevice does not search the PATH. This path is valid with or without a merged /usr."""
-COMMAND: Final = (PING, "-q", "-n", "-c", "40", "-l", "40", "-i", "0.1", "-w", "1")
+BURST: Final = 40
+_UNBUFFERED: Final = (PING, "-q", "-n", "-c", str(BURST), "-l", str(BURST), "-i", "0.1", "-w", "1")
+"""The command in the files that version 1.3.0 wrote."""
+COMMAND: Final = (*_UNBUFFERED, *PING_SEND_BUFFER)
 """The address follows."""
 PEER_KEY: Final = "exec_peer_seen"
 CMAPCTL: Final = "/usr/sbin/corosync-cmapctl"
@@ -45,8 +53,13 @@ def suits(file: Editor, algorithm: str) -> bool:
 
 def address_in(file: Editor) -> str:
     """Return the address that the heuristic pings. The result is empty if it is absent, or if the administrator has edited it."""
-    words = (file.get(SECTION, KEY) or "").split()
-    return words[-1] if tuple(words[:-1]) == COMMAND else ""
+    return pinged_by(file.get(SECTION, KEY) or "")
+
+
+def pinged_by(command: str) -> str:
+    """Return the address that a command pings, or "" if ``device add`` did not write that command."""
+    words = command.split()
+    return words[-1] if tuple(words[:-1]) in (COMMAND, _UNBUFFERED) else ""
 
 
 def _is_replaced(file: Editor) -> bool:
@@ -61,15 +74,17 @@ def put(file: Editor, address: str) -> None:
     if not address_in(file):
         _remove_section(file)  # It may exist, but be empty.
         file.append(SECTION, MODE)
-    for key, command in ((KEY, " ".join((*COMMAND, address))), (PEER_KEY, _peer_command(file))):
+    elif not file.get(SECTION, "mode"):  # corosync-qdevice's default is off.
+        file.put(SECTION, "mode", MODE["mode"])
+    ids = [node.get("nodeid", "") for node in file.sections(NODES)]
+    for key, command in ((KEY, " ".join((*COMMAND, address))), (PEER_KEY, peer_command(ids))):
         file.put(SECTION, key, command if address else None)
     if [section for section in file.sections(SECTION) if section] == [MODE]:
         _remove_section(file)
 
 
-def _peer_command(file: Editor) -> str | None:
-    """Return a command that passes once every node has been a member, or None if the nodelist lacks their ids."""
-    ids = [node.get("nodeid", "") for node in file.sections(NODES)]
+def peer_command(ids: Sequence[str]) -> str | None:
+    """Return a command that passes once each of these nodes has been a member, or None if one lacks its id."""
     if not ids or not all(each.isdecimal() for each in ids):
         return None
     return " ".join((CMAPCTL, "-g", *(f"runtime.members.{int(each)}.status" for each in ids)))  # A key outlives the membership.

@@ -9,7 +9,6 @@ from __future__ import annotations
 import base64
 import re
 import shutil
-import socket
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -19,19 +18,18 @@ from typing import Final
 
 from corosyncctl.change.protocol import Message
 from corosyncctl.cluster.programs import NoReply, brief, run
-from corosyncctl.device import operations, probe
+from corosyncctl.device import heuristic, operations, probe
+from corosyncctl.device.probe import SERVICE
 from corosyncctl.host import init_system
 from corosyncctl.tool import Failed, polling
 from corosyncd.environment import for_tools
 
-SERVICE: Final = "corosync-qdevice"
 CERTUTIL: Final = "corosync-qdevice-net-certutil"
 PROGRAMS: Final = (SERVICE, "corosync-qdevice-tool", CERTUTIL, "certutil", "pk12util")
 DATABASE: Final = Path("/etc/corosync/qdevice/net/nssdb")
 AUTHORITY: Final = "QNet CA"
 CERTIFICATE: Final = "Cluster Cert"
 """The certificate nicknames that the distribution's tools use in the NSS database."""
-CONNECT_SECONDS: Final = 5.0
 PROGRAM_SECONDS: Final = 50.0
 
 
@@ -93,30 +91,12 @@ def _status() -> str:
         return str(error)
 
 
-def _connect(server: operations.Endpoint) -> tuple[str, Exception | None]:
-    """Try each of the server's addresses. Return the one that accepts or else refuses the connection, and any error."""
-    try:
-        found = socket.getaddrinfo(server.host, server.port, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError) as error:
-        return "", error
-    failures: list[tuple[str, OSError]] = []
-    for *_, endpoint in found:
-        address = socket.getnameinfo(endpoint, socket.NI_NUMERICHOST | socket.NI_NUMERICSERV)[0]
-        try:
-            socket.create_connection((address, server.port), CONNECT_SECONDS).close()
-        except OSError as error:
-            failures.append((address, error))
-        else:
-            return address, None
-    return next((each for each in failures if isinstance(each[1], ConnectionRefusedError)), failures[-1])
-
-
 def _inspect(_config: str, request: operations.Endpoint) -> operations.Client:
-    address, error = _connect(request)
+    address, error = probe.connect(request.host, request.port)
     unreachable_because = (getattr(error, "strerror", None) or str(error)) if error else ""
     obstacle = ""
     if request.probe:
-        obstacle = probe.obstacle(SERVICE, address) if address else unreachable_because
+        obstacle = probe.obstacle((*heuristic.COMMAND, address)) if address else unreachable_because
     status = _status()
     found = re.search(r"^Algorithm:\s*(.*)", status, re.MULTILINE)
     return operations.Client(

@@ -18,7 +18,7 @@ from ipaddress import ip_address
 from typing import Final
 
 from corosyncctl.cluster.interfaces import Interface
-from corosyncctl.cluster.programs import output_of
+from corosyncctl.cluster.programs import PING_SEND_BUFFER, output_of
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.diagnose.model.case import Network, Peer
 from corosyncd.config.resolver import is_numeric, lookup
@@ -88,7 +88,8 @@ def ping_all(targets: Sequence[tuple[str, str, int]], ip_version: str = "ipv6-4"
 def _ping(address: str, ip_version: str, mtu: int) -> tuple[float | None, int | None]:
     """Return the shortest round trip in seconds, and the number of replies. That is None if ping fails, as without -M."""
     numeric = _numeric(address, ip_version)  # ping itself might choose the other address family.
-    options = ("-M", "do", "-s", str(mtu - HEADERS[6 if ":" in numeric else 4])) if mtu else ()
+    # Only iputils has these options. The small pings do without, since all of them fit into any send buffer.
+    options = ("-M", "do", "-s", str(mtu - HEADERS[6 if ":" in numeric else 4]), *PING_SEND_BUFFER) if mtu else ()
     command = ["ping", "-n", "-q", "-c", str(PINGS), "-i", "0.2", "-W", "1", *options, "--", numeric]
     output = (numeric and output_of(command, PING_SECONDS, check=False)) or ""
     shortest, replies = re.search(r"= ([\d.]+)/", output), re.search(r"packets transmitted, (\d+) ", output)

@@ -17,9 +17,11 @@ from tests.unit.corosyncctl.scripted_device import ADD, installed, node_add, run
 SERVER = "203.0.113.9"
 OURS = {
     "mode": "sync",
-    "exec_packet_loss": f"/bin/ping -q -n -c 40 -l 40 -i 0.1 -w 1 {SERVER}",
+    "exec_packet_loss": f"/bin/ping -q -n -c 40 -l 40 -i 0.1 -w 1 -S 212992 {SERVER}",
     "exec_peer_seen": "/usr/sbin/corosync-cmapctl -g runtime.members.1.status runtime.members.2.status",
 }
+UNBUFFERED = OURS | {"exec_packet_loss": f"/bin/ping -q -n -c 40 -l 40 -i 0.1 -w 1 {SERVER}"}
+"""What version 1.3.0 wrote."""
 NO_PING = {"probed_address": "", "probe_obstacle": "/bin/ping is missing"}
 
 
@@ -72,6 +74,15 @@ def test_the_administrator_s_additions_outlive_the_heuristic(name, own):
     assert file.sections(heuristic.SECTION) == [{"mode": "sync"} | own]
 
 
+@layouts
+@pytest.mark.parametrize(("address", "expected"), [(SERVER, [OURS]), ("", [])])
+@pytest.mark.parametrize("present", [UNBUFFERED, {key: value for key, value in OURS.items() if key != "mode"}])
+def test_an_ineffective_heuristic_of_ours_is_replaced_or_removed(name, present, address, expected):
+    file = with_device(name, present)
+    heuristic.put(file, address)
+    assert file.sections(heuristic.SECTION) == expected
+
+
 @pytest.mark.parametrize("empty", ["heuristics:", "heuristics: {}"])
 def test_an_empty_section_takes_the_heuristic(empty):
     nodes = "nodelist:\n  node:\n  - nodeid: 1\n  - nodeid: 2\n"
@@ -99,7 +110,7 @@ def ping(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     monkeypatch.setattr(probe, "PING", str(tmp_path / "ping"))
     monkeypatch.setattr(probe, "CMAPCTL", sys.executable)
-    monkeypatch.setattr(probe, "COMMAND", (probe.PING, "-q"))
+    monkeypatch.setattr(heuristic, "COMMAND", (probe.PING, "-q"))
     return install
 
 
@@ -112,19 +123,21 @@ def ping(tmp_path, monkeypatch):
         ({"user": "qdevice"}, "corosync-qdevice runs as qdevice"),
         ({"script": "echo 49 packets transmitted, 0 received; exit 1"}, "answered 0 of 49 pings"),
         ({"script": "mkdir burst && exit; echo 49 packets transmitted, 19 received; exit 1"}, "answered 19 of 49 pings"),
+        ({"script": "echo 22 packets transmitted, 22 received; exit 1"}, "could send only 22 of 40 pings"),
+        ({"script": "echo 22 packets transmitted, 0 received; exit 1"}, "answered 0 of 22 pings"),
         ({"script": "echo ping: socket: Operation not permitted >&2; exit 2"}, "failed: ping: socket: Operation not permitted"),
     ],
 )
 def test_a_node_says_why_it_cannot_run_the_heuristic(ping, stand_in, reason):
     if stand_in:
         ping(**stand_in)
-    assert reason in probe.obstacle("corosync-qdevice", SERVER)
+    assert reason in probe.obstacle((*heuristic.COMMAND, SERVER))
 
 
 def test_a_node_without_corosync_cmapctl_cannot_run_the_heuristic(ping, monkeypatch, tmp_path):
     ping()
     monkeypatch.setattr(probe, "CMAPCTL", str(tmp_path / "corosync-cmapctl"))
-    assert "corosync-cmapctl is missing" in probe.obstacle("corosync-qdevice", SERVER)
+    assert "corosync-cmapctl is missing" in probe.obstacle((*heuristic.COMMAND, SERVER))
 
 
 @pytest.mark.parametrize("listening", [True, False])

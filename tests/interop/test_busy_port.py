@@ -1,0 +1,49 @@
+"""Our pings pass on a healthy port that has a transmit queue, so that the sick node is the one that loses."""
+
+import re
+import shlex
+
+import pytest
+
+from bench.pacemaker import pair, recipe
+from bench.pacemaker.cluster import Options, started
+from bench.pacemaker.scenarios import FAULTS
+from corosyncctl.device import heuristic
+from corosynclab import Lab, wait_until
+from tests.interop import busy_port
+
+pytestmark = pytest.mark.interop
+
+
+def recipe_ping(tool):
+    """Return the command that Pacemaker's ping agent makes of the manual's recipe."""
+    script = recipe.commands(tool)
+    attempts, timeout, options = (re.search(rf'{name}=("[^"]*"|\d+)', script)[1] for name in ("attempts", "timeout", "options"))
+    return ("ping", "-n", "-q", "-W", timeout, "-c", attempts, *shlex.split(options)[0].split())
+
+
+@pytest.mark.parametrize("kind", ["raw", "datagram"])
+def test_every_burst_of_pings_passes_on_a_busy_port(kind):
+    with Lab(2, namespaces=True) as lab:
+        busy_port.use_ping_sockets(lab[1], kind)
+        busy_port.upload(lab[1], lab[2])
+        for command in {heuristic.COMMAND, *map(recipe_ping, recipe.TOOLS)}:
+            done = lab[1].run(*command, lab[2].address, check=False)
+            assert done.returncode == 0, (command, done.stdout)
+        assert busy_port.dropped(lab[1]) == 0
+
+
+@pytest.mark.extensive
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("sick", pair.NODES)
+def test_pacemaker_fences_the_lossy_node_and_not_the_busy_one(sick, tmp_path):
+    with started(pair.NODES, False, tmp_path, options=Options(victim=sick, recommended=True)) as cluster:
+        healthy = cluster.controller
+        for host in cluster.hosts:
+            busy_port.use_ping_sockets(host.node, "raw")
+        busy_port.upload(healthy.node, cluster.lab[pair.SERVER])
+        FAULTS["loss-40"].inject(cluster, cluster.victim)
+        wait_until(lambda: len(cluster.powered()) < 2, "a fence", timeout=300)
+        assert cluster.powered() == [healthy]
+        cluster.wait(lambda: cluster.running() == {healthy.name}, "the service to move")
+        assert (cluster.powered(), busy_port.dropped(healthy.node)) == ([healthy], 0)
