@@ -30,7 +30,7 @@ def configure(lab: Lab, *, device: bool, recommended: bool) -> None:
         lab.configure(node, totem=written["totem"] if recommended else {"cluster_name": NAME}, quorum=written["quorum"])
         if device:
             file = editor(node.file.name, node.file.read_text())
-            settings.add(file, lab[SERVER].address, settings.DEFAULT_PORT, settings.algorithm_for(len(NODES)))
+            settings.add(file, lab[SERVER].address, settings.DEFAULT_PORT, settings.DEFAULT_ALGORITHM)
             heuristic.put(file, lab[SERVER].address if recommended else "")
             node.file.write_text(file.text)
 

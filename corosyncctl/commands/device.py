@@ -40,7 +40,10 @@ def add_device(parser: argparse.ArgumentParser) -> None:
 
 def add_algorithm_argument(parser: argparse.ArgumentParser) -> None:
     """Declare ``--algorithm``."""
-    text = "the quorum device's algorithm (default: ffsplit for an even number of nodes, lms for an odd one)"
+    text = (
+        "the quorum device's algorithm; lms can leave two partitions quorate (default: the present one, or ffsplit for a new "
+        "device and an even number of nodes)"
+    )
     parser.add_argument("--algorithm", choices=settings.ALGORITHMS, help=text)
 
 
@@ -57,7 +60,7 @@ def _add(options: argparse.Namespace) -> int:
         hosts = rollout.begin()
         _refuse_unsuitable(rollout, host)
         file = rollout.local.file()
-        algorithm = options.algorithm or settings.algorithm_for(len(file.sections(NODES)))
+        algorithm = options.algorithm or _default_algorithm(rollout)
         server = Server(rollout.agents.ssh, host, file.get(TOTEM, "cluster_name") or "")
         found = server.inspect()
         nodes = Clients(rollout, host.address, found.port or settings.port_of(file))
@@ -89,6 +92,7 @@ def _add(options: argparse.Namespace) -> int:
             nodes.certify(hosts, started.authority, server)
             rollout.apply()
             nodes.start(hosts)
+    nodes.mention_drawback(algorithm, len(file.sections(NODES)))
     if algorithm == "lms" and is_on(file, "wait_for_all"):
         print("With lms and wait_for_all, a cut-off node keeps the device's vote, so only fencing prevents two quorums.")
     if options.skip and not options.dry_run:
@@ -96,6 +100,20 @@ def _add(options: argparse.Namespace) -> int:
     state = "votes" if any(view.quorate for view in rollout.views.values()) else "is configured"
     message = f"The quorum device on {host.name} {state}, with the algorithm {algorithm} and TLS."
     return conclude(options, message, changed=not is_done)
+
+
+def _default_algorithm(rollout: Rollout) -> str:
+    """Return the algorithm of an existing device, or the one for a new device. Raises Failed if the user must choose."""
+    files = [state.file() for state in rollout.states.values() if state.files]
+    # After an interrupted run, only some files have the device.
+    if configured := [file for file in files if file.get(DEVICE, "model")]:
+        return settings.algorithm_of(configured[0])
+    if (count := len(rollout.local.file().sections(NODES))) % 2:
+        raise Failed(
+            f"{count} nodes cannot split evenly, so they need no quorum device. To add one anyway, choose --algorithm ffsplit, "
+            "whose vote tolerates no further failure, or --algorithm lms, which can leave two partitions quorate"
+        )
+    return settings.DEFAULT_ALGORITHM
 
 
 def _has_vote(rollout: Rollout, host: TargetHost) -> bool:

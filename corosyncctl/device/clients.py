@@ -17,6 +17,7 @@ from corosyncctl.change.protocol import Message
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.change.state import State
 from corosyncctl.device import heuristic, operations, settings
+from corosyncctl.device.drawbacks import drawback
 from corosyncctl.device.server import Server
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, counted, listed, printable
@@ -192,17 +193,21 @@ class Clients:
             self.require_port([joiner])
 
     def follow(self, hosts: Collection[TargetHost], algorithm: str | None) -> None:
-        """Adapt the device to a changed nodelist: give a new node the certificate, and change the algorithm if that is safe."""
+        """Adapt the device to a changed nodelist: give a new node the certificate, and add or remove the heuristic.
+
+        The algorithm stays, unless another one is given and changing it is safe.
+        """
         rollout = self._rollout
         count = len(_file(next(iter(rollout.files.values()), rollout.local.files)).sections(NODES))
         current = settings.algorithm_of(rollout.local.file())
-        wanted = algorithm or (settings.algorithm_for(count) if count > 1 and current in settings.ALGORITHMS else current)
+        wanted = algorithm or current
         if rollout.dry_run:
             if wanted != current and not rollout.unaccounted and len(hosts) >= count:
                 print(f"The quorum device would then change from {current} to {wanted}, for {counted(count, 'node')}.")
                 for files in rollout.files.values():
                     settings.retune(file := _file(files), wanted)
                     files[file.name] = file.text
+            self.mention_drawback(wanted, count)
             return
         outdated = rollout.unaccounted  # Read this before plan_again, which forgets a leaving node that was not stopped.
         rollout.plan_again(hosts)
@@ -213,9 +218,19 @@ class Clients:
         if obstacle and wanted != current:
             print(printable(f"The quorum device keeps {current}, since {obstacle}."))
             print(printable(f"To change it later, run corosyncctl device add {self.address} --algorithm {wanted}"))
+        elif obstacle and (heuristic.suits(file := rollout.local.file(), current) or heuristic.address_in(file)):
+            print(printable(f"The ping heuristic was not adapted to the new nodelist, since {obstacle}."))
+            print(printable(f"To do that later, run corosyncctl device add {self.address}"))
         self.start(hosts, outdated)
+        self.mention_drawback(current if obstacle else wanted, count)
         if count == 1 and current == "ffsplit":
             print("The only node now needs the quorum device's vote, until another node is added.")
+
+    def mention_drawback(self, algorithm: str, nodes: int) -> None:
+        """Print what speaks against the device in a cluster of this size, if anything."""
+        if found := drawback(algorithm, nodes, self.address):
+            print(f"{'Warning' if found.is_unsafe else 'Note'}: {found.problem}.")
+            print(printable(found.remedy))
 
     def _retune(self, hosts: Collection[TargetHost], algorithm: str) -> str:
         """Change the algorithm and its heuristic, or return why that is not safe now."""

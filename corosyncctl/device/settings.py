@@ -8,19 +8,16 @@ from corosyncctl.change.editor import Editor
 from corosyncctl.change.edits import DEVICE, NET, NODES, QUORUM, is_on, node_votes
 
 ALGORITHMS: Final = ("ffsplit", "lms")
+DEFAULT_ALGORITHM: Final = "ffsplit"
+"""corosync-qdevice's default, and the only one that a command chooses by itself."""
 DEFAULT_PORT: Final = 5403
 INCOMPATIBLE: Final = ("last_man_standing", "auto_tie_breaker", "allow_downscale")
 """Options that make votequorum disable the quorum device. It reads them only at startup."""
 
 
-def algorithm_for(nodes: int) -> str:
-    """Return the algorithm for a cluster of this size. ffsplit's single vote does not help an odd number of nodes."""
-    return "lms" if nodes % 2 else "ffsplit"
-
-
 def algorithm_of(file: Editor) -> str:
     """Return the configured algorithm, or corosync-qdevice's default."""
-    return file.get(NET, "algorithm") or "ffsplit"
+    return file.get(NET, "algorithm") or DEFAULT_ALGORITHM
 
 
 def port_of(file: Editor) -> int:

@@ -23,14 +23,13 @@ def recipe_ping(tool):
 
 
 @pytest.mark.parametrize("kind", ["raw", "datagram"])
-def test_every_burst_of_pings_passes_on_a_busy_port(kind):
+@pytest.mark.parametrize("tool", [None, *(pytest.param(tool, marks=pytest.mark.extensive) for tool in recipe.TOOLS)])
+def test_the_pings_of_the_heuristic_and_the_recipes_pass_on_a_busy_port(kind, tool):
     with Lab(2, namespaces=True) as lab:
         busy_port.use_ping_sockets(lab[1], kind)
         busy_port.upload(lab[1], lab[2])
-        for command in {heuristic.COMMAND, *map(recipe_ping, recipe.TOOLS)}:
-            done = lab[1].run(*command, lab[2].address, check=False)
-            assert done.returncode == 0, (command, done.stdout)
-        assert busy_port.dropped(lab[1]) == 0
+        done = lab[1].run(*(recipe_ping(tool) if tool else heuristic.COMMAND), lab[2].address, check=False)
+        assert (done.returncode, busy_port.dropped(lab[1])) == (0, 0), done.stdout
 
 
 @pytest.mark.extensive

@@ -52,10 +52,10 @@ def test_two_commands_give_a_cluster_that_survives_the_loss_of_either_node(hosts
         wait_until(lambda lost=lost: votes(hosts, lost) == (True, 3, 3), "the node to rejoin")
 
     watchers = [hosts[number].popen(sys.executable, "-c", QUORUM_WATCH) for number in (1, 2)]
-    kill_after(hosts, f"node add {three}", "stop")
-    run(hosts, f"node add {three}")
-    assert [votes(hosts, number) for number in (1, 3)] == [(True, 5, 5)] * 2
-    assert ("LMS" in server_view(hosts), server_view(hosts).count("client certificate verified")) == (True, 3)
+    kill_after(hosts, f"node add {three}", "certify")
+    assert "corosyncctl device remove" in run(hosts, f"node add {three}")
+    assert [votes(hosts, number) for number in (1, 3)] == [(True, 4, 4)] * 2
+    assert ("Fifty-Fifty" in server_view(hosts), server_view(hosts).count("client certificate verified")) == (True, 3)
     run(hosts, "node remove node3")
     assert (votes(hosts, 2), "Fifty-Fifty" in server_view(hosts)) == ((True, 3, 3), True)
     run(hosts, "device remove")
@@ -133,7 +133,7 @@ def test_the_distribution_s_units_are_started_and_stopped_through_systemd():
         managers[2].systemctl("start", "corosync")
         wait_until(lambda: votes(cluster, 1) == (True, 3, 3), "three members")
         watchers = [cluster[number].popen(sys.executable, "-c", QUORUM_WATCH) for number in (1, 3)]
-        run(cluster, f"device add node4={cluster[SERVER].address}")
+        run(cluster, f"device add node4={cluster[SERVER].address} --algorithm lms")
         assert managers[2].show("ActiveState", "corosync-qdevice") == "active"
         assert managers[SERVER].show("ActiveState", "corosync-qnetd") == "active"
         assert votes(cluster, 3) == (True, 5, 5)

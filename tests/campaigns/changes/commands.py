@@ -119,7 +119,8 @@ class Chooser:
     def device(self, host):
         if "device" in self.sections["quorum"]:
             return Command(host, f"device remove{self._consent()}", VOTING, lambda found: "quorum.device.model" not in found)
-        line = f"device add node{SERVER}={self.addresses(SERVER)[0]}"
+        option = f" --algorithm {self.random.choice(('ffsplit', 'lms'))}" if len(self.members) % 2 else ""
+        line = f"device add node{SERVER}={self.addresses(SERVER)[0]}{option}"
         return Command(host, line, VOTING, lambda found: "quorum.device.model" in found)
 
     def sync(self, host):

@@ -26,7 +26,10 @@ def quorum_of(text, name=PATH):
 
 
 @pytest.mark.extensive
-@pytest.mark.parametrize(("nodes", "option", "algorithm"), [(2, "", "ffsplit"), (3, "", "lms"), (4, "--algorithm lms", "lms")])
+@pytest.mark.parametrize(
+    ("nodes", "option", "algorithm"),
+    [(2, "", "ffsplit"), (4, "", "ffsplit"), (3, "--algorithm ffsplit", "ffsplit"), (4, "--algorithm lms", "lms")],
+)
 def test_every_node_gets_one_certificate_and_the_right_algorithm(cluster, capsys, nodes, option, algorithm):
     cluster.form(*range(1, nodes + 1), two_node=nodes == 2)
     assert run(f"{ADD} {option}") == 0
@@ -47,11 +50,16 @@ def test_repeating_the_command_does_not_interrupt_the_device(cluster):
 @pytest.mark.parametrize("failing", ["device-stop", "device-import", "write", "device-start"])
 @pytest.mark.parametrize(
     ("nodes", "line", "algorithm"),
-    [(2, ADD, "ffsplit"), (2, node_add(3), "lms"), (4, node_add(5), "lms"), (3, "node remove n3", "ffsplit")],
+    [
+        (2, ADD, "ffsplit"),
+        (2, node_add(3), "ffsplit"),
+        (4, f"{node_add(5)} --algorithm lms", "lms"),
+        (3, "node remove n3", "ffsplit"),
+    ],
 )
 def test_a_rerun_finishes_the_job(cluster, failing, nodes, line, algorithm):
     cluster.form(*range(1, nodes + 1))
-    assert line == ADD or run(ADD) == 0
+    assert line == ADD or run(f"{ADD} --algorithm ffsplit") == 0
     ask, failed = cluster.ask, []
 
     def fail_once(_agents, operation, requests, done=None):
@@ -70,11 +78,46 @@ def test_a_rerun_finishes_the_job(cluster, failing, nodes, line, algorithm):
 
 
 @pytest.mark.extensive
+@pytest.mark.parametrize(
+    ("nodes", "algorithm", "line", "advice"),
+    [
+        (2, "ffsplit", node_add(3), "corosyncctl device remove"),
+        (4, "ffsplit", "node remove n4", "corosyncctl device remove"),
+        (3, "ffsplit", ADD, "corosyncctl device remove"),
+        (3, "ffsplit", node_add(4), None),
+        (3, "ffsplit", "node remove n3", None),
+        (3, "lms", ADD, "corosyncctl device remove"),
+        (3, "lms", node_add(4), "corosyncctl device add 203.0.113.9 --algorithm ffsplit"),
+        (3, "lms", "node remove n3", "corosyncctl device add 203.0.113.9 --algorithm ffsplit"),
+        (4, "lms", ADD, "corosyncctl device add 203.0.113.9 --algorithm ffsplit"),
+    ],
+)
+def test_no_command_changes_the_algorithm_unasked(cluster, capsys, nodes, algorithm, line, advice):
+    cluster.form(*range(1, nodes + 1))
+    assert run(f"{ADD} --algorithm {algorithm}") == 0
+    cluster.calls.clear()
+    for option in ("--dry-run", ""):
+        capsys.readouterr()
+        assert run(f"{line} {option}") == 0
+        assert re.findall(r"corosyncctl device .*", capsys.readouterr().out) == ([advice] if advice else [])
+    assert cluster.running == dict.fromkeys(cluster.members, algorithm)
+    assert ("device-stop", 1) not in cluster.calls
+
+
+@pytest.mark.extensive
+def test_a_heuristic_that_could_not_follow_the_nodes_is_mentioned(cluster, capsys):
+    assert run(ADD) == 0
+    cluster.reported = {node: {"unreachable_because": "timed out"} for node in (1, 2, 3)}
+    assert run(node_add(3)) == 0
+    assert "not adapted to the new nodelist, since its server is unreachable" in capsys.readouterr().out
+
+
+@pytest.mark.extensive
 def test_the_algorithm_stays_while_a_node_is_down(cluster, capsys):
     cluster.form(1, 2, 3, 4, 5)
-    assert run(ADD) == 0
+    assert run(f"{ADD} --algorithm lms") == 0
     cluster.members.remove(4)
-    assert run("node remove n5 --skip n4") == 0
+    assert run("node remove n5 --skip n4 --algorithm ffsplit") == 0
     assert cluster.running[1] == "lms"
     assert "keeps lms, since some nodes are left out" in capsys.readouterr().out
 
@@ -100,7 +143,7 @@ def test_the_algorithm_stays_while_the_removed_node_may_be_running(cluster, caps
     cluster.members, cluster.failing, cluster.calls = {1, 2, 3}, {("lock", 4), ("inspect", 4)}, []
     capsys.readouterr()
     for _ in range(2):
-        assert run(f"node remove n4 {option}") == 0
+        assert run(f"node remove n4 {option} --algorithm lms") == 0
         output = capsys.readouterr().out
         assert "keeps ffsplit" in output
         assert "does not vote while n4 runs with the old nodelist" in output
@@ -140,7 +183,9 @@ def test_a_dry_run_changes_nothing(cluster, line):
         ({"quorum": "last_man_standing: true"}, ADD, "cannot be combined with last_man_standing"),
         ({"quorum": "device: {model: net, net: {host: other}}"}, ADD, "already has the quorum device other"),
         ({"nodes": (1,)}, ADD, "at least two nodes"),
-        ({"nodes": (1, 2, 3), "members": {1, 2}}, ADD, "would lose quorum"),
+        ({"nodes": (1, 2, 3), "members": {1, 2}}, f"{ADD} --algorithm lms", "would lose quorum"),
+        ({"nodes": (1, 2, 3)}, ADD, "3 nodes cannot split evenly"),
+        ({"nodes": (1, 2, 3, 4, 5)}, f"{ADD} --dry-run", "choose --algorithm"),
     ],
 )
 def test_a_refused_device_changes_nothing(cluster, capsys, state, line, reason):
@@ -240,7 +285,7 @@ def test_the_device_keeps_its_default_or_configured_timeouts(cluster, capsys, to
 
 @pytest.mark.extensive
 def test_a_dry_run_shows_the_votes_after_the_algorithm_has_changed(cluster, capsys):
-    assert (run("device add arbiter"), run(f"{node_add(3)} --dry-run")) == (0, 0)
+    assert (run("device add arbiter"), run(f"{node_add(3)} --algorithm lms --dry-run")) == (0, 0)
     output = capsys.readouterr().out
     assert "Now:        2 nodes and a quorum device with 1 vote; 2 of 3 votes needed" in output
     assert "Afterwards: 3 nodes and a quorum device with 2 votes; 3 of 5 votes needed" in output

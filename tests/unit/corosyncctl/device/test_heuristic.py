@@ -171,7 +171,8 @@ class TestCommands:
         return installed(monkeypatch)
 
     @pytest.mark.parametrize(
-        ("nodes", "option", "expected"), [(2, "", [OURS]), (4, "", []), (3, "", []), (2, "--algorithm lms", [])]
+        ("nodes", "option", "expected"),
+        [(2, "", [OURS]), (4, "", []), (3, "--algorithm ffsplit", []), (2, "--algorithm lms", [])],
     )
     def test_only_two_nodes_with_ffsplit_get_the_heuristic(self, hosts, nodes, option, expected):
         hosts.form(*range(1, nodes + 1))
@@ -212,7 +213,7 @@ class TestCommands:
         assert heuristics_of(hosts) == expected
         assert "hen both nodes are members" in capsys.readouterr().out
 
-    @pytest.mark.parametrize("line", [node_add(3), f"{node_add(3)} --algorithm ffsplit", f"{ADD} --algorithm lms"])
+    @pytest.mark.parametrize("line", [node_add(3), f"{node_add(3)} --algorithm lms", f"{ADD} --algorithm lms"])
     def test_a_third_node_or_lms_ends_the_heuristic(self, hosts, line):
         assert (run(ADD), run(line), heuristics_of(hosts)) == (0, 0, [])
 
@@ -220,7 +221,7 @@ class TestCommands:
     def test_two_remaining_nodes_get_the_heuristic_if_both_pass(self, hosts, reported, address):
         hosts.form(1, 2, 3)
         hosts.reported = reported
-        assert run(ADD) == run("node remove n3") == 0
+        assert run(f"{ADD} --algorithm ffsplit") == run("node remove n3") == 0
         assert heuristic.address_in(editor(PATH, hosts.in_force)) == address
 
     @pytest.mark.parametrize(("reported", "address"), [({}, SERVER), ({3: NO_PING}, "")])
