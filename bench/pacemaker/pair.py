@@ -25,7 +25,7 @@ def configure(lab: Lab, *, device: bool, recommended: bool) -> None:
     """
     del lab.nodelist[len(NODES) :]
     nodes = [NewNode(f"node{number}", (lab[number].address,)) for number in NODES]
-    written = yaml.safe_load(configuration(nodes, NAME))
+    written = yaml.safe_load(configuration(nodes, NAME, two_node=not device))
     for node in map(lab.__getitem__, NODES):
         lab.configure(node, totem=written["totem"] if recommended else {"cluster_name": NAME}, quorum=written["quorum"])
         if device:

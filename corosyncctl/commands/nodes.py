@@ -36,7 +36,6 @@ from corosyncd.knet.key import KEY_FILE
 
 _NODE = "NAME=ADDRESS[,ADDRESS…]"
 _FORCE = "replace the configuration and key of a host that has different ones; they are kept as FILE.bak"
-_TWO_NODE = "if the cluster then has two nodes, let either continue alone; without fencing, both do when the network fails"
 
 
 def add_setup(parser: argparse.ArgumentParser) -> None:
@@ -44,7 +43,7 @@ def add_setup(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("node", nargs="+", type=new_cluster.parse_node, metavar=_NODE, help="a node and its address on each link")
     parser.add_argument("--name", default=new_cluster.DEFAULT_NAME, help="the cluster's name (default: %(default)s)")
     parser.add_argument("--force", action="store_true", help=_FORCE)
-    parser.add_argument("--two-node", action="store_true", help=_TWO_NODE)
+    new_cluster.add_two_node_argument(parser)
     new_cluster.add_timers_argument(parser)
     add_common_arguments(parser, skip=False)
     parser.set_defaults(run=_setup)
@@ -64,7 +63,7 @@ def add_node(parser: argparse.ArgumentParser) -> None:
     remove.add_argument("node", help="name or id")
     remove.set_defaults(run=_remove)
     for command in (add, remove):
-        command.add_argument("--two-node", action="store_true", help=_TWO_NODE)
+        new_cluster.add_two_node_argument(command)
         add_algorithm_argument(command)
         add_common_arguments(command)
     text = "restart a node with new addresses, keeping its id, its votes and its attributes in Pacemaker"
@@ -355,9 +354,6 @@ def _mention_two_node(rollout: Rollout) -> None:
     settings = settings_of(path, text)
     has_arbiter = "quorum.device.model" in settings or settings.get("quorum.auto_tie_breaker", "0") != "0"
     if settings.get(TWO_NODE, "0") != "0":
-        print("two_node is set: either node may continue alone, so configure fencing or add a quorum device.")
+        print(new_cluster.TWO_NODE_SET)
     elif len(editor(path, text).sections(NODES)) == 2 and TWO_NODE not in settings and not has_arbiter:
-        print(
-            "With two nodes, the loss of either costs quorum. Add a quorum device (corosyncctl device add HOST). Or, with "
-            "fencing, set 'two_node: 1' in the quorum section and run corosyncctl config sync; --two-node sets it from the start."
-        )
+        print(new_cluster.TWO_NODE_UNSET)

@@ -39,6 +39,13 @@ def test_yaml_is_the_default(etc):
     assert os.listdir(etc) == ["corosync.yaml"]
 
 
+@pytest.mark.parametrize(("options", "said"), [([], "the loss of either costs quorum"), (["--two-node"], "configure fencing")])
+def test_config_new_writes_two_node_only_on_request(etc, capsys, options, said):
+    assert new(etc, *options) == 0
+    assert ("two_node: 1" in (etc / "corosync.yaml").read_text()) == bool(options)
+    assert said in capsys.readouterr().out
+
+
 @pytest.mark.parametrize(("command", "name"), [("pcs", "pcs"), ("crm", "crmsh"), ("pmxcfs", "pmxcfs")])
 def test_config_new_writes_corosync_conf_and_says_why(etc, capsys, command, name):
     install(etc, command)
