@@ -20,7 +20,7 @@ from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, DryRun, predict
 from corosyncctl.cluster.snapshot import Hung, Snapshot, take, take_probed, time_limit
 from corosyncctl.cluster.uptime import uptime
-from corosyncctl.host import dependents
+from corosyncctl.host import cloud, dependents
 from corosyncctl.tool import Failed
 from corosyncd.config import source
 from corosyncd.config.load import USERS_DIRECTORY, load
@@ -92,6 +92,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
         dependents=dependents.read() if request.details or request.dependents else None,
         restart_unfinished=restart_record.is_pending(config),
         encrypts_by_default=request.details and encrypts_by_default(dict(loaded.keys)),
+        cloud=cloud.provider(),
     )
     return _with_details(state, paths) if request.details else state
 

@@ -17,7 +17,7 @@ from corosyncctl.change.options import add_common_arguments, add_outage_argument
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.change.state import State, facts_of, known_hosts
 from corosyncctl.cluster.reload_preview import KEY
-from corosyncctl.cluster.timers import PROFILES, STANDARD, Profile
+from corosyncctl.cluster.timers import PROFILES, Profile, choose_profile
 from corosyncctl.commands import new_cluster
 from corosyncctl.commands.device import add_algorithm_argument
 from corosyncctl.commands.new_cluster import NewNode
@@ -86,7 +86,7 @@ def _setup(options: argparse.Namespace) -> int:
         ]
         rollout.lock(hosts)
         rollout.inspect(hosts, key_file=KEY_FILE)
-        timers, file = _first_configuration(rollout, options)
+        notice, file = _first_configuration(rollout, options)
         for host in hosts:
             _provide(rollout, host, file.name, file.text, options)
         # Reuse the key of an interrupted run, but not that of a joining host, which may belong to another cluster.
@@ -98,15 +98,15 @@ def _setup(options: argparse.Namespace) -> int:
         if not options.dry_run:
             rollout.start(hosts)
             rollout.wait_connected(hosts)
-    print(timers.notice())
+    print(notice)
     _mention_format(rollout, hosts)
     _mention_two_node(rollout)
     message = f"The cluster '{options.name}' is running with {counted(len(hosts), 'node')}, encrypted."
     return conclude(options, message, changed=rollout.begun)
 
 
-def _first_configuration(rollout: Rollout, options: argparse.Namespace) -> tuple[Profile, Editor]:
-    """Return the timers and the file of a new cluster. Options that are not given keep what an earlier run has written."""
+def _first_configuration(rollout: Rollout, options: argparse.Namespace) -> tuple[str, Editor]:
+    """Return the notice on a new cluster's timers, and its file. Omitted options keep what an earlier run has written."""
 
     def generate(timers: Profile, two_node: bool) -> Editor:
         text = new_cluster.configuration(options.node, options.name, two_node=two_node, timers=timers)
@@ -114,14 +114,15 @@ def _first_configuration(rollout: Rollout, options: argparse.Namespace) -> tuple
         file.put(TOTEM, "config_version", "1")
         return file
 
+    def is_written(timers: Profile, two_node: bool) -> bool:
+        file = generate(timers, two_node)
+        return any(_has_settings(state, file.name, file.text) for state in rollout.states.values())
+
     # If the hosts disagree, the longest timers win.
-    for timers in [PROFILES[options.timers]] if options.timers else reversed(PROFILES.values()):
-        for two_node in (True, options.two_node):
-            file = generate(timers, two_node)
-            if any(_has_settings(state, file.name, file.text) for state in rollout.states.values()):
-                return timers, file
-    timers = PROFILES.get(options.timers, STANDARD)
-    return timers, generate(timers, options.two_node)
+    found = (each for each in reversed(PROFILES.values()) if is_written(each, True) or is_written(each, options.two_node))
+    cloud = next((state.cloud for state in rollout.states.values() if state.cloud), "")
+    timers, reason = choose_profile(options.timers, next(found, None), cloud)
+    return timers.notice(reason), generate(timers, options.two_node or is_written(timers, True))
 
 
 def _has_settings(state: State, path: str, text: str) -> bool:

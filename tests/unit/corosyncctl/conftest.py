@@ -18,6 +18,7 @@ from corosyncctl.commands import administration, dry_run, key, key_rotation, loc
 from corosyncctl.commands import map as map_command
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.guard.facts import Dependents, Sbd
+from corosyncctl.host import cloud
 from corosyncctl.logs import system_log
 from corosyncctl.ssh import TargetHost
 from tests.unit.corosyncctl.scripted_cluster import FILE, PATH, Cluster, scripted
@@ -29,6 +30,12 @@ def no_system_log(monkeypatch):
     """Keep this machine's own system log out of the tests."""
     monkeypatch.setattr(system_log, "JOURNALCTL", "false")
     monkeypatch.setattr(system_log, "SYSLOGS", ())
+
+
+@pytest.fixture(autouse=True)
+def no_cloud(monkeypatch):
+    """Keep this machine's provider from choosing the timers."""
+    monkeypatch.setattr(cloud, "DMI", Path(os.devnull))
 
 
 @pytest.fixture

@@ -12,6 +12,7 @@ from corosyncctl.commands.new_cluster import NewNode, configuration
 from corosyncctl.diagnose.checks.catalog import RULES
 from corosyncctl.diagnose.checks.facts import Facts
 from corosyncctl.diagnose.model.findings import Severity
+from corosyncctl.host import cloud
 from corosyncd.totem.config import derive
 
 
@@ -33,6 +34,71 @@ def test_config_new_writes_and_reports_the_timers(tmp_path, capsys, name, option
     text = capsys.readouterr().out
     assert f"outage of {tolerated} s; failover from a lost host takes {failover} s" in text
     assert ("Proxmox HA" in text) == (failover > 60)
+
+
+AZURE = {"sys_vendor": "Microsoft Corporation", "chassis_asset_tag": "7783-7084-3265-9085-8269-3286-77"}
+
+
+@pytest.fixture
+def firmware(tmp_path, monkeypatch):
+    """Return a function that gives this host DMI strings."""
+    monkeypatch.setattr(cloud, "DMI", tmp_path)
+    return lambda strings: [(tmp_path / name).write_text(f"{text}\n") for name, text in strings.items()]
+
+
+@pytest.mark.parametrize(
+    ("strings", "provider"),
+    [
+        (AZURE, "Azure"),
+        (AZURE | {"sys_vendor": "American Megatrends Inc."}, "Azure"),
+        ({"sys_vendor": "Amazon EC2", "product_name": "m5.large"}, "AWS"),
+        ({"sys_vendor": "Xen", "product_version": "4.11.amazon"}, "AWS"),
+        ({"sys_vendor": "Google", "product_name": "Google Compute Engine"}, "Google Cloud"),
+        ({"product_serial": "GoogleCloud-0123ABCD"}, "Google Cloud"),
+        (AZURE | {"product_name": "Virtual Machine", "chassis_asset_tag": "1234-5678-1234-5678-1234-5678-12"}, ""),
+        ({"sys_vendor": "Google", "bios_vendor": "Google", "product_name": "Eve"}, ""),
+        ({"sys_vendor": "Xen", "product_version": "4.17"}, ""),
+        ({"sys_vendor": "QEMU", "chassis_asset_tag": ""}, ""),
+        ({}, ""),
+    ],
+)
+def test_only_the_three_clouds_are_recognised(firmware, strings, provider):
+    firmware(strings)
+    assert cloud.provider() == provider
+
+
+@pytest.mark.parametrize("name", ["corosync.yaml", "corosync.conf"])
+def test_config_new_prefers_the_option_then_the_file_and_then_the_cloud(tmp_path, firmware, capsys, name):
+    firmware(AZURE)
+    file = tmp_path / name
+    for option, token, said in (
+        ("", "30000", "Timers: cloud, because Azure pauses"),
+        ("--timers standard", "3650", "Timers: standard ("),
+        ("", "3650", "Timers: standard, as already configured"),
+    ):
+        assert main(["config", "new", "a=192.0.2.1", "-o", str(file), "-k", f"{tmp_path}/key", "--force", *option.split()]) == 0
+        assert settings_of(name, file.read_text())["totem.token"] == token
+        assert said in capsys.readouterr().out
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize(
+    ("runs", "token"),
+    [
+        ([("AWS", "")], "30000"),
+        ([("", "")], "3650"),
+        ([("AWS", "--timers fast")], "1800"),
+        ([("", ""), ("AWS", "")], "3650"),
+        ([("AWS", "--two-node"), ("", "")], "30000"),
+    ],
+)
+def test_setup_follows_the_cloud_of_the_nodes_unless_the_timers_are_chosen(cluster, firmware, runs, token):
+    firmware(AZURE)  # The command need not run on a node.
+    cluster.files, cluster.members, cluster.in_force = {}, set(), ""
+    for provider, option in runs:
+        cluster.extra = {"cloud": provider}
+        assert main(["setup", "n1=192.0.2.1", "n2=192.0.2.2", *option.split()]) == 0
+    assert settings_of("a.yaml", cluster.in_force)["totem.token"] == token
 
 
 @pytest.mark.parametrize("size", [2, 3, 64])

@@ -268,7 +268,7 @@ def test_nothing_is_overwritten_without_being_told(tmp_path: Path, capsys: pytes
     assert file.read_text() == "mine"
     assert "--force" in capsys.readouterr().err
     assert run("new", "a=10.0.0.1", "b=10.0.0.2", "-o", file, "-k", key, "--force") == 0
-    assert "two_node: 1" in file.read_text()
+    assert "ring0_addr: 10.0.0.2" in file.read_text()
     assert key.read_bytes() == bytes(256)
     assert run("convert", file, "-o", key) == 1
 
