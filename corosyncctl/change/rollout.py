@@ -58,6 +58,8 @@ class Rollout:
         """Whether content that only some nodes have may be discarded."""
         self.two_node: bool = getattr(options, "two_node", False)
         """Whether two_node may be turned on."""
+        self.keeps_sbd_rules = False
+        """Whether to refuse files that newly break a watchdog rule. The commands that change nodes or votes only warn of that."""
         self.allowed_outages: list[str] = getattr(options, "allow_outage", [])
         """The resources that may be down while a node is."""
         self._assumed_down: list[str] = getattr(options, "assume_down", [])
@@ -306,7 +308,7 @@ class Rollout:
     def judge(self, *, device_stopped: bool = False) -> Verdict:
         """Ask the guard about the planned files and the leaving node."""
         keys = {host.id: all_keys_of(files) for host, files in self.files.items()}
-        steps: list[Step] = [Reconfigure(keys, self._plan(device_stopped))] if keys else []
+        steps: list[Step] = [Reconfigure(keys, self._plan(device_stopped), self.keeps_sbd_rules)] if keys else []
         if self.leaver and self.leaver.name not in self._assumed_down:
             steps.append(Stop([self.leaver.id], How.REMOVE))
         return judge(facts_of(self.states | self._leaver_states), steps)

@@ -59,6 +59,7 @@ def set_settings(options: argparse.Namespace) -> int:
     with rolling_out(options) as rollout:
         assignments = [parse(text) for text in options.setting]
         rollout.two_node = any(each.key == TWO_NODE for each in assignments)
+        rollout.keeps_sbd_rules = True
         hosts = rollout.begin()
 
         def assign_all(file: Editor) -> None:

@@ -31,6 +31,6 @@ def drawback(algorithm: str, nodes: int, server: str, *, proxmox: bool = False) 
         return Drawback("with lms, the quorum device may vote for a node with a bad network", remedy)
     if algorithm == "ffsplit" and nodes > 2 and nodes % 2:
         return Drawback(
-            f"the quorum device does not help {nodes} nodes, which tolerate one failure fewer while it is down", remedy
+            f"{nodes} nodes gain nothing from the quorum device, and survive one failure fewer while it is down", remedy
         )
     return None

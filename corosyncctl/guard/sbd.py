@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Collection, Iterator
+from enum import Enum, auto
 from typing import Final
 
 from corosyncctl.cluster.prediction import Keys
@@ -33,6 +34,16 @@ FORMING_SECONDS: Final = 0.25
 _UNITS: Final = {"ms": 0.001, "us": 0.000001, "s": 1, "m": 60, "h": 3600}
 
 
+class _Rule(Enum):
+    """Identifies a rule, since its text changes with the timers."""
+
+    TWO_NODE = auto()
+    WATCHDOG = auto()
+    FENCE = auto()
+    OWN = auto()
+    """A rule among the settings of sbd and Pacemaker alone, which no change to the daemon's file can break."""
+
+
 def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
     """Add this party's findings to the verdict."""
     if isinstance(step, Start):
@@ -45,9 +56,10 @@ def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
         match step:
             case Continue():
                 _check_start(node, sbd, node.dependents, verdict)
-                verdict.warnings += _broken_rules(node, sbd, node.keys)
+                verdict.warnings += (text for _, text in _broken_rules(node, sbd, node.keys))
             case Reconfigure() if number in step.keys:
                 _check_change(node, sbd, step.keys[number], verdict)
+                _check_rules(nodes, number, sbd, step, verdict)
             case Stop() if number not in step.nodes:
                 _check_survivor(nodes, number, step.nodes, step.how is How.REMOVE and verdict.stand_alone, verdict)
             case Stop(how=How.RESTART):
@@ -209,8 +221,21 @@ def _check_change(node: Node, sbd: Sbd, keys: Keys, verdict: Verdict) -> None:
             f"sbd on {node.name} would not notice that two_node is deleted, and would reset the host when it is next alone. "
             f"Run corosyncctl config set {TWO_NODE}=0 first"
         )
+
+
+def _check_rules(nodes: Nodes, number: int, sbd: Sbd, step: Reconfigure, verdict: Verdict) -> None:
+    """Report the rules that a change breaks, or breaks differently.
+
+    A rule also counts as broken if another node's settings break it, so that a node that has missed a change can catch up.
+    """
+    node = nodes[number]
     known = list(_broken_rules(node, sbd, node.keys))
-    verdict.warnings += [text for text in _broken_rules(node, sbd, keys) if text not in known]
+    for rule, text in _broken_rules(node, sbd, step.keys[number]):
+        already = (broken for other in nodes.values() for broken, _ in _broken_rules(node, sbd, other.keys))
+        if step.keeps_sbd_rules and rule is not _Rule.OWN and rule not in already:
+            verdict.refuse(f"this change would break a rule of sbd on {node.name}: {text}")
+        elif (rule, text) not in known:
+            verdict.warnings.append(text)
 
 
 def _check_survivor(nodes: Nodes, number: int, stopping: Collection[int], gets_two_node: bool, verdict: Verdict) -> None:
@@ -224,25 +249,24 @@ def _check_survivor(nodes: Nodes, number: int, stopping: Collection[int], gets_t
         )
 
 
-def _broken_rules(node: Node, sbd: Sbd, keys: Keys) -> Iterator[str]:
+def _broken_rules(node: Node, sbd: Sbd, keys: Keys) -> Iterator[tuple[_Rule, str]]:
     """Yield the conditions under which the next failure would reset a healthy host, or run a service twice."""
     timers, cib = Timers.of(keys), node.dependents
     if sbd.diskless and _has_two_node(keys):
-        yield "with two_node and without a disk, sbd resets the node that outlives the other. Add a quorum device or a disk"
+        text = "with two_node and without a disk, sbd resets the node that outlives the other. Add a quorum device or a disk"
+        yield _Rule.TWO_NODE, text
     if sbd.timeout is None:
         return
     if sbd.timeout < int(timers.ring_ms / 1000) + RECONNECT_SECONDS:
-        yield (
-            f"sbd's watchdog timeout, {sbd.timeout} s, can reset a host during a pause that the ring survives "
-            f"({timers.ring_ms / 1000:.0f} s). {_remedy(cib, sbd, timers)}"
-        )
+        text = f"sbd's watchdog timeout, {sbd.timeout} s, can reset a host during a pause that the ring survives"
+        yield _Rule.WATCHDOG, f"{text} ({timers.ring_ms / 1000:.0f} s). {_remedy(cib, sbd, timers)}"
     elif sbd.msgwait is not None and sbd.msgwait < 2 * sbd.timeout:
-        yield f"sbd's msgwait, {sbd.msgwait} s, is below twice its watchdog timeout. {_remedy(cib, sbd, timers)}"
+        yield _Rule.OWN, f"sbd's msgwait, {sbd.msgwait} s, is below twice its watchdog timeout. {_remedy(cib, sbd, timers)}"
     if sbd.diskless:
         yield from _broken_fence_rules(cib, timers, sbd.timeout)
 
 
-def _broken_fence_rules(cib: Dependents, timers: Timers, watchdog: int) -> Iterator[str]:
+def _broken_fence_rules(cib: Dependents, timers: Timers, watchdog: int) -> Iterator[tuple[_Rule, str]]:
     fence = _duration(cib, FENCE_TIMEOUT)
     if not fence:  # Pacemaker does not rely on the watchdog.
         return
@@ -251,12 +275,8 @@ def _broken_fence_rules(cib: Dependents, timers: Timers, watchdog: int) -> Itera
     latest = _latest_reset(timers, watchdog)
     request = _duration(cib, REQUEST_TIMEOUT) or DEFAULT_REQUEST_SECONDS
     if fence < latest:
-        yield (
-            f"Pacemaker assumes a reset after {fence} s, but a cut-off node can run for {math.ceil(latest)} s. "
-            f"Raise {_properties_to(cib, advised_timeouts(timers, watchdog)[1])}"
-        )
+        text = f"Pacemaker assumes a reset after {fence} s, but a cut-off node can run for {math.ceil(latest)} s"
+        yield _Rule.FENCE, f"{text}. Raise {_properties_to(cib, advised_timeouts(timers, watchdog)[1])}"
     elif fence > request:
-        yield (
-            f"a fence can time out after {request} s, before Pacemaker assumes the reset, so a lone survivor may never take "
-            f"over. Raise {cib.property_name(REQUEST_TIMEOUT)} to {fence}"
-        )
+        text = f"a fence can time out after {request} s, before Pacemaker assumes the reset"
+        yield _Rule.OWN, f"{text}, so a lone survivor may never take over. Raise {cib.property_name(REQUEST_TIMEOUT)} to {fence}"

@@ -55,6 +55,8 @@ class Reconfigure:
     keys: Mapping[int, Keys]
     plan: Plan | None = None
     """The phases of a rollout; None if the command has seen only the local node."""
+    keeps_sbd_rules: bool = False
+    """Whether newly breaking a watchdog rule is an objection, instead of a warning."""
 
 
 @dataclass(frozen=True)

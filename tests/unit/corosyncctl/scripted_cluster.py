@@ -8,10 +8,11 @@ from corosyncctl.change import hosts, lock
 from corosyncctl.change.codec import decode, encode
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import NODES, addresses_of
-from corosyncctl.change.file_keys import keys_of
+from corosyncctl.change.file_keys import all_keys_of, keys_of
 from corosyncctl.change.protocol import HostFailure
 from corosyncctl.cluster.prediction import weights
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot, Votes
+from corosyncctl.cluster.timers import Timers
 from corosyncctl.commands import agent
 from corosyncctl.commands.new_cluster import NewNode, configuration
 from corosyncctl.ssh import Reply
@@ -75,6 +76,7 @@ class Cluster:
             voting = keys_of({PATH: self.in_force})
             state |= {"daemon": "running", "snapshot": self.view(node, voting).as_json()}
             state["voting"] = {key: value.python() for key, value in voting.items()}
+            state["voting"]["runtime.config.totem.token"] = Timers.of(all_keys_of({PATH: self.in_force})).ring_ms
         for name, files in (("files", self.files), ("previous_files", self.previous)):
             state[name] = {PATH: files[node]} if node in files else {}
         key = self.keys.get(node)

@@ -143,3 +143,42 @@ def test_a_token_that_outgrows_an_explicit_device_timeout_is_reported(cluster, c
     cluster.files = dict.fromkeys(cluster.files, cluster.in_force)
     assert main(["config", "set", f"totem.token={token}", "--dry-run"]) == 0
     assert ("a cut-off node can keep quorum" in capsys.readouterr().out) is warned
+
+
+def under_sbd(cluster, fence=0, **sbd):
+    properties = {"stonith-watchdog-timeout": str(fence)}
+    cluster.extra = {"dependents": {"sbd": sbd, "stored_properties": properties}}
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize("command", ["set", "sync"])
+@pytest.mark.parametrize(
+    ("sbd", "token", "refusal"),
+    [
+        ({"timeout": 15}, 9000, "can reset a host during a pause"),
+        ({"timeout": 15, "diskless": False, "msgwait": 20}, 9000, "can reset a host during a pause"),
+        ({"timeout": 15, "fence": 40}, 5000, "assumes a reset after 40 s"),
+        ({"timeout": 5, "fence": 30}, 5000, "assumes a reset after 30 s"),  # Another rule is already broken.
+        ({"timeout": 15, "fence": 45}, 5000, ""),
+        ({"timeout": 5}, 9000, ""),
+        ({"timeout": 5, "fence": 10}, 3000, ""),
+        # The first broken rule is mended, which uncovers a second.
+        ({"timeout": 10, "diskless": False, "msgwait": 15}, 1800, ""),
+        ({"timeout": 45, "fence": 65}, 1800, ""),
+    ],
+)
+def test_only_a_newly_broken_sbd_rule_is_refused(cluster, capsys, command, sbd, token, refusal):
+    under_sbd(cluster, **sbd)
+    if command == "sync":
+        cluster.files[1] = FILE.replace("token: 3650", f"token: {token}")
+    assert main(["config", command, f"totem.token={token}" if command == "set" else "--force"]) == bool(refusal)
+    assert refusal in capsys.readouterr().err
+    assert (f"token: {token}" in cluster.in_force, bool(cluster.changes())) == (not refusal, not refusal)
+
+
+@pytest.mark.extensive
+def test_a_node_may_catch_up_with_timers_that_break_an_sbd_rule(cluster):
+    under_sbd(cluster, timeout=15)
+    cluster.members, cluster.in_force, cluster.files = {1, 2}, CHANGED, {1: CHANGED, 2: CHANGED, 3: FILE}
+    assert main(["config", "sync"]) == 0
+    assert cluster.files[3] == CHANGED
