@@ -18,6 +18,7 @@ LAST_LINES_QUOTED: Final = 3
 DYING_LINE: Final = "daemon_last_line"
 RETRANSMITS: Final = "ring_trouble"
 """These two are copies of the daemon's own lines that its flight record lacks."""
+HEURISTIC_FAILED: Final = "heuristic_failed"
 KERNEL_BOOT: Final = r"Linux version \d|Command line: "
 _TARGET: Final = r"'?(?P<target>\w(?:[\w.-]{0,253}\w)?)'?"
 _ACTION: Final = r"['(]?(?:reboot|off|poweroff)[')]?"
@@ -68,7 +69,10 @@ _TEXTS: Final = {
         ("watchdog_trouble", r"status change \w+ => lost_|loop (?:take|took) too long"),
     ),
     r"dlm_controld": (("fence_detail", r"fence (?:request|result) |tell corosync to remove"),),
-    r"corosync-qdevice(?:\.service)?": (("network_trouble", r"Server didn't send echo|Connect timeout|Can't connect to qnetd"),),
+    r"corosync-qdevice(?:\.service)?": (
+        ("network_trouble", r"Server didn't send echo|Connect timeout|Can't connect to qnetd"),
+        (HEURISTIC_FAILED, r"process (?P<heuristic>[\w-]{1,200}) (?:finished with (?:non zero )?status|killed by signal)"),
+    ),
     r"systemd(?:-logind)?|init\.scope": (
         ("daemon_died", r"corosync\.service: [Mm]ain process exited, code=(?:killed|dumped)"),
         ("host_stopping", r"System is (?:rebooting|powering down|halting)|Power key pressed|Shutting down\."),

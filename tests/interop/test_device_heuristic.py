@@ -113,3 +113,20 @@ def test_a_running_device_gets_the_heuristic_once_pings_are_not_limited():
         assert [pid_in(cluster[number], DEVICE_PID) for number in (1, 2)] == pids
         cluster.lab.separate([1], [2])
         wait_view(cluster, {1: ("Pass", "ACK"), 2: ("Pass", "NACK")})
+
+
+def test_doctor_reports_a_missing_or_failing_heuristic_on_the_node_concerned():
+    def verdict(number):
+        return next(each["result"] for each in cluster.json(number, "doctor")["findings"] if each["rule"] == "device")
+
+    with running(upstream=[2]) as cluster:
+        with filtered(cluster[SERVER], f"{PINGS} drop"):
+            add(cluster)
+            assert verdict(1) == "pass"
+        assert [verdict(1), verdict(2)] == ["warn", "warn"]
+        add(cluster)
+        assert [verdict(1), verdict(2)] == ["pass", "pass"]
+        with filtered(cluster[SERVER], f"ip saddr {cluster[1].address} {PINGS} drop"):
+            assert [verdict(1), verdict(2)] == ["warn", "pass"]
+            run(cluster, "config set quorum.device.heuristics.mode=off")
+            assert verdict(1) == "pass"

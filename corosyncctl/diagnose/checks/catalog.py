@@ -16,6 +16,7 @@ from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.analysis.links import UNDISCOVERED_MTU
 from corosyncctl.diagnose.checks.facts import Facts
 from corosyncctl.diagnose.checks.installation import file_format, fips, restart, selinux, version
+from corosyncctl.diagnose.checks.quorum_device import device
 from corosyncctl.diagnose.checks.result import NO_DAEMON, Result
 from corosyncctl.diagnose.checks.scheduling import locking, pauses, priority
 from corosyncctl.diagnose.checks.stack import sbd, unfinished
@@ -342,6 +343,7 @@ RULES: Final = {
     "version": Rule(version, "the installed daemon and libraries are the ones that are running", "corosyncd(8)"),
     "restart": Rule(restart, "no automatic restart where sbd, Pacemaker or DLM is installed", "corosyncd(8); sbd.service"),
     "unfinished": Rule(unfinished, "no restart has been left halfway", "corosyncctl(8), restart"),
+    "device": Rule(device, "with two nodes, a heuristic that passes; with more, not lms", "corosync-qdevice(8)"),
     "sbd": Rule(sbd, "the watchdog rules of the manual's page Guarantees", "sbd(8); sbd 1.5, src/sbd-cluster.c"),
     "timeouts": Rule(
         timeouts,

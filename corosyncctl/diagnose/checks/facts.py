@@ -25,7 +25,7 @@ from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.units import Dependent, restarting_dependents
 from corosyncctl.diagnose.analysis import logged
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
-from corosyncctl.diagnose.collect import daemon_process, hardening, restart_policy, retransmits
+from corosyncctl.diagnose.collect import daemon_process, hardening, quorum_device, restart_policy, retransmits
 from corosyncctl.diagnose.collect.daemon_process import DaemonProcess
 from corosyncctl.diagnose.collect.network import ping_all
 from corosyncctl.diagnose.collect.observe import thoroughly
@@ -129,6 +129,8 @@ class Facts:
     """The frames retransmitted and sent while ``doctor`` watched. It does so only if the totals are high."""
     has_record: bool = True
     """Whether the daemon's flight record or log was read."""
+    device: quorum_device.Device | None = None
+    """None if the cluster has no quorum device, or no daemon responds."""
     network: Network = Network(duplicates={})  # noqa: RUF009  # It is immutable.
     dependents: Dependents = field(default_factory=Dependents)
 
@@ -176,6 +178,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         findings=(*found, *logged.warnings(case, found)),
         new_frames=retransmits.watch(snapshot) if snapshot and retransmits.are_many(snapshot) else (0, 0),
         has_record=case.here in case.records,
+        device=quorum_device.inspect(running, snapshot) if snapshot else None,
         network=case.network,
         **known,
     )
