@@ -9,7 +9,7 @@ from typing import Final
 from corosyncctl.diagnose.history.event import Event, members_changed
 from corosyncctl.diagnose.history.explanation import Cause, Explanation
 from corosyncctl.diagnose.history.outages import LEAD_UP, outages
-from corosyncctl.diagnose.history.quorum_losses import QuorumLoss, loss_before_reset
+from corosyncctl.diagnose.history.quorum_losses import QuorumLoss, failed_heuristics, loss_before_reset
 from corosyncctl.diagnose.history.records import during
 from corosyncctl.diagnose.model.case import Case
 from corosyncctl.logs.remarks import RETRANSMITS
@@ -82,6 +82,23 @@ def quorum_lost_after(case: Case, group: Sequence[Explanation]) -> Iterator[str]
     if losses:
         names = listed(case.name(loss.node) for loss in losses)
         yield f"{names} lost quorum at {moment(min(loss.line.time for loss in losses))}."
+
+
+def lost_vote(case: Case, group: Sequence[Explanation]) -> Iterator[str]:
+    """Yield the sentence on the heuristics that failed when the quorum device chose a side."""
+    if failures := failed_heuristics(group, case.history, case.remarks):
+        heuristics = listed(dict.fromkeys(each.fields["heuristic"] for each in failures.values()))
+        when = moment(min(each.time for each in failures.values()))
+        result = "and in a tie the device votes for a node that passes"
+        if failures.keys() >= {node for node in case.names if node > 0} and len(failures) > 1:
+            result = "so the device could not tell which of them was healthy"
+        yield f"The quorum device's heuristic {heuristics} failed on {listed(map(case.name, sorted(failures)))} at {when}, {result}."
+
+
+def vote_step(case: Case, group: Sequence[Explanation]) -> str:
+    """Return the advice for a heuristic that has failed, or ""."""
+    names = listed(map(case.name, sorted(failed_heuristics(group, case.history, case.remarks))))
+    return names and f"To see whether the heuristic still fails, run corosyncctl doctor on {names}."
 
 
 def lost_quorum(case: Case, loss: QuorumLoss) -> str:

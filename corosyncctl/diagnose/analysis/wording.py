@@ -263,6 +263,7 @@ def _finding(case: Case, group: Sequence[Explanation], lost_together: Sequence[i
         step = _AFTER_STOP if has_reset_itself else ""  # The daemon has already been restarted.
     elif candidates == _RESTARTED and found.cause not in _NEED_SYNC:
         step = f"If the daemon is still down, {step[0].lower()}{step[1:]}"
+    step = "\n".join(filter(None, (step, chain.vote_step(case, group))))
     evidence = tuple(sorted(dict.fromkeys(line for each in group for line in each.evidence), key=lambda line: line[1].time))
     answer, chain_of_events = _summary(case, group)
     summary = f"{answer} {chain_of_events}".rstrip()
@@ -298,6 +299,7 @@ def _summary(case: Case, group: Sequence[Explanation]) -> tuple[str, str]:
     else:
         answer = " ".join((_departure(case, group), *_sequels(case, group)))
         sentences += chain.failed_links(case, found)
+        sentences += chain.lost_vote(case, group)
         sentences += chain.quorum_lost_after(case, group)
         sentences += chain.broken_logs(case, group)
     return answer, " ".join(sentences)

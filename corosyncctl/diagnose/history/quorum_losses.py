@@ -11,11 +11,14 @@ from typing import Final
 from corosyncctl.diagnose.history.event import Event, members_changed
 from corosyncctl.diagnose.history.explanation import Explanation
 from corosyncctl.diagnose.history.incident import RESET_WINDOW
-from corosyncctl.diagnose.history.records import during
+from corosyncctl.diagnose.history.records import Records, during
+from corosyncctl.logs.remarks import HEURISTIC_FAILED
 from corosyncctl.logs.times import JITTER
 
 _DEVICE_DECIDES: Final = timedelta(seconds=60)
 """How long after a new ring the loss may be logged, since votequorum waits for the quorum device."""
+_RINGS_APART: Final = timedelta(seconds=10)
+"""How much sooner one side of a split may form its ring than the other."""
 _JOINING: Final = timedelta(seconds=60)
 
 
@@ -110,3 +113,21 @@ def loss_before_reset(found: Explanation, record: Sequence[Event]) -> QuorumLoss
         if is_near and has_lasted:
             return loss
     return None
+
+
+def failed_heuristics(departures: Sequence[Explanation], records: Records, remarks: Records) -> dict[int, Event]:
+    """Return each node's first failed heuristic after a split, if that can have cost one of them the quorum device's vote.
+
+    The device votes for a lone survivor whatever its result, so some node that failed must have lost quorum or been fenced.
+    """
+    if (split := departures[0].at) is None:
+        return {}
+    failures, losers = {}, {each.node for each in departures if each.fence}
+    for node, lines in remarks.items():
+        since, until = split - _RINGS_APART, split + _DEVICE_DECIDES
+        record = during(records.get(node, []), since, until)
+        until = next((each.time for each in record if each.kind == "start"), until)  # A starting node is meant to fail.
+        losers |= {node for each in record if each.kind == "no quorum" and each.time < until}
+        if failure := next((each for each in during(lines, since, until) if each.name == HEURISTIC_FAILED), None):
+            failures[node] = failure
+    return failures if losers & failures.keys() else {}
