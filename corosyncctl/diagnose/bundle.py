@@ -1,4 +1,4 @@
-"""Collects, writes and reads support bundles, which contain a node's state, logs and configuration without keys."""
+"""Collects, writes and reads support bundles, which contain a node's state, logs and configuration without its secrets."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ from corosyncctl.change.files import read_text
 from corosyncctl.cluster.handshakes import Handshake
 from corosyncctl.cluster.programs import output_of
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, ObservedLink, Snapshot, time_limit
+from corosyncctl.diagnose import privacy
 from corosyncctl.diagnose.checks import facts, report
 from corosyncctl.diagnose.collect.events import events_in, parse, report_skipped
 from corosyncctl.diagnose.collect.observe import thoroughly
@@ -34,7 +35,7 @@ from corosyncctl.logs.reader import Log, Reader
 from corosyncctl.logs.system_log import SystemLog
 from corosyncctl.tool import Failed, printable
 from corosyncd.config import source
-from corosyncd.config.redaction import Secrets, redacted, shown
+from corosyncd.config.redaction import Secrets
 from libcmap import Cmap, Map
 
 LOG_BYTES: Final = 2 << 20
@@ -47,8 +48,6 @@ KEPT_BYTES: Final = 128 << 20
 
 It allows for 16 MiB of log, because bundles from earlier releases contain whole logs.
 """
-_MAP: Final = ("config.", "logging.", "nodelist.", "quorum.", "resources.", "runtime.", "system.", "totem.", "uidgid.")
-"""The prefixes of the daemon's own keys. Application keys are omitted, since they may hold anything."""
 _NO_SYSTEM_LOG: Final = "the version that wrote this bundle did not store it"
 _COMMAND_SECONDS: Final = 10.0
 _COMMANDS: Final = {
@@ -103,9 +102,9 @@ def collect(config: str) -> dict[str, str]:
         "events.jsonl": _exported(case.records.get(case.here, [])),
         "doctor.txt": report.report(report.examine(found)) + "\n",
         "map.txt": "".join(
-            f"{key} = {shown(key, str(value))}\n"
+            f"{key} = {privacy.map_value(key, value)}\n"
             for key, value in found.running.items()
-            if key.startswith(_MAP) and key != "totem.key"
+            if key.startswith(privacy.MAP_PREFIXES) and key != "totem.key"
         ),
     }
     files |= {f"system{number}.log": excerpt(part) for number, part in enumerate(system_log.parts, 1)}
@@ -121,7 +120,7 @@ def collect(config: str) -> dict[str, str]:
     for path in filter(None, source.choose(config)):
         with suppress(OSError, Failed):
             if (text := read_text(path)) is not None:
-                files[os.path.basename(path)] = redacted(text)
+                files[os.path.basename(path)] = privacy.configuration(path, text)
                 configurations.append(text)
     secrets = Secrets(configurations, shortest=16)  # The logs may quote a part of the key.
     return {name: secrets.removed_from(text) for name, text in files.items()}

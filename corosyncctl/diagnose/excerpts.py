@@ -9,9 +9,11 @@ from corosyncctl.diagnose.log_files import thinned
 from corosyncctl.logs.formats import OTHER
 from corosyncctl.logs.levels import UNKNOWN
 from corosyncctl.logs.reader import Log
-from corosyncctl.logs.remarks import BOOTED
+from corosyncctl.logs.remarks import BOOTED, LAST_LINE
 
 _OMISSION: Final = "excerpt: unrelated lines are omitted"
+_OMITTED_TEXT: Final = "[text omitted from the cluster's bundle]"
+"""It mentions the cluster, so that the reader does not take it as proof of an unfiltered log."""
 
 
 def excerpt(log: Log) -> str:
@@ -31,6 +33,10 @@ def _lines(log: Log) -> Iterator[str]:
             yield entry.text
             if "undated" not in entry.fields:  # A boot marker takes its time from the next line.
                 yield f"{head} {_OMISSION}"
+        elif entry.event == BOOTED and "Command line: " in entry.text:  # It may hold credentials.
+            yield f"{head} {entry.subsystem}: Command line: {_OMITTED_TEXT}"
+        elif entry.event == LAST_LINE:  # It can say anything, and the analysis needs only its time.
+            yield f"{head} {entry.subsystem}: {_OMITTED_TEXT}"
         elif line.channel == OTHER:
             yield f"{head} {entry.subsystem}: {entry.text}"
         else:

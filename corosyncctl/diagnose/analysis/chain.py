@@ -92,7 +92,8 @@ def lost_vote(case: Case, group: Sequence[Explanation]) -> Iterator[str]:
         result = "and in a tie the device votes for a node that passes"
         if failures.keys() >= {node for node in case.names if node > 0} and len(failures) > 1:
             result = "so the device could not tell which of them was healthy"
-        yield f"The quorum device's heuristic {heuristics} failed on {listed(map(case.name, sorted(failures)))} at {when}, {result}."
+        names = listed(map(case.name, sorted(failures)))
+        yield f"The quorum device's heuristic {heuristics} failed on {names} at {when}, {result}."
 
 
 def vote_step(case: Case, group: Sequence[Explanation]) -> str:

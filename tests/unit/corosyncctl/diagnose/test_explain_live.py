@@ -109,8 +109,9 @@ def test_live_and_bundle_agree(live, explain, monkeypatch, cause):
         members |= {f"node-{node}/{name}": text for name, text in bundle.collect("none.conf").items()}
         Path(logs.hosts[node], "journal").unlink()
     bundle.write_bundle("bundle.tar.gz", members)
-    assert explain({}, "3", "bundle.tar.gz").out == output.out
-    assert "private matter" not in "".join(members.values())
+    omitted = "[text omitted from the cluster's bundle]"
+    assert explain({}, "3", "bundle.tar.gz").out == output.out.replace("nothing to do", omitted)
+    assert not re.search("private matter|nothing to do", "".join(members.values()))
 
 
 @pytest.mark.parametrize("file", ["journal", "messages"])

@@ -1,0 +1,81 @@
+"""Decides which settings a support bundle may show.
+
+A password looks like any other word, so nothing is searched for. Instead, a value is shown only if the daemon or corosync-qdevice
+gives it a meaning. That leaves out comments, applications' sections, misspelt settings and the arguments of heuristics.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from typing import Final
+
+from corosyncctl.device import heuristic
+from corosyncd.config import conf_file, schema, source
+from corosyncd.config.problems import Problems
+from corosyncd.config.redaction import REDACTED, redacted, shown
+from corosyncd.config.tree import Mapping, Node, Scalar, Sequence
+from libcmap import Plain
+
+_WRITTEN_BY_DAEMON: Final = ("config.", "resources.", "runtime.", "uidgid.")
+MAP_PREFIXES: Final = (*_WRITTEN_BY_DAEMON, "logging.", "nodelist.", "quorum.", "system.", "totem.")
+"""The prefixes of the daemon's own keys. Application keys are omitted, since they may hold anything."""
+_OF_THE_DEVICE: Final = re.compile(
+    r"quorum\.device\.(net\.(host|port|tls|algorithm|tie_breaker|keep_active_partition_tie_breaker|force_ip_version"
+    r"|connect_timeout)|heuristics\.(mode|timeout|sync_timeout|interval))"
+)
+_UNPARSED: Final = "# The file is omitted: it has a syntax error, so its private parts cannot be found. See doctor.txt.\n"
+
+
+def map_value(key: str, value: Plain) -> str:
+    """Return what a bundle shows for a key under one of MAP_PREFIXES."""
+    is_known = key.startswith(_WRITTEN_BY_DAEMON) or isinstance(value, int | float) or schema.setting_of(key) is not None
+    return _value(key, str(value), is_known)
+
+
+def configuration(path: str, text: str) -> str:
+    """Return what a bundle shows of a configuration file, in that file's format."""
+    problems = Problems()
+    tree = source.parse(path, text.encode(errors="surrogateescape"), problems)
+    if problems.errors:
+        return _UNPARSED
+    if path in problems.corosync_confs:
+        return redacted(conf_file.write(_section(tree, ""), problems))
+    from corosyncd.config import yaml_file  # Imported lazily, so that reading corosync.conf does not need PyYAML.
+
+    return redacted(yaml_file.write(_section(tree, ""), schema.LISTS))
+
+
+def _section(section: Mapping, path: str) -> Mapping:
+    settings = schema.SECTIONS[path].kinds() if path in schema.SECTIONS else {}
+
+    def cleaned(node: Node, name: str) -> Node:
+        key = f"{path}.{name}" if path else name
+        if isinstance(node, Mapping):
+            return _section(node, key)
+        if isinstance(node, Sequence):
+            return replace(node, items=[cleaned(item, name) for item in node.items])
+        return replace(node, text=_value(key, node.text, name in settings))
+
+    return replace(section, entries=[(_name(name), cleaned(node, name.text)) for name, node in section.entries])
+
+
+def _name(name: Scalar) -> Scalar:
+    """A missing colon can make a value part of the name."""
+    return name if re.fullmatch(r"[\w.-]{1,60}", name.text) else replace(name, text=REDACTED)
+
+
+def _value(key: str, value: str, is_known: bool) -> str:
+    if key.startswith(f"{'.'.join(heuristic.SECTION)}.exec_"):
+        return _command(value)
+    return shown(key, value) if is_known or _OF_THE_DEVICE.fullmatch(key) else value and REDACTED
+
+
+def _command(command: str) -> str:
+    """Return the commands of ``device add`` whole, and any other without its arguments."""
+    if heuristic.pinged_by(command) or command == heuristic.peer_command(re.findall(r"\d+", command)):
+        return command
+    parts = re.fullmatch(r"(/[\w./-]+)(\s.*)?", command, re.DOTALL)
+    if parts is None:
+        return REDACTED
+    return f"{parts[1]} {REDACTED}" if parts[2] else parts[1]
