@@ -9,9 +9,13 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Final
 
 from corosyncctl.tool import Failed
+from corosyncd.config.redaction import holds_key
 from corosyncd.config.source import MAXIMUM_FILE_SIZE
+
+PRIVATE: Final = 0o600
 
 
 def _read(path: str) -> bytes | None:
@@ -38,7 +42,10 @@ def digest(path: str) -> str | None:
 
 
 def replace_file(path: str, data: bytes, mode: int | None = None, *, backup: bool = True) -> None:
-    """Replace a file atomically, keeping its owner and, by default, its mode. ``backup`` keeps the old file as FILE.bak."""
+    """Replace a file atomically, keeping its owner and, by default, its mode. ``backup`` keeps the old file as FILE.bak.
+
+    A file or a backup with an inline key is never left open to other users.
+    """
     target = Path(path).resolve()
     target.parent.mkdir(parents=True, exist_ok=True)
     descriptor, temporary = tempfile.mkstemp(prefix=f".{target.name}.", dir=target.parent)
@@ -50,8 +57,9 @@ def replace_file(path: str, data: bytes, mode: int | None = None, *, backup: boo
                 mode = mode or stat.S_IMODE(old.st_mode)
                 if backup:
                     Path(f"{target}.bak").unlink(missing_ok=True)
+                    target.chmod(_safe_mode(stat.S_IMODE(old.st_mode), target.read_bytes()))
                     os.link(target, f"{target}.bak")
-            os.fchmod(descriptor, mode or 0o644)
+            os.fchmod(descriptor, _safe_mode(mode or 0o644, data))
             file.write(data)
             file.flush()
             os.fsync(descriptor)
@@ -59,6 +67,16 @@ def replace_file(path: str, data: bytes, mode: int | None = None, *, backup: boo
     finally:
         Path(temporary).unlink(missing_ok=True)
     sync_directory(target.parent)
+
+
+def _safe_mode(mode: int, data: bytes) -> int:
+    """Return ``mode``, or PRIVATE if that would show a key to everyone. A group's access is the administrator's choice."""
+    return PRIVATE if mode & stat.S_IRWXO and holds_key(data.decode(errors="surrogateescape")) else mode
+
+
+def is_private(path: str) -> bool:
+    """Return whether a file exists, and is closed to other users."""
+    return os.path.isfile(path) and not os.stat(path).st_mode & stat.S_IROTH
 
 
 def sync_directory(path: Path) -> None:

@@ -11,7 +11,7 @@ from coroipc.errors import LibraryError, TimedOut
 from corosyncctl.change import operations, portable
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import TOTEM
-from corosyncctl.change.files import digest, read_text
+from corosyncctl.change.files import digest, is_private, read_text
 from corosyncctl.change.protocol import PROXMOX_FILE
 from corosyncctl.change.state import State
 from corosyncctl.cluster import programs, restart_record, versions
@@ -40,7 +40,8 @@ def daemon(probe: bool = False) -> tuple[str, Snapshot | None]:
         return "hung", None
 
 
-def _key_file(config: str) -> str:
+def key_file_of(config: str) -> str:
+    """Return the path of the key file that a configuration names, or the default."""
     path = source.choose(config)[0]
     with suppress(Failed):
         return editor(path, read_text(path) or "").get(TOTEM, "keyfile") or KEY_FILE
@@ -68,7 +69,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
     if snapshot and request.compare:
         with time_limit(PREDICT_SECONDS):
             pending = predict(loaded, try_ports=False)
-    key_file = request.key_file or _key_file(config)
+    key_file = request.key_file or key_file_of(config)
     installed = versions.installed(snapshot) if request.installed or snapshot is None else None
     state = State(
         version=versions.running(snapshot) if snapshot else installed or "no daemon installed",
@@ -92,6 +93,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
         dependents=dependents.read() if request.details or request.dependents else None,
         restart_unfinished=restart_record.is_pending(config),
         encrypts_by_default=request.details and encrypts_by_default(dict(loaded.keys)),
+        private=is_private(paths[0]),
         cloud=cloud.provider(),
     )
     return _with_details(state, paths) if request.details else state

@@ -82,6 +82,8 @@ class Rollout:
         """The node that is being removed."""
         self.leaver_failure = ""
         """Why the leaving node cannot be stopped; empty if it can."""
+        self.leaver_has_key = True
+        """False once the leaving node has deleted the key."""
         self.needs_restart: list[str] = []
         """The settings of the validated files that a reload does not apply."""
         self.begun = False
@@ -356,7 +358,7 @@ class Rollout:
         if files := self._leaver_states[leaver].files:
             result += f"; its configuration is now {listed(f'{path}.removed' for path in files)}"
         try:
-            self.step("stop", operations.RETIRE, {leaver: Message()}, result)
+            self.leaver_has_key = self.step("stop", operations.RETIRE, {leaver: Message()}, result)[leaver].has_key
         except Failed:
             if not any(isinstance(each, str) or not obstacle(each) for each in self.agents.states(alone, compare=False).values()):
                 self.agents.ask(operations.STAND_ALONE, dict.fromkeys(alone, operations.StandAlone(False)))
@@ -366,8 +368,12 @@ class Rollout:
     def _write(self, hosts: Iterable[TargetHost]) -> None:
         """Install the changed files."""
         requests = {}
+        is_private = any(state.private for host, state in self.states.items() if host.local)
         for host in sorted(hosts):
-            if files := uploads(self.states[host], self.files[host], self.keys.get(host), self.users.get(host, {})):
+            private = is_private and host in self.joiners  # Its file is a copy of this node's.
+            if files := uploads(
+                self.states[host], self.files[host], self.keys.get(host), self.users.get(host, {}), private=private
+            ):
                 requests[host] = operations.Write(files, self.superseded.get(host, []), self._backup)
         self.begun |= bool(requests)
         if requests:

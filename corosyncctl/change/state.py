@@ -63,6 +63,8 @@ class State(Message):
     """The seconds since the host booted."""
     encrypts_by_default: bool = False
     """Whether Corosync encrypts without being told to. It is reported with the details."""
+    private: bool = False
+    """Whether the configuration is closed to other users."""
     cloud: str = ""
     """The provider in whose cloud the host runs, if any."""
 

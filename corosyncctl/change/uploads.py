@@ -7,14 +7,20 @@ import hashlib
 import os
 from collections.abc import Mapping
 
+from corosyncctl.change.files import PRIVATE
 from corosyncctl.change.operations import Upload
 from corosyncctl.change.state import State
 from corosyncd.config.load import USERS_DIRECTORY
-from corosyncd.config.redaction import redacted
+from corosyncd.config.redaction import holds_key
 
 
-def uploads(state: State, planned: Mapping[str, str], key: bytes | None, users: Mapping[str, str]) -> dict[str, Upload]:
-    """Return the files that a host needs, by path, in installation order: uidgid.d, the key, then the changed configuration."""
+def uploads(
+    state: State, planned: Mapping[str, str], key: bytes | None, users: Mapping[str, str], *, private: bool
+) -> dict[str, Upload]:
+    """Return the files that a host needs, by path, in installation order: uidgid.d, the key, then the changed configuration.
+
+    The configuration is closed to other users if ``private`` is set, or if it gains an inline key.
+    """
     files = {}
     for name, text in users.items():
         path = os.path.join(os.path.dirname(next(iter(planned))), USERS_DIRECTORY, name)
@@ -23,8 +29,8 @@ def uploads(state: State, planned: Mapping[str, str], key: bytes | None, users: 
         files[state.key_file] = _upload(key, state.key_digest, 0o400)
     for path, text in planned.items():
         if text != (old := state.files.get(path)):
-            is_secret = old is None and redacted(text) != text
-            files[path] = _upload(text.encode(errors="surrogateescape"), _digest(old), 0o600 if is_secret else None)
+            is_secret = private or (holds_key(text) and not holds_key(old or ""))
+            files[path] = _upload(text.encode(errors="surrogateescape"), _digest(old), PRIVATE if is_secret else None)
     return files
 
 

@@ -58,7 +58,7 @@ def add_node(parser: argparse.ArgumentParser) -> None:
     add.add_argument("--id", type=int, metavar="N", help="its node id (default: one above the highest)")
     add.add_argument("--force", action="store_true", help=_FORCE)
     add.set_defaults(run=_add)
-    text = "stop another node, disable it, and remove it from every node's configuration and from Pacemaker"
+    text = "stop and disable another node, delete its key, and remove it from every node's configuration and from Pacemaker"
     remove = commands.add_parser("remove", help=text, description=f"{text[0].upper()}{text[1:]}.")
     remove.add_argument("node", help="name or id")
     remove.set_defaults(run=_remove)
@@ -343,7 +343,8 @@ def _remove(options: argparse.Namespace) -> int:
         print(
             printable(f"{leaver.name} was not reached: before it starts again, disable its daemon and remove its configuration.")
         )
-    return conclude(options, f"{leaver.name} was removed. It still has the cluster's key; see corosyncctl key rotate.")
+    key = "It still has the cluster's key; see corosyncctl key rotate." if rollout.leaver_has_key else "No key is left on it."
+    return conclude(options, f"{leaver.name} was removed. {key}")
 
 
 def _find(name: str, states: Iterable[State]) -> TargetHost | None:

@@ -86,6 +86,11 @@ def _quotable(text: str) -> Iterator[str]:
             yield text[start:end]
 
 
+def holds_key(text: str) -> bool:
+    """Return whether a configuration has an inline key, even one that is commented out or has lost its name to a typo."""
+    return any(end - start >= KEY_LENGTH for start, end in _suspects(text))
+
+
 class Secrets:
     """The suspect parts of some configurations. A message may quote any piece of them."""
 

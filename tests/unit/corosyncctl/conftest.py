@@ -12,7 +12,7 @@ import pytest
 
 from corosyncctl import terminal
 from corosyncctl.__main__ import main
-from corosyncctl.change import rollout
+from corosyncctl.change import retirement, rollout
 from corosyncctl.change.file_keys import all_keys_of
 from corosyncctl.commands import administration, dry_run, key, key_rotation, local_guard, quorum
 from corosyncctl.commands import map as map_command
@@ -36,6 +36,12 @@ def no_system_log(monkeypatch):
 def no_cloud(monkeypatch):
     """Keep this machine's provider from choosing the timers."""
     monkeypatch.setattr(cloud, "DMI", Path(os.devnull))
+
+
+@pytest.fixture(autouse=True)
+def no_default_key(monkeypatch):
+    """Keep a test that removes a node from deleting this machine's key."""
+    monkeypatch.setattr(retirement, "KEY_FILE", "/nonexistent/authkey")
 
 
 @pytest.fixture
