@@ -22,7 +22,7 @@ from corosyncd.config.nodelist import ip_version, nodes_on_link_0, port_of_link,
 from corosyncd.config.packaged_example import is_packaged_example
 from corosyncd.config.problems import STATUS_TOTEM, Outcome, Place, Problems, RingNode
 from corosyncd.config.reader import quoted
-from corosyncd.config.redaction import KEY_LENGTH, shown
+from corosyncd.config.redaction import KEY_LENGTH, REDACTED, shown
 from corosyncd.config.resolver import Resolver, SystemResolver
 from corosyncd.config.settings import DaemonSettings, KnetSettings, MulticastSettings, default_state_directory
 from corosyncd.icmap import runtime_keys, values
@@ -136,7 +136,8 @@ def _compare(document: Document, path: str, other: str) -> None:
     if not found:
         return
     key = found[0].key
-    here, there = (shown(key, value) for value in found[0].values)
+    is_own = schema.setting_of(key) is not None  # A heuristic or an application's key may hold a password.
+    here, there = (shown(key, value) if is_own else value and REDACTED for value in found[0].values)
     message = f"{quoted(here)} here, but {quoted(there)} in {other}; remove the unused file, or select one with -c"
     document.problems.error(Place(path), key, message, found=here, allowed=there)
 

@@ -15,6 +15,7 @@ from corosyncctl.tool import printable
 from corosyncd.config.document import Document
 from corosyncd.config.load import THIS_HOST, HostFacts
 from corosyncd.config.problems import Outcome
+from corosyncd.config.schema import setting_of
 
 _RIGHTS: Final = re.compile(r"Permission denied|not writable by this user")
 
@@ -51,4 +52,6 @@ def files_of(loaded: Outcome, snapshot: Snapshot | None) -> Files | None:
 
 
 def _text(change: Change) -> str:
-    return printable(f"{change.name} ({change})")
+    """Describe a change for status, its page and bundles. A heuristic or an application's key is only named: it may be secret."""
+    is_foreign = "." in change.name and setting_of(change.name) is None
+    return printable(change.name if is_foreign else f"{change.name} ({change})")

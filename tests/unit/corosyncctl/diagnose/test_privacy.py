@@ -5,14 +5,21 @@ import io
 import pytest
 
 from corosyncctl.change.edits import copy_for, settings_of
+from corosyncctl.cluster.reload_preview import Change, DryRun
 from corosyncctl.device import heuristic
 from corosyncctl.diagnose import privacy
+from corosyncctl.diagnose.collect import files
 from corosyncctl.diagnose.excerpts import excerpt
 from corosyncctl.logs.files import lines_of
 from corosyncctl.logs.reader import Reader
+from corosyncd.config import source
+from corosyncd.config.load import load
+from corosyncd.config.problems import Outcome
 from tests.support.checkout import ROOT
 from tests.support.journals import Journals
 from tests.unit.corosyncctl.layouts import FILES, layouts
+from tests.unit.corosyncctl.observations import view
+from tests.unit.corosyncctl.scripted_cluster import file_of
 
 PING = " ".join((*heuristic.COMMAND, "203.0.113.9"))
 PEERS = heuristic.peer_command(["1", "2"])
@@ -82,3 +89,20 @@ def test_only_the_time_and_the_program_of_a_last_line_are_kept(program):
     text = excerpt(reader.read(lines_of(io.BytesIO("".join(logs.lines(3)).encode()), "journal", reader.skipped)))
     assert "PRIVATE" not in text
     assert f"2025-06-02T09:00:00+00:00 fir {program.partition('[')[0]}: " in text
+
+
+@pytest.mark.parametrize("key", ["quorum.device.heuristics.exec_db", "shop.token"])
+def test_a_pending_change_shows_the_values_of_the_daemon_s_settings_only(monkeypatch, key):
+    changes = (Change("totem.token", "3000", "5000"), Change(key, "PRIVATE1", "PRIVATE2"), Change("nodelist", "", "n4"))
+    monkeypatch.setattr(files, "predict", lambda *_, **__: DryRun(at_once=changes))
+    assert files.files_of(Outcome(), view()).pending == ["totem.token (3000 → 5000)", key, "nodelist (+ n4)"]
+
+
+def test_two_files_that_differ_in_a_heuristic_do_not_quote_it(tmp_path, monkeypatch):
+    paths = tmp_path / "corosync.yaml", tmp_path / "corosync.conf"
+    monkeypatch.setattr(source, "DEFAULT_FILES", tuple(map(str, paths)))
+    text = file_of(1, 2).replace("quorum:", "quorum:\n  device: {heuristics: {exec_db: /bin/db -pPRIVATE1}}")
+    paths[0].write_text(text)
+    paths[1].write_text(copy_for("n1", "a.yaml", text.replace("PRIVATE1", "PRIVATE2"), "a.conf"))
+    errors = "\n".join(map(str, load("").errors))
+    assert ("exec_db" in errors, "PRIVATE" in errors) == (True, False)
