@@ -1,4 +1,4 @@
-"""Locks of real processes through a reload of the timers, and through a rolling upgrade from the library of 1.2.0."""
+"""Locks of real processes through a reload of the timers, and through a rolling upgrade from the library of 1.3.0."""
 
 import subprocess
 import sys
@@ -11,7 +11,7 @@ from corosynclab import DEADLINE, wait_until
 from tests.support.leases import outlast_a_bystander_after_a_reload
 
 pytestmark = pytest.mark.extensive
-ARCHIVE = Path(__file__).parents[1] / "data/replication-1.2.0.tar.gz"
+ARCHIVE = Path(__file__).parents[1] / "data/replication-1.3.0.tar.gz"
 REPLICA = """import sys, libcpg
 libcpg.__path__[:0] = sys.argv[2:]
 from libcpg.replication import Lock, ReplicatedDictionary
@@ -43,7 +43,7 @@ def test_rolling_upgrade_under_a_held_lock(cluster, tmp_path):
             assert programs[node].returncode == 0
         arguments = tmp_path / "state", *[tmp_path / "old"] * old
         programs[node] = cluster[node].popen(sys.executable, "-c", REPLICA, *arguments, stderr=subprocess.PIPE)
-        assert ask(node, "hasattr(jobs, 'wait_keys_lost')") == str(not old)
+        assert ("old" in Path(ask(node, "libcpg.replication.__file__")).parts) == old
 
     def replace(node, holder, *, old=False):
         start(node, old=old)
@@ -61,4 +61,3 @@ def test_rolling_upgrade_under_a_held_lock(cluster, tmp_path):
     assert int(ask(2, f"lock.acquire({DEADLINE})")) > token
     wait_until(lambda: ask(2, "jobs._replica._core._leases.valid_until > 0") == "True", "a lease")
     replace(1, holder=2, old=True)  # A rollback, on a directory that this version has written.
-    assert ask(2, "jobs._replica._core._leases.valid_until") == "-inf"

@@ -14,7 +14,6 @@ from tests.simulation.replication.defects import DEFECTS
 from tests.simulation.replication.deployments import Deployments
 from tests.simulation.replication.healthy import Healthy
 from tests.simulation.replication.linearizability import Grant, Operation, is_linearizable, step, token_violations
-from tests.simulation.replication.previous import previous
 from tests.simulation.replication.simulation import DurableSimulation, Simulation
 from tests.simulation.replication.steps import begin, submit
 from tests.simulation.replication.world import World
@@ -177,9 +176,8 @@ def test_longer_log_of_an_earlier_epoch_must_lose(core_class):
 
 
 @pytest.mark.extensive
-@pytest.mark.parametrize("old", [(), range(1, 6)], ids=["now", "first release"])
-def test_fixed_latency_shows_the_livelock_of_two_returning_replicas(old):
-    world = World(5, old=old)
+def test_two_returning_replicas_cause_no_livelock_with_a_fixed_latency():
+    world = World(5)
     world.fixed_latency = True
     assert world.run(5, world.ready)
     world.partition({1, 2}, detection=0)
@@ -187,14 +185,10 @@ def test_fixed_latency_shows_the_livelock_of_two_returning_replicas(old):
     epoch = world[3].core._promised
     world.partition(detection=0)
     world.run(0.2)
-    assert (world.ready() and world[3].core._promised - epoch <= 4) == (not old)
+    assert world.ready()
+    assert world[3].core._promised - epoch <= 4
 
 
 @pytest.mark.parametrize("seed", series(range(1, 7)))
 def test_recovery_under_load_stays_within_its_budgets(seed):
     assert Budgets(seed).run() == []
-
-
-@pytest.mark.extensive
-def test_first_release_exceeds_the_budgets():
-    assert any("epochs per fault" in str(Budgets(seed, previous()[0]).run()) for seed in range(1, 100))

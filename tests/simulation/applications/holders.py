@@ -1,11 +1,9 @@
 """A service whose processes compete for one lock and register a key each, and the checks on them."""
 
 import asyncio
-from functools import cache, partial
-from unittest.mock import Mock
 
-from libcpg.replication import AsyncLock, AsyncReplicatedDictionary
-from tests.simulation.replication.previous import WITHOUT_LEASES, previous
+from libcpg import replication
+from tests.simulation.replication.previous import previous
 
 STANDARD = 3.65
 """The token timeout of three nodes with the default settings."""
@@ -15,20 +13,8 @@ def now():
     return asyncio.get_running_loop().time()
 
 
-@cache
-def earlier_classes():
-    """Return the protocol of 1.2.0, fitted to today's front end. Its own cannot run in the simulator."""
-    core, state, _ = previous(WITHOUT_LEASES)
-
-    class State(state):
-        def request(self, *arguments, leased, **options):
-            return super().request(*arguments, **options)
-
-    return type("Core", (core,), {"_leases": Mock(asking=0)}), State
-
-
 class Service:
-    """``old`` has the nodes whose next process runs 1.2.0. A holder keeps the lock for ``hold`` seconds, or until it is lost."""
+    """``old`` has the nodes whose next process runs 1.3.0. A holder keeps the lock for ``hold`` seconds, or until it is lost."""
 
     def __init__(self, cluster, replicas=None, *, old=(), grace=None, hold=None):
         self.cluster, self.replicas, self.old = cluster, list(replicas or cluster.nodes), set(old)
@@ -67,16 +53,13 @@ class Service:
         return self.grants[count][1] - start
 
     async def _run(self, node):
-        shared = self.shared[node] = AsyncReplicatedDictionary("group", self.replicas, create=True, state_directory="/state")
-        if node in self.old:
-            core, state = earlier_classes()
-            shared._machine = state()
-            shared._make_core = partial(core, shared._machine, **shared._make_core.keywords)
+        library = previous() if node in self.old else replication
+        shared = library.AsyncReplicatedDictionary("group", self.replicas, create=True, state_directory="/state")
+        self.shared[node] = shared
         async with shared, asyncio.TaskGroup() as tasks:
-            if node not in self.old:
-                tasks.create_task(self._register(node, shared))
+            tasks.create_task(self._register(node, shared))
             await self.cluster.wait_until(lambda: node in self.contenders, 1000)
-            lock = self.locks[node] = AsyncLock(shared, "job", grace=self.grace)
+            lock = self.locks[node] = library.AsyncLock(shared, "job", grace=self.grace)
             while True:
                 async with lock:
                     assert not [each for each in self.replicas if each != node and self._is_working(each)], "two holders"

@@ -122,13 +122,12 @@ async def test_explicit_grace_is_neither_extended_nor_waited_for(simulated_clust
 @extensive
 @pytest.mark.parametrize("holder", [1, 2])
 @pytest.mark.parametrize("old", [*combinations((1, 2, 3), 1), *combinations((1, 2, 3), 2)], ids=str)
-async def test_with_an_earlier_version_the_holder_stops_as_early_as_that_expects(simulated_cluster, old, holder):
+async def test_beside_the_previous_version_an_isolated_holder_stops_first(simulated_cluster, old, holder):
     cluster = simulated_cluster(3, token=STANDARD)
     service = await Service(cluster, old=old).start(holder, 3, leader=1)
     isolate(cluster, holder)
-    start = now()
     assert await service.handover() < STALL + 4
-    assert service.losses[0][1] - start < 3.6
+    assert service.losses[0][1] < service.grants[1][1]
 
 
 @pytest.mark.parametrize("old", [(), (1,)], ids=["restart", "rollback"])

@@ -2,7 +2,7 @@
 
 No directory is rolled back, so every replica is healthy:
 
-- None stops, and none ignores another of this version.
+- None stops, and none ignores another.
 - None reports different results if the program's are stable.
 - The service resumes by itself. Only after a replay that differed may it need the forced recovery that the error advises.
 - In the end all replicas have the same commands, and every confirmed one exactly once.
@@ -15,7 +15,6 @@ from tempfile import TemporaryDirectory
 
 from libcpg.replication import CommandFailed, Core, Diverged, State
 from libcpg.replication.transfer import Sizes
-from tests.simulation.replication.previous import RC6, RC9
 from tests.simulation.replication.programs import PROGRAMS, STABLE
 from tests.simulation.replication.simulation import MEMORY, RESUME_SECONDS
 from tests.simulation.replication.world import FAILURE_TIMEOUT, TINY, World
@@ -34,7 +33,7 @@ class Healthy:
     def run(self):
         """Run the simulation and return its violations."""
         random = self.random
-        replicas, release = random.choice((3, 3, 3, 5, 4, 2, 1)), random.choice((None, None, RC6, RC9))
+        replicas, upgrades = random.choice((3, 3, 3, 5, 4, 2, 1)), random.choice((False, False, True, True))
         with TemporaryDirectory(dir=MEMORY, prefix="replication-") as directory:
             self.world = world = World(
                 replicas,
@@ -43,8 +42,7 @@ class Healthy:
                 machine=lambda: self._program(next(self._numbers)),
                 sizes=random.choice((TINY._replace(chunk=4000, window=12000, part=400), Sizes())),
                 directory=directory,
-                old=range(1, replicas + 1) if release else (),
-                release=release,
+                old=range(1, replicas + 1) if upgrades else (),
             )
             world.observe, world.on_failure = self._observe, self._stopped
             try:
@@ -138,12 +136,10 @@ class Healthy:
         return len(running) == len(world.nodes) and world.ready()
 
     def _observe(self, process):
-        if process.old:
-            return
         core = process.core
         for node, report in core._peers.differing.items():
             other = self.world.processes.get(node)
-            if other and not other.old and other.core._incarnation == report.incarnation:
+            if other and other.core._incarnation == report.incarnation:
                 self._problems.append(f"node {process.node} ignores the healthy replica on node {node}")
         if self._program in STABLE and (core.status.differing_results or core.status.state is State.DIVERGED):
             self._problems.append(f"node {process.node} reports a difference in equal results")
@@ -151,6 +147,5 @@ class Healthy:
     def _stopped(self, process, error):
         if not isinstance(error, Diverged):
             raise error
-        if not process.old or self._program in STABLE:  # 1.0.0rc9 stops on different results.
-            self._problems.append(f"the healthy replica on node {process.node} has stopped")
+        self._problems.append(f"the healthy replica on node {process.node} has stopped")
         self.world.kill(process.node)

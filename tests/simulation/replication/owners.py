@@ -7,7 +7,6 @@ from itertools import count
 from libcpg.replication.dictionary_state import Operation, extended_command, write_command
 from libcpg.replication.wire import NUMBER
 from tests.simulation.replication.linearizability import Grant
-from tests.simulation.replication.previous import FIRST
 
 
 def expiry_of(owner):
@@ -48,7 +47,7 @@ class Owners:
     def act(self, process):
         choice = self.world.random.random()
         self._users = [user for user in self._users if self._is_running(user.process) and not user.request.ended]
-        if process.old or choice > 0.3:
+        if choice > 0.3:
             return
         if choice < 0.04:
             self._write(process)
@@ -60,8 +59,6 @@ class Owners:
         world = self.world
         if not world.run(seconds, lambda: all(each.request.ended or not self._is_running(each.process) for each in self._users)):
             return ["a waiter never got its lock"]
-        if world.old and world.release == FIRST:
-            return ["a lock was granted before the upgrade"] if self.grants else []
         state, running = world[1].state, {each.core._owner for each in world.processes.values()}
         if not world.run(seconds, lambda: state.upgraded and not state.locks.requests and running >= set(state.ephemeral)):
             return ["a lock or an ephemeral key has outlived its owner"]

@@ -1,37 +1,41 @@
-"""The protocol of earlier releases, for tests of rolling upgrades and of their state directories.
+"""The library of 1.3.0, the oldest release that today's replicas run beside.
 
-Each archive is ``git archive COMMIT:libcpg/replication`` of some modules, so that the tests need no git history.
+The archive is ``git archive 767f1723:libcpg/replication``, so that the tests need no git history.
 """
 
 import sys
 import tarfile
 from functools import cache
+from importlib import import_module
+from importlib.machinery import ModuleSpec
 from pathlib import Path
-from types import ModuleType
 
-FIRST, RC1, RC6, RC9 = "0.1.0", "1.0.0rc1", "1.0.0rc6", "1.0.0rc9"
-"""The releases c1725da, a56503e3, da2a78a2 and abd02701."""
-WITHOUT_LEASES = "1.2.0"
-"""The release 74dc2965. Its archive has the whole package, so that real processes can run it."""
-MODULES = (
-    *("wire", "log", "election", "peers", "submissions", "transfer", "echo", "read_index", "journal", "database", "storage_v1"),
-    *("storage", "divergence", "list_change", "consensus", "loss", "core", "lock_table", "dictionary_state", "managed_state"),
-)
-"""In import order. The states and errors are today's, so that all versions report with the same classes."""
+ARCHIVE = Path(__file__).parents[2] / "data/replication-1.3.0.tar.gz"
+PACKAGE = "replication_1_3_0"
+SHARED = ("status", "errors", "host")
+"""These modules are today's, so that both versions report with the same classes, and run on the same simulated host."""
+
+
+class Importer:
+    def __init__(self):
+        with tarfile.open(ARCHIVE) as archive:
+            self._sources = {name: archive.extractfile(name).read().decode() for name in archive.getnames()}
+
+    def find_spec(self, name, path, target=None):
+        return ModuleSpec(name, self, is_package=name == PACKAGE) if name.partition(".")[0] == PACKAGE else None
+
+    def create_module(self, spec):
+        return None
+
+    def exec_module(self, module):
+        file = f"{module.__name__.partition('.')[2] or '__init__'}.py"
+        source = self._sources[file].replace("from libcpg.replication", f"from {PACKAGE}")
+        exec(compile(source, f"{ARCHIVE}/{file}", "exec"), vars(module))
 
 
 @cache
-def previous(release=FIRST):
-    """Return that version's ``Core``, its dictionary's state machine, and its ``StateDirectory`` if it has one."""
-    path, prefix, found = Path(__file__).parents[2] / f"data/replication-{release}.tar.gz", f"v{release.replace('.', '_')}_", {}
-    with tarfile.open(path) as archive:
-        names = [name for name in MODULES if f"{name}.py" in archive.getnames()]
-        for name in names:
-            source = archive.extractfile(f"{name}.py").read().decode()
-            source = source.replace("from libcpg.replication import wire", f"import {prefix}wire as wire")
-            for other in names:
-                source = source.replace(f"from libcpg.replication.{other} ", f"from {prefix}{other} ")
-            module = sys.modules[prefix + name] = ModuleType(prefix + name)
-            exec(compile(source, f"{path}/{name}.py", "exec"), vars(module))
-            found |= vars(module)
-    return found["Core"], found.get("ManagedState", found["DictionaryState"]), found.get("StateDirectory")
+def previous():
+    """Return the package."""
+    sys.meta_path.insert(0, Importer())
+    sys.modules.update({f"{PACKAGE}.{name}": import_module(f"libcpg.replication.{name}") for name in SHARED})
+    return import_module(PACKAGE)

@@ -11,7 +11,6 @@ from libcpg.replication.dictionary_state import SUCCEEDED, swap_command, write_c
 from libcpg.replication.managed_state import ManagedState
 from tests.simulation.replication.linearizability import Operation, token_violations, violations
 from tests.simulation.replication.owners import Owners
-from tests.simulation.replication.previous import FIRST, RC1, RC6, RC9
 from tests.simulation.replication.world import FAILURE_TIMEOUT, World
 
 FAULTY_SECONDS = 6.0
@@ -49,13 +48,6 @@ class Simulation:
     def _has_directory(self, old):
         return not old and self.seed % 2 == 0
 
-    def _earlier_release(self, directory):
-        if self.seed % 4 == 0:
-            return RC6
-        if self.seed % 4 == 3:
-            return RC9
-        return RC1 if directory or self.seed % 15 == 0 else FIRST
-
     def _build(self, directory):
         seed = self.seed
         replicas = (3, 5, 3, 4, 3, 5, 2)[seed % 7]
@@ -64,7 +56,6 @@ class Simulation:
         self.owners = owners = Owners(self.counts)
         options = {"core_class": self.core_class, "machine": ManagedState, "directory": directory, "old": old}
         options["observed"] = owners.observed
-        options["release"] = self._earlier_release(directory)
         options["strict"] = seed % 3 != 2
         self.world = owners.world = world = World(replicas, seed, **options)
         self.random = random = world.random
@@ -75,7 +66,7 @@ class Simulation:
         disks = {node: random.choice((0.001, 0.01, 0.05)) for node in world.nodes}
         world.sync_seconds = lambda node: random.uniform(0, 2 * disks[node])
         world.latency = random.choice((0.001, 0.004, 0.015))
-        world.fixed_latency = random.random() < 0.3 and not old  # An old leader can livelock on it.
+        world.fixed_latency = random.random() < 0.3
         world.bandwidth = random.choice((math.inf, math.inf, 200e3))
 
     def _run(self):
@@ -89,7 +80,7 @@ class Simulation:
             self._call(world[random.choice(world.nodes)])
             self.owners.act(world[random.choice(world.nodes)])
             self._force_if_lost()
-            if any(each.core._peers.differing for each in world.processes.values() if not each.old):
+            if any(each.core._peers.differing for each in world.processes.values()):
                 return ["replicas have found a difference"]
             receivers = [each.node for each in world.processes.values() if self._is_receiving(each)]
             if receivers and random.random() < 0.15:
@@ -213,7 +204,7 @@ class Simulation:
         return True
 
     def _is_safe(self, process):
-        return process.core.has_state and (not process.logs_to_disk or not process.core._journal.held)
+        return process.core.has_state and not process.core._journal.held
 
     def _call(self, process, kind=None, key=None):
         world, random = self.world, self.random

@@ -18,7 +18,7 @@ from libcpg.replication import Core, State, StateDirectory
 from libcpg.replication.dictionary_state import DictionaryState
 from libcpg.replication.journal import write_now
 from libcpg.replication.transfer import Sizes
-from tests.simulation.replication.previous import FIRST, RC6, RC9, previous
+from tests.simulation.replication.previous import previous
 
 FAILURE_TIMEOUT = 0.6
 TINY = Sizes(batch=64, chunk=48, catch_up=192, window=144, log=400, log_during_transfer=4000, part=16)
@@ -35,22 +35,28 @@ class Process:
     def __init__(self, world, node, create):
         self.world, self.node, self.pid = world, node, next(world.pids)
         self.old = node in world.old
-        self.logs_to_disk = not self.old or world.release in (RC6, RC9)
-        core_class, machine, directory = (
-            previous(world.release) if self.old else (world.core_class, world.machine, StateDirectory)
-        )
-        if not world.is_dictionary:
-            machine = world.machine
+        core_class, machine, directory = world.core_class, world.machine, StateDirectory
+        if self.old:
+            core_class, directory = previous().Core, previous().StateDirectory
+            machine = previous().managed_state.ManagedState if world.is_dictionary else machine
         self.state = world.observed(machine)()
-        options = {"failure_timeout": world.failure_timeout, "random_bytes": world.random.randbytes, "sizes": world.sizes}
-        self.storage = self._unsynced = None
-        if world.directory and directory:
-            self.storage = options["storage"] = directory(world.directory, "group", node, world.nodes)
-        if self.logs_to_disk and core_class is not previous()[0]:
-            options |= {"writer": self._write, "clock": lambda: BEGINNING + world.now}
-        if issubclass(core_class, Core):
-            options["strict_results"] = world.strict
-        self.core = core_class(self.state, (node, self.pid), world.nodes, create=create, **options)
+        self._unsynced = None
+        self.storage = directory(world.directory, "group", node, world.nodes) if world.directory else None
+        self.core = core_class(
+            self.state,
+            (node, self.pid),
+            world.nodes,
+            create=create,
+            failure_timeout=world.failure_timeout,
+            random_bytes=world.random.randbytes,
+            sizes=world.sizes,
+            storage=self.storage,
+            writer=self._write,
+            clock=lambda: BEGINNING + world.now,
+            strict_results=world.strict,
+        )
+        if self.old:
+            self.core._leases.set_timers(0.1, 0.1)  # Without them, that version makes no promises.
         self.queued = 0
         self.inbox = deque()
         self.connected = True
@@ -65,7 +71,7 @@ class Process:
     def _write(self, record, done):
         self._unsynced = record
         world = self.world
-        seconds = world.sync_seconds(self.node) if getattr(record, "needs_sync", True) else 0.0
+        seconds = world.sync_seconds(self.node) if record.needs_sync else 0.0
         world.at(world.now + seconds, self._sync, record, done)
 
     def _sync(self, record, done):
@@ -87,7 +93,7 @@ class Process:
 
     def power_off(self):
         """End the process. A write that has not been synced may or may not survive."""
-        if self.storage and self.logs_to_disk:
+        if self.storage:
             if self._unsynced and self.world.random.random() < 0.3:
                 self.finish_write()
             self.storage.close()
@@ -139,12 +145,11 @@ class World:
         directory=None,
         failure_timeout=FAILURE_TIMEOUT,
         old=(),
-        release=FIRST,
         strict=None,
     ):
         self.directory, self.failure_timeout = directory, failure_timeout
-        self.old, self.release = set(old), release
-        """The nodes that start an earlier release, and which one."""
+        self.old = set(old)
+        """The nodes that start 1.3.0."""
         self.random = Random(seed)
         self.nodes = tuple(range(1, replicas + 1))
         self.core_class, self.machine, self.sizes = core_class, machine, sizes
@@ -228,7 +233,7 @@ class World:
         """Close a replica cleanly."""
         process = self[node]
         process.core.close()
-        if process.storage and not (process.old and self.release == RC6):  # That release does not save on closing.
+        if process.storage:
             process.finish_write()
             process.core.save()
         self.kill(node)

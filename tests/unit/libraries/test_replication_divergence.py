@@ -8,7 +8,6 @@ from libcpg import BadOperation
 from libcpg.replication import Diverged, NotApplied, State, digests
 from libcpg.replication.dictionary_state import write_command
 from libcpg.replication.transfer import Sizes
-from tests.simulation.replication.previous import RC9
 from tests.simulation.replication.steps import Journal, begin, data, formed, raising, read, restart, states, submit, watch_stops
 from tests.simulation.replication.world import World
 
@@ -187,18 +186,6 @@ def test_stray_log_is_never_ready_and_is_kept(tmp_path, writes, end, restarts, s
         assert not world.run(0.5, lambda stray=stray: stray.core.status.state is State.READY)
         assert (stopped.pop(1), list(stray.state.data)) == (Diverged, ["common", "old 0", "old 1", "old 2"])
     assert (read(world, 3), len(world[3].state.data)) == (b"", 1 + writes)
-
-
-@pytest.mark.parametrize("writes", [1, 3, 5], ids=["longer", "as long", "shorter"])
-@pytest.mark.extensive
-def test_stray_log_of_format_3_is_never_ready(tmp_path, writes):
-    world = fork(tmp_path, writes, World.stop, 1, strict=False, old=(1, 2, 3), release=RC9)
-    stopped = watch_stops(world)
-    world.old.clear()
-    restart(world)
-    core = world[1].core
-    assert not world.run(0.5, lambda: core.status.state is State.READY)
-    assert (stopped, world.ready(2, 3)) == ({1: Diverged}, True)
 
 
 @pytest.mark.extensive

@@ -7,7 +7,6 @@ import pytest
 from libcpg.replication import CommandFailed, State, Status
 from libcpg.replication.transfer import Sizes
 from libcpg.replication.wire import Kind
-from tests.simulation.replication.previous import RC6, RC9
 from tests.simulation.replication.programs import PROGRAMS, STABLE, VARYING, PickledNumber, PickledRecords, PlainJson
 from tests.simulation.replication.steps import data, formed, kind_of, raising, read, restart, states, submit, watch_stops
 from tests.simulation.replication.world import FAILURE_TIMEOUT, World
@@ -32,6 +31,10 @@ class Service(World):
             end(self, node)
         self.old.discard(node)
         self.start(node)
+
+    def make_lenient(self, node):
+        self.strict = False
+        self.redeploy(node)
 
     def check_all_serve(self):
         for node in self.nodes:
@@ -125,34 +128,33 @@ def test_strictness_can_be_changed_in_a_rolling_restart(tmp_path):
 @pytest.mark.extensive
 @pytest.mark.parametrize("order", [(1, 2, 3), (3, 2, 1)], ids=["leader first", "leader last"])
 @pytest.mark.parametrize("end", [World.stop, World.kill])
-@pytest.mark.parametrize(("release", "program"), [(RC6, PickledNumber), (RC6, PickledRecords), (RC9, PlainJson)])
-def test_program_serves_through_a_rolling_upgrade(release, program, end, order, tmp_path):
-    service = Service(program, tmp_path, old=order, release=release)
+@pytest.mark.parametrize("program", [PickledNumber, PickledRecords, PlainJson])
+def test_program_serves_through_a_rolling_upgrade(program, end, order, tmp_path):
+    service = Service(program, tmp_path, old=order)
     for node in order:
         service.redeploy(node, end)
         service.check_all_serve()
-        assert service[node].core._log.chains_entries == (not service.old)
 
 
 @pytest.mark.extensive
-def test_upgraded_replica_waits_while_strict_ones_ignore_it(tmp_path):
-    service = Service(PickledRecords, tmp_path, old=(1, 2, 3), release=RC9)
+def test_lenient_replica_waits_while_strict_ones_ignore_it(tmp_path):
+    service = Service(PickledRecords, tmp_path, strict=True)
     stopped = watch_stops(service)
-    service.redeploy(3)
+    service.make_lenient(3)
     service.add_job(1)
     assert states(service) == [State.READY, State.READY, State.DIVERGED]
     service.add_job(1)
-    service.redeploy(2)
+    service.make_lenient(2)
     service.add_job(2)
-    service.redeploy(1)
+    service.make_lenient(1)
     assert read(service, 1) == b""
     service.check_all_serve()
     assert stopped.keys() <= {1}
 
 
 @pytest.mark.extensive
-def test_upgrade_resumes_a_service_that_its_results_had_stopped(tmp_path):
-    service = Service(PickledRecords, tmp_path, old=(1, 2, 3), release=RC9)
+def test_leniency_resumes_a_service_that_its_results_had_stopped(tmp_path):
+    service = Service(PickledRecords, tmp_path, strict=True)
     watch_stops(service)
     for node in (3, 2):
         service.stop(node)
@@ -161,7 +163,7 @@ def test_upgrade_resumes_a_service_that_its_results_had_stopped(tmp_path):
         service.run(FAILURE_TIMEOUT)
     assert states(service) == [State.DIVERGED] * 2
     for node in service.nodes:
-        service.redeploy(node)
+        service.make_lenient(node)
     service.check_all_serve()
 
 
@@ -182,14 +184,14 @@ def test_a_command_that_fails_differently_on_another_python_stops_nobody():
 
 
 @pytest.mark.extensive
-def test_an_upgraded_majority_resumes_while_an_old_replica_is_still_down(tmp_path):
-    service = Service(PickledRecords, tmp_path, 5, old=range(1, 6), release=RC9)
+def test_a_lenient_majority_resumes_while_a_strict_replica_is_still_down(tmp_path):
+    service = Service(PickledRecords, tmp_path, 5, strict=True)
     service.stop(5)
     for node in (1, 2, 3, 4):
-        service.redeploy(node)
+        service.make_lenient(node)
         service.run(1.5)
     service.add_job(1)
-    service.redeploy(4)
+    service.make_lenient(4)
     service.run(1.5)
     for stopped in ((), (4,), (), (1, 2, 3)):
         service.add_job(1)
@@ -203,7 +205,7 @@ def test_an_upgraded_majority_resumes_while_an_old_replica_is_still_down(tmp_pat
 
 @pytest.mark.extensive
 def test_a_replica_that_waits_for_all_others_says_so(tmp_path, caplog):
-    service = Service(PickledRecords, tmp_path, old=(1, 2, 3), release=RC9)
+    service = Service(PickledRecords, tmp_path, strict=True)
     watch_stops(service)
     service.stop(3)
     service.start(3)
@@ -212,8 +214,8 @@ def test_a_replica_that_waits_for_all_others_says_so(tmp_path, caplog):
         service.add_job(1)
     service.stop(2)
     for node in (1, 3):
-        service.redeploy(node)
+        service.make_lenient(node)
     service.run(1.5)
     assert caplog.text.count("start all replicas") == 1
-    service.redeploy(2)
+    service.make_lenient(2)
     service.check_all_serve()

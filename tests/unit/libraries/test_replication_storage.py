@@ -4,23 +4,19 @@ import os
 import shutil
 import sqlite3
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 
-from libcpg import Address, BadOperation, ConfigurationChange, NotSupported
-from libcpg.replication import Core, Entry, State, StateDirectory
+from libcpg import Address, BadOperation, ConfigurationChange
+from libcpg.replication import Core, State, StateDirectory
 from libcpg.replication.dictionary_state import write_command
 from libcpg.replication.journal import DiskJournal, Vote
 from libcpg.replication.log import Log
 from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.transfer import Sizes
 from libcpg.replication.wire import ENTRY, pack_list
-from tests.simulation.replication.previous import RC1, RC6, RC9, previous
 from tests.simulation.replication.steps import Journal, ask, begin, data, formed, read, restart, states, submit
 from tests.simulation.replication.world import World
-
-DATA = Path(__file__).parents[2] / "data"
 
 
 @pytest.fixture
@@ -330,79 +326,3 @@ def test_change_survives_a_power_failure_at_any_moment(lagging, seconds):
     lagging.run(seconds)
     restart(lagging, (1, 2, 4))
     assert submit(lagging, 4, b"third") == b"3"
-
-
-# Earlier formats
-
-
-@pytest.mark.extensive
-@pytest.mark.parametrize(
-    ("release", "token"),
-    [(RC6, 1 << 40), (RC9, 1_843_200_000_017_814_529), ("1.0.0", 1_800_000_000_017_398)],
-    ids=["version 2", "version 3", "version 4"],
-)
-def test_directories_of_earlier_releases_resume_whole(tmp_path, release, token):
-    """Node 1 was closed, and the others were killed. Those have a snapshot and later entries."""
-    shutil.unpack_archive(DATA / f"replication-directories-{release}.tar.gz", tmp_path)
-    world = World(3, seed=2, machine=ManagedState, directory=tmp_path)
-    assert all(world[node].core.has_state for node in world.nodes)
-    expected = {f"key {number}": Entry(bytes([number]) * 50, number + 1, None) for number in range(20)}
-    for _ in range(2):
-        for node in world.nodes:
-            assert read(world, node) == b""
-            assert {key: world[node].state.entry(key) for key in world[node].state.data} == expected
-        assert world[1].state.locks.token == token
-        assert token < (token := ask(world, 1, str(token)).token)
-        restart(world)
-    if release in (RC6, RC9):
-        with pytest.raises(NotSupported, match="format version 4"):
-            previous(release)[2](tmp_path, "group", 1, world.nodes)
-
-
-@pytest.mark.extensive
-def test_cleanly_closed_directories_of_version_1_resume(tmp_path):
-    world = World(3, machine=ManagedState, old=(1, 2, 3), release=RC1, directory=tmp_path)
-    submit(world, 1, write_command("key", b"value"))
-    before = world[1].core.status
-    for node in world.nodes:
-        world.stop(node)
-    world.old.clear()
-    restart(world, replicas=(1, 2, 3, 4))  # A mistake, which must not spoil the import.
-    assert State.READY not in states(world)
-    for _ in range(2):
-        restart(world, replicas=(1, 2, 3))
-        assert (read(world, 2), world[2].state.entry("key")) == (b"", Entry(b"value", 1, None))
-        assert (world[2].core.status.history, world[2].core.status.epoch > before.epoch) == (before.history, True)
-    with pytest.raises(NotSupported, match="format version 4"):
-        previous(RC1)[2](tmp_path, "group", 1, world.nodes)
-
-
-@pytest.mark.extensive
-def test_copied_directories_of_version_1_are_imported_whole(tmp_path):
-    """The files are from a56503e3. Version 1 regards a copy as possibly stale."""
-    shutil.copytree(DATA / "replication-1.0.0rc1", tmp_path, dirs_exist_ok=True)
-    world = World(3, seed=2, machine=ManagedState, directory=tmp_path)  # Seed 1 would repeat the owners' ids.
-    state = world[2].state
-    assert {key: state.entry(key) for key in state.data} == {"büro": Entry(b"new", 3, None), "own": Entry(b"\0\xff", 2, 2)}
-    assert (state.locks.token, [list(names.values()) for names in state.locks.requests.values()]) == (1 << 40, [["job"], ["job"]])
-    assert states(world) == [State.LOST] * 3
-    world[1].core.force_recovery()
-    world.run(2)
-    assert ask(world, 1, "job").token > 1 << 40
-    assert data(world) == [{"büro": b"new"}] * 3
-
-
-def test_later_format_is_refused(world):
-    world.kill(1)
-    with closing(sqlite3.connect(world.directory / "group.1.db")) as database:
-        database.execute("PRAGMA user_version = 5")
-    with pytest.raises(NotSupported, match="format version 5"):
-        world.start(1)
-
-
-def test_first_files_of_version_1_open(tmp_path):
-    shutil.copytree(DATA / "replication-1", tmp_path, dirs_exist_ok=True)
-    world = World(1, machine=Journal, directory=tmp_path)
-    assert states(world) == [State.LOST]
-    world[1].core.force_recovery()
-    assert (states(world), data(world), world[1].core.status.epoch) == ([State.READY], [[b"kept"]], 2)

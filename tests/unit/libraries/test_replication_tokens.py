@@ -1,13 +1,14 @@
 """A new service's fencing tokens are exact as doubles, and those of an existing one never fall."""
 
+import shutil
 import sqlite3
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
 from libcpg.replication import State
 from libcpg.replication.managed_state import ManagedState
-from tests.simulation.replication.previous import RC6, RC9
 from tests.simulation.replication.steps import ask, release, restart
 from tests.simulation.replication.world import World
 
@@ -57,28 +58,38 @@ def test_new_tokens_are_exact_through_many_epochs_a_restore_and_a_change_of_the_
     assert "exceed 2**53" not in caplog.text
 
 
+def from_sample(version, directory):
+    shutil.unpack_archive(Path(__file__).parents[2] / f"data/replication-locks-{version}.tar.gz", directory)
+    return World(3, machine=ManagedState, directory=directory)
+
+
+def restore_three(world, backup):
+    for node in world.nodes:
+        world.erase(node)
+    world.roll_back(1, backup)
+    restart(world)
+    force(world)
+
+
 @pytest.mark.extensive
-@pytest.mark.parametrize("version", [RC6, RC9])
+@pytest.mark.parametrize("version", [2, 3])
 def test_existing_tokens_do_not_fall_when_an_old_backup_is_restored(tmp_path, version, caplog):
-    world = World(1, machine=ManagedState, directory=tmp_path, old=[1], release=version)
-    tokens, backup = [token(world)], back_up(world)
-    world.old.add(2)
+    world = from_sample(version, tmp_path)
+    backup = back_up(world)
+    tokens = [world[1].state.locks.token, token(world)]
     restart(world, (1, 2), replicas=(1, 2))  # This makes the tokens large in both versions.
-    tokens.append(token(world))
-    world.old.clear()
-    restart(world, (1, 2))
+    caplog.clear()
     tokens += [token(world), token(world)]
     assert caplog.text.count("exceed 2**53") == 1
-    restart(world, (), replicas=(1,))
-    restore(world, backup)
+    restart(world, (), replicas=(1, 2, 3))
+    restore_three(world, backup)
     tokens.append(token(world))
     assert sorted(set(tokens)) == tokens
 
 
 def test_existing_tokens_do_not_fall_when_the_database_is_lost(tmp_path):
-    world = World(1, machine=ManagedState, directory=tmp_path, old=[1], release=RC9)
-    before = token(world)
-    world.old.clear()
-    ledger = tmp_path / "group.1.epoch"
-    restore(world, {ledger: ledger.read_bytes()})
+    world = from_sample(3, tmp_path)
+    before, ledger = world[1].state.locks.token, tmp_path / "group.1.epoch"
+    world.run(0.1)
+    restore_three(world, {ledger: ledger.read_bytes()})
     assert token(world) > before
