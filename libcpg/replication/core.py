@@ -21,6 +21,7 @@ from libcpg.replication.leases import Leases
 from libcpg.replication.list_change import check_may_force
 from libcpg.replication.log import StateMachine
 from libcpg.replication.loss import SuspectedLoss
+from libcpg.replication.managed import LocalReplica, Managed
 from libcpg.replication.peers import SendMany, check_settings, one_at_a_time
 from libcpg.replication.read_index import ReadIndex
 from libcpg.replication.status import State, Status
@@ -32,23 +33,6 @@ from libcpg.session import Event
 
 FAILURE_TIMEOUT: Final = 3.0
 """Default seconds of silence after which a replica that is still in the group counts as failed."""
-
-
-class Managed:
-    """The base class of the library's own state machines that also submit commands themselves."""
-
-    def manage(self, core: Core, now: float) -> None:
-        """Submit any housekeeping commands. Called by every ``advance``, and once more when the replica is closed."""
-
-    def lock_owners(self) -> Collection[tuple[int, int]]:
-        """Return the node id and incarnation of each replica that holds or awaits a lock."""
-        return ()
-
-    def create(self, microseconds: int, flags: int) -> None:
-        """Prepare the initial state of a service, which may have run before. All replicas report these ``flags``."""
-
-    def skip_ahead(self, microseconds: int) -> None:
-        """Advance the counters that must never repeat to a value from the clock, since their last values may be lost."""
 
 
 class Core(Consensus):
@@ -101,6 +85,7 @@ class Core(Consensus):
         self._managed = machine if isinstance(machine, Managed) else None
         self._leases = Leases(*self._owner, replicas, self._peers, self._interval)
         self._submissions = Submissions()
+        self._local = LocalReplica(self._owner, self._peers, self._leases, self._submissions)
         self._now = self._tick_at = self._batch_sent_at = -math.inf
         self._lingering = False
         self._reads: ReadIndex | None = None
@@ -161,8 +146,7 @@ class Core(Consensus):
         self._peers.disconnect()
         self._submissions.expire(math.inf, reason)
         self._submissions.report()
-        if self._managed is not None:
-            self._managed.manage(self, self._now)
+        self._manage()
 
     def save(self) -> None:
         """After ``close``, store a snapshot, so that the next start replays nothing. Raises OSError.
@@ -226,8 +210,11 @@ class Core(Consensus):
         self._update_status(present)
         if self._reads and self.status.state is State.READY:
             self._confirm_reads(self._reads)
-        if self._managed is not None:
-            self._managed.manage(self, now)
+        required = self._peers.required
+        self._manage()
+        if self._peers.required & ~required:
+            # Discard any snapshot from before the upgrade: an older replica could restore it, and then skip the new commands.
+            self._snapshots.release()
         if now >= self._submissions.expiry:
             self._submissions.expire(now, f"no confirmation in time ({self.status.state.value})")
         self._lingering = linger and self._submissions.has_queue and bool(self._submissions.finished)
@@ -243,8 +230,14 @@ class Core(Consensus):
         had_results = bool(self._submissions.finished)
         self._submissions.report()
         if self._managed is not None and had_results and self.status.state is State.READY:
-            self._managed.manage(self, now)
+            self._manage()
             self._lingering |= self._submissions.has_queue and not self._submissions.batch
+
+    def _manage(self) -> None:
+        if self._managed is not None:
+            local = self._local
+            local.now, local.status, local.history = self._now, self.status, self._history
+            self._managed.manage(local)
 
     def _present(self, now: float) -> Reports:
         """Return the reports of the other replicas that count towards a majority."""

@@ -216,6 +216,13 @@ class DictionaryState:
                 self._expire(owner)
         return b""
 
+    def token_epoch(self, epoch: int) -> int:
+        """Return the epoch to put into a lock's command.
+
+        A high one would raise exact tokens above the clock, so that they fell after a restore, and then above EXACT_LIMIT.
+        """
+        return 0 if self.exact_tokens else epoch
+
     def _expire(self, owner: Owner) -> None:
         """Release all of an owner's lock requests, and delete its ephemeral keys."""
         for number in list(self.locks.requests.get(owner, ())):

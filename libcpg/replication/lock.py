@@ -16,8 +16,9 @@ from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
 from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedDictionary
 from libcpg.replication.dictionary_state import Operation, encode_key, extended_command
 from libcpg.replication.errors import LockLost, NotApplied
+from libcpg.replication.lock_requests import Request
 from libcpg.replication.log import logger
-from libcpg.replication.managed_state import ManagedState, Request
+from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.status import State
 
 
@@ -76,7 +77,7 @@ class _Lock:
             self.release()
             self._replica._warn_without_directory()
             state: ManagedState = self._replica._machine
-            request = self._request = state.request(self._name, self._grace, self._changed, waits=waits, leased=self._leased)
+            request = self._request = state.requests.add(self._name, self._grace, self._changed, waits=waits, leased=self._leased)
         finally:
             self._beginning.release()
         self._wake()

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Iterator
+import logging
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from itertools import islice
 from queue import Empty, SimpleQueue
@@ -11,8 +12,11 @@ from typing import Final
 
 from coroipc.caller import deadline_after, remaining
 from coroipc.errors import BadHandle
-from libcpg.replication.dictionary_state import encode_key
+from libcpg.replication.dictionary_state import encode_key, written_key
+from libcpg.replication.lock_table import Owner
 from libcpg.replication.log import logger
+from libcpg.replication.managed import LocalReplica
+from libcpg.replication.status import State
 
 UNREAD_LIMIT: Final = 65536
 """The most keys from earlier losses that are kept for ``wait``. The oldest are dropped."""
@@ -20,13 +24,43 @@ NAMES_PER_LINE: Final = 100
 
 
 class LostKeys:
-    """The lost keys that no waiter has taken yet. The replica adds to them, and any thread may wait."""
+    """Finds this replica's lost keys, and keeps them until a waiter takes them. Any thread may wait."""
 
     def __init__(self) -> None:
         self.callback: Callable[[set[str]], object] | None = None
         self._unread: dict[str, bool] = {}
         self._waiters: dict[Callable[[], object], None] = {}
-        self._closed = False
+        self._closed = self._was_in_touch = False
+        self._own: Owner | None = None
+        self._expired: set[str] = set()
+        """This replica's keys that were deleted since the last ``report``."""
+        self._before_snapshot: set[str] | None = None
+        """This replica's keys, if a snapshot has replaced the state since the last ``report``."""
+
+    def before_expiry(self, owner: Owner, ephemeral: Mapping[Owner, set[str]]) -> None:
+        if owner == self._own:
+            self._expired.update(ephemeral.get(owner, ()))
+
+    def before_snapshot(self, ephemeral: Mapping[Owner, set[str]]) -> None:
+        if self._own is not None and self._before_snapshot is None:
+            self._before_snapshot = set(ephemeral.get(self._own, ()))
+
+    def report(self, replica: LocalReplica, ephemeral: Mapping[Owner, set[str]]) -> None:
+        """Report the lost keys. While the replica is out of touch, it can only warn: the others may not have a majority."""
+        self._own, keys = replica.owner, ephemeral.get(replica.owner, set())
+        lost, self._expired = self._expired, set()
+        if self._before_snapshot is not None:
+            lost |= _after_own_writes(self._before_snapshot, replica) - keys
+            self._before_snapshot = None
+        if lost:
+            self.add(lost, logging.WARNING, "this replica was out of touch with the others")
+        was_in_touch, self._was_in_touch = self._was_in_touch, replica.peers.has_majority
+        if replica.status.state is State.CLOSED:
+            if keys:
+                self.add(keys, logging.INFO, "the replica is closed")
+            self.close()
+        elif was_in_touch and not self._was_in_touch and replica.peers.tolerates_failure:
+            log_keys(logging.WARNING, "out of touch with the other replicas, which may delete these ephemeral keys", keys)
 
     def add(self, keys: Collection[str], level: int, reason: str) -> None:
         """Log these keys as lost at ``level``, store them for ``wait``, wake the waiters, and call the callback.
@@ -91,6 +125,15 @@ class LostKeys:
     def _wake(self) -> None:
         for wake in list(self._waiters):
             wake()
+
+
+def _after_own_writes(keys: set[str], replica: LocalReplica) -> set[str]:
+    """Update a replica's keys with the batch that has just been confirmed. A snapshot can hide its commands."""
+    for command, result in replica.just_confirmed():
+        if written := written_key(command, result):
+            key, is_ephemeral = written
+            (keys.add if is_ephemeral else keys.discard)(key)
+    return keys
 
 
 def log_keys(level: int, text: str, keys: Collection[str]) -> None:

@@ -55,6 +55,8 @@ class Peers:
         self.outbox: deque[bytes] = deque()
         self._node, self._pid = address
         self._replicas = frozenset(replicas)
+        self.tolerates_failure = len(self._replicas) > 2
+        """Whether the others can form a majority without this replica."""
         self._checksum = crc32(struct.pack(f"<{len(self._replicas)}I", *sorted(self._replicas)))
         self.failure_timeout = failure_timeout
         self.required = 0

@@ -41,7 +41,7 @@ class Service:
         return max(core._promised for core, _, _ in self.replicas.values())
 
     def acquire(self, node, name, grace):
-        return self.replicas[node][2].request(name, grace, lambda _: None)
+        return self.replicas[node][2].requests.add(name, grace, lambda _: None)
 
     def serves_within(self, seconds):
         since = self.cluster.kernel.now

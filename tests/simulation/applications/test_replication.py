@@ -14,8 +14,8 @@ from corosyncsim import simulate
 from corosyncsim.applications.faults import KINDS
 from corosyncsim.applications.host import SimulatedDisk
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, NotApplied, OutcomeUnknown
+from libcpg.replication.lock_requests import LockRequests
 from libcpg.replication.lock_table import LockTable
-from libcpg.replication.managed_state import ManagedState
 
 SEEDS = [1, *(pytest.param(seed, marks=pytest.mark.extensive) for seed in range(2, 7))]
 
@@ -113,12 +113,12 @@ def test_finds_a_token_that_is_reused_after_a_release(monkeypatch):
 
 @pytest.mark.extensive
 def test_finds_a_holder_that_ignores_its_isolation(monkeypatch):
-    def stubborn(self, core, request, now, follow=ManagedState._follow):
+    def stubborn(self, replica, request, follow=LockRequests._follow):
         request.grace = 1000
-        if request.ended or not request.token or core._peers.has_majority:
-            follow(self, core, request, now)
+        if request.ended or not request.token or replica.peers.has_majority:
+            follow(self, replica, request)
 
-    monkeypatch.setattr(ManagedState, "_follow", stubborn)
+    monkeypatch.setattr(LockRequests, "_follow", stubborn)
     with pytest.raises(AssertionError, match="two holders"):
         first_failure(partial(contend, kinds=["partition"]))
 

@@ -88,7 +88,7 @@ class Owners:
     def _acquire(self, process, name):
         user = User(process, self.world.now, history=process.core._history)
         grace = self.world.failure_timeout * self.world.random.choice((1, 5))
-        user.request = process.state.request(name, grace, lambda _: self._changed(user))
+        user.request = process.request_lock(name, grace, lambda _: self._changed(user))
         self._users.append(user)
         process.wake()
 

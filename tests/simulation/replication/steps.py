@@ -68,7 +68,7 @@ def raising(error):
 
 
 def ask(world, node, name="lock", grace=FAILURE_TIMEOUT, waits=True):
-    request = world[node].state.request(name, grace, lambda _: None, waits=waits)
+    request = world[node].request_lock(name, grace, lambda _: None, waits=waits)
     world[node].wake()
     assert world.run(5, lambda: request.token or request.queued or request.ended)
     return request

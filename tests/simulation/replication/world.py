@@ -68,6 +68,9 @@ class Process:
     def impaired_until(self):
         return max(self.paused_until, self.congested_until, self.disconnected_until, self.disk_full_until)
 
+    def request_lock(self, *arguments, **options):
+        return (self.state.request if self.old else self.state.requests.add)(*arguments, **options)
+
     def _write(self, record, done):
         self._unsynced = record
         world = self.world

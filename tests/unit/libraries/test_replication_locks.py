@@ -5,7 +5,7 @@ import math
 import pytest
 
 from libcpg import NotSupported, QueueFull
-from libcpg.replication import Entry, State, StateLost, managed_state, wire
+from libcpg.replication import Entry, State, StateLost, lock_requests, wire
 from libcpg.replication.dictionary_state import NOT_HELD, SUCCEEDED, Operation, extended_command, write_command
 from libcpg.replication.managed_state import ManagedState
 from tests.simulation.replication.steps import ask, begin, release, states, submit, write
@@ -163,7 +163,7 @@ def test_write_does_not_visit_held_locks(monkeypatch):
     world, visits = formed(), []
     held = [ask(world, 1, str(number)) for number in range(20)]
     world.run(0.1)
-    monkeypatch.setattr(ManagedState, "_follow", lambda *arguments: visits.append(arguments))
+    monkeypatch.setattr(lock_requests.LockRequests, "_follow", lambda *arguments: visits.append(arguments))
     submit(world, 1, write_command("key", b""))
     world.run(3 * FAILURE_TIMEOUT)
     assert (visits, all(each.valid_until > world.now for each in held)) == ([], True)
@@ -196,11 +196,11 @@ def test_new_features_are_refused_until_all_replicas_have_them():
 
 
 def test_requests_are_limited(monkeypatch):
-    monkeypatch.setattr(managed_state, "REQUEST_LIMIT", 1)
+    monkeypatch.setattr(lock_requests, "REQUEST_LIMIT", 1)
     state = ManagedState()
-    state.request("a", math.inf, print)
+    state.requests.add("a", math.inf, print)
     with pytest.raises(QueueFull):
-        state.request("b", math.inf, print)
+        state.requests.add("b", math.inf, print)
 
 
 @pytest.mark.extensive
@@ -221,7 +221,7 @@ def test_stalled_ring_expires_nobody(seed, ring_changes):
 def test_requests_of_one_replica_keep_their_order():
     world, granted = formed(), []
     for _ in range(3):
-        world[2].state.request("lock", FAILURE_TIMEOUT, lambda request: request.token and granted.append(request))
+        world[2].state.requests.add("lock", FAILURE_TIMEOUT, lambda request: request.token and granted.append(request))
     world[2].wake()
     for count in (1, 2, 3):
         assert world.run(1, lambda count=count: len(granted) == count)
@@ -247,8 +247,8 @@ def test_command_from_before_a_forced_recovery_yields_no_token(tmp_path):
     """Its token could repeat one from the lost part of the history. Here it is confirmed before its replica is ready again."""
     world = formed(directory=tmp_path)
     state, core = world[3].state, world[3].core
-    request = state.request("lock", math.inf, lambda _: None)
+    request = state.requests.add("lock", math.inf, lambda _: None)
     state.locks.acquire("lock", core._owner, request.number, core.status.epoch)
-    core._history += 1
-    state._acquired(core, request, core.status.history, wire.NUMBER.pack(state.locks.token))
+    core._local.history += 1
+    state.requests._acquired(core._local, request, core.status.history, wire.NUMBER.pack(state.locks.token))
     assert not request.token
