@@ -62,7 +62,7 @@ class DaemonMonitor:
         with suppress(CorosyncError):  # The replica notices a lost connection itself.
             while True:
                 await asyncio.sleep(interval)
-                if self._leases.asking:
+                if self._leases.own.asking:
                     asked_at = loop.time()
                     await probe()
                     self._leases.answered_at = asked_at

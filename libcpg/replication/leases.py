@@ -36,13 +36,13 @@ from collections.abc import Collection
 from typing import Final
 
 from libcpg.messages import ConfigurationChange, Reason
+from libcpg.replication.lease import Lease
 from libcpg.replication.peers import Peers
-from libcpg.replication.wire import LEASE_VALUES, LeaseItem, LeaseKind
+from libcpg.replication.promises import Promises
+from libcpg.replication.wire import LeaseItem, LeaseKind
 
 FORMATION_SECONDS: Final = 1.5
 """The allowance for forming and synchronising a ring after its timeouts have expired."""
-REQUESTS_LIMIT: Final = 1024
-"""The number of requests that are remembered. The echo of an earlier one extends nothing."""
 _LONGEST_MS: Final = (1 << 32) - 1
 
 
@@ -63,22 +63,11 @@ class Leases:
 
         self.answered_at = -math.inf
         """When the process sent the last request that its cpg engine has answered."""
-        self.asking = 0.0
-        """The duration in the latest request; 0 if this replica wants no lease."""
         self._delivered_at = math.inf
         """When the ring last delivered a message of this replica. No silence counts before the first."""
         self._wanted_until = -math.inf
-        self._serial = incarnation % LEASE_VALUES  # So that an echo for a predecessor matches nothing.
-        self._requests: dict[int, float] = {}
-        """When the lease of each recent request would end, by serial number."""
-        self._granted: dict[int, float] = {}
-        """Until when each node has promised to wait."""
-
-        self._started_at = math.inf
-        self._unheard = set(self._others)
-        """The nodes to which a predecessor may have made a promise that no request has replaced."""
-        self._promises: dict[int, tuple[int, float]] = {}
-        """The serial number of each node's latest request, and when the promise runs out."""
+        self.own = Lease(incarnation, self._needed)
+        self._promises = Promises(self._others)
         self._objections: dict[int, dict[int, float]] = {}
         """When each node's promises run out, according to its latest REPORT."""
         self._heard_at = self._resumed_at = self._gap_ended_at = -math.inf
@@ -103,10 +92,10 @@ class Leases:
     @property
     def valid_until(self) -> float:
         """When this replica's lease ends."""
-        if not 0 < self._needed <= len(self._granted) or self._has_earlier_version:
+        if self._has_earlier_version:
             return -math.inf
         alive_at = min(self.answered_at, self.silent_since)
-        return min(sorted(self._granted.values())[-self._needed], alive_at + self._peers.failure_timeout)
+        return min(self.own.valid_until, alive_at + self._peers.failure_timeout)
 
     @property
     def silent_since(self) -> float:
@@ -120,40 +109,34 @@ class Leases:
 
     def _request(self, now: float) -> LeaseItem:
         duration = self._duration if now < self._wanted_until and not self._has_earlier_version else 0.0
-        if duration < self.asking:
-            self._granted = {node: min(until, now + duration) for node, until in self._granted.items()}
-            self._requests.clear()
-        self.asking, self._serial = duration, (self._serial + 1) % LEASE_VALUES
-        if duration:
-            self._requests[self._serial] = now + duration
-            self._requests.pop((self._serial - REQUESTS_LIMIT) % LEASE_VALUES, None)
-        return LeaseItem(LeaseKind.REQUEST, self._serial, math.ceil(duration * 1000))
+        return self.own.request(duration, now)
 
     # Messages
 
     def report(self, now: float) -> list[LeaseItem]:
         """Return the items of a REPORT that is about to be sent."""
-        self._started_at, self.news = min(self._started_at, now), False
+        self.news = False
+        self._promises.start(now)
         items = [self._request(now)]
         for node in self._others:
             if (left := self._promised_until(node) - now) > 0:
                 items.append(LeaseItem(LeaseKind.OBJECTION, math.ceil(left * 1000), node))
-                if node in self._promises:
-                    items.append(LeaseItem(LeaseKind.ECHO, self._promises[node][0], node))
+                if node in self._promises.made:
+                    items.append(LeaseItem(LeaseKind.ECHO, self._promises.made[node][0], node))
         return items
 
     def receive(self, node: int, items: Collection[LeaseItem], now: float) -> None:
         """Process the items of a node's REPORT."""
-        previous = self._promises.get(node)
-        self._release(node)
+        previous = self._promises.made.get(node)
+        self._promises.release(node)
         self._objections[node] = {}
         for kind, value, subject in items:
             if kind == LeaseKind.REQUEST and subject and self._duration:
                 # The extra heartbeat lets the holder run its callbacks first.
-                self._promises[node] = value, now + subject / 1000 + self._interval
-                self.news |= previous is None or self._promises[node][1] - previous[1] >= self._stall
-            elif kind == LeaseKind.ECHO and subject == self._node and value in self._requests:
-                self._granted[node] = self._requests[value]
+                self._promises.made[node] = value, now + subject / 1000 + self._interval
+                self.news |= previous is None or self._promises.made[node][1] - previous[1] >= self._stall
+            elif kind == LeaseKind.ECHO and subject == self._node:
+                self.own.echoed(node, value)
             elif kind == LeaseKind.OBJECTION:
                 self._objections[node][subject] = now + value / 1000
 
@@ -177,18 +160,12 @@ class Leases:
             if self._peers.is_replica(node, pid):
                 was_heard = now - self._peers.reported_at[node] < self._gap
                 if reason in (Reason.LEAVE, Reason.PROCESS_DOWN) or (was_heard and not stalled):
-                    self._release(node)
+                    self._promises.release(node)
 
     # The others' side
 
-    def _release(self, node: int) -> None:
-        self._unheard.discard(node)
-        self._promises.pop(node, None)
-
     def _promised_until(self, node: int) -> float:
-        if node in self._unheard and self._duration:
-            return self._started_at + self._duration + self._interval
-        return self._promises[node][1] if node in self._promises else -math.inf
+        return self._promises.until(node, self._duration and self._duration + self._interval)
 
     def has_lapsed(self, node: int, incarnation: int, now: float) -> bool:
         """Return whether an owner that ``Peers.is_gone`` can no longer be relying on a lease."""
@@ -208,5 +185,5 @@ class Leases:
         published = self._peers.published.get(leader)
         if published is not None and published.leases:
             return False
-        nodes = {*self._promises, *(node for node, _ in owners)}
+        nodes = {*self._promises.made, *(node for node, _ in owners)}
         return any(node not in self._peers.reports and now < self._promised_until(node) for node in nodes)
