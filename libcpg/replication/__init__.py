@@ -13,6 +13,7 @@ from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedD
 from libcpg.replication.dictionary_state import Change, Entry
 from libcpg.replication.errors import CommandFailed, Diverged, LockLost, NotApplied, OutcomeUnknown, StateLost
 from libcpg.replication.lock import AsyncLock, Lock
+from libcpg.replication.lock_table import Holder
 from libcpg.replication.log import StateMachine
 from libcpg.replication.replica import Replica
 from libcpg.replication.status import State, Status
@@ -29,6 +30,7 @@ __all__ = [
     "Core",
     "Diverged",
     "Entry",
+    "Holder",
     "Lock",
     "LockLost",
     "NotApplied",

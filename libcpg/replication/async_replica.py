@@ -11,15 +11,14 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from typing import Any, Final, Generic, Self, TypeVar
 
-from coroipc.errors import BadHandle, CorosyncError, InheritedConnection, InvalidParameter, LibraryError, TryAgain
+from coroipc.errors import BadHandle, CorosyncError, InheritedConnection, InvalidParameter, LibraryError
 from coroipc.handshake import Daemon
-from coroipc.layouts import encode
 from coroipc.system import current_system
 from libcpg.async_api import AsyncCpg
-from libcpg.messages import LocalRequest
 from libcpg.replication.core import FAILURE_TIMEOUT, Core
 from libcpg.replication.daemon_monitor import DaemonMonitor
 from libcpg.replication.host import Disk, current_host
+from libcpg.replication.lock_blocks import outside_blocks
 from libcpg.replication.log import StateMachine, logger
 from libcpg.replication.peers import check_settings
 from libcpg.replication.status import State, Status
@@ -41,11 +40,6 @@ class _CallbackCpg(AsyncCpg):
     """A connection that can be served from event loop callbacks."""
 
     monitor: DaemonMonitor | None = None
-
-    async def probe(self) -> None:
-        """Return once the engine has answered or refused a request."""
-        with suppress(TryAgain):
-            await self._caller.call_raw(encode(LocalRequest()))
 
     async def aclose(self) -> None:
         try:
@@ -167,7 +161,7 @@ class AsyncReplica(Generic[M]):
     async def aclose(self) -> None:
         """``Replica.close`` for asyncio."""
         if not self._is_inherited and self._core is not None:
-            self._stop("the replica was closed")
+            outside_blocks(self._stop, "the replica was closed")
             if self._task is not None:
                 await asyncio.shield(self._task)
 
@@ -211,7 +205,7 @@ class AsyncReplica(Generic[M]):
             elif node != self._node:
                 raise InvalidParameter(f"the daemon's node id has changed from {self._node} to {node}")
             if self._core._managed is not None:
-                connection.monitor = DaemonMonitor(self._core._leases, self._daemon, connection.probe, self._core._interval)
+                connection.monitor = DaemonMonitor(self._core._leases, self._daemon)
                 await connection.monitor.attempted.wait()
             await connection.join(self._group)
         except BaseException:
@@ -265,6 +259,9 @@ class AsyncReplica(Generic[M]):
             self._schedule(self._turn)
 
     def _turn(self) -> None:
+        outside_blocks(self._run_protocol)
+
+    def _run_protocol(self) -> None:
         self._turn_due = False
         core = self._core
         if core is None or self._status.state is State.CLOSED or self._is_inherited:
@@ -293,12 +290,12 @@ class AsyncReplica(Generic[M]):
         self._turn()
 
     def _exchange(self, core: Core) -> None:
-        now = self._loop.time()
         try:
             events = [] if self._connection is None else self._connection.pending_events()
         except CorosyncError as error:
             events = []
             self._lose_connection(core, error)
+        now = self._loop.time()  # After reading, since a promise must not count from before its request was sent.
         for event in events:
             core.handle(event, now)
         core.advance_in_bulk(now, self._send, linger=True)

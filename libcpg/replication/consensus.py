@@ -51,6 +51,8 @@ _TICKS_PER_TIMEOUT: Final = 6
 class Consensus:
     """One replica's part in elections and in replicating the log. ``Core`` drives it, and adds commands, reads and the status."""
 
+    _has_leases = False
+
     def __init__(
         self,
         machine: StateMachine,
@@ -76,7 +78,7 @@ class Consensus:
         self._snapshots = SnapshotSource(self._log, sizes, failure_timeout)
         self._history = self._promised = self._leader = self._log_epoch = 0  # See wire.Report for these fields.
         self._flags = wire.CREATE if create else 0
-        self._traits = wire.EXTENDED | wire.GUARDS
+        self._traits = wire.REQUIRED
         self._ballot: Ballot | None = None
         """Set while this replica is a candidate or the leader."""
         self._transfer: Transfer | None = None
@@ -138,7 +140,7 @@ class Consensus:
             self._peers.flush(send)
 
     def _report_trailer(self) -> bytes:
-        return self._divergence.report_trailer()
+        return wire.ANNOUNCEMENT + self._divergence.report_trailer()
 
     def _retransmit(self) -> None:
         self._announced_body = b""
@@ -164,7 +166,8 @@ class Consensus:
         self._snapshots.note_progress(message.nodeid, sender)
         try:
             if kind == Kind.REPORT:
-                self._receive_report(message.nodeid, Published.decode(sender, message.data[HEADER.size :]), now)
+                if not self._receive_report(message, sender, now):
+                    return
             elif self._divergence.needs_report(message.nodeid, self._history):
                 self._peers.forget(message.nodeid)  # As if the message had been lost.
                 return
@@ -174,7 +177,21 @@ class Consensus:
         except wire.MALFORMED as error:
             self._peers.warn(message, f"it is malformed ({error})")
 
-    def _receive_report(self, node: int, published: Published, now: float) -> None:
+    def _receive_report(self, message: Deliver, sender: Report, now: float) -> bool:
+        """Return whether the sender's protocol version is acceptable."""
+        body, known = message.data[HEADER.size :], self._peers.published.get(message.nodeid)
+        if known is not None and (known.history, known.body) == (sender.history, body):
+            return True
+        published = Published.decode(sender, body, needs_leases=self._has_leases)
+        if known is not None and published.version != known.version:
+            raise ValueError("its protocol version has changed")
+        if published.version:
+            self._publish(message.nodeid, published, now)
+        else:
+            self._peers.refuse(message)
+        return bool(published.version)
+
+    def _publish(self, node: int, published: Published, now: float) -> None:
         self._peers.published[node] = published
 
     def _receive(self, message: Deliver, kind: int, sender: Report, now: float) -> None:
@@ -289,10 +306,10 @@ class Consensus:
             self._post(Kind.APPEND, NUMBER.pack(self._log.last), wire.pack_list([entry]))
 
     def _cover_entries(self) -> None:
-        """Extend the digests to every entry, once all replicas can."""
+        """Extend the digests to every entry, and chain the entry digests once no replica is strict."""
         if self._log.chains_entries:
             return
-        if not self._log.covers_entries and self._divergence.count_covering() == self._quorums.replicas:
+        if not self._log.covers_entries:
             self._append(COVER_ENTRIES)
         if self._divergence.count_lenient() == self._quorums.replicas:
             self._append(CHAIN_ENTRIES)

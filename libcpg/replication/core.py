@@ -6,11 +6,12 @@ import math
 import os
 import time
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from functools import partial, reduce
-from operator import and_, or_
+from operator import or_
 from typing import Final
 
-from coroipc.errors import BadHandle, BadOperation, InvalidParameter
+from coroipc.errors import BadHandle, BadOperation, InvalidParameter, TryAgain
 from libcpg.messages import ConfigurationChange, Deliver, TotemConfiguration
 from libcpg.replication import wire
 from libcpg.replication.consensus import Consensus
@@ -83,9 +84,13 @@ class Core(Consensus):
         """The current Status, as of the last ``advance``."""
         self._owner = self._node, self._incarnation
         self._managed = machine if isinstance(machine, Managed) else None
-        self._leases = Leases(*self._owner, replicas, self._peers, self._interval)
+        self._has_leases = self._managed is not None
+        self._leases = Leases(*self._owner, replicas, self._peers, self._interval, (self._managed or Managed()).longest_lease)
+        self._lease_items = b""
+        self._unblocked_at = -math.inf
+        """When the disk last made progress, or held back no message."""
         self._submissions = Submissions()
-        self._local = LocalReplica(self._owner, self._peers, self._leases, self._submissions)
+        self._local = LocalReplica(self._owner, self._peers, self._leases, self._submissions, self._append_now)
         self._now = self._tick_at = self._batch_sent_at = -math.inf
         self._lingering = False
         self._reads: ReadIndex | None = None
@@ -136,6 +141,7 @@ class Core(Consensus):
 
     def disconnected(self) -> None:
         """Note that the connection to the daemon is lost. The replica continues once it has joined the group again."""
+        self._leases.disconnected()
         self._peers.disconnect()
 
     def close(self, reason: str = "the replica was closed") -> None:
@@ -163,7 +169,7 @@ class Core(Consensus):
         if self.status.state is State.CLOSED:
             return
         if isinstance(event, Deliver):
-            self._leases.heard(event.nodeid, now)
+            self._leases.heard(now)
             self._deliver(event, now)
             return
         if isinstance(event, ConfigurationChange):
@@ -185,10 +191,12 @@ class Core(Consensus):
         """Like ``advance``, for a ``send`` that takes several messages, as ``Cpg.mcast_many`` does."""
         if self.status.state is State.CLOSED:
             return
+        if self._journal.progressed or not self._journal.held:
+            self._unblocked_at = now
         self._now, self._journal.progressed = now, False
         if now >= self._tick_at:
             self._tick_at = now + self._interval
-            self._announced_body = b""
+            self._announced_body, self._leases.is_due = b"", True
             self._snapshots.expire(now)
             if self.status.state is not State.READY:
                 self._submissions.drop_cancelled()
@@ -197,6 +205,7 @@ class Core(Consensus):
         if self._list_change is not None:
             self._list_change.update({**present, self._node: self._report()})
         if self._peers.joined and not self._journal.failed:
+            self._renew_separately(send)
             self._follow(present, now)
             self._write(now)
             self._flush(send)  # Acknowledge before applying, which can take a while.
@@ -210,11 +219,7 @@ class Core(Consensus):
         self._update_status(present)
         if self._reads and self.status.state is State.READY:
             self._confirm_reads(self._reads)
-        required = self._peers.required
         self._manage()
-        if self._peers.required & ~required:
-            # Discard any snapshot from before the upgrade: an older replica could restore it, and then skip the new commands.
-            self._snapshots.release()
         if now >= self._submissions.expiry:
             self._submissions.expire(now, f"no confirmation in time ({self.status.state.value})")
         self._lingering = linger and self._submissions.has_queue and bool(self._submissions.finished)
@@ -223,7 +228,7 @@ class Core(Consensus):
         elif self.status.state is State.LOST:
             self._submissions.fail_queue(lambda: StateLost(State.LOST.value))
         if self._peers.joined:
-            if self._leases.news:
+            if self._has_leases and self._leases.is_due:
                 self._announced_body = b""
             self._flush(send)
         self._write(now)
@@ -231,13 +236,12 @@ class Core(Consensus):
         self._submissions.report()
         if self._managed is not None and had_results and self.status.state is State.READY:
             self._manage()
-            self._lingering |= self._submissions.has_queue and not self._submissions.batch
+            self._lingering |= bool(self._submissions.finished) or (self._submissions.has_queue and not self._submissions.batch)
 
     def _manage(self) -> None:
         if self._managed is not None:
-            local = self._local
-            local.now, local.status, local.history = self._now, self.status, self._history
-            self._managed.manage(local)
+            self._local.update(self._now, self.status, self._history)
+            self._managed.manage(self._local)
 
     def _present(self, now: float) -> Reports:
         """Return the reports of the other replicas that count towards a majority."""
@@ -262,29 +266,59 @@ class Core(Consensus):
         if self._managed is None:
             return
         # This needs no command, because every other replica starts the history from a snapshot of this one.
-        microseconds, flags = int(self._clock() * 1e6), [report.flags for report in supporters.values()]
-        any_flags = reduce(or_, flags)
+        microseconds, any_flags = int(self._clock() * 1e6), reduce(or_, (report.flags for report in supporters.values()))
         if not self._log_epoch and not any_flags & wire.RESTARTED:  # A forced recovery can be a first start too.
-            self._managed.create(microseconds, reduce(and_, flags))
+            self._managed.create(microseconds)
         if any_flags & (wire.FORCE | wire.CHANGE):
             self._managed.skip_ahead(microseconds)
 
     # Leases
 
     def _report_trailer(self) -> bytes:
-        return super()._report_trailer() + wire.pack_lease_items(() if self._managed is None else self._leases.report(self._now))
+        if self._has_leases and self._leases.is_due:
+            self._lease_items = wire.pack_lease_items(self._leases.report(self._now))
+        return super()._report_trailer() + self._lease_items
 
-    def _receive_report(self, node: int, published: Published, now: float) -> None:
-        super()._receive_report(node, published, now)
-        self._leases.receive(node, published.leases, now)
+    def _renew_separately(self, send: SendMany) -> None:
+        """Send the lease items alone if a REPORT has to wait for the disk or behind other messages.
 
-    def _distrusts(self, leader: int, now: float) -> bool:
-        return self._managed is not None and self._leases.distrusts(leader, self._managed.lock_owners(), now)
+        A disk that takes longer than the lease counts as failed, since the replica could not release its locks.
+        """
+        leases = self._leases
+        if not (self._has_leases and leases.is_due and (self._journal.held or self._peers.outbox)):
+            return
+        if not leases.has_earlier_version and self._now - self._unblocked_at < leases.longest:
+            self._lease_items = wire.pack_lease_items(leases.report(self._now))
+            with suppress(TryAgain):
+                send([self._peers.lease_prefix + self._lease_items])
+
+    def _deliver(self, message: Deliver, now: float) -> None:
+        prefix = self._peers.lease_prefix
+        if not message.data.startswith(prefix):
+            super()._deliver(message, now)
+        elif message.nodeid != self._node and message.nodeid in self._peers.replicas and self._peers.joined:
+            with suppress(*wire.MALFORMED):
+                self._leases.receive(message.nodeid, wire.VERSION, wire.unpack_lease_items(message.data[len(prefix) :]), now)
+
+    def _publish(self, node: int, published: Published, now: float) -> None:
+        super()._publish(node, published, now)
+        if self._has_leases:
+            self._leases.receive(node, published.version, published.leases, now)
+
+    def _append_now(self, commands: list[bytes], node: int) -> None:
+        """See ``LocalReplica.append_now``."""
+        submissions = self._submissions
+        if submissions.batch or any(ENTRY.unpack_from(entry)[0] == node for entry in self._log.pending):
+            return
+        submissions.start_blank_batch(len(commands))
+        self._batch_sent_at = self._now
+        self._append(ENTRY.pack(*self._owner, submissions.number) + wire.pack_list(commands))
+        self._commit()  # A single replica is its own majority.
 
     # Commands and reads
 
     def _receive(self, message: Deliver, kind: int, sender: Report, now: float) -> None:
-        if kind in (Kind.APPEND, Kind.CHUNK) and self._distrusts(message.nodeid, now):
+        if kind in (Kind.APPEND, Kind.CHUNK) and self._has_leases and self._leases.distrusts(message.nodeid, now):
             return  # As if the message had been lost.
         if kind not in (Kind.READ, Kind.READ_REPLY):
             super()._receive(message, kind, sender, now)
@@ -333,10 +367,8 @@ class Core(Consensus):
         return True
 
     def _asks_for_reports(self) -> bool:
-        """Start to confirm a batch of reads, unless it is none or too few replicas would reply. Return whether it was started."""
-        able = sum(bool(report.flags & wire.GUARDS) for report in self._peers.alive(self._now).values()) if self._reads else 0
-        if self._reads is None or able + 1 < self._quorums.majority:
-            self._reads = None
+        """Start to confirm the batch if it has only reads, and return whether it has."""
+        if self._reads is None:
             return False
         self._post(Kind.READ, self._reads.request)
         self._confirm_reads(self._reads)  # A single replica is its own majority.

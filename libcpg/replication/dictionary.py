@@ -6,15 +6,14 @@ import builtins
 import os
 from collections.abc import Callable, Collection
 from functools import partial
-from typing import Any, Protocol
+from typing import Any, Literal, Protocol
 
-from coroipc.errors import InvalidParameter, NotSupported
+from coroipc.errors import InvalidParameter
 from coroipc.handshake import Daemon
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica
 from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.dictionary_state import (
     NOT_HELD,
-    NOT_UPGRADED,
     SUCCEEDED,
     DictionaryState,
     Entry,
@@ -23,7 +22,9 @@ from libcpg.replication.dictionary_state import (
     swap_command,
     write_command,
 )
-from libcpg.replication.errors import CommandFailed, LockLost
+from libcpg.replication.errors import LockLost
+from libcpg.replication.lock_blocks import guarding_requests
+from libcpg.replication.lock_requests import Request
 from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.replica import Replica
 from libcpg.replication.status import State, Status
@@ -34,11 +35,7 @@ from libcpg.session import Group
 class Guard(Protocol):
     """A ``Lock`` or an ``AsyncLock``."""
 
-    def _guard(self, replica: AsyncReplica[Any], command: bytes) -> bytes: ...
-
-
-_UPGRADE_NEEDED = NOT_UPGRADED.partition("ephemeral keys")[2]
-"""The part of that message that earlier releases share."""
+    def _guarding_request(self, replica: AsyncReplica[Any]) -> Request: ...
 
 
 class DictionaryOptions(Daemon, total=False):
@@ -53,7 +50,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
     """A linearizable map from text to bytes. Writes raise as ``Replica.submit`` does, and reads as ``Replica.read`` does.
 
     A write with ``lock`` is applied only if that lock is still held when the write's turn comes, and otherwise raises LockLost.
-    Such writes, revisions and ephemeral keys raise NotSupported while a replica runs a version that lacks them.
+    Inside ``with lock:``, the default is every enclosing lock of this dictionary, and ``lock=False`` writes regardless.
     """
 
     def __init__(
@@ -103,12 +100,18 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         return self.read(lambda state: state.entry(key), local=local, timeout=timeout)
 
     def set(
-        self, key: str, value: bytes, timeout: float | None = TIMEOUT, *, ephemeral: bool = False, lock: Guard | None = None
+        self,
+        key: str,
+        value: bytes,
+        timeout: float | None = TIMEOUT,
+        *,
+        ephemeral: bool = False,
+        lock: Guard | Literal[False] | None = None,
     ) -> None:
         """Set a key. An ``ephemeral`` key is deleted when this replica exits or fails, unless it has been overwritten by then."""
         self._write(_set_command(key, value), timeout, ephemeral, lock)
 
-    def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard | None = None) -> bool:
+    def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard | Literal[False] | None = None) -> bool:
         """Delete a key, and return whether it existed."""
         return self._write(write_command(key, None), timeout, False, lock)
 
@@ -120,7 +123,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard | None = None,
+        lock: Guard | Literal[False] | None = None,
     ) -> bool:
         """Set a key if it has the expected value, and return whether it was set.
 
@@ -136,7 +139,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard | None = None,
+        lock: Guard | Literal[False] | None = None,
     ) -> bool:
         """Like ``compare_and_set``, but compare the key's revision, which is 0 if it is absent."""
         return self._write(write_command(key, value), timeout, ephemeral, lock, _checked(revision))
@@ -160,12 +163,14 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         return self._state.lost_keys.wait(keys, timeout, self._check_may_wait)
 
     def _write(
-        self, command: bytes, timeout: float | None, ephemeral: bool, lock: Guard | None, revision: int | None = None
+        self,
+        command: bytes,
+        timeout: float | None,
+        ephemeral: bool,
+        lock: Guard | Literal[False] | None,
+        revision: int | None = None,
     ) -> bool:
-        try:
-            return _succeeded(self.submit(_extended(self._replica, command, ephemeral, revision, lock), timeout))
-        except CommandFailed as error:
-            raise _refusal(error) from None
+        return _succeeded(self.submit(_extended(self._replica, command, ephemeral, revision, lock), timeout))
 
 
 class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
@@ -215,12 +220,18 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         return await self.read(lambda state: state.entry(key), local=local, timeout=timeout)
 
     async def set(
-        self, key: str, value: bytes, timeout: float | None = TIMEOUT, *, ephemeral: bool = False, lock: Guard | None = None
+        self,
+        key: str,
+        value: bytes,
+        timeout: float | None = TIMEOUT,
+        *,
+        ephemeral: bool = False,
+        lock: Guard | Literal[False] | None = None,
     ) -> None:
         """``ReplicatedDictionary.set`` for asyncio."""
         await self._write(_set_command(key, value), timeout, ephemeral, lock)
 
-    async def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard | None = None) -> bool:
+    async def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard | Literal[False] | None = None) -> bool:
         """``ReplicatedDictionary.delete`` for asyncio."""
         return await self._write(write_command(key, None), timeout, False, lock)
 
@@ -232,7 +243,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard | None = None,
+        lock: Guard | Literal[False] | None = None,
     ) -> bool:
         """``ReplicatedDictionary.compare_and_set`` for asyncio."""
         return await self._write(swap_command(key, expected, value), timeout, ephemeral, lock)
@@ -245,7 +256,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard | None = None,
+        lock: Guard | Literal[False] | None = None,
     ) -> bool:
         """``ReplicatedDictionary.replace`` for asyncio."""
         return await self._write(write_command(key, value), timeout, ephemeral, lock, _checked(revision))
@@ -259,27 +270,35 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         return await self._state.lost_keys.wait_async(keys, timeout)
 
     async def _write(
-        self, command: bytes, timeout: float | None, ephemeral: bool, lock: Guard | None, revision: int | None = None
+        self,
+        command: bytes,
+        timeout: float | None,
+        ephemeral: bool,
+        lock: Guard | Literal[False] | None,
+        revision: int | None = None,
     ) -> bool:
-        try:
-            return _succeeded(await self.submit(_extended(self, command, ephemeral, revision, lock), timeout))
-        except CommandFailed as error:
-            raise _refusal(error) from None
+        return _succeeded(await self.submit(_extended(self, command, ephemeral, revision, lock), timeout))
 
 
 def _extended(
-    replica: AsyncReplica[DictionaryState], command: bytes, ephemeral: bool, revision: int | None, lock: Guard | None
+    replica: AsyncReplica[DictionaryState],
+    command: bytes,
+    ephemeral: bool,
+    revision: int | None,
+    lock: Guard | Literal[False] | None,
 ) -> bytes:
     if ephemeral or revision is not None:
         owner = replica._open_core()._owner if ephemeral else (0, 0)
         command = extended_command(Operation.WRITE, owner, revision is not None, revision or 0, command)
-    if lock is None:
+    if lock is False:
         return command
-    if not hasattr(lock, "_guard"):
-        raise TypeError(f"lock: expected a Lock or an AsyncLock, got {type(lock).__name__}")
-    command = lock._guard(replica, command)
-    if not replica._machine.has_guards:
-        raise NotSupported(NOT_UPGRADED)  # An older replica would fail the command with another error.
+    if lock is not None and not hasattr(lock, "_guarding_request"):
+        raise TypeError(f"lock: expected a Lock, an AsyncLock or False, got {type(lock).__name__}")
+    for request in guarding_requests(replica) if lock is None else [lock._guarding_request(replica)]:
+        owner = replica._open_core()._owner
+        if not request.is_held(replica._loop.time()):
+            raise LockLost(f"the lock {request.name!r} is not held")
+        command = extended_command(Operation.GUARDED, owner, request.number, 0, command)
     return command
 
 
@@ -293,14 +312,6 @@ def _checked(revision: int) -> int:
     if not isinstance(revision, int) or not 0 <= revision < 1 << 64:
         raise InvalidParameter(f"revision: expected that of an Entry, or 0, got {revision!r}")
     return revision
-
-
-def _refusal(error: CommandFailed) -> Exception:
-    """Return NotSupported if a command failed because the dictionary is not upgraded, and otherwise ``error``.
-
-    A replica of version 0.6 fails to decode an extended command, and that result may reach this replica in a snapshot.
-    """
-    return NotSupported(NOT_UPGRADED) if _UPGRADE_NEEDED in str(error) or "UnicodeDecodeError" in str(error) else error
 
 
 def _set_command(key: str, value: bytes) -> bytes:

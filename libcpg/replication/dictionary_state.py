@@ -1,8 +1,8 @@
 """The state machine of the replicated dictionary, and the encoding of its commands.
 
-A *plain* command sets or deletes one key, optionally only if the key has an expected value. Every version understands it. An
-*extended* command adds locks, ephemeral keys and conditions on a key's revision (see ``Operation``). Extended commands are
-refused until an UPGRADE command enables them, so that replicas of different versions keep the same state.
+A *plain* command sets or deletes one key, optionally only if the key has an expected value. An *extended* command adds locks,
+ephemeral keys and conditions on a key's revision (see ``Operation``). The first stored formats lack some or all of these, so they
+are refused until an UPGRADE command enables them, and a stored log replays as it was first applied.
 
 An *owner* is one incarnation of a replica. Its locks and ephemeral keys are removed when it expires.
 """
@@ -35,10 +35,7 @@ _ABSENT: Final = -1
 _ANY: Final = -2
 """In place of the expected value's length: the write does not depend on the current value."""
 _ESCAPE: Final = _COMMAND.pack(1, _ANY, _ABSENT) + b"\xff"
-"""The prefix of an extended command.
-
-Versions up to 0.6 parse it as a key that is not UTF-8, and fail without changing anything.
-"""
+"""The prefix of an extended command. As a plain command, it would have a key that is not UTF-8."""
 _EXTENDED: Final = struct.Struct("<BIQQQ")
 """The header of an extended command: the operation, an owner, a request number, and an epoch or revision.
 
@@ -47,13 +44,10 @@ A lock's name or a plain command follows.
 _TOKENS_PER_MICROSECOND: Final = 1024
 """The factor from the time of day to a lock token, in a service that was created by a version up to 1.0.0rc9."""
 _LOCKS: Final = ("locks", "guarding locks")
-NOT_UPGRADED: Final = (
-    "locks, guarded writes, revisions and ephemeral keys need all replicas to have run this version at the same time"
-)
 
 
 class Operation(IntEnum):
-    """The operations of extended commands, which version 0.6 and earlier lack."""
+    """The operations of extended commands."""
 
     UPGRADE = 0
     """Enables the operations up to EXPIRE, and with request number 1 also the later ones."""
@@ -72,7 +66,7 @@ class Entry(NamedTuple):
 
     value: bytes
     revision: int
-    """The revision of the last write. Keys written before all replicas were upgraded share the revision of the upgrade."""
+    """The revision of the last write. Keys from the first stored format share one revision."""
     owner: int | None
     """The node id of the replica that owns an ephemeral key; None for an ordinary key."""
 
@@ -162,7 +156,7 @@ class DictionaryState:
         Each maps to an object that is kept alive for as long as the observer.
         """
         self.upgraded = False
-        """Whether extended commands are enabled. Until then, commands and snapshots use the format of version 0.6."""
+        """Whether extended commands are enabled. Until then, snapshots have the first format."""
         self.has_guards = False
         """Whether TRY and GUARDED are enabled."""
         self.exact_tokens = False
@@ -178,11 +172,9 @@ class DictionaryState:
         self._size = 0
 
     def entry(self, key: str) -> Entry | None:
-        """Return a key's Entry, or None if it is absent. Raises NotSupported before the upgrade."""
-        if not self.upgraded:
-            raise NotSupported(NOT_UPGRADED)
+        """Return a key's Entry, or None if it is absent."""
         owner = self._owners.get(key)
-        return Entry(self.data[key], self._revisions[key], owner and owner[0]) if key in self.data else None
+        return Entry(self.data[key], self._revisions.get(key, self.revision), owner and owner[0]) if key in self.data else None
 
     def apply(self, command: bytes) -> bytes:
         """Apply a command, and return its result.
@@ -195,7 +187,7 @@ class DictionaryState:
         operation, node, incarnation, number, counter = _EXTENDED.unpack_from(command, len(_ESCAPE))
         owner, rest = (node, incarnation), command[len(_ESCAPE) + _EXTENDED.size :]
         if not (self.has_guards if operation >= Operation.TRY else self.upgraded or operation == Operation.UPGRADE):
-            raise NotSupported(NOT_UPGRADED)
+            raise NotSupported(f"operation {operation} needs an upgraded dictionary")
         match Operation(operation):
             case Operation.UPGRADE:
                 self._revisions = self._revisions if self.upgraded else dict.fromkeys(self.data, self.revision)
@@ -289,15 +281,15 @@ class DictionaryState:
     def snapshot(self) -> bytes:
         """Serialise the state as a list: a header, then all keys, then all values.
 
-        The header holds the revision and, after the upgrade, the keys' revisions, their owners and the locks. These are in the
-        header so that version 0.6 fails on them rather than ignoring them. Likewise, the locks are stored under another JSON
-        key once TRY and GUARDED are enabled, so that a version without those operations fails too.
+        The header holds the revision and, after the upgrade, the keys' revisions, their owners and the locks. The JSON key of the
+        locks shows whether TRY and GUARDED are enabled.
         """
         head = NUMBER.pack(self.revision)
         if self.upgraded:
             owners = [[place, *self._owners[key]] for place, key in enumerate(self.data) if key in self._owners]
             head += struct.pack(f"<{len(self.data)}Q", *map(self._revisions.__getitem__, self.data))
             rest = {"owners": owners, _LOCKS[self.has_guards]: self.locks.as_json(), "exact": self.exact_tokens}
+            rest["tokens"] = self.locks.tokens
             head += json.dumps(rest).encode()
         return pack_list([head, *map(str.encode, self.data), *self.data.values()])
 
@@ -330,7 +322,7 @@ class DictionaryState:
             rest = json.loads(data[NUMBER.size * len(keys) :])
             self.has_guards = _LOCKS[True] in rest
             self.exact_tokens = rest.get("exact", False)
-            self.locks = LockTable.from_json(rest[_LOCKS[self.has_guards]])
+            self.locks = LockTable.from_json(rest[_LOCKS[self.has_guards]], rest.get("tokens"))
             for place, node, incarnation in rest["owners"]:
                 self._assign(keys[place], (node, incarnation))
 

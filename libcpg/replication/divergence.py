@@ -4,8 +4,8 @@ Replicas whose logs differ regard each other as absent, so only a majority that 
 a majority stops. Different results are only reported, since equal values can have different encodings.
 
 Every message has the *full digest*, of entries and results, at its sender's commit index. A REPORT also has the *entry digest*,
-unless its sender is *strict*: it counts the results as part of the log, as versions 1.0.0rc7 to rc9 always do. A pair of replicas
-uses the full digest if either is strict, so that both reach the same verdict.
+unless its sender is *strict*: it counts the results as part of the log. A pair of replicas uses the
+full digest if either is strict, so that both reach the same verdict.
 
 Only a replica that has got as far can check a digest. If it finds a difference, it publishes its own digest for that index, so
 that the other finds it too.
@@ -16,7 +16,7 @@ from __future__ import annotations
 from libcpg.replication.errors import Diverged
 from libcpg.replication.log import Log, logger
 from libcpg.replication.peers import Peers
-from libcpg.replication.wire import CHECKS_ENTRIES, READY, Published, Report, pack_checkpoints, pack_entry_checkpoints
+from libcpg.replication.wire import READY, REPORT_PREFIX, Published, Report, pack_checkpoints, pack_entry_checkpoints
 
 
 class Divergence:
@@ -35,9 +35,9 @@ class Divergence:
     def report_body(self) -> bytes:
         """Return the body of this replica's REPORT, up to the ``report_trailer``."""
         if not self._peers.differing:
-            return CHECKS_ENTRIES
+            return REPORT_PREFIX
         indexes = [report.commit for report in self._peers.differing.values()]
-        body = CHECKS_ENTRIES + pack_checkpoints(self._log.full_digests.checkpoints(indexes))
+        body = REPORT_PREFIX + pack_checkpoints(self._log.full_digests.checkpoints(indexes))
         if not self._strict:
             body += pack_entry_checkpoints(self._log.entry_digests.checkpoints(indexes))
         return body
@@ -47,10 +47,6 @@ class Divergence:
         if self._strict:
             return b""
         return pack_entry_checkpoints([(self._log.commit, self._log.entry_digests.latest)])
-
-    def count_covering(self) -> int:
-        """Count the replicas, including this one, that can apply COVER_ENTRIES."""
-        return 1 + sum(each.compares for each in self._peers.published.values())
 
     def count_lenient(self) -> int:
         """Count the replicas that compare entry digests with this one, and itself. They can apply CHAIN_ENTRIES."""
@@ -75,8 +71,6 @@ class Divergence:
         published = self._published(node)
         if published is None or self._is_strict_with(node):
             return False
-        if not published.compares:  # Its digest has only the results, so there is nothing to match.
-            return peer.commit <= self._log.commit
         commit, digest = published.entries[-1]
         return commit >= index and self._log.entry_digests.at(commit) == digest
 
@@ -172,7 +166,7 @@ class Divergence:
         if self._strict:
             return True
         published = self._peers.published.get(node)
-        return published is not None and published.compares and not published.entries
+        return published is not None and not published.entries
 
     def _differs(self, node: int, peer: Report, log_epoch: int) -> bool:
         log = self._log

@@ -1,8 +1,8 @@
 """Distinguishes a lost request from a slow one, so that large messages are not retransmitted needlessly on a congested ring.
 
 The group delivers each sender's messages in order, and the leader replies in order. So once the leader has replied to a small
-probe, every earlier request has been either answered or lost. The probe fetches entries far beyond the end of the log, to which a
-leader of any version replies with an empty list.
+probe, every earlier request has been either answered or lost. The probe fetches entries far beyond the end of the log, to which
+the leader replies with an empty list.
 """
 
 from __future__ import annotations

@@ -1,151 +1,141 @@
-"""Leases, which let a lock's holder outlast a stall of the ring and still stop before its successor starts. It does no I/O.
+"""Leases, which make a lock's holder stop before its successor starts. It does no I/O.
 
-When any host fails, the ring stalls for ``token`` plus ``consensus``, and until then a holder cannot tell whether it is the one
-that is cut off. Without a lease, it gives up after ``failure_timeout``. To continue for longer, it needs a promise that the
-others will wait as long.
+A holder that hears nothing cannot tell whether the ring has stalled, or whether it is cut off and being replaced. So there is one
+rule: the others wait for the lease that the holder asked for, unless its connection has closed.
 
-So a replica that uses locks asks for a lease in every REPORT, and the others echo the request. The holder counts the lease from
-when it *sent* a request that a majority has echoed, and each of the others from when it *received* that request. The leader
-expires an absent owner only with the consent of a majority, and a replica consents only once its promise has run out. The two
-majorities intersect, so the holder's lease ends first, whoever leads by then. Nothing here is in the log or in a snapshot.
+With every heartbeat, each replica sends a request, and echoes those of the others. An echo is a promise. The argument:
 
-The request carries the duration, so the replicas need not agree on the timers. Each request replaces the previous one, and a
-holder that asks for less, as after a reload, first shortens the lease that it has. A restarted replica has forgotten its
-promises, and assumes that it has just made one to every node, for the duration that its own daemon's timers give. A replica
-that cannot read those neither asks nor promises.
+1. A lock is valid for the length of its lease after its holder *sent* a request that a majority has echoed (``lease``). A lock
+   whose validity has had a gap since it was claimed is lost for good (``lock_requests``).
+2. The leader releases a lock only if, at one moment, no member of a majority had *received* a request of the holder for that
+   long, plus a heartbeat in which the holder can run its callbacks (``promises``). The two majorities intersect, so the lock was
+   lost by then. A report counts only for moments before the leader sent the request that it echoes, since it may be delayed.
+3. The length of every lease is in the replicated state (``lock_table``), so the replicas need not agree on the timers. A replica
+   that restarts has forgotten its promises, and counts its start as a request from every node.
+4. The release is ordered before any later claim of the same holder (``expiry``).
 
-Two kinds of owner are not waited for. One has lost its connection, and knows it: its process has left the group, or its node
-has left a ring that did not stall, because its daemon has exited or been told of its quarantine. The other is silent in a
-working ring, because its process, its cpg engine or its disk hangs. The leader allows it ``failure_timeout``, plus a heartbeat,
-after its last message and after the end of a stall. A holder that still receives measures the same silence, and ends its lease
-that heartbeat sooner. For one that does not, a lease counts only for ``failure_timeout`` after the engine last answered.
+A connection has closed if the process has left the group, or if its node has left a ring that did not stall, which means that its
+daemon has exited or been told of its quarantine. The others then drop their promises. In turn, a replica drops all echoes when it
+loses its connection, and those of any node that leaves its ring, since it cannot tell whether that node has seen a stall.
 
-Versions up to 1.2.0 ignore all this, and as leaders expire an owner as soon as the ring has re-formed. A replica has no lease
-while one of them is in the group. If one joins while an owner is absent, those who have promised accept no entries from it
-until their promises have run out, so it confirms nothing.
+The argument assumes that every monotonic clock keeps running, at about the same rate. CLOCK_MONOTONIC stops while a host is
+suspended, and in some pauses of a guest. Such a holder resumes with a lock that seems valid, and only its token protects others.
 
-The argument assumes that a restarted replica keeps its predecessor's promises. It does not if, during the very seconds for
-which a holder is cut off, it restarts with an earlier version or with lower timers. That holder still stops when its own ring
-has formed.
+A leader of 1.3.0 expires a silent owner after ``failure_timeout``, so that is all that a replica relies on while one of that
+version is in the group. A holder that hangs or is absent cannot notice one joining. Those who have promised it more accept no
+entries from such a leader until the promise has run out.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Final
 
 from libcpg.messages import ConfigurationChange, Reason
 from libcpg.replication.lease import Lease
+from libcpg.replication.lock_table import LEASE_LIMIT_SECONDS
 from libcpg.replication.peers import Peers
-from libcpg.replication.promises import Promises
-from libcpg.replication.wire import LeaseItem, LeaseKind
+from libcpg.replication.promises import Promise, Promises, Witnesses
+from libcpg.replication.wire import LEASE_VALUES, LeaseItem, LeaseKind
 
 FORMATION_SECONDS: Final = 1.5
 """The allowance for forming and synchronising a ring after its timeouts have expired."""
-_LONGEST_MS: Final = (1 << 32) - 1
+ONE_LEASE: Final = 2
+"""The first protocol version that follows the rule above."""
 
 
 class Leases:
-    """This replica's own lease, and its promises to the others."""
+    """Exchanges the messages for this replica's own lease, and for its promises to the others."""
 
-    def __init__(self, node: int, incarnation: int, replicas: Collection[int], peers: Peers, interval: float) -> None:
-        self._node, self._peers, self._interval = node, peers, interval
+    def __init__(
+        self,
+        node: int,
+        incarnation: int,
+        replicas: Collection[int],
+        peers: Peers,
+        interval: float,
+        recorded: Callable[[int], float],
+    ) -> None:
+        """``recorded`` returns the longest lease that the replicated state has for a node's locks, or 0."""
+        self._node, self._peers, self._interval, self._recorded = node, peers, interval, recorded
         self._others = sorted(set(replicas) - {node})
-        self._needed = len(replicas) // 2
-        """The number of other replicas in a majority."""
-        self._duration = 0.0
-        """The length of a lease for the daemon's timers; 0 while they are unknown."""
-        self._stall = self._gap = peers.failure_timeout / 2
-        """The silence that counts as a stall, and one that is shorter than any after which a ring excludes a node."""
-        self.news = False
-        """Whether a REPORT should not wait for the next heartbeat."""
-
-        self.answered_at = -math.inf
-        """When the process sent the last request that its cpg engine has answered."""
-        self._delivered_at = math.inf
-        """When the ring last delivered a message of this replica. No silence counts before the first."""
-        self._wanted_until = -math.inf
-        self.own = Lease(incarnation, self._needed)
-        self._promises = Promises(self._others)
-        self._objections: dict[int, dict[int, float]] = {}
-        """When each node's promises run out, according to its latest REPORT."""
-        self._heard_at = self._resumed_at = self._gap_ended_at = -math.inf
-        """When the last message arrived, the first one after a stall, and the first one after a gap."""
+        self.own = Lease(incarnation, len(replicas) // 2)
+        self._promises = Promises()
+        self._witnesses = Witnesses(len(replicas) // 2)
+        self.default = min(peers.failure_timeout, LEASE_LIMIT_SECONDS)
+        """The lease in seconds that the daemon's timers call for."""
+        self.is_due = True
+        """Whether ``report`` should be called and sent now."""
+        self._has_query = False
+        self._queried_at = -math.inf
+        self._gap = 0.0
+        """A silence that is shorter than any stall after which a ring excludes a node; 0 while the timers are unknown."""
+        self._heard_at = self._gap_ended_at = -math.inf
+        """When the last message arrived, and the first one after a gap."""
 
     def set_timers(self, token: float, consensus: float) -> None:
         """Note the daemon's timeouts, in seconds. When a stall begins, the last echoed request can be two heartbeats old."""
         duration = max(token + consensus + FORMATION_SECONDS + 2 * self._interval, self._peers.failure_timeout)
-        self._duration, self._gap = min(duration, _LONGEST_MS / 1000), min(consensus, self._stall)
+        self.default, self._gap = min(duration, LEASE_LIMIT_SECONDS), min(consensus, self._peers.failure_timeout / 2)
 
     @property
-    def has_timers(self) -> bool:
-        return bool(self._duration)
-
-    # The holder's side
-
-    def want(self, now: float) -> None:
-        """Ask for a lease, and keep asking for a while, so that a series of short locks shares one."""
-        self.news |= now >= self._wanted_until and bool(self._duration)
-        self._wanted_until = now + self._peers.failure_timeout
+    def longest(self) -> float:
+        """The longest lease of this replica, in seconds."""
+        return max(self.default, self._recorded(self._node))
 
     @property
-    def valid_until(self) -> float:
-        """When this replica's lease ends."""
-        if self._has_earlier_version:
-            return -math.inf
-        alive_at = min(self.answered_at, self.silent_since)
-        return min(self.own.valid_until, alive_at + self._peers.failure_timeout)
-
-    @property
-    def silent_since(self) -> float:
-        """Since when the ring has delivered only the others' messages; infinite until that has lasted for three heartbeats."""
-        since = max(self._delivered_at, self._resumed_at)
-        return since if self._heard_at - since >= self._stall else math.inf
-
-    @property
-    def _has_earlier_version(self) -> bool:
-        return not all(each.leases for each in self._peers.published.values())
-
-    def _request(self, now: float) -> LeaseItem:
-        duration = self._duration if now < self._wanted_until and not self._has_earlier_version else 0.0
-        return self.own.request(duration, now)
+    def has_earlier_version(self) -> bool:
+        return any(each.version < ONE_LEASE for each in self._peers.published.values())
 
     # Messages
 
     def report(self, now: float) -> list[LeaseItem]:
-        """Return the items of a REPORT that is about to be sent."""
-        self.news = False
+        """Return the items to send. They stay true, so they may be repeated."""
         self._promises.start(now)
-        items = [self._request(now)]
+        limit = self._peers.failure_timeout if self.has_earlier_version else math.inf
+        items = [LeaseItem(LeaseKind.REQUEST, self.own.request(limit, now), math.ceil(min(limit, self.longest) * 1000))]
+        if limit < math.inf:
+            items.append(LeaseItem(LeaseKind.LIMITED, 0, 0))
         for node in self._others:
+            promise = self._promises.to(node)
+            items.append(LeaseItem(LeaseKind.SILENCE, int(min((now - promise.received_at) * 1000, LEASE_VALUES - 1)), node))
+            if promise.serial is not None:
+                items.append(LeaseItem(LeaseKind.ECHO, promise.serial, node))
             if (left := self._promised_until(node) - now) > 0:
                 items.append(LeaseItem(LeaseKind.OBJECTION, math.ceil(left * 1000), node))
-                if node in self._promises.made:
-                    items.append(LeaseItem(LeaseKind.ECHO, self._promises.made[node][0], node))
+        if self._has_query:
+            items.append(LeaseItem(LeaseKind.QUERY, 0, 0))
+        self.is_due = self._has_query = False
         return items
 
-    def receive(self, node: int, items: Collection[LeaseItem], now: float) -> None:
-        """Process the items of a node's REPORT."""
-        previous = self._promises.made.get(node)
-        self._promises.release(node)
-        self._objections[node] = {}
+    def receive(self, node: int, version: int, items: Collection[LeaseItem], now: float) -> None:
+        """Process the items of a node's message."""
+        silent_since, given_after = {}, -math.inf
+        if version < ONE_LEASE:
+            self.own.shorten(self._peers.failure_timeout)
+            silent_since = {each: -math.inf for each in self._others if each != node}
         for kind, value, subject in items:
-            if kind == LeaseKind.REQUEST and subject and self._duration:
-                # The extra heartbeat lets the holder run its callbacks first.
-                self._promises.made[node] = value, now + subject / 1000 + self._interval
-                self.news |= previous is None or self._promises.made[node][1] - previous[1] >= self._stall
+            if kind == LeaseKind.REQUEST:
+                previous = self._promises.to(node)
+                self.is_due |= previous.serial is None or now - previous.received_at >= 2 * self._interval
+                is_limited = any(each.kind == LeaseKind.LIMITED for each in items)
+                self._promises.make(node, Promise(value, now, subject / 1000, is_limited))
             elif kind == LeaseKind.ECHO and subject == self._node:
                 self.own.echoed(node, value)
-            elif kind == LeaseKind.OBJECTION:
-                self._objections[node][subject] = now + value / 1000
+                given_after = self.own.sent_at(value)
+            elif kind == LeaseKind.SILENCE:
+                silent_since[subject] = now - value / 1000
+            elif kind == LeaseKind.OBJECTION and version < ONE_LEASE:
+                silent_since.pop(subject, None)
+            elif kind == LeaseKind.QUERY:
+                self.is_due = True
+        self._witnesses.note(node, silent_since, given_after)
 
-    def heard(self, node: int, now: float) -> None:
-        """Note that the ring has delivered a message from a node, which may be this one."""
-        if node == self._node:
-            self._delivered_at = now
-        if now - self._heard_at >= self._stall:
-            self._resumed_at = now
+    # Closed connections
+
+    def heard(self, now: float) -> None:
+        """Note that the ring has delivered a message."""
         if now - self._heard_at >= self._gap:
             self._gap_ended_at = now
         self._heard_at = now
@@ -157,33 +147,53 @@ class Leases:
         # The recovery of a ring can deliver a lost node's last messages after the stall.
         stalled = now - self._gap_ended_at < self._gap
         for node, pid, reason in change.left:
+            has_exited = reason in (Reason.LEAVE, Reason.PROCESS_DOWN)
+            if not has_exited:
+                self.own.void(node)
             if self._peers.is_replica(node, pid):
                 was_heard = now - self._peers.reported_at[node] < self._gap
-                if reason in (Reason.LEAVE, Reason.PROCESS_DOWN) or (was_heard and not stalled):
+                if has_exited or (was_heard and not stalled):
                     self._promises.release(node)
+        self.is_due = True
 
-    # The others' side
+    def disconnected(self) -> None:
+        for node in self._others:
+            self.own.void(node)
+
+    # The leader's side
+
+    def has_lapsed(self, node: int, lease: float, not_before: float, now: float) -> bool:
+        """Return whether a node's lease of this length had run out at some moment from ``not_before`` on.
+
+        If only the other replicas' word is missing, ask them for it.
+        """
+        own_since, seconds = self._promises.to(node).received_at, lease + self._interval
+        if now < own_since + seconds:
+            return False
+        if self._witnesses.agree(node, own_since, seconds, not_before):
+            return True
+        if self._queried_at < max(not_before, own_since + seconds, now - self._interval / 4):
+            self._queried_at, self._has_query, self.is_due = now, True, True
+        return False
+
+    def unrecorded(self, node: int) -> float:
+        """Return the lease of an owner that has recorded none, because it has only ephemeral keys, or runs 1.3.0."""
+        published = self._peers.published.get(node)
+        # A holder of that version that still receives counts ``failure_timeout`` from the end of a stall.
+        extra = self._peers.failure_timeout if published is not None and published.version < ONE_LEASE else 0.0
+        return max(self.default, self._promises.to(node).duration) + extra
+
+    # A leader of 1.3.0
 
     def _promised_until(self, node: int) -> float:
-        return self._promises.until(node, self._duration and self._duration + self._interval)
+        promise = self._promises.to(node)
+        duration = promise.duration if promise.is_limited else max(promise.duration, self._recorded(node))
+        return promise.received_at + (duration or self.default) + self._interval
 
-    def has_lapsed(self, node: int, incarnation: int, now: float) -> bool:
-        """Return whether an owner that ``Peers.is_gone`` can no longer be relying on a lease."""
-        peers = self._peers
-        report = peers.reports.get(node)
-        if node == self._node or (report is not None and report.incarnation != incarnation):
-            return True  # A node runs one replica at a time.
-        if report is not None and node in peers.published:
-            silence = self._heard_at - max(peers.reported_at[node], self._resumed_at)
-            asks = any(kind == LeaseKind.REQUEST and duration for kind, _, duration in peers.published[node].leases)
-            return not asks or silence >= peers.failure_timeout + self._interval
-        consents = sum(now >= self._objections.get(each, {}).get(node, -math.inf) for each in peers.published)
-        return now >= self._promised_until(node) and consents >= self._needed
-
-    def distrusts(self, leader: int, owners: Collection[tuple[int, int]], now: float) -> bool:
-        """Return whether a leader might break a promise of this replica. ``owners`` are those who have requested locks."""
+    def distrusts(self, leader: int, now: float) -> bool:
+        """Return whether a leader might break a promise of this replica."""
         published = self._peers.published.get(leader)
-        if published is not None and published.leases:
+        if published is not None and published.version >= ONE_LEASE:
             return False
-        nodes = {*self._promises.made, *(node for node, _ in owners)}
-        return any(node not in self._peers.reports and now < self._promised_until(node) for node in nodes)
+        alive = self._peers.alive(now)
+        return any(node not in alive and self._recorded(node) and now < self._promised_until(node) for node in self._others)

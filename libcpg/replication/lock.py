@@ -14,9 +14,11 @@ from coroipc.caller import deadline_after, remaining
 from coroipc.errors import BadOperation, InvalidParameter
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
 from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedDictionary
-from libcpg.replication.dictionary_state import Operation, encode_key, extended_command
+from libcpg.replication.dictionary_state import DictionaryState, encode_key
 from libcpg.replication.errors import LockLost, NotApplied
+from libcpg.replication.lock_blocks import Block
 from libcpg.replication.lock_requests import Request
+from libcpg.replication.lock_table import DEFAULT_LEASE, Holder
 from libcpg.replication.log import logger
 from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.status import State
@@ -27,11 +29,13 @@ class _Lock:
 
     def __init__(self, replica: AsyncReplica[Any], name: str, grace: float | None, on_lost: Callable[[], object] | None) -> None:
         encode_key(name)
+        if name == DEFAULT_LEASE:
+            raise InvalidParameter(f"name: {name!r} is reserved")
         if grace is not None and not grace >= replica._failure_timeout / 2:
             raise InvalidParameter(f"grace: expected at least half the failure timeout, got {grace!r}")
         self._replica, self._name, self._on_lost = replica, name, on_lost
-        self._grace = replica._failure_timeout if grace is None else grace
-        self._leased = grace is None
+        self._grace = grace
+        self._block: Block | None = None
         self._request: Request | None = None
         self._beginning = threading.Lock()
 
@@ -39,12 +43,9 @@ class _Lock:
     def token(self) -> int | None:
         """The fencing token while the lock is held, else None."""
         request = self._request
-        if request is None or request.ended or self._replica._is_inherited:
+        if request is None or self._replica._is_inherited or not request.is_held(self._replica._loop.time()):
             return None
-        # Latch the expiry: the replica may be about to extend the validity, but a lock seen as lost must stay lost.
-        if not request.overdue and request.token and self._replica._loop.time() >= request.valid_until:
-            request.overdue = True
-        return None if request.overdue else request.token or None
+        return request.token
 
     @property
     def held(self) -> bool:
@@ -57,6 +58,7 @@ class _Lock:
     def release(self) -> None:
         """Give up the lock without waiting for a confirmation. It does nothing if the lock is not held."""
         if self._request is not None and not self._request.ended and not self._replica._is_inherited:
+            self._request.released = self.held
             self._request.ended = True
             self._wake()
 
@@ -77,16 +79,32 @@ class _Lock:
             self.release()
             self._replica._warn_without_directory()
             state: ManagedState = self._replica._machine
-            request = self._request = state.requests.add(self._name, self._grace, self._changed, waits=waits, leased=self._leased)
+            request = self._request = state.requests.add(self._name, self._grace, self._changed, waits=waits)
+            if self._block is not None:
+                self._block.request = request
         finally:
             self._beginning.release()
         self._wake()
         return request
 
+    def _enter(self, token: int) -> int:
+        assert self._request is not None
+        self._block = Block(self._replica, self._request)
+        return token
+
+    def _exit(self) -> None:
+        block, self._block = self._block, None
+        self.release()
+        if block is not None:
+            block.close()
+
+    def _find_holder(self, state: DictionaryState) -> Holder | None:
+        return state.locks.holder(self._name)
+
     def _changed(self, request: Request) -> None:
         self._signal()
         if request.lost:
-            logger.warning("lost the lock %r", self._name)
+            logger.warning("lost the lock %r, because %s", self._name, request.lost)
             if self._on_lost is not None:
                 self._on_lost()
 
@@ -109,14 +127,13 @@ class _Lock:
         if request.claiming and self._replica.status.state is State.READY:
             yield is_decided, self._replica._failure_timeout
 
-    def _guard(self, replica: AsyncReplica[Any], command: bytes) -> bytes:
-        """Return a command that applies ``command`` only while this lock is held. Raises LockLost, InvalidParameter."""
+    def _guarding_request(self, replica: AsyncReplica[Any]) -> Request:
+        """Return the request that guards a write with ``lock=``. Raises LockLost, InvalidParameter."""
         if replica is not self._replica:
             raise InvalidParameter(f"lock: expected a lock of this dictionary, got {self._name!r} of another")
-        core, request = replica._open_core(), self._request
-        if request is None or not self.held:
+        if self._request is None:
             raise LockLost(f"the lock {self._name!r} is not held")
-        return extended_command(Operation.GUARDED, core._owner, request.number, 0, command)
+        return self._request
 
     def _outcome(self, request: Request, wait: bool) -> int | None:
         if request.token:
@@ -130,6 +147,8 @@ class _Lock:
 
 class Lock(_Lock):
     """A fair lock that is released when its holder exits. As a context manager, it yields the fencing token.
+
+    Inside that block, and in the tasks that it starts, writes to the lock's dictionary raise LockLost once the lock is lost.
 
     A paused holder may act before it learns of the loss. Send the token with every request to the protected
     resource, which must reject tokens lower than the highest it has seen. Tokens only increase, but **without a state_directory
@@ -148,8 +167,9 @@ class Lock(_Lock):
 
         :param dictionary: The dictionary that stores the lock.
         :param name: Locks of the same name exclude each other, even within a process. Lock names are separate from keys.
-        :param grace: Seconds without contact with a majority after which the holder gives up. By default it outlasts the
-            stall that the loss of another host causes, and the others wait as long. They do not wait for an explicit value.
+        :param grace: The lease: the holder gives up after this many seconds without contact with a majority, and the others wait
+            as long. At least half the failure timeout, and more than 30 days counts as that. The default follows the daemon's
+            timers, and outlasts the stall that the loss of another host causes.
         :param on_lost: Called in the replica's thread when the lock is lost. It must not block.
         """
         super().__init__(dictionary._replica, name, grace, on_lost)
@@ -157,7 +177,7 @@ class Lock(_Lock):
         self._signals: SimpleQueue[None] = SimpleQueue()  # Unlike an Event, a SimpleQueue is safe in a signal handler.
 
     def acquire(self, timeout: float | None = None) -> int:
-        """Wait for the lock, and return its token. Raises NotApplied (timeout), NotSupported, StateLost, QueueFull, BadHandle.
+        """Wait for the lock, and return its token. Raises NotApplied (timeout), StateLost, QueueFull, BadHandle.
 
         ``timeout`` limits the wait in the queue, so a free lock is acquired even with 0. Asking for the lock and claiming it may
         each add up to ``failure_timeout``.
@@ -175,13 +195,20 @@ class Lock(_Lock):
 
     def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the lock is no longer held. Return False if it is still held after ``timeout`` seconds."""
-        return self._wait(lambda: not self.held, timeout, poll=self._grace / 10)
+        return self._wait(lambda: not self.held, timeout, poll=self._replica._failure_timeout / 10)
+
+    def holder(self, *, local: bool = False, timeout: float | None = TIMEOUT) -> Holder | None:
+        """Return the node and token of whoever holds a lock of this name, or None. It is a read, like ``Replica.read``.
+
+        A holder that has failed is returned until its lease has run out.
+        """
+        return self._dictionary.read(self._find_holder, local=local, timeout=timeout)
 
     def __enter__(self) -> int:
-        return self.acquire()
+        return self._enter(self.acquire())
 
     def __exit__(self, *unused: object) -> None:
-        self.release()
+        self._exit()
 
     def _acquire(self, timeout: float | None, wait: bool) -> int | None:
         self._dictionary._check_may_wait()
@@ -245,11 +272,15 @@ class AsyncLock(_Lock):
         """``Lock.wait_lost`` for asyncio."""
         return await self._wait(lambda: not self.held, timeout)
 
+    async def holder(self, *, local: bool = False, timeout: float | None = TIMEOUT) -> Holder | None:
+        """``Lock.holder`` for asyncio."""
+        return await self._replica.read(self._find_holder, local=local, timeout=timeout)
+
     async def __aenter__(self) -> int:
-        return await self.acquire()
+        return self._enter(await self.acquire())
 
     async def __aexit__(self, *unused: object) -> None:
-        self.release()
+        self._exit()
 
     async def _acquire(self, timeout: float | None, wait: bool) -> int | None:
         deadline_for(timeout, time.monotonic())

@@ -12,10 +12,12 @@ from functools import partial
 from itertools import count
 from typing import Final
 
-from coroipc.errors import BadHandle, CorosyncError, NotSupported, QueueFull
-from libcpg.replication.dictionary_state import NOT_UPGRADED, DictionaryState, Operation, extended_command
+from coroipc.errors import BadHandle, CorosyncError, QueueFull
+from libcpg.replication.dictionary_state import DictionaryState, Operation, extended_command
 from libcpg.replication.errors import StateLost
-from libcpg.replication.lock_table import EXACT_LIMIT, Owner
+from libcpg.replication.lease import Lease
+from libcpg.replication.lease_record import LeaseRecord
+from libcpg.replication.lock_table import DEFAULT_LEASE, EXACT_LIMIT, LEASE_LIMIT_SECONDS, Owner, request_number
 from libcpg.replication.log import logger
 from libcpg.replication.managed import LocalReplica
 from libcpg.replication.status import State
@@ -28,28 +30,30 @@ _TRANSIENT: Final = (State.READY, State.RECOVERING, State.NO_MAJORITY)
 
 
 class Request:
-    """A request for a lock, valid until it is released or lost. Any thread may read it, and set ``overdue`` and ``ended``."""
+    """A request for a lock, valid until it is released or lost. Any thread may read it, and set ``ended``."""
 
     def __init__(
-        self, requests: LockRequests, name: str, grace: float, notify: Callable[[Request], object], waits: bool, leased: bool
+        self, number: int, name: str, grace: float | None, notify: Callable[[Request], object], waits: bool, due: deque[int]
     ) -> None:
-        self._all, self.number = requests, next(requests._numbers)
-        self.name, self.grace, self.notify, self.waits = name, grace, notify, waits
-        self.leased = leased
-        """Whether the lock stays valid beyond ``grace`` for as long as the replica has a lease."""
+        self.number, self.name, self.grace, self.notify, self.waits, self._due = number, name, grace, notify, waits, due
         self.token = self.history = 0
-        self.granted_until = -math.inf
+        self.lease: Lease | None = None
+        """The replica's lease, if that has covered this request without a gap since its claim was submitted."""
         self.queued = False
         """Whether the lock was found to be taken. Unless the request ``waits``, it is not in the queue."""
         self.claiming = False
         """Whether the request has reached the head of the queue, and only its token is outstanding."""
-        self._overdue = self._ended = self.lost = False
+        self.released = False
+        """Whether the holder gave the lock up while it still had it."""
+        self.lost = ""
+        """The reason, if the lock was lost."""
         self.error: CorosyncError | None = None
+        self.overdue = self._ended = False
 
     @property
     def valid_until(self) -> float:
-        requests = self._all
-        return max(self.granted_until, requests._contact + self.grace, requests._leased_until if self.leased else -math.inf)
+        lease = self.lease
+        return -math.inf if lease is None else lease.term.valid_until(self.grace)
 
     @property
     def ended(self) -> bool:
@@ -58,16 +62,14 @@ class Request:
     @ended.setter
     def ended(self, value: bool) -> None:
         self._ended = value
-        self._all._due.append(self.number)
+        self._due.append(self.number)
 
-    @property
-    def overdue(self) -> bool:
-        return self._overdue
-
-    @overdue.setter
-    def overdue(self, value: bool) -> None:
-        self._overdue = value
-        self._all._due.append(self.number)
+    def is_held(self, now: float) -> bool:
+        """Latch an expiry: the replica may be about to extend the lease, but a lock seen as lost must stay lost."""
+        if self.token and not self.overdue and not self._ended and now >= self.valid_until:
+            self.overdue = True
+            self._due.append(self.number)
+        return bool(self.token) and not self.overdue and not self._ended
 
 
 class LockRequests:
@@ -76,53 +78,61 @@ class LockRequests:
     def __init__(self, state: DictionaryState) -> None:
         self._state = state
         self._wanted: dict[int, Request] = {}
-        self._numbers = count(1)
+        self._serials = count(1)
+        self._record = LeaseRecord(self._serials)
         self._due: deque[int] = deque()
         """The numbers of the requests to visit. Any thread may add to it."""
         self._situation: object = None
         """What every request depends on. When it changes, all are visited."""
-        self._contact = -math.inf
-        """When this replica was last ready and in touch with a majority."""
-        self._leased_until = -math.inf
-        """When the replica's lease ends. Like ``_contact``, it advances only after the requests have been checked against it."""
-        self._leased: set[int] = set()
-        """The numbers of the requests that need the lease."""
-        self._shortest_grace = math.inf
-        """A lower bound for the locks that are held."""
         self._warned_of_tokens = False
 
-    def add(
-        self, name: str, grace: float, notify: Callable[[Request], object], *, waits: bool = True, leased: bool = False
-    ) -> Request:
-        """Request a lock. Any thread may call this; the replica acts on the request when it next runs. Raises QueueFull."""
+    def add(self, name: str, grace: float | None, notify: Callable[[Request], object], *, waits: bool = True) -> Request:
+        """Request a lock. Any thread may call this; the replica acts on the request when it next runs. Raises QueueFull.
+
+        ``grace`` is its lease: None for the default, or at least half the failure timeout.
+        """
         if len(self._wanted) >= REQUEST_LIMIT and sum(not each.ended for each in list(self._wanted.values())) >= REQUEST_LIMIT:
             raise QueueFull(f"this replica holds or awaits {REQUEST_LIMIT} locks")
-        request = Request(self, name, grace, notify, waits, leased)
-        self._wanted[request.number] = request
-        self._due.append(request.number)
+        grace = grace and min(grace, LEASE_LIMIT_SECONDS)
+        while (number := request_number(next(self._serials), grace)) in self._wanted:
+            pass  # The serial numbers have wrapped around.
+        request = self._wanted[number] = Request(number, name, grace, notify, waits, self._due)
+        self._due.append(number)
         return request
 
-    def visit_all(self) -> None:
-        self._due.extend(self._wanted.copy())
-
     def follow(self, replica: LocalReplica) -> None:
-        """Check the requests against the table and the lease, and only then extend their validity."""
-        locks, leases, now = self._state.locks, replica.leases, replica.now
+        """Bring the requests up to date with the lease, the status and the table."""
+        locks, lease = self._state.locks, replica.leases.own
+        default = self._record_default(replica)
+        lease.limit_default(default)
+        if replica.now >= lease.term.valid_until(min(lease.term.default, replica.peers.failure_timeout / 2) or None):
+            self._check_lease(replica)
+        lease.extend(default)
         # The table counts as well, because a snapshot replaces it.
-        situation = replica.status, replica.peers.has_majority, self._state.upgraded, locks
-        self._leased_until = min(self._leased_until, leases.valid_until) if self._leased else -math.inf
-        if situation != self._situation or now >= self._contact + self._shortest_grace:
-            self._situation, self._shortest_grace = situation, math.inf
+        situation = replica.status, locks, default, self._record.in_force
+        if situation != self._situation:
+            self._situation = situation
             locks.on_change = partial(self._table_changed, replica.owner)
             self._due.extend([*self._wanted, *locks.requests.get(replica.owner, ())])
         if self._due:
             self._visit(replica, dict.fromkeys(self._due.popleft() for _ in range(len(self._due))))
-        if replica.status.state is State.READY and self._wanted:
-            self._contact = replica.peers.majority_heard(now)
-        self._contact = min(self._contact, leases.silent_since)
-        if self._leased:
-            leases.want(now)
-            self._leased_until = leases.valid_until
+
+    def _record_default(self, replica: LocalReplica) -> float:
+        applied = self._state.locks.requests.get(replica.owner, ())
+        default = self._record.update(replica.leases.default, applied)
+        if (self._wanted or applied) and self._record.wanted not in applied and replica.status.state is State.READY:
+            self._submit(replica, Operation.ACQUIRE, self._record.wanted, DEFAULT_LEASE)
+        return default
+
+    def _check_lease(self, replica: LocalReplica) -> None:
+        """End the locks, and spoil the claims, that the lease no longer covers. Others may be waiting for its renewal."""
+        for request in list(self._wanted.values()):
+            if replica.now >= request.valid_until:
+                if request.token:
+                    self._follow(replica, request)
+                else:
+                    request.lease = None
+                    self._due.append(request.number)
 
     def _table_changed(self, own: Owner, owner: Owner, number: int) -> None:
         if owner == own:
@@ -135,49 +145,64 @@ class LockRequests:
             if request.token or request.ended:
                 self._follow(replica, request)
         for number in numbers if replica.status.state is State.READY else ():
-            if number not in self._wanted and number in self._state.locks.requests.get(replica.owner, ()):
+            is_wanted = number in self._wanted or number in (self._record.wanted, self._record.in_force)
+            if not is_wanted and number in self._state.locks.requests.get(replica.owner, ()):
                 self._submit(replica, Operation.RELEASE, number)
         for request in requests:
             if not request.token and not request.ended:
                 self._follow(replica, request)
 
     def _follow(self, replica: LocalReplica, request: Request) -> None:
-        state, first = replica.status.state, self._state.locks.is_first(request.name, replica.owner, request.number)
-        if request.leased:
-            self._leased.add(request.number)
+        state = replica.status.state
         if request.ended:
-            self._forget(request)
+            self._wanted.pop(request.number, None)
         elif request.token:
-            in_touch = (
-                state in _TRANSIENT and replica.peers.has_majority and replica.now < request.valid_until and not request.overdue
-            )
-            if not (first and in_touch and request.history == replica.status.history):
+            request.lost = self._reason_for_loss(replica, request)
+            if request.lost:
                 self._end(request, None)
-            else:
-                self._shortest_grace = min(self._shortest_grace, request.grace)
         elif state in (State.CLOSED, State.LOST):
             self._end(request, BadHandle("the replica was closed") if state is State.CLOSED else StateLost(state.value))
-        elif state is State.READY and not self._state.upgraded:
-            if not replica.is_submitting:
-                self._end(request, NotSupported(NOT_UPGRADED))
-        elif state is State.READY and (first or request.number not in self._state.locks.requests.get(replica.owner, ())):
-            if request.queued and not request.waits:
-                return
-            request.claiming = first
-            operation = Operation.TRY if self._state.has_guards and not request.waits else Operation.ACQUIRE
+        elif state is State.READY and (request.waits or not request.queued):
+            self._ask(replica, request)
+
+    def _reason_for_loss(self, replica: LocalReplica, request: Request) -> str:
+        """Return why a lock that was granted is no longer held, or nothing."""
+        state, term = replica.status.state, replica.leases.own.term
+        if state not in _TRANSIENT:
+            return f"this replica's state is {state.name} ({state.value})"
+        if request.history != replica.status.history:
+            return "the service has started a new history"
+        if term.renewed_at == -math.inf:
+            return "this node is no longer in a ring with a majority of the replicas"
+        valid_until = term.valid_until(request.grace or term.default or replica.leases.default)
+        if request.overdue or replica.now >= valid_until:
+            return (
+                f"its lease of {valid_until - term.renewed_at:.1f} s ran out: this process was paused or blocked, "
+                "or could not reach a majority of the replicas"
+            )
+        is_first = self._state.locks.is_first(request.name, replica.owner, request.number)
+        return "" if is_first and term.default else "the other replicas took this one for gone, and have released it"
+
+    def _ask(self, replica: LocalReplica, request: Request) -> None:
+        """Join the queue, or claim the token at its head. Either command yields a token if the lock is free."""
+        locks, lease = self._state.locks, replica.leases.own
+        first = request.claiming = locks.is_first(request.name, replica.owner, request.number)
+        is_covered = replica.now < lease.term.valid_until(request.grace)
+        if lease.term.default and (is_covered if first else request.number not in locks.requests.get(replica.owner, ())):
             done = partial(self._acquired, replica, request, replica.status.history)
-            self._submit(replica, operation, request.number, request.name, done)
+            if self._submit(replica, Operation.ACQUIRE if request.waits else Operation.TRY, request.number, request.name, done):
+                request.lease = lease if is_covered else None
 
     def _acquired(self, replica: LocalReplica, request: Request, history: int, result: bytes) -> None:
         (token,) = NUMBER.unpack(result)
         # If the history has changed, the command's epoch predates a forced recovery.
         if request.ended or history != replica.history:
             return
-        valid_until = replica.peers.majority_heard(replica.now) + request.grace
+        is_valid = replica.now < request.valid_until and replica.leases.own.term.default
         if not token:
             request.queued = True
-        elif self._state.locks.is_first(request.name, replica.owner, request.number) and replica.now < valid_until:
-            request.history, request.granted_until, request.token = history, valid_until, token
+        elif is_valid and self._state.locks.is_first(request.name, replica.owner, request.number):
+            request.history, request.token = history, token
             self._warn_if_inexact(token)
         _notify(request)
 
@@ -191,13 +216,9 @@ class LockRequests:
             )
 
     def _end(self, request: Request, error: CorosyncError | None) -> None:
-        request.error, request.lost, request.ended = error, bool(request.token), True
-        self._forget(request)
+        request.error, request.ended = error, True
+        del self._wanted[request.number]
         _notify(request)
-
-    def _forget(self, request: Request) -> None:
-        self._wanted.pop(request.number, None)
-        self._leased.discard(request.number)
 
     def _submit(
         self,
@@ -206,16 +227,14 @@ class LockRequests:
         number: int,
         name: str = "",
         then: Callable[[bytes], object] | None = None,
-    ) -> None:
+    ) -> bool:
         def done(outcome: Outcome) -> None:
             self._due.append(number)
             if then is not None and isinstance(outcome, bytes):
                 then(outcome)
 
         command = extended_command(operation, replica.owner, number, self._state.token_epoch(replica.status.epoch), name.encode())
-        replica.submit(
-            (Operation.ACQUIRE if operation is Operation.TRY else operation, number), command, done, replica.peers.failure_timeout
-        )
+        return replica.submit((operation, number), command, done)
 
 
 def _notify(request: Request) -> None:

@@ -20,13 +20,13 @@ ENTRY_OVERHEAD: Final = 48
 """The memory overhead of a log entry in bytes."""
 _NO_NODE: Final = 0
 COVER_ENTRIES: Final = ENTRY.pack(_NO_NODE, 0, 0) + pack_list([])
-"""From this entry on, the full digest covers entries as well as results. Versions up to 1.0.0rc6 cover only the results."""
+"""From this entry on, the full digest covers entries as well as results. Before it, as in formats 1 and 2, only the results."""
 _COVERED: Final = ENTRY.pack(_NO_NODE, 0, 0) + pack_list([b""])
-"""Marks a later snapshot, in its list of sessions. Those versions fail to decode it, rather than continue with another digest."""
+"""Marks a later snapshot, in its list of sessions."""
 CHAIN_ENTRIES: Final = ENTRY.pack(_NO_NODE, 0, 1) + pack_list([])
 """From this entry on, the entry digest is a running checksum. It follows COVER_ENTRIES.
 
-A later snapshot has it in its list of sessions, followed by entry digests. Versions up to 1.0.0rc9 fail to decode that.
+A later snapshot has it in its list of sessions, followed by entry digests.
 """
 _SNAPSHOT: Final = struct.Struct("<IQ")
 """A snapshot's header: the full digest and the size of the session list. That list and the state machine's data follow."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from libcpg.replication.leases import Leases
@@ -16,31 +16,43 @@ from libcpg.replication.submissions import Internal, Outcome, Submissions
 class LocalReplica:
     """What a ``Managed`` state machine may know of its replica, and ask of it. ``Core`` keeps the attributes current."""
 
-    def __init__(self, owner: Owner, peers: Peers, leases: Leases, submissions: Submissions) -> None:
+    def __init__(
+        self, owner: Owner, peers: Peers, leases: Leases, submissions: Submissions, append_now: Callable[[list[bytes], int], None]
+    ) -> None:
         self.owner: Final = owner
         self.peers: Final = peers
         self.leases: Final = leases
+        self.append_now: Final = append_now
+        """As the leader, appends commands to the log now or never.
+
+        It does nothing while a batch is in flight, or an entry of the given node has not been applied.
+        """
         self.now = -math.inf
+        self.leads_since = math.inf
+        """When the replica became the leader of its present epoch."""
         self.status = Status(State.DISCONNECTED)
         self.history = 0
         """The history of the log. That of the status follows only once the replica is ready."""
         self._submissions = submissions
         self._in_flight: set[object] = set()
 
-    @property
-    def is_submitting(self) -> bool:
-        return bool(self._in_flight)
+    def update(self, now: float, status: Status, history: int) -> None:
+        if status != self.status:
+            self.leads_since = now if status.is_leader else math.inf
+        self.now, self.status, self.history = now, status, history
 
-    def submit(self, key: object, command: bytes, done: Callable[[Outcome], object], timeout: float) -> None:
-        """Queue a command ahead of the application's, unless one with the same ``key`` still awaits its outcome."""
+    def submit(self, key: object, command: bytes, done: Callable[[Outcome], object]) -> bool:
+        """Queue a command ahead of the application's, and return True, unless one with the same ``key`` awaits its outcome."""
 
         def finish(outcome: Outcome) -> None:
             self._in_flight.discard(key)
             done(outcome)
 
-        if key not in self._in_flight:
-            self._in_flight.add(key)
-            self._submissions.add_internal(Internal(command, finish, self.now + timeout))
+        if key in self._in_flight:
+            return False
+        self._in_flight.add(key)
+        self._submissions.add_internal(Internal(command, finish, self.now + self.peers.failure_timeout))
+        return True
 
     def just_confirmed(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield this replica's commands whose results are about to be reported, each with its result."""
@@ -55,12 +67,12 @@ class Managed:
     def manage(self, replica: LocalReplica) -> None:
         """Submit any housekeeping commands. Called by every ``advance``, and once more when the replica is closed."""
 
-    def lock_owners(self) -> Collection[Owner]:
-        """Return the node id and incarnation of each replica that holds or awaits a lock."""
-        return ()
+    def longest_lease(self, node: int) -> float:
+        """Return the longest recorded lease of the locks that a node holds or awaits, or 0."""
+        return 0.0
 
-    def create(self, microseconds: int, flags: int) -> None:
-        """Prepare the initial state of a service, which may have run before. All replicas report these ``flags``."""
+    def create(self, microseconds: int) -> None:
+        """Prepare the initial state of a service, which may have run before."""
 
     def skip_ahead(self, microseconds: int) -> None:
         """Advance the counters that must never repeat to a value from the clock, since their last values may be lost."""

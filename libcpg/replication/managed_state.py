@@ -6,8 +6,7 @@ or rolled back by a forced recovery needs no special handling. None of them does
 
 from __future__ import annotations
 
-import math
-from collections.abc import Collection
+from typing import Final
 
 from libcpg.replication.dictionary_state import DictionaryState, Operation, extended_command
 from libcpg.replication.expiry import expire_owners
@@ -16,7 +15,8 @@ from libcpg.replication.lock_table import Owner
 from libcpg.replication.lost_keys import LostKeys
 from libcpg.replication.managed import LocalReplica, Managed
 from libcpg.replication.status import State
-from libcpg.replication.wire import EXTENDED, GUARDS
+
+_UPGRADE: Final = extended_command(Operation.UPGRADE, (0, 0), 1, 0, b"")
 
 
 class ManagedState(DictionaryState, Managed):
@@ -27,8 +27,8 @@ class ManagedState(DictionaryState, Managed):
         self.requests = LockRequests(self)
         self.lost_keys = LostKeys()
 
-    def lock_owners(self) -> Collection[Owner]:
-        return self.locks.requests
+    def longest_lease(self, node: int) -> float:
+        return self.locks.longest_lease(node)
 
     def restore(self, snapshot: bytes) -> None:
         self.lost_keys.before_snapshot(self.ephemeral)
@@ -38,11 +38,10 @@ class ManagedState(DictionaryState, Managed):
         self.lost_keys.before_expiry(owner, self.ephemeral)
         super()._expire(owner)
 
-    def create(self, microseconds: int, flags: int) -> None:
-        if flags & EXTENDED:  # Only an upgraded snapshot has a token.
-            DictionaryState.apply(self, extended_command(Operation.UPGRADE, (0, 0), bool(flags & GUARDS), 0, b""))
-            self.exact_tokens = bool(flags & GUARDS)  # Otherwise a later UPGRADE may scale them.
-            self._skip_tokens(microseconds)
+    def create(self, microseconds: int) -> None:
+        DictionaryState.apply(self, _UPGRADE)
+        self.exact_tokens = True
+        self._skip_tokens(microseconds)
 
     def skip_ahead(self, microseconds: int) -> None:
         self.revision = max(self.revision, microseconds)
@@ -56,16 +55,8 @@ class ManagedState(DictionaryState, Managed):
             self._raise_tokens(microseconds)
 
     def manage(self, replica: LocalReplica) -> None:
-        self._upgrade(replica)
+        if not self.has_guards and replica.status.state is State.READY:  # This precedes the application's first writes.
+            replica.submit(Operation.UPGRADE, _UPGRADE, lambda _: None)
         self.lost_keys.report(replica, self.ephemeral)
         self.requests.follow(replica)
         expire_owners(replica, self)
-
-    def _upgrade(self, replica: LocalReplica) -> None:
-        """Enable the commands that all replicas can apply. This is submitted early, so that it precedes the first writes."""
-        if not self.has_guards and replica.status.state not in (State.LOST, State.CLOSED):
-            guards = replica.peers.all_have(GUARDS)
-            if guards or (not self.upgraded and replica.peers.all_have(EXTENDED)):
-                command = extended_command(Operation.UPGRADE, (0, 0), guards, self.token_epoch(replica.status.epoch), b"")
-                replica.submit((Operation.UPGRADE, guards), command, lambda _: self.requests.visit_all(), math.inf)
-        replica.peers.required = EXTENDED * self.upgraded | GUARDS * self.has_guards

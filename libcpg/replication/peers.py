@@ -12,7 +12,7 @@ from zlib import crc32
 from coroipc.errors import InvalidParameter, TryAgain
 from libcpg.messages import ConfigurationChange, Deliver
 from libcpg.replication.log import logger
-from libcpg.replication.wire import HEADER, MAGIC, Published, Report
+from libcpg.replication.wire import HEADER, LEASE_MAGIC, MAGIC, Published, Report
 
 REPLICA_LIMIT: Final = 32
 OUTBOX_LIMIT: Final = 16 << 20
@@ -54,16 +54,13 @@ class Peers:
         """The body of each replica's latest REPORT since it joined the group."""
         self.outbox: deque[bytes] = deque()
         self._node, self._pid = address
-        self._replicas = frozenset(replicas)
-        self.tolerates_failure = len(self._replicas) > 2
+        self.replicas = frozenset(replicas)
+        self.tolerates_failure = len(self.replicas) > 2
         """Whether the others can form a majority without this replica."""
-        self._checksum = crc32(struct.pack(f"<{len(self._replicas)}I", *sorted(self._replicas)))
+        self._checksum = crc32(struct.pack(f"<{len(self.replicas)}I", *sorted(self.replicas)))
         self.failure_timeout = failure_timeout
-        self.required = 0
-        """The flags without which a replica that has state is ignored, because it could not apply every command.
-
-        An older replica without state stops when it receives the snapshot.
-        """
+        self.lease_prefix = LEASE_MAGIC + struct.pack("<I", self._checksum)
+        """The start of a message that has only lease items."""
         self._changed_at = 0.0
         self._received_at = -math.inf
         self._outbox_bytes = 0
@@ -74,25 +71,17 @@ class Peers:
         self._members: set[tuple[int, int]] = set()
         self._predecessors: set[tuple[int, int]] = set()
         self._warned: set[tuple[int, int]] = set()
+        self._refused: set[tuple[int, int]] = set()
 
     @property
     def joined(self) -> bool:
         """Whether this process is in the group, and is the longest-standing member on its node."""
         return (self._node, self._pid) in self._members and not self._predecessors
 
-    def all_have(self, flag: int) -> bool:
-        """Return whether all other replicas are present and report this flag."""
-        return sum(bool(report.flags & flag) for report in self.reports.values()) == len(self._replicas) - 1
-
     @property
     def has_majority(self) -> bool:
         """Whether a majority of the replicas is in the group, even if some are silent."""
-        return len(self.reports) >= len(self._replicas) // 2
-
-    def majority_heard(self, now: float) -> float:
-        """Return the latest time since which a majority of the replicas, including this one, has been heard from."""
-        times = sorted([now, *self.reported_at.values()], reverse=True)
-        return times[len(self._replicas) // 2] if len(times) > len(self._replicas) // 2 else -math.inf
+        return len(self.reports) >= len(self.replicas) // 2
 
     def is_replica(self, node: int, pid: int) -> bool:
         """Return whether this member sent its node's latest report."""
@@ -118,6 +107,7 @@ class Peers:
         self._members = members
         self._predecessors &= members
         self._warned &= members
+        self._refused &= members
         for node, (pid, _) in list(self._heard.items()):
             if (node, pid) not in members:
                 self.forget(node)
@@ -150,24 +140,32 @@ class Peers:
 
     def receive(self, message: Deliver, now: float) -> tuple[int, Report] | None:
         """Record and return a message's kind and report. Return None for a message to ignore."""
-        if message.nodeid == self._node:
+        if message.nodeid == self._node or (message.nodeid, message.pid) in self._refused:
             return None
         if len(message.data) < HEADER.size or not message.data.startswith(MAGIC):
-            self.warn(message, "it is not a replica of this protocol version")
+            self.warn(message, "it is not a replica")
             return None
         _, checksum, kind, *fields = HEADER.unpack_from(message.data)
-        if checksum != self._checksum or message.nodeid not in self._replicas:
-            self.warn(message, f"its list of replicas differs from {sorted(self._replicas)}")
+        if checksum != self._checksum or message.nodeid not in self.replicas:
+            self.warn(message, f"its list of replicas differs from {sorted(self.replicas)}")
             return None
         report = Report(*fields)
-        if self.required & ~report.flags and report.log_epoch:
-            self.warn(message, "it cannot apply all of this version's commands, and must be upgraded")
-            return None
         if now - self._received_at >= self.failure_timeout / 2:
             self.excuse_silence(now)
         self.reports[message.nodeid], self._received_at = report, now
         self._heard[message.nodeid], self.reported_at[message.nodeid] = (message.pid, now), now
         return kind, report
+
+    def refuse(self, message: Deliver) -> None:
+        """Ignore a replica for as long as it is in the group, because its protocol version is too old."""
+        self._refused.add((message.nodeid, message.pid))
+        self.forget(message.nodeid)
+        logger.error(
+            "refusing the replica in process %d on node %d, whose library is older than 1.3.0: "
+            "upgrade all replicas to 1.3.0 before any goes to this version",
+            message.pid,
+            message.nodeid,
+        )
 
     def warn(self, message: Deliver, reason: str) -> None:
         """Warn about an ignored message, at most once per group member."""

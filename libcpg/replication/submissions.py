@@ -32,9 +32,9 @@ class Submission:
 
     __slots__ = ("command", "deadline", "done")
 
-    def __init__(self, command: bytes, done: Callable[[Outcome], object], deadline: float) -> None:
+    def __init__(self, command: bytes, done: Callable[[Outcome], object] | None, deadline: float) -> None:
         self.command = command
-        self.done: Callable[[Outcome], object] | None = done
+        self.done = done
         self.deadline = deadline
 
     def cancel(self) -> None:
@@ -103,6 +103,11 @@ class Submissions:
                 self.batch.append(submission)
         self.number += bool(self.batch)
         return bool(self.batch)
+
+    def start_blank_batch(self, commands: int) -> None:
+        """Take the next batch number for commands that the leader appends itself. A retransmission blanks them."""
+        self.batch = [Submission(b"", None, math.inf)] * commands
+        self.number += 1
 
     @property
     def only_reads(self) -> bool:

@@ -9,7 +9,14 @@ from itertools import accumulate, pairwise
 from typing import Final, NamedTuple
 
 MAGIC: Final = b"RSM1"
-"""Identifies the protocol and its version."""
+"""Identifies the protocol."""
+VERSION: Final = 2
+"""The protocol version, which every REPORT announces. Raise it for a change that needs the cooperation of other replicas.
+
+Version 1 is that of 1.3.0, which announces none. Anything older counts as 0, and is refused.
+"""
+LEASE_MAGIC: Final = b"RSML"
+"""Starts a message that has only the checksum of the replica list and lease items. It is new in version 2."""
 
 READY: Final = 1
 """Report flag: the sender is part of a working majority, which an election would disturb."""
@@ -17,12 +24,10 @@ CREATE: Final = 2
 """Report flag: a new history may be created if all replicas are present and none has state."""
 FORCE: Final = 4
 """Report flag: a new history may be created from the newest state present."""
-EXTENDED: Final = 8
-"""Report flag: the sender has locks, revisions and ephemeral keys. Versions up to 0.6 ignore this flag and the next."""
+REQUIRED: Final = 8 | 32
+"""Report flags that are always set, because protocol version 1 ignores a replica without them."""
 RESTARTED: Final = 16
 """Report flag: the sender's state directory shows that the service has run before, so this is not its first start."""
-GUARDS: Final = 32
-"""Report flag: the sender answers READ, and has guarded writes and non-queueing lock attempts. It is new in 1.0.0rc5."""
 FORMER: Final = 64
 """Report flag: the sender's state is complete, but belongs to another list of replicas."""
 CHANGE: Final = 128
@@ -39,16 +44,19 @@ FETCH: Final = struct.Struct("<qQQ")
 """A fetch request: the last index held (-1 without usable state), the snapshot id (0 before a transfer) and the offset."""
 CHUNK: Final = struct.Struct("<IQQQQ")
 """A chunk's header: the recipient's node id, the snapshot's id, log index and size, and the offset. The data follows."""
-CHECKS_ENTRIES: Final = b"\1"
-"""Starts the body of a REPORT whose sender can apply ``log.COVER_ENTRIES``. The header has no flag left for that."""
+REPORT_PREFIX: Final = b"\1"
+"""Starts the body of a REPORT."""
 CHECKPOINT: Final = struct.Struct("<QI")
 """A log index, and the sender's digest at that index."""
 _ENTRY_DIGEST: Final = 1 << 63
-"""Added to the index of a CHECKPOINT with an entry digest. Versions 1.0.0rc7 to rc9 ignore it, as an index not yet reached."""
+"""Added to the index of a CHECKPOINT with an entry digest."""
 _LEASE_ITEM: Final = 1 << 62
-"""Marks a CHECKPOINT that holds a LeaseItem. Versions up to 1.2.0 ignore it in the same way."""
+"""Marks a CHECKPOINT that holds a LeaseItem."""
 LEASE_VALUES: Final = 1 << 56
 """The index of such a CHECKPOINT is that mark, plus this times the kind, plus the value. Its digest is the subject."""
+_VERSION_INDEX: Final = 1 << 61
+ANNOUNCEMENT: Final = CHECKPOINT.pack(_VERSION_INDEX, VERSION)
+"""The VERSION in a REPORT. Version 1 ignores it, as the digest of an index that it has not reached."""
 _COUNT: Final = struct.Struct("<I")
 
 MALFORMED: Final = (ValueError, struct.error)
@@ -59,7 +67,7 @@ class Kind(IntEnum):
     """The message type, which determines the body."""
 
     REPORT = 0
-    """CHECKS_ENTRIES, then each CHECKPOINT of ``Published``. Versions up to 1.0.0rc6 omit and ignore the body."""
+    """REPORT_PREFIX, then each CHECKPOINT of ``Published``."""
     ELECT = 1
     """The id of the history to create, or 0, then a VOTER for each participant."""
     REQUEST = 2
@@ -103,11 +111,17 @@ class LeaseKind(IntEnum):
     """The type of a LeaseItem. See ``leases``."""
 
     REQUEST = 0
-    """The value is a serial number, and the subject a duration in milliseconds, or 0. Every REPORT of a dictionary has one."""
+    """The value is a serial number, and the subject a duration in milliseconds. Every REPORT of a dictionary has one."""
     ECHO = 1
     """The value is the serial number of the latest request of the node that is the subject."""
     OBJECTION = 2
-    """The value is the number of milliseconds for which the node that is the subject must not be expired."""
+    """The value is the number of milliseconds for which a leader of version 1 must not expire the node that is the subject."""
+    SILENCE = 3
+    """The value is the number of milliseconds since the latest request of the node that is the subject."""
+    QUERY = 4
+    """Asks the other replicas to report without waiting for their next heartbeat."""
+    LIMITED = 5
+    """The sender relies on the duration in its REQUEST alone, whatever leases it has recorded, because it has met version 1."""
 
 
 class LeaseItem(NamedTuple):
@@ -120,29 +134,40 @@ class Published(NamedTuple):
     """The body of a REPORT."""
 
     history: int
-    compares: bool
-    """Whether the sender compares logs at all. Versions up to 1.0.0rc6 do not."""
+    version: int
+    """The sender's protocol VERSION."""
     full: list[Checkpoint]
     """The full digests at the commit indexes of the replicas that differ."""
     entries: list[Checkpoint]
     """The entry digests at those indexes, and lastly at the sender's own. A strict replica sends none."""
     leases: list[LeaseItem]
+    body: bytes
 
     @classmethod
-    def decode(cls, sender: Report, body: bytes) -> Published:
-        """Raises MALFORMED."""
-        if not body.startswith(CHECKS_ENTRIES):
-            return cls(sender.history, False, [], [], [])
-        full, entries, leases = [], [], []
-        for index, digest in CHECKPOINT.iter_unpack(body[len(CHECKS_ENTRIES) :]):
+    def decode(cls, sender: Report, body: bytes, *, needs_leases: bool) -> Published:
+        """Raises MALFORMED. Before 1.3.0, only dictionaries had another protocol, which their lack of leases reveals."""
+        if not body.startswith(REPORT_PREFIX):
+            return cls(sender.history, 0, [], [], [], body)
+        version, full, entries, leases = 1, [], [], []
+        for index, digest in CHECKPOINT.iter_unpack(body[len(REPORT_PREFIX) :]):
             if index >= _ENTRY_DIGEST:
                 entries.append((index - _ENTRY_DIGEST, digest))
             elif index >= _LEASE_ITEM:
-                kind, value = divmod(index - _LEASE_ITEM, LEASE_VALUES)
-                leases.append(LeaseItem(kind, value, digest))
+                leases.append(_lease_item(index, digest))
+            elif index == _VERSION_INDEX:
+                version = digest
             else:
                 full.append((index, digest))
-        return cls(sender.history, True, full, entries, leases)
+        return cls(sender.history, 0 if version == 1 and needs_leases and not leases else version, full, entries, leases, body)
+
+
+def _lease_item(index: int, subject: int) -> LeaseItem:
+    return LeaseItem(*divmod(index - _LEASE_ITEM, LEASE_VALUES), subject)
+
+
+def unpack_lease_items(data: bytes) -> list[LeaseItem]:
+    """Raises MALFORMED."""
+    return [_lease_item(*each) for each in CHECKPOINT.iter_unpack(data)]
 
 
 def pack_checkpoints(checkpoints: Iterable[Checkpoint]) -> bytes:

@@ -1,22 +1,27 @@
-"""Locks of real processes through a reload of the timers, and through a rolling upgrade from the library of 1.3.0."""
+"""Locks of real processes through a reload, a crash of the cmap engine, and a rolling upgrade from the library of 1.3.0."""
 
+import os
+import shutil
+import signal
 import subprocess
 import sys
-import tarfile
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
 from corosynclab import DEADLINE, wait_until
+from libcpg.replication import Holder, Lock, LockLost, ReplicatedDictionary
+from tests.simulation.replication.previous import ARCHIVE
 from tests.support.leases import outlast_a_bystander_after_a_reload
 
 pytestmark = pytest.mark.extensive
-ARCHIVE = Path(__file__).parents[1] / "data/replication-1.3.0.tar.gz"
-REPLICA = """import sys, libcpg
+REPLICA = """import sys, time, libcpg
 libcpg.__path__[:0] = sys.argv[2:]
 from libcpg.replication import Lock, ReplicatedDictionary
-with ReplicatedDictionary("upgrade", [1, 2, 3], create=True, state_directory=sys.argv[1], failure_timeout=20) as jobs:
-    lock = Lock(jobs, "job")
+with ReplicatedDictionary("upgrade", [1, 2, 3], create=True, state_directory=sys.argv[1]) as jobs:
+    losses = []
+    lock = Lock(jobs, "job", on_lost=lambda: losses.append(time.monotonic()))
     for line in sys.stdin:
         print(eval(line), flush=True)
 """
@@ -26,12 +31,36 @@ def test_lease_follows_a_reload(local_cluster):
     outlast_a_bystander_after_a_reload(local_cluster(3, totem={"token": 1000}))
 
 
-def test_rolling_upgrade_under_a_held_lock(cluster, tmp_path):
-    with tarfile.open(ARCHIVE) as archive:
-        (tmp_path / "old/replication").mkdir(parents=True)
-        for name in archive.getnames():
-            (tmp_path / "old/replication" / name).write_bytes(archive.extractfile(name).read())
-    programs = {}
+def test_block_guards_its_writes_through_a_restart_of_the_daemon(local_cluster, caplog):
+    node = local_cluster(1)[1]
+    with node.connect(ReplicatedDictionary, "a", [1], create=True) as jobs:
+        with (lock := Lock(jobs, "job")) as token:
+            assert Lock(jobs, "job").holder(timeout=DEADLINE) == Holder(1, token)
+            node.stop()
+            node.start()
+            with pytest.raises(LockLost):
+                jobs.set("refused", b"", DEADLINE)
+            jobs.set("opted out", b"", DEADLINE, lock=False)
+        jobs.set("after", b"", DEADLINE)
+        assert (list(jobs.items(timeout=DEADLINE)), lock.holder(timeout=DEADLINE)) == (["opted out", "after"], None)
+    assert "lost the lock 'job', because this replica's state is DISCONNECTED" in caplog.text
+
+
+def test_crash_of_the_cmap_engine_costs_no_lock(local_cluster, monkeypatch):
+    monkeypatch.setattr("libcpg.replication.daemon_monitor.POLL_SECONDS", 1000)  # Not during the few milliseconds of a poll.
+    lab = local_cluster(3)
+    with ExitStack() as stack:
+        first, second, _ = (stack.enter_context(node.connect(ReplicatedDictionary, "a", [1, 2, 3], create=True)) for node in lab)
+        token, engine = (lock := Lock(first, "job")).acquire(DEADLINE), lab[1].pid_of("cmap")
+        os.kill(engine, signal.SIGKILL)
+        wait_until(lambda: lab[1].pid_of("cmap") != engine, "a new engine")
+        first.set("key", b"", DEADLINE, lock=lock)
+        assert Lock(second, "job").holder(timeout=DEADLINE) == Holder(1, token)
+
+
+def test_rolling_upgrade_and_rollback_under_a_held_lock_with_a_cut_at_each_step(local_cluster, tmp_path):
+    lab, programs = local_cluster(3, totem={"token": 1000}), {}
+    shutil.unpack_archive(ARCHIVE, tmp_path / "old/replication")
 
     def ask(node, expression):
         print(expression, file=programs[node].stdin, flush=True)
@@ -42,22 +71,22 @@ def test_rolling_upgrade_under_a_held_lock(cluster, tmp_path):
             programs[node].communicate(timeout=DEADLINE)
             assert programs[node].returncode == 0
         arguments = tmp_path / "state", *[tmp_path / "old"] * old
-        programs[node] = cluster[node].popen(sys.executable, "-c", REPLICA, *arguments, stderr=subprocess.PIPE)
+        programs[node] = lab[node].popen(sys.executable, "-c", REPLICA, *arguments, stderr=subprocess.PIPE)
         assert ("old" in Path(ask(node, "libcpg.replication.__file__")).parts) == old
-
-    def replace(node, holder, *, old=False):
-        start(node, old=old)
-        assert ask(node, "jobs._replica._core.has_state, jobs.get('kept', local=True)") == "(True, b'value')"
-        assert (ask(node, f"lock.try_acquire({DEADLINE})"), ask(holder, "lock.held")) == ("None", "True")
 
     for node in (1, 2, 3):
         start(node, old=True)
-    ask(3, f"jobs.set('kept', b'value', {DEADLINE})")
-    token = int(ask(3, "lock.acquire()"))
-    assert [ask(node, "jobs.get('kept', timeout=None)") for node in (1, 2)] == ["b'value'"] * 2
-    replace(1, holder=3)
-    replace(2, holder=3)
-    start(3, old=False)
-    assert int(ask(2, f"lock.acquire({DEADLINE})")) > token
-    wait_until(lambda: ask(2, "jobs._replica._core._leases.valid_until > 0") == "True", "a lease")
-    replace(1, holder=2, old=True)  # A rollback, on a directory that this version has written.
+    holder, tokens = 3, [int(ask(3, f"lock.acquire({DEADLINE})"))]
+    # The cuts move the lock from old to new, new to old, old to new, new to new, and new to old.
+    for node, old, successor in [(1, False, 1), (2, False, 3), (1, False, 2), (3, False, 3), (1, True, 1)]:
+        start(node, old=old)
+        assert (ask(node, f"lock.try_acquire({DEADLINE})"), ask(holder, "lock.held")) == ("None", "True")
+        assert ask(holder, f"jobs.set('token', b'{tokens[-1]}', {DEADLINE}, lock=lock)") == "None"
+        with lab.cut(holder):
+            token, granted_at = ask(successor, f"lock.acquire({DEADLINE}), time.monotonic()").strip("()").split(",")
+            assert float(ask(holder, "losses.pop()")) < float(granted_at)
+            assert ask(successor, f"jobs.get('token', timeout={DEADLINE})") == f"b'{tokens[-1]}'"
+        lab.wait_ring({1, 2, 3})
+        assert ask(holder, f"jobs.wait_ready({DEADLINE})") == "None"
+        holder, tokens = successor, [*tokens, int(token)]
+    assert sorted(set(tokens)) == tokens

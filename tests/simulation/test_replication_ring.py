@@ -80,7 +80,7 @@ def test_two_replicas_return_together_and_the_lock_has_moved(simulated_cluster, 
     waiter, epoch = service.acquire(4, "job", 3), service.epoch()
     cluster.partition({1, 2}, {3, 4, 5})
     assert service.run(5, lambda: waiter.token)
-    assert (holder.lost, waiter.token > holder.token) == (True, True)
+    assert (bool(holder.lost), waiter.token > holder.token) == (True, True)
     cluster.heal()
     assert service.run(5, lambda: not cluster.still_apart())
     assert service.serves_within(RESUME_SECONDS)

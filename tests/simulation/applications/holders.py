@@ -1,12 +1,16 @@
-"""A service whose processes compete for one lock and register a key each, and the checks on them."""
+"""A service whose processes compete for locks and register a key each, and the checks on them."""
 
 import asyncio
+from collections import defaultdict
+from contextlib import suppress
 
-from libcpg import replication
+from libcpg import CorosyncError, replication
 from tests.simulation.replication.previous import previous
 
 STANDARD = 3.65
 """The token timeout of three nodes with the default settings."""
+LEASE = 2.2 * STANDARD + 2.5
+"""The default lease with that timeout."""
 
 
 def now():
@@ -14,15 +18,22 @@ def now():
 
 
 class Service:
-    """``old`` has the nodes whose next process runs 1.3.0. A holder keeps the lock for ``hold`` seconds, or until it is lost."""
+    """``old`` has the nodes whose next process runs 1.3.0. A holder keeps a lock for ``hold`` seconds, or until it is lost.
 
-    def __init__(self, cluster, replicas=None, *, old=(), grace=None, hold=None):
+    ``grace`` is that of the lock "job". Or ``graces`` maps the name of each lock to a function from a node to its grace.
+    """
+
+    def __init__(self, cluster, replicas=None, *, old=(), grace=None, graces=None, hold=None):
         self.cluster, self.replicas, self.old = cluster, list(replicas or cluster.nodes), set(old)
-        self.grace, self.hold = grace, hold
+        self.graces, self.hold = graces or {"job": lambda node: grace}, hold
         self.processes, self.shared, self.locks = {}, {}, {}
         self.contenders = set()
+        self.sync_seconds = defaultdict(float)
+        """How much longer each node's syncs take."""
         self.grants, self.losses, self.lost_keys = [], [], []
         """The node and the time of each."""
+        self.granted_at, self.lost_at = {}, {}
+        """The latest such times by the name of the lock."""
         self._working = {}
 
     async def start(self, holder, *waiters, leader=None):
@@ -46,6 +57,9 @@ class Service:
     def is_ready(self):
         return all(node in self.shared and self.shared[node].status.leader for node in self.replicas)
 
+    def holder(self, name="job"):
+        return next((node for node in self.replicas if self._is_working(node, name)), None)
+
     async def handover(self, timeout=100):
         """Return the seconds until the next grant."""
         start, count = now(), len(self.grants)
@@ -54,20 +68,46 @@ class Service:
 
     async def _run(self, node):
         library = previous() if node in self.old else replication
-        shared = library.AsyncReplicatedDictionary("group", self.replicas, create=True, state_directory="/state")
+        while True:
+            shared = library.AsyncReplicatedDictionary("group", self.replicas, create=True, state_directory="/state")
+            with suppress(CorosyncError):
+                await shared.connect()
+                break
+            await asyncio.sleep(0.3)
         self.shared[node] = shared
-        async with shared, asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._register(node, shared))
-            await self.cluster.wait_until(lambda: node in self.contenders, 1000)
-            lock = self.locks[node] = library.AsyncLock(shared, "job", grace=self.grace)
-            while True:
-                async with lock:
-                    assert not [each for each in self.replicas if each != node and self._is_working(each)], "two holders"
-                    self.grants.append((node, now()))
-                    self._working[node] = self.processes[node].pid
-                    if await lock.wait_lost(self.hold):
-                        self.losses.append((node, now()))
-                    del self._working[node]
+        self._slow_down(node, shared._disk)
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._register(node, shared))
+                await self.cluster.wait_until(lambda: node in self.contenders, 1000)
+                for name, grace in self.graces.items():
+                    # That version does not ask the others to wait for an explicit grace.
+                    lock = library.AsyncLock(shared, name, grace=grace(node) if library is replication else None)
+                    tasks.create_task(self._contend(node, name, lock))
+        finally:
+            await shared.aclose()
+
+    def _slow_down(self, node, disk):
+        def begin(begin=disk._begin):
+            if self.sync_seconds[node] and disk._jobs[0][0].needs_sync:
+                asyncio.get_running_loop().call_later(self.sync_seconds[node], begin)
+            else:
+                begin()
+
+        disk._begin = begin
+
+    async def _contend(self, node, name, lock):
+        self.locks[node, name] = lock
+        while True:
+            async with lock:
+                assert not lock.held or self.holder(name) is None, f"two holders of {name}"
+                self.grants.append((node, now()))
+                self.granted_at[name] = now()
+                self._working[node, name] = self.processes[node].pid
+                if await lock.wait_lost(self.hold):
+                    self.losses.append((node, now()))
+                    self.lost_at[name] = now()
+                del self._working[node, name]
 
     async def _register(self, node, shared):
         while True:
@@ -83,6 +123,11 @@ class Service:
         for node, shared in self.shared.items():
             assert f"service/{node}" in shared._machine.ephemeral.get(shared._core._owner, ()), "a key has vanished untold"
 
-    def _is_working(self, node):
+    def check_holders(self):
+        for name in self.graces:
+            assert sum(self._is_working(node, name) for node in self.replicas) <= 1, f"two holders of {name}"
+
+    def _is_working(self, node, name):
         process = self.processes[node]
-        return process.running and not process.paused and self._working.get(node) == process.pid and self.locks[node].held
+        is_inside = process.running and not process.paused and self._working.get((node, name)) == process.pid
+        return is_inside and self.locks[node, name].held

@@ -73,11 +73,7 @@ async def test_cancelled_calls_and_waiters_leave_nothing(simulated_cluster, repl
         await asyncio.sleep(1)
         state = shared._machine
         held = len(replicas) == 1  # A lock that was acquired stays held: its holder may be working without the object.
-        assert (
-            len(state.requests._wanted),
-            len(state.requests._leased),
-            len(state.locks.requests.get(shared._core._owner, ())),
-        ) == (held,) * 3
+        assert (len(state.requests._wanted), len(state.locks.lock_requests(shared._core._owner))) == (held, held)
         assert not shared._core._submissions.has_queue
         assert not state.lost_keys._waiters
 

@@ -69,7 +69,7 @@ async def test_owner_is_told_on_its_return(simulated_cluster, absence, snapshot,
     begin, end = ABSENCES[absence]
     restores.clear()
     begin(registry)
-    await (registry.outrun() if snapshot else asyncio.sleep(5))
+    await (registry.outrun() if snapshot else registry.cluster.wait_until(lambda: not registry.shared[1]._machine.data, 15))
     assert ("may delete these ephemeral keys: 'a', 'b'" in caplog.text) == (absence != "hangs")
     end(registry)
     assert await registry.owner.wait_keys_lost("b", "other") == {"b"}

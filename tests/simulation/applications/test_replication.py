@@ -4,6 +4,7 @@ Each test also runs with a planted defect, which it must find.
 """
 
 import asyncio
+import math
 from contextlib import suppress
 from functools import partial
 from itertools import count
@@ -14,7 +15,7 @@ from corosyncsim import simulate
 from corosyncsim.applications.faults import KINDS
 from corosyncsim.applications.host import SimulatedDisk
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, NotApplied, OutcomeUnknown
-from libcpg.replication.lock_requests import LockRequests
+from libcpg.replication.lease import Term
 from libcpg.replication.lock_table import LockTable
 
 SEEDS = [1, *(pytest.param(seed, marks=pytest.mark.extensive) for seed in range(2, 7))]
@@ -113,12 +114,7 @@ def test_finds_a_token_that_is_reused_after_a_release(monkeypatch):
 
 @pytest.mark.extensive
 def test_finds_a_holder_that_ignores_its_isolation(monkeypatch):
-    def stubborn(self, replica, request, follow=LockRequests._follow):
-        request.grace = 1000
-        if request.ended or not request.token or replica.peers.has_majority:
-            follow(self, replica, request)
-
-    monkeypatch.setattr(LockRequests, "_follow", stubborn)
+    monkeypatch.setattr(Term, "valid_until", lambda self, grace: math.inf)
     with pytest.raises(AssertionError, match="two holders"):
         first_failure(partial(contend, kinds=["partition"]))
 

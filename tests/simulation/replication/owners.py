@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from itertools import count
 
 from libcpg.replication.dictionary_state import Operation, extended_command, write_command
+from libcpg.replication.lock_table import DEFAULT_LEASE
 from libcpg.replication.wire import NUMBER
 from tests.simulation.replication.linearizability import Grant
 
@@ -60,7 +61,12 @@ class Owners:
         if not world.run(seconds, lambda: all(each.request.ended or not self._is_running(each.process) for each in self._users)):
             return ["a waiter never got its lock"]
         state, running = world[1].state, {each.core._owner for each in world.processes.values()}
-        if not world.run(seconds, lambda: state.upgraded and not state.locks.requests and running >= set(state.ephemeral)):
+
+        def is_tidy():
+            names = {name for each in state.locks.requests.values() for name in each.values()}
+            return running >= {*state.ephemeral, *state.locks.requests} and names <= {DEFAULT_LEASE}
+
+        if not world.run(seconds, lambda: state.upgraded and is_tidy()):
             return ["a lock or an ephemeral key has outlived its owner"]
         kept = [key for key, (process, *when) in self._keys.items() if self._has_lasted(process, *when, world[1])]
         world.run(seconds, lambda: state.data.keys() >= set(kept))
@@ -104,6 +110,8 @@ class Owners:
         self.grants.append(Grant(request.token, user.start, world.now))
         for other in self._users:
             is_ahead = other.request.name == request.name and other.queued_at < user.start and not other.request.ended
+            release = extended_command(Operation.RELEASE, other.process.core._owner, other.request.number, 0, b"")
+            is_ahead = is_ahead and release[: -NUMBER.size] not in self._applied_at  # The leader releases lapsed requests.
             if is_ahead and self._has_lasted(other.process, other.start, other.history, user.process):
                 world.violations.append(f"the token {request.token} overtook an earlier holder or waiter")
         world.at(world.now + world.random.choice((0.0, 0.05, 0.5)), self._release, user)

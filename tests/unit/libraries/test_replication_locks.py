@@ -4,11 +4,11 @@ import math
 
 import pytest
 
-from libcpg import NotSupported, QueueFull
+from libcpg import QueueFull
 from libcpg.replication import Entry, State, StateLost, lock_requests, wire
 from libcpg.replication.dictionary_state import NOT_HELD, SUCCEEDED, Operation, extended_command, write_command
 from libcpg.replication.managed_state import ManagedState
-from tests.simulation.replication.steps import ask, begin, release, states, submit, write
+from tests.simulation.replication.steps import ask, begin, kind_of, release, states, submit, write
 from tests.simulation.replication.world import FAILURE_TIMEOUT, World
 
 
@@ -134,7 +134,7 @@ def test_failed_attempt_does_not_queue():
     world = formed()
     holder = ask(world, 1)
     attempt = ask(world, 2, waits=False)
-    assert (attempt.token, attempt.queued, list(world[2].state.locks.requests)) == (0, True, [world[1].core._owner])
+    assert (attempt.token, attempt.queued, world[2].state.locks.lock_requests(world[2].core._owner)) == (0, True, [])
     release(world, 1, holder)
     world.run(1)
     assert (attempt.token, ask(world, 3, waits=False).token > holder.token) == (0, True)
@@ -180,21 +180,6 @@ def test_revision_detects_a_value_that_came_back():
     assert world[1].state.entry("key") is None
 
 
-def test_new_features_are_refused_until_all_replicas_have_them():
-    world = World(3, machine=ManagedState)
-    world[3].core._traits &= ~(wire.EXTENDED | wire.GUARDS)
-    world[3].core._managed = None
-    submit(world, 1, write_command("old", b""))
-    assert isinstance(ask(world, 1).error, NotSupported)
-    assert "all replicas" in str(write(world, 1, "key", b"", ephemeral=True))
-    with pytest.raises(NotSupported):
-        world[1].state.entry("old")
-    world.start(3)
-    world.run(2)
-    assert ask(world, 1).token
-    assert world[3].state.entry("old") == Entry(b"", 1, None)
-
-
 def test_requests_are_limited(monkeypatch):
     monkeypatch.setattr(lock_requests, "REQUEST_LIMIT", 1)
     state = ManagedState()
@@ -220,13 +205,12 @@ def test_stalled_ring_expires_nobody(seed, ring_changes):
 
 def test_requests_of_one_replica_keep_their_order():
     world, granted = formed(), []
-    for _ in range(3):
-        world[2].state.requests.add("lock", FAILURE_TIMEOUT, lambda request: request.token and granted.append(request))
+    asked = [world[2].request_lock("lock", FAILURE_TIMEOUT, lambda each: each.token and granted.append(each)) for _ in range(3)]
     world[2].wake()
     for count in (1, 2, 3):
         assert world.run(1, lambda count=count: len(granted) == count)
         release(world, 2, granted[-1])
-    assert [request.number for request in granted] == [1, 2, 3]
+    assert granted == asked
 
 
 @pytest.mark.parametrize("same_turn", [True, False])
@@ -247,8 +231,45 @@ def test_command_from_before_a_forced_recovery_yields_no_token(tmp_path):
     """Its token could repeat one from the lost part of the history. Here it is confirmed before its replica is ready again."""
     world = formed(directory=tmp_path)
     state, core = world[3].state, world[3].core
+    ask(world, 3, "another")
     request = state.requests.add("lock", math.inf, lambda _: None)
     state.locks.acquire("lock", core._owner, request.number, core.status.epoch)
+    request.lease = core._leases.own
     core._local.history += 1
     state.requests._acquired(core._local, request, core.status.history, wire.NUMBER.pack(state.locks.token))
     assert not request.token
+
+
+def test_release_by_a_former_leader_is_not_retransmitted():
+    """By then, the owner has returned and holds the lock again."""
+    world = formed()
+    first = ask(world, 3)
+    world.pause(3, 2 * FAILURE_TIMEOUT)
+    world.blocked = lambda sender, receiver, data: sender == 1 and kind_of(data) == wire.Kind.APPEND
+    assert world.run(2 * FAILURE_TIMEOUT, lambda: world[1].core._log.pending)
+    world.blocked = lambda sender, receiver, data: 1 in (sender, receiver)
+    world.partition({1}, detection=0)
+    assert world.run(5, lambda: first.lost and world.ready(2, 3))
+    second = ask(world, 3)
+    assert world.run(1, lambda: second.token)
+    world.blocked = lambda sender, receiver, data: False
+    world.partition(detection=0)
+    assert (states(world), second.lost) == ([State.READY] * 3, "")
+
+
+def test_token_is_not_accepted_after_a_gap_in_the_lease():
+    """The leader may have released the request during the gap."""
+    world = formed()
+    release(world, 3, ask(world, 3))
+    world.run(0.1)
+    request = world[3].request_lock("lock", FAILURE_TIMEOUT, lambda _: None)
+    world[3].wake()
+    assert world.run(1, lambda: request.lease)
+    first = world[1].state.locks.token + 1
+    world[3].core._leases.disconnected()
+    world[3].core._leases.is_due = True
+    world.blocked = lambda sender, receiver, data: receiver == 3 and kind_of(data) == wire.Kind.APPEND
+    world.run(FAILURE_TIMEOUT / 2)
+    world.blocked = lambda sender, receiver, data: False
+    assert world.run(1, lambda: request.token)
+    assert request.token == first + 1

@@ -1,0 +1,47 @@
+"""Tracks the ``with lock:`` blocks that a thread or task is in, so that a dictionary can guard its writes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Final, ParamSpec
+
+if TYPE_CHECKING:
+    from libcpg.replication.lock_requests import Request
+
+P = ParamSpec("P")
+
+
+class Block:
+    """One execution of a block. The tasks that it starts inherit it, and may outlive it."""
+
+    def __init__(self, replica: object, request: Request) -> None:
+        self.replica = replica
+        self.request = request
+        """The block's latest acquisition of the lock."""
+        self.is_open = True
+        _blocks.set((*(each for each in _blocks.get() if each.is_open), self))
+
+    def close(self) -> None:
+        self.is_open = False
+        _blocks.set(tuple(each for each in _blocks.get() if each is not self))
+
+
+_blocks: Final[ContextVar[tuple[Block, ...]]] = ContextVar("lock_blocks", default=())
+
+
+def guarding_requests(replica: object) -> Iterator[Request]:
+    """Yield the locks that a write to this replica needs.
+
+    A release ends the guard, but a loss does not: a task that is left over would overwrite the successor's work.
+    """
+    return (each.request for each in _blocks.get() if each.replica is replica and not each.request.released)
+
+
+def outside_blocks(function: Callable[P, object], *args: P.args, **kwargs: P.kwargs) -> None:
+    """Call a function that runs an application's callbacks, which belong to no block, whichever task has woken the replica."""
+    token = _blocks.set(())
+    try:
+        function(*args, **kwargs)
+    finally:
+        _blocks.reset(token)

@@ -1,0 +1,174 @@
+"""Two seeded checks of the locks on the simulated ring: python -m tests.simulation.applications.lease_sweeps --seeds 500
+
+``any_faults`` looks for two holders. ``within_the_lease`` looks for a lock that was lost without need.
+"""
+
+import argparse
+import asyncio
+import logging
+import random
+import sys
+from collections import Counter
+from contextlib import suppress
+
+from corosynclab.runner import positive
+from corosyncsim import simulate
+from corosyncsim.injection.injector import Injector
+from corosyncsim.plan import faults
+from corosyncsim.services.service_faults import NAMES
+from libcpg import AsyncCpg, CorosyncError
+from tests.simulation.applications.holders import LEASE, STANDARD, Service, now
+
+FAULTY_SECONDS = 30
+DELAY = 0.01
+"""A slow network has fewer rotations of the token to simulate."""
+OF_THE_CLUSTER = {
+    "cut": (faults.PARTITION, {}),
+    "deaf": (faults.PARTITION, {"direction": faults.INBOUND}),
+    "mute": (faults.PARTITION, {"direction": faults.OUTBOUND}),
+    "host down": (faults.HOST_DOWN, {}),
+    "daemon crash": (faults.CRASH, {}),
+    "daemon restart": (faults.LEAVE, {}),
+    "daemon pause": (faults.PAUSE, {}),
+    "guest pause": (faults.MACHINE_PAUSE, {}),
+}
+WITH_A_VALUE = {
+    "loss": (faults.LOSS, (10, 25, 40, 70)),
+    "mtu": (faults.BLACK_HOLE, (1000,)),
+    "engine crash": (faults.KILL_ENGINE, (NAMES.index("cpg"), NAMES.index("cmap"))),
+    "engine stall": (faults.STALL, (NAMES.index("cpg"), NAMES.index("cmap"))),
+}
+OF_A_PAIR = {"one way": faults.ONE_WAY, "pair": faults.NOT_TRANSITIVE}
+KINDS = (*OF_THE_CLUSTER, *WITH_A_VALUE, *OF_A_PAIR, "pause", "slow disk", "traffic")
+
+
+async def send_traffic(seconds):
+    """Another program multicasts 500 kB/s until the daemon's queue is full, as it soon is if the ring has stalled."""
+    with suppress(CorosyncError, TimeoutError):
+        async with AsyncCpg() as cpg, asyncio.timeout(seconds), asyncio.TaskGroup() as tasks:
+            await cpg.join("traffic")
+            tasks.create_task(discard(cpg))
+            with suppress(CorosyncError):
+                for _ in range(20):
+                    await cpg.mcast(bytes(100_000))
+                    await asyncio.sleep(0.2)
+
+
+async def discard(cpg):
+    with suppress(CorosyncError):
+        async for _ in cpg:
+            pass
+
+
+async def strike(service, kind, node, seconds):
+    """Keep a fault in force, and afterwards restart the process if that has ended."""
+    cluster, process = service.cluster, service.processes[node]
+    injector = Injector(cluster)
+    cluster._note(f"node {node}", f"{kind} for {seconds:.2f} s")
+    if kind in OF_THE_CLUSTER:
+        injector.inject(faults.Fault(0, OF_THE_CLUSTER[kind][0], seconds, (node,), **OF_THE_CLUSTER[kind][1]))
+    elif kind in WITH_A_VALUE:
+        injector.inject(faults.Fault(0, WITH_A_VALUE[kind][0], seconds, (node,), random.choice(WITH_A_VALUE[kind][1])))
+    elif kind in OF_A_PAIR:
+        pair = random.sample((node, random.choice([each for each in cluster.nodes if each != node])), 2)
+        injector.inject(faults.Fault(0, OF_A_PAIR[kind], seconds, tuple(pair)))
+    elif kind == "slow disk":
+        service.sync_seconds[node] = seconds
+    elif kind == "traffic":
+        cluster.spawn(node, send_traffic, seconds)
+    elif kind in ("restart", "other version"):
+        service.old ^= {node} if kind == "other version" else set()
+        process.kill()
+    if kind in ("pause", "guest pause"):
+        process.pause()
+    await asyncio.sleep(min(seconds, 1) if kind in ("restart", "other version") else seconds)
+    injector.heal()
+    service.sync_seconds[node] = 0
+    process.resume()
+    if not process.running and cluster.nodes[node].host_up:
+        process.restart()
+
+
+async def any_faults(make, kinds=None):
+    """Overlapping faults, half of them on a holder. Each process has two locks, and draws the ``grace`` of each at its start."""
+    cluster = make(random.choice((3, 3, 3, 3, 5)), token=random.choice((STANDARD, STANDARD, STANDARD, 1.0)), delay=DELAY)
+    nodes = list(cluster.nodes)
+    # With two replicas of 1.3.0, a majority could consist of those that know no explicit grace.
+    may_be_old = random.choice(nodes) if not kinds and random.random() < 0.25 else None
+    graces = dict.fromkeys(("job", "other"), lambda node: random.choice((None, None, 2, 6, 20)))
+    service = await Service(cluster, graces=graces, hold=random.choice((None, None, 4))).start(*random.sample(nodes, len(nodes)))
+    kinds, busy, end = [*(kinds or random.sample(KINDS, random.randint(1, 4))), "restart"], set(), now() + FAULTY_SECONDS
+
+    async def lane(aims):
+        while now() + (quiet := random.uniform(0, 3)) < end:
+            await asyncio.sleep(quiet)
+            node = (aims and service.holder()) or random.choice(nodes)
+            if node not in busy and cluster.nodes[node].host_up:
+                kind = "other version" if node == may_be_old and random.random() < 0.5 else random.choice(kinds)
+                busy.add(node)
+                await strike(service, kind, node, min(10 ** random.uniform(-0.3, 1.5), end + 5 - now()))
+                busy.remove(node)
+
+    async def watch():
+        while now() < end + 5:
+            await asyncio.sleep(0.25)
+            service.check_holders()
+
+    await asyncio.gather(lane(aims=True), lane(aims=False), watch())
+    for node in cluster.nodes.values():
+        node.resume()
+        node.start()
+    await cluster.wait_until(lambda: not cluster.still_apart() and service.is_ready() and service.holder(), 300)
+    await service.check_registry()
+    return service
+
+
+async def within_the_lease(make):
+    """One disturbance after the other, each at least 1.5 s shorter than the lease, which covers the age of its last renewal."""
+    cluster = make(3, token=STANDARD, delay=DELAY)
+    grace = random.choice((None, None, 20))
+    holder, waiter, third = random.sample([1, 2, 3], 3)
+    service, longest = await Service(cluster, grace=grace).start(holder, waiter), (grace or LEASE) - 1.5
+    for kind in random.sample(("pause", "guest pause", "slow disk", "traffic"), 2):
+        node = random.choice((holder, holder, waiter, third))
+        if kind == "slow disk":  # The restart causes an election, in which every replica waits for its disk.
+            other = random.choice([each for each in (waiter, third) if each != node])
+            await asyncio.gather(strike(service, kind, node, random.uniform(1, longest)), strike(service, "restart", other, 0.3))
+        elif kind == "traffic":
+            await asyncio.gather(strike(service, kind, holder, 10), strike(service, "cut", third, 10))
+        else:  # A guest that pauses for longer than token + consensus has left the ring.
+            await strike(service, kind, node, random.uniform(1, longest if kind == "pause" else 2 * STANDARD))
+        await cluster.wait_until(lambda: not cluster.still_apart() and service.is_ready(), 120)
+        await asyncio.sleep(1.5)
+        assert (service.losses, service.holder()) == ([], holder), "a lock was lost"
+    return service
+
+
+SWEEPS = {each.__name__: each for each in (any_faults, within_the_lease)}
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="python -m tests.simulation.applications.lease_sweeps", description=__doc__)
+    parser.add_argument("--seeds", type=positive, default=500, help="how many (500)")
+    parser.add_argument("--first", type=int, default=1, help="the first seed (1)")
+    parser.add_argument("--only", choices=SWEEPS, help="run one check (both)")
+    options = parser.parse_args()
+    logging.getLogger().addHandler(logging.NullHandler())
+    counts = Counter(failed=0)
+    for seed in range(options.first, options.first + options.seeds):
+        for name in [options.only] if options.only else SWEEPS:
+            try:
+                service = simulate(SWEEPS[name], seed=seed)
+                counts.update(grants=len(service.grants), losses=len(service.losses))
+            except Exception as error:
+                if options.seeds == 1:
+                    raise
+                counts["failed"] += 1
+                print(f"seed {seed}, {name}: {error!r}", flush=True)
+            counts["runs"] += 1
+    print(", ".join(f"{name}: {number}" for name, number in counts.items()))
+    return bool(counts["failed"])
+
+
+if __name__ == "__main__":
+    sys.exit(main())
