@@ -1,0 +1,46 @@
+"""The first seeds of ``lease_sweeps``, and defects that they must find."""
+
+from functools import partial
+
+import pytest
+
+from corosyncsim import simulate
+from libcpg.replication.core import Core
+from libcpg.replication.leases import Leases
+from libcpg.replication.lock_table import LockTable
+from tests.simulation.applications.lease_sweeps import any_faults, within_the_lease
+from tests.support.series import series
+
+SEEDS = series(range(1, 31), 0, in_ci=5)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_no_two_running_holders_overlap(seed):
+    assert simulate(any_faults, seed=seed).grants
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_nobody_loses_a_lock_within_its_lease(seed):
+    assert len(simulate(within_the_lease, seed=seed).grants) == 1
+
+
+def ignores_grace(self, owner, leases=LockTable.leases):
+    found = leases(self, owner)
+    return {number: min(lease, 3.0) for number, lease in found.items()}
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize(
+    ("defect", "sweep", "finding"),
+    [
+        ((LockTable, "leases", ignores_grace), partial(any_faults, kinds=["daemon pause"]), "two holders"),
+        ((Leases, "has_lapsed", lambda *_: True), within_the_lease, "a lock was lost"),
+        ((Core, "_renew_separately", lambda *_: None), within_the_lease, "a lock was lost"),
+    ],
+    ids=["grace is not waited for", "a silent holder is expired", "a renewal waits for the disk"],
+)
+def test_sweeps_find_planted_defects(monkeypatch, defect, sweep, finding):
+    monkeypatch.setattr(*defect)
+    with pytest.raises((AssertionError, ExceptionGroup)) as raised:
+        list(map(lambda seed: simulate(sweep, seed=seed), range(1, 60)))  # noqa: C417
+    assert finding in repr(raised.value)
