@@ -46,9 +46,9 @@ async def send_traffic(seconds):
     """Another program multicasts 500 kB/s until the daemon's queue is full, as it soon is if the ring has stalled."""
     with suppress(CorosyncError, TimeoutError):
         async with AsyncCpg() as cpg, asyncio.timeout(seconds), asyncio.TaskGroup() as tasks:
-            await cpg.join("traffic")
             tasks.create_task(discard(cpg))
             with suppress(CorosyncError):
+                await cpg.join("traffic")
                 for _ in range(20):
                     await cpg.mcast(bytes(100_000))
                     await asyncio.sleep(0.2)
@@ -133,7 +133,9 @@ async def within_the_lease(make):
         node = random.choice((holder, holder, waiter, third))
         if kind == "slow disk":  # The restart causes an election, in which every replica waits for its disk.
             other = random.choice([each for each in (waiter, third) if each != node])
-            await asyncio.gather(strike(service, kind, node, random.uniform(1, longest)), strike(service, "restart", other, 0.3))
+            seconds = service.sync_seconds[node] = random.uniform(1, longest)
+            await asyncio.gather(asyncio.sleep(1.5 * seconds), strike(service, "restart", other, 0.3))
+            service.sync_seconds[node] = 0
         elif kind == "traffic":
             await asyncio.gather(strike(service, kind, holder, 10), strike(service, "cut", third, 10))
         else:  # A guest that pauses for longer than token + consensus has left the ring.

@@ -15,7 +15,7 @@ from corosyncsim import simulate
 from corosyncsim.applications.faults import KINDS
 from corosyncsim.applications.host import SimulatedDisk
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, NotApplied, OutcomeUnknown
-from libcpg.replication.lease import Term
+from libcpg.replication.lease import Lease, Term
 from libcpg.replication.lock_table import LockTable
 
 SEEDS = [1, *(pytest.param(seed, marks=pytest.mark.extensive) for seed in range(2, 7))]
@@ -115,6 +115,7 @@ def test_finds_a_token_that_is_reused_after_a_release(monkeypatch):
 @pytest.mark.extensive
 def test_finds_a_holder_that_ignores_its_isolation(monkeypatch):
     monkeypatch.setattr(Term, "valid_until", lambda self, grace: math.inf)
+    monkeypatch.setattr(Lease, "void", lambda self, node: None)
     with pytest.raises(AssertionError, match="two holders"):
         first_failure(partial(contend, kinds=["partition"]))
 
