@@ -240,3 +240,10 @@ async def test_leader_that_is_rolled_back_cannot_expire_a_holder_that_has_not_he
     hold_back_messages(service)
     assert await service.handover() > 29
     assert service.shared[3].status.leader == 1
+
+
+async def test_leader_of_the_previous_version_is_not_held_up_by_a_holder_that_knows_of_it(cluster_of_three):
+    service = await Service(cluster_of_three(), old=[1], grace=30).start(2, 3, leader=1)
+    hang_engine(service)
+    assert await service.handover() < 3 + MARGIN
+    assert service.losses[0][1] < service.grants[1][1]

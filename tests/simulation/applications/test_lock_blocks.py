@@ -52,8 +52,8 @@ async def test_write_in_the_block_needs_the_lock_unless_it_opts_out(simulated_cl
     await run(simulated_cluster, main)
 
 
-@pytest.mark.parametrize("is_lost", [False, True], ids=["released", "lost"])
-async def test_task_that_outlives_its_block_is_refused_only_after_a_loss(simulated_cluster, is_lost):
+@pytest.mark.parametrize("end", ["released", "lost", "overdue"])
+async def test_task_that_outlives_its_block_is_refused_only_after_a_loss(simulated_cluster, end):
     async def main(shared):
         async def write():
             await asyncio.sleep(1)
@@ -61,11 +61,12 @@ async def test_task_that_outlives_its_block_is_refused_only_after_a_loss(simulat
 
         async with (lock := AsyncLock(shared, "job")):
             task = asyncio.create_task(write())
-            if is_lost:
+            if end == "lost":
                 await take_away(shared, lock)
+            lock._request.overdue = end == "overdue"  # The holder has noticed, but its replica has not run since.
         async with lock:  # A later acquisition does not cover the task.
             await asyncio.wait([task])
-        assert (isinstance(task.exception(), LockLost), await shared.get("key") is None) == (is_lost, is_lost)
+        assert (isinstance(task.exception(), LockLost), await shared.get("key") is None) == (end != "released",) * 2
 
     await run(simulated_cluster, main)
 

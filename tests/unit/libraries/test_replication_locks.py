@@ -244,6 +244,7 @@ def test_release_by_a_former_leader_is_not_retransmitted():
     """By then, the owner has returned and holds the lock again."""
     world = formed()
     first = ask(world, 3)
+    world.run(0.1)
     world.pause(3, 2 * FAILURE_TIMEOUT)
     world.blocked = lambda sender, receiver, data: sender == 1 and kind_of(data) == wire.Kind.APPEND
     assert world.run(2 * FAILURE_TIMEOUT, lambda: world[1].core._log.pending)
