@@ -42,8 +42,6 @@ class Peer(Protocol):
 class IpcConnection:
     """The state that a client and an engine share, in place of a real connection's shared memory."""
 
-    __slots__ = ("_wake", "admission_flow", "client", "closed", "engine_flow", "events", "left", "peer", "unread", "waiting")
-
     def __init__(self, client: Client, peer: Peer, wake: Callable[[], None]) -> None:
         """``wake`` schedules the engine to read requests."""
         self.client = client
@@ -52,6 +50,7 @@ class IpcConnection:
         self.left = False
         """Whether the client has disconnected. Its queued requests are still served."""
         self.unread: deque[bytes] = deque()
+        self._unread_bytes = 0
         self.waiting: deque[bytes] = deque()
         self.events: list[bytes] = []
         # As in the daemon, admission flow control starts off for a new connection, so requests that need no ring are served
@@ -66,9 +65,10 @@ class IpcConnection:
         """Queue a request. Raises LibraryError or TryAgain."""
         if self.closed:
             raise LibraryError("the engine has gone")
-        if 0 < max(self.admission_flow, self.engine_flow) <= flow_limit or sum(map(len, self.unread)) > REQUEST_RING_BYTES:
+        if 0 < max(self.admission_flow, self.engine_flow) <= flow_limit or self._unread_bytes > REQUEST_RING_BYTES:
             raise TryAgain("flow control")
         self.unread.append(request)
+        self._unread_bytes += len(request)
         self._wake()
 
     def leave(self) -> None:
@@ -78,6 +78,12 @@ class IpcConnection:
             self._wake()
 
     # Used by the engine.
+
+    def read_batch(self) -> None:
+        """Move the oldest unread requests to ``waiting``."""
+        for _ in range(min(BATCH, len(self.unread))):
+            self._unread_bytes -= len(self.unread[0])
+            self.waiting.append(self.unread.popleft())
 
     @property
     def held(self) -> bool:
@@ -120,8 +126,7 @@ class Connections(Clients):
             if self._resuming and connection.waiting and not connection.admission_flow:
                 self._serve(connection)
             if connection.unread and not connection.held and not connection.closed:
-                for _ in range(min(BATCH, len(connection.unread))):
-                    connection.waiting.append(connection.unread.popleft())
+                connection.read_batch()
                 self._serve(connection)
             if connection.left and not connection.unread and not connection.waiting:
                 self.disconnect(connection.client, "the client has gone")
