@@ -15,7 +15,7 @@ from coroipc.channel import EVENT_BATCH, HARD_STOP, LIVENESS_INTERVAL, SEND_BATC
 from coroipc.errors import BadHandle, LibraryError, TimedOut, check
 from coroipc.handshake import BACKLOG_PAUSE, LARGE_MESSAGES, Daemon, locate, shake_hands
 from coroipc.messages import status_of
-from coroipc.system import Transport, current_system
+from coroipc.system import ClientChannel, ClientTransport, current_system
 from coroipc.worker import Worker
 
 _SPINS = 3
@@ -59,7 +59,7 @@ class AsyncCaller:
         self.service = service
         self._max_message_size = max_message_size
         self._daemon = Daemon(instance=instance, socket_directory=socket_directory, server_user=server_user)
-        self._channel: Channel | None = None
+        self._channel: ClientChannel | None = None
         self._call_lock = asyncio.Lock()
         self._event_lock = asyncio.Lock()
         self._owed_responses = 0
@@ -67,7 +67,7 @@ class AsyncCaller:
         self._yield_at = 0.0
         self._event_waiter: asyncio.Future[None] | None = None
         self._closing = False
-        self._transport: Transport
+        self._transport: ClientTransport
         self._monotonic = time.monotonic
 
     async def connect(self, timeout: float | None = None) -> None:
@@ -194,7 +194,7 @@ class AsyncCaller:
     async def __aexit__(self, *unused: object) -> None:
         await self.aclose()
 
-    def _open_channel(self) -> Channel:
+    def _open_channel(self) -> ClientChannel:
         channel = self._channel
         if channel is None:
             raise BadHandle(self.service)
@@ -207,7 +207,7 @@ class AsyncCaller:
         if self._channel is not None:
             self._channel.abandon(cause)
 
-    async def _shake_hands(self, service: str, max_message_size: int) -> Transport:
+    async def _shake_hands(self, service: str, max_message_size: int) -> ClientTransport:
         loop = asyncio.get_running_loop()
         address, user = locate(service, self._daemon)
         with closing(shake_hands(address, max_message_size, user)) as steps:
@@ -226,7 +226,7 @@ class AsyncCaller:
                 finally:
                     loop.remove_reader(connection.fileno())
 
-    def _put(self, channel: Channel, requests: Sequence[bytes], flow_limit: int, responses: int) -> int:
+    def _put(self, channel: ClientChannel, requests: Sequence[bytes], flow_limit: int, responses: int) -> int:
         try:
             sent = channel.put(requests, flow_limit)
             self._owed_responses += responses
@@ -236,7 +236,7 @@ class AsyncCaller:
             channel.abandon(error)
             raise
 
-    def _take_events(self, channel: Channel, maximum: int) -> list[bytes]:
+    def _take_events(self, channel: ClientChannel, maximum: int) -> list[bytes]:
         try:
             return channel.take_events(maximum)
         except BaseException as error:
@@ -248,7 +248,7 @@ class AsyncCaller:
         if not channel.wake():
             asyncio.get_running_loop().add_writer(channel.fileno(), self._wake_again, channel)
 
-    def _wake_again(self, channel: Channel) -> None:
+    def _wake_again(self, channel: ClientChannel) -> None:
         try:
             if not channel.wake():
                 return

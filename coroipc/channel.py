@@ -73,8 +73,6 @@ class Channel:
     """An established connection. ``lost`` is set once the daemon disconnects or violates the protocol, and by ``abandon``."""
 
     _closed = True  # Keeps __del__ from acting if the constructor fails.
-    _server_pid = -1
-    """0 if the server is in another PID namespace, and -1 if it is not a real process."""
 
     def __init__(self, service: str, connection: socket.socket, accepted: handshake.Accepted) -> None:
         """Open the rings of an accepted connection. Raises LibraryError, NoSpace, AccessDenied, SecurityError."""
@@ -258,7 +256,7 @@ class Channel:
             return InheritedConnection(f"{self.service}: process {self._pid} opened this connection")
         if self._abandoned_by:
             return LibraryError(self.service, f"the connection was closed because {self._abandoned_by} interrupted it; reconnect")
-        may_run = self._server_pid == 0 or (self._server_pid > 0 and not is_dead(self._server_pid))
+        may_run = self._server_pid == 0 or not is_dead(self._server_pid)  # 0 if it is in another PID namespace.
         return LibraryError(f"{self.service}: the daemon has closed the connection", _DROPPED if may_run else None)
 
     def check_alive(self) -> None:

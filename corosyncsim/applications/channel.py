@@ -7,8 +7,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
-from coroipc.channel import Channel
-from coroipc.errors import LibraryError, TooBig, TryAgain
+from coroipc.errors import CorosyncError, LibraryError, TooBig, TryAgain
 from corosyncsim.applications.loop import Incarnation
 from corosyncsim.services.connections import IpcConnection
 from corosyncsim.services.services import Services
@@ -17,13 +16,13 @@ FIRST_DESCRIPTOR: Final = 1 << 30
 """Higher than any real descriptor."""
 
 
-class SimulatedChannel(Channel):
-    """Replaces the methods of ``Channel`` that an asyncio client uses, and none of its resources."""
+class SimulatedChannel:
+    """A ``coroipc.system.ClientChannel`` whose rings are queues in memory."""
 
     def __init__(self, service: str, max_message_size: int, descriptor: int) -> None:
         self.service, self.max_message_size, self._descriptor = service, max_message_size, descriptor
         self.lost = self.inherited = self.hung_up = False
-        self.read_ahead = deque()
+        self.read_ahead: deque[bytes] = deque()
         self._abandoned_by = ""
         self.connection: IpcConnection | None = None
         self.inbox: dict[str, deque[bytes]] = {"response": deque(), "event": deque()}
@@ -51,7 +50,7 @@ class SimulatedChannel(Channel):
     def wake(self) -> bool:
         return True
 
-    def take_response(self, timeout: float | None = 0.0) -> bytes | None:
+    def take_response(self) -> bytes | None:
         if self.lost:
             raise self.error()
         return self.inbox["response"].popleft() if self.inbox["response"] else None
@@ -64,66 +63,71 @@ class SimulatedChannel(Channel):
 
     def check_alive(self) -> None:
         if self.hung_up:
-            raise self._loss()
+            self.lost = True
+            raise self.error()
 
-    def flush(self, timeout: float) -> None:
-        """Do nothing, because the engine serves queued requests even after a hang-up."""
+    def error(self) -> LibraryError:
+        if self._abandoned_by:
+            return LibraryError(self.service, f"the connection was closed because {self._abandoned_by} interrupted it; reconnect")
+        return LibraryError(f"{self.service}: the daemon has closed the connection")
+
+    def abandon(self, cause: BaseException) -> None:
+        if not self.lost and not isinstance(cause, CorosyncError):
+            self.lost, self._abandoned_by = True, type(cause).__name__
+            self.close()
 
     def interrupt(self) -> None:
         """Do nothing, because closing the transport ends its wait."""
 
-    def hang_up(self) -> None:
+    def close(self) -> None:
         self.hung_up = True
         if self.connection is not None:
             self.connection.leave()
 
-    close = hang_up
 
-
-class SimulatedTransport:
-    """A ``Transport`` for the client, and a ``Peer`` for the engine. The client wakes after a random scheduling delay."""
+class SimulatedClientTransport:
+    """A ``ClientTransport`` for the client, and a ``Peer`` for the engine. The client wakes after a random scheduling delay."""
 
     def __init__(self, services: Services, owner: Incarnation, pid: int, service: str, max_message_size: int) -> None:
         self.pid, self._services, self._owner = pid, services, owner
-        self._channel = SimulatedChannel(service, max_message_size, FIRST_DESCRIPTOR + len(owner.descriptors))
-        self.channel: Channel = self._channel
+        self.channel = SimulatedChannel(service, max_message_size, FIRST_DESCRIPTOR + len(owner.descriptors))
         self._waiter: asyncio.Future[bytes | None] | None = None
         self._wake_due = False
-        owner.descriptors[self._channel.fileno()] = self._channel.is_readable
-        owner.resources.callback(self._channel.close)
+        owner.descriptors[self.channel.fileno()] = self.channel.is_readable
+        owner.resources.callback(self.channel.close)
 
-    async def connect(self, node: int) -> SimulatedTransport:
+    async def connect(self, node: int) -> SimulatedClientTransport:
         """Wait until the engine accepts the connection. Raises LibraryError, TryAgain."""
-        service, stack = self._channel.service, self._services.stacks.get(node)
+        service, stack = self.channel.service, self._services.stacks.get(node)
         if stack is None or service not in stack.backlogs or not self._owner.alive:
             raise LibraryError(f"{service}: no daemon offers this service on node {node}")
         stack.backlogs[service].append(self)
         self._services.wake_engine(stack, service)
         try:
             await self.take_response()
-            if self._channel.connection is None:
-                raise TryAgain(service) if stack.alive else self._channel.error()
+            if self.channel.connection is None:
+                raise TryAgain(service) if stack.alive else self.channel.error()
         except BaseException:
-            self._channel.close()
+            self.channel.close()
             raise
         return self
 
     def take_response(self) -> asyncio.Future[bytes | None]:
         self._waiter = self._owner.loop.create_future()
-        if self._channel.inbox["response"]:
+        if self.channel.inbox["response"]:
             self._wake_soon()
         return self._waiter
 
     def close(self) -> asyncio.Future[None]:
-        self._channel.close()
+        self.channel.close()
         self._wake()
         closed: asyncio.Future[None] = self._owner.loop.create_future()
         closed.set_result(None)
         return closed
 
     def connected(self, connection: IpcConnection) -> None:
-        self._channel.connection = connection
-        if self._channel.hung_up:
+        self.channel.connection = connection
+        if self.channel.hung_up:
             connection.leave()
         self.receive("response", b"")
 
@@ -131,11 +135,11 @@ class SimulatedTransport:
         self.lost("refused")
 
     def receive(self, kind: str, message: bytes) -> None:
-        self._channel.inbox[kind].append(message)
+        self.channel.inbox[kind].append(message)
         self._wake_soon()
 
     def lost(self, reason: str) -> None:
-        self._channel.hung_up = True
+        self.channel.hung_up = True
         self._wake_soon()
 
     def _wake_soon(self) -> None:
@@ -144,7 +148,7 @@ class SimulatedTransport:
             self._services.kernel.after(self._services.delay(), self._wake)
 
     def _wake(self) -> None:
-        self._wake_due, responses = False, self._channel.inbox["response"]
-        if self._waiter is not None and not self._waiter.done() and (responses or self._channel.hung_up):
+        self._wake_due, responses = False, self.channel.inbox["response"]
+        if self._waiter is not None and not self._waiter.done() and (responses or self.channel.hung_up):
             self._waiter.set_result(responses.popleft() if responses else None)
         self._owner.wake()

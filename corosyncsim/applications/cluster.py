@@ -15,10 +15,10 @@ from typing import Any, Final, ParamSpec, TypeVar
 
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.applications import faults
-from corosyncsim.applications.guard import SimulationError
 from corosyncsim.applications.host import SimulatedHost
 from corosyncsim.applications.loop import Loop
-from corosyncsim.applications.process import Machine, Process
+from corosyncsim.applications.process import Placement, Process
+from corosyncsim.applications.sandbox import SimulationError
 from corosyncsim.cluster import PROBE_INTERVAL, Cluster
 from corosyncsim.plan.faults import Fault, Plan
 from corosyncsim.record.history import Failed, Installed
@@ -59,8 +59,8 @@ class SimulatedCluster(Cluster):
         if not callable(main):
             raise TypeError(f"expected an async function and its arguments, as in spawn({node}, main, argument), got {main!r}")
         loop = self._loop
-        machine = Machine(self.nodes[node], self._hosts[node], self._services, loop, self._pids, self._note)
-        process = Process(machine, getattr(main, "__name__", "process"), partial(main, *args, **kwargs))
+        placement = Placement(self.nodes[node], self._hosts[node], self._services, loop, self._pids, self._note)
+        process = Process(placement, getattr(main, "__name__", "process"), partial(main, *args, **kwargs))
         self.processes.append(process)
         return process
 

@@ -16,8 +16,8 @@ from random import Random
 from typing import Final
 
 from coroipc.handshake import Daemon
-from corosyncsim.applications.guard import Discarded
 from corosyncsim.applications.loop import current
+from corosyncsim.applications.sandbox import Discarded
 from corosyncsim.kernel import Kernel
 from libcpg.replication.host import Host, already_claimed
 from libcpg.replication.journal import Done, Record

@@ -20,7 +20,7 @@ from contextvars import Context, ContextVar, copy_context
 from functools import partial
 from typing import Any, Final, NoReturn, TypeVar
 
-from corosyncsim.applications import guard
+from corosyncsim.applications import sandbox
 from corosyncsim.kernel import Kernel
 
 T = TypeVar("T")
@@ -66,7 +66,7 @@ class Incarnation:
     def enter(self) -> None:
         """Make the current context one of this process."""
         current.set(self)
-        guard.on_refusal.set(partial(self.loop.fail, who=self.name))
+        sandbox.on_refusal.set(partial(self.loop.fail, who=self.name))
         self._enter()
 
     def wake(self) -> None:
@@ -94,12 +94,12 @@ class Incarnation:
         """Unwind the remaining coroutines, rather than leave them to the garbage collector in the middle of a later test."""
         context = Context()
         context.run(self.enter)
-        context.run(guard.discarding.set, self is not self.loop.test)
+        context.run(sandbox.discarding.set, self is not self.loop.test)
         while self.tasks:
             coroutine: Any = self.tasks.popitem()[0].get_coro()
             with suppress(BaseException):
                 for _ in range(UNWIND_ATTEMPTS):
-                    context.run(coroutine.throw, guard.Discarded())
+                    context.run(coroutine.throw, sandbox.Discarded())
 
     def task_ended(self, task: asyncio.Task[Any]) -> None:
         del self.tasks[task]
@@ -126,7 +126,7 @@ class Incarnation:
             self.on_exit()
         loop.active = loop.test
         if loop.thread_started():
-            loop.fail(guard.SimulationError(guard.THREAD), self.name)
+            loop.fail(sandbox.SimulationError(sandbox.THREAD), self.name)
         if loop.finished:
             raise Finished
         if not busy:
@@ -163,7 +163,7 @@ class Incarnation:
 
 def _refusing(reason: str) -> Any:
     def method(*unused: object, **options: object) -> NoReturn:
-        guard.refuse(reason)
+        sandbox.refuse(reason)
 
     return method
 
@@ -214,8 +214,8 @@ class Loop(asyncio.BaseEventLoop):
 
     def call_soon_threadsafe(self, callback: Callable[..., object], *args: Any, context: Context | None = None) -> asyncio.Handle:  # type: ignore[override]
         if threading.get_ident() != self._thread:
-            self.fail(guard.SimulationError(guard.THREAD), "another thread")
-            raise guard.SimulationError(guard.THREAD)
+            self.fail(sandbox.SimulationError(sandbox.THREAD), "another thread")
+            raise sandbox.SimulationError(sandbox.THREAD)
         return self.call_soon(callback, *args, context=context)
 
     def call_at(  # type: ignore[override]
@@ -238,12 +238,12 @@ class Loop(asyncio.BaseEventLoop):
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         """Fail on an exception in a callback. Reports about futures are ignored, since the garbage collector times them."""
         if "future" not in context and "task" not in context:
-            self.fail(context.get("exception") or guard.SimulationError(context["message"]), self.owner().name)
+            self.fail(context.get("exception") or sandbox.SimulationError(context["message"]), self.owner().name)
 
     def add_reader(self, fd: Any, callback: Callable[..., object], *args: Any) -> None:  # type: ignore[override]
         owner = self.owner()
         if fd not in owner.descriptors:
-            guard.refuse(guard.SOCKET)
+            sandbox.refuse(sandbox.SOCKET)
         self.remove_reader(fd)
         owner.readers[fd] = asyncio.Handle(callback, args, self)
         owner.wake()
@@ -262,9 +262,9 @@ class Loop(asyncio.BaseEventLoop):
     def remove_signal_handler(self, sig: int) -> bool:
         return self.owner().signal_handlers.pop(sig, None) is not None
 
-    run_in_executor = _refusing(guard.THREAD)
-    subprocess_exec = subprocess_shell = _refusing(guard.SUBPROCESS)
-    add_writer = getaddrinfo = create_connection = create_server = create_datagram_endpoint = _refusing(guard.SOCKET)
-    create_unix_connection = create_unix_server = connect_read_pipe = connect_write_pipe = _refusing(guard.SOCKET)
-    sock_accept = sock_connect = sock_recv = sock_recv_into = sock_recvfrom = sock_sendall = _refusing(guard.SOCKET)
+    run_in_executor = _refusing(sandbox.THREAD)
+    subprocess_exec = subprocess_shell = _refusing(sandbox.SUBPROCESS)
+    add_writer = getaddrinfo = create_connection = create_server = create_datagram_endpoint = _refusing(sandbox.SOCKET)
+    create_unix_connection = create_unix_server = connect_read_pipe = connect_write_pipe = _refusing(sandbox.SOCKET)
+    sock_accept = sock_connect = sock_recv = sock_recv_into = sock_recvfrom = sock_sendall = _refusing(sandbox.SOCKET)
     stop = _refusing("the event loop is shared by all simulated processes; return from the process's coroutine instead")

@@ -10,9 +10,9 @@ from functools import partial
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from coroipc.system import System, current_system
-from corosyncsim.applications.channel import SimulatedTransport
-from corosyncsim.applications.guard import SimulationError, refuse
+from corosyncsim.applications.channel import SimulatedClientTransport
 from corosyncsim.applications.loop import Incarnation, Loop
+from corosyncsim.applications.sandbox import SimulationError, refuse
 from corosyncsim.model.node import SimulatedNode
 from corosyncsim.services.services import Services
 from libcpg.replication.host import Host, current_host
@@ -24,7 +24,7 @@ def refuse_blocking(client: str) -> None:
     refuse(f"a blocking {client} cannot be simulated; use the asyncio class, such as AsyncCpg, or test on local_cluster")
 
 
-class Machine(NamedTuple):
+class Placement(NamedTuple):
     """What a process runs on."""
 
     node: SimulatedNode
@@ -44,9 +44,9 @@ class Process(Generic[T]):
     pid: int
     """The pid that the cluster sees. It changes with each restart."""
 
-    def __init__(self, machine: Machine, name: str, main: Callable[[], Coroutine[Any, Any, T]]) -> None:
+    def __init__(self, placement: Placement, name: str, main: Callable[[], Coroutine[Any, Any, T]]) -> None:
         """Do not construct this directly; use ``SimulatedCluster.spawn``."""
-        self._machine, self.node, self._name, self._main = machine, machine.node.node_id, name, main
+        self._placement, self.node, self._name, self._main = placement, placement.node.node_id, name, main
         self._start()
 
     def __repr__(self) -> str:
@@ -97,29 +97,29 @@ class Process(Generic[T]):
         return task.result() if task.done() and not task.cancelled() and task.exception() is None else None
 
     def _start(self) -> None:
-        machine = self._machine
-        if not machine.node.host_up:
+        placement = self._placement
+        if not placement.node.host_up:
             raise SimulationError(f"node {self.node} is down; call cluster.nodes[{self.node}].start() first")
-        self.pid = pid = next(machine.pids)
+        self.pid = pid = next(placement.pids)
 
-        def connect(service: str, max_message_size: int) -> Coroutine[Any, Any, SimulatedTransport]:
-            return SimulatedTransport(machine.services, incarnation, pid, service, max_message_size).connect(self.node)
+        def connect(service: str, max_message_size: int) -> Coroutine[Any, Any, SimulatedClientTransport]:
+            return SimulatedClientTransport(placement.services, incarnation, pid, service, max_message_size).connect(self.node)
 
         def enter() -> None:
-            current_system.set(System(machine.loop.time, lambda: pid, refuse_blocking, connect))
-            current_host.set(machine.host)
+            current_system.set(System(placement.loop.time, lambda: pid, refuse_blocking, connect))
+            current_host.set(placement.host)
 
-        incarnation = self._incarnation = Incarnation(machine.loop, f"node {self.node} {self._name}[{pid}]", enter)
+        incarnation = self._incarnation = Incarnation(placement.loop, f"node {self.node} {self._name}[{pid}]", enter)
         incarnation.on_exit = partial(self._end, "exits")
         self._ended = asyncio.Event()
         context = Context()
         context.run(incarnation.enter)
-        self._task = context.run(machine.loop.create_task, self._run(incarnation))
+        self._task = context.run(placement.loop.create_task, self._run(incarnation))
         self._note("starts")
 
     async def _run(self, incarnation: Incarnation) -> T:
         try:
-            await asyncio.sleep(self._machine.services.start_delay())  # The seed decides which process is first.
+            await asyncio.sleep(self._placement.services.start_delay())  # The seed decides which process is first.
             return await self._main()
         except (Exception, asyncio.CancelledError) as error:
             if isinstance(error, Exception) or not self._task.cancelling():  # Unless the process itself was cancelled.
@@ -137,4 +137,4 @@ class Process(Generic[T]):
             self._ended.set()
 
     def _note(self, what: str) -> None:
-        self._machine.note(self._incarnation.name, what)
+        self._placement.note(self._incarnation.name, what)

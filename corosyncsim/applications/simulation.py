@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, Final, NoReturn, TypeVar
 
 from coroipc.system import System, current_system
-from corosyncsim.applications import guard
+from corosyncsim.applications import sandbox
 from corosyncsim.applications.cluster import SimulatedCluster
 from corosyncsim.applications.factory import MakeCluster
 from corosyncsim.applications.loop import Finished, Loop, current
@@ -66,7 +66,7 @@ class Simulation(ExitStack):
         **conditions: Any,
     ) -> SimulatedCluster:
         if self._loop is not None and (self._clusters or self._loop.kernel.now or self._loop.kernel.pending):
-            raise guard.SimulationError("a test on virtual time has one cluster, which it must create before it sets any timer")
+            raise sandbox.SimulationError("a test on virtual time has one cluster, which it must create before it sets any timer")
         node_ids = tuple(range(1, nodes + 1)) if isinstance(nodes, int) else tuple(sorted(nodes))
         milliseconds = round(token * 1000)
         timeouts = {"token": milliseconds, "token_coefficient": 1, "join": 50, "merge": 200}
@@ -87,7 +87,7 @@ class Simulation(ExitStack):
         loop = self._loop
         assert loop is not None
         if asyncio._get_running_loop() is not None:
-            raise guard.SimulationError("a simulation cannot start inside a running event loop; start it from a plain function")
+            raise sandbox.SimulationError("a simulation cannot start inside a running event loop; start it from a plain function")
 
         async def main() -> T:
             current_system.set(System(loop.time, before_blocking=refuse_blocking, connect=_NoHost().claim))
@@ -100,7 +100,7 @@ class Simulation(ExitStack):
             finally:
                 loop.finished = True
 
-        with self._environment(loop), guard.watching_threads() as loop.thread_started:
+        with self._environment(loop), sandbox.watching_threads() as loop.thread_started:
             context = copy_context()
             context.run(loop.test.enter)
             task = context.run(loop.create_task, main())
@@ -120,7 +120,7 @@ class Simulation(ExitStack):
     @contextmanager
     def _environment(self, loop: Loop) -> Iterator[None]:
         """Make the loop the running one, seed the ``random`` module, and capture the log."""
-        guard.install()
+        sandbox.install()
         root, handler = logging.getLogger(), _Capture(self._clusters)
         level, disabled, state, hooks = root.level, root.manager.disable, random.getstate(), sys.get_asyncgen_hooks()
         root.addHandler(handler)
@@ -162,7 +162,7 @@ class _Capture(logging.Handler):
 
 class _NoHost(Host):
     def claim(self, *unused: object, **options: object) -> NoReturn:
-        guard.refuse("the test itself runs on no node; connect in a process, with cluster.spawn(node, function)")
+        sandbox.refuse("the test itself runs on no node; connect in a process, with cluster.spawn(node, function)")
 
 
 def _advance(loop: Loop, time_limit: float) -> None:
@@ -171,12 +171,12 @@ def _advance(loop: Loop, time_limit: float) -> None:
         loop.kernel.run_until(time_limit)
 
 
-def _stuck(task: asyncio.Task[Any], time_limit: float) -> guard.SimulationError:
+def _stuck(task: asyncio.Task[Any], time_limit: float) -> sandbox.SimulationError:
     frames, coroutine = [], getattr(task.get_coro(), "cr_await", None)
     while (frame := getattr(coroutine, "cr_frame", None)) is not None:
         frames.append((frame, frame.f_lineno))
         coroutine = getattr(coroutine, "cr_await", None)
-    return guard.SimulationError(
+    return sandbox.SimulationError(
         f"the test is still running after {time_limit:g} virtual seconds; raise time_limit unless it is stuck. It waits at:\n"
         + "".join(traceback.StackSummary.extract(frames).format()).rstrip()
     )
