@@ -37,6 +37,11 @@ class Kernel:
         """The number of actions that are scheduled."""
         return len(self._agenda)
 
+    @property
+    def next_time(self) -> float:
+        """When the next action is due. One must be pending."""
+        return self._agenda[0][0]
+
     def at(self, time: float, action: Callable[..., object], *arguments: Any) -> None:
         """Run ``action(*arguments)`` at ``time``, or now if that has passed.
 

@@ -8,14 +8,22 @@ from __future__ import annotations
 import inspect
 import shlex
 from collections.abc import Iterator
+from contextlib import closing
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import pytest
+from _pytest.runner import runtestprotocol
 
 from corosyncd.extras import needs
 from corosyncsim.applications.factory import MakeCluster as MakeCluster
 
+if TYPE_CHECKING:
+    from corosyncsim.applications.simulation import Simulation
+
+SEEDS_LIMIT: Final = 100_000
+"""The most seeds of one test. pytest keeps an item for each in memory."""
+_SIMULATION: Final = pytest.StashKey["Simulation"]()
 _USAGE = "@pytest.mark.simulation(seeds=1, time_limit=600)"
 _KEYWORDS = {"seeds", "time_limit"}
 
@@ -44,8 +52,8 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     problem = None
     if marker.args or marker.kwargs.keys() - _KEYWORDS:
         problem = f"expected {_USAGE}, got the arguments {[*marker.args, *marker.kwargs]}"
-    elif not isinstance(count, int) or count < 1:
-        problem = f"seeds: expected a count of at least 1, got {count!r}"
+    elif type(count) is not int or not 1 <= count <= SEEDS_LIMIT:
+        problem = f"seeds: expected a count of at least 1 and at most {SEEDS_LIMIT}, got {count!r}"
     elif not _can_be_simulated(metafunc):
         problem = "the marker `simulation` needs an async def test that uses the fixture simulated_cluster"
     if problem:
@@ -71,8 +79,41 @@ def pytest_pyfunc_call(pyfuncitem: Any) -> bool | None:
     arguments = {name: pyfuncitem.funcargs[name] for name in pyfuncitem._fixtureinfo.argnames}
     replay = shlex.join(["pytest", pyfuncitem.config.cwd_relative_nodeid(pyfuncitem.nodeid), f"--corosyncsim-replay={seed}"])
     options = {name: value for name, value in pyfuncitem.get_closest_marker("simulation").kwargs.items() if name != "seeds"}
-    pyfuncitem.funcargs["simulated_cluster"].run(partial(test, **arguments), replay, **options)
+    pyfuncitem.stash[_SIMULATION].run(partial(test, **arguments), replay, **options)
     return True
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
+    """Run a seed that has failed a second time, with new fixtures, and add any difference to its report."""
+    if (seed := _seed_of(item)) is None:
+        return None
+    item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
+    reports, first = _run(item, nextitem)
+    failed = next((report for report in reports if report.when == "call" and report.failed), None)
+    if failed is not None and first is not None and first.is_worth_repeating and not item.config.getoption("usepdb", False):
+        from corosyncsim.applications.replay import divergence
+
+        _, second = _run(item, nextitem)
+        if second is not None and (text := divergence(seed, first.history, second.history)):
+            if hasattr(failed.longrepr, "addsection"):
+                cast(Any, failed.longrepr).addsection("second run", text)
+            else:
+                failed.sections.append(("second run", text))
+    for report in reports:
+        item.ihook.pytest_runtest_logreport(report=report)
+    item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
+    return True
+
+
+def _run(item: pytest.Item, nextitem: pytest.Item | None) -> tuple[list[pytest.TestReport], Simulation | None]:
+    if vars(item).pop("_instance", None) is not None:  # A test that is a method gets a new instance of its class.
+        cast(Any, item).obj = None
+    reports = runtestprotocol(item, log=False, nextitem=nextitem)
+    simulation = item.stash.get(_SIMULATION, None)
+    if simulation is not None:
+        del item.stash[_SIMULATION]  # pytest keeps its items until it exits.
+    return reports, simulation
 
 
 @pytest.fixture
@@ -81,13 +122,21 @@ def simulated_cluster(request: pytest.FixtureRequest) -> Iterator[MakeCluster]:
 
     A violation fails the test with the property's name. It indicates a bug in corosyncd, not in the application.
     """
+    seed = _seed_of(request.node)
     # Import lazily, so that the plugin does not slow down pytest's startup in projects that do not use it.
     try:
         with needs("daemon"):
-            from corosyncsim.applications.simulation import Simulation
+            from corosyncsim.applications.stepped import SteppedHarness
+
+            if seed is not None:
+                from corosyncsim.applications.simulation import Simulation
     except SystemExit as missing:
         raise pytest.fail.Exception(f"simulated_cluster: {missing}", pytrace=False) from None
 
-    seed = _seed_of(request.node)
-    with Simulation(1 if seed is None else seed, virtual_time=seed is not None) as simulation:
-        yield simulation
+    if seed is None:
+        with closing(SteppedHarness()) as harness:
+            yield cast(MakeCluster, harness.make_cluster)
+    else:
+        with closing(Simulation(seed)) as simulation:
+            request.node.stash[_SIMULATION] = simulation
+            yield simulation.make_cluster

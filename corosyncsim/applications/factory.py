@@ -19,12 +19,14 @@ class MakeCluster(Protocol):
         seed: int | None = None,
         token: float = 1.0,
         wait_for_all: bool = False,
+        two_node: bool = False,
         **conditions: Any,
     ) -> SimulatedCluster:
         """Return a running cluster whose nodes have formed a ring.
 
         ``nodes`` is a count, or a sequence of node ids below 32. ``seed`` defaults to that of the test. ``token`` is the token
-        timeout in seconds. ``conditions`` are fields of ``corosyncsim.Conditions``, such as ``delay=0.02`` or ``loss=0.05``.
-        Raises TypeError for an unknown field, and RuntimeError if the ring does not form within a simulated minute.
+        timeout in seconds. ``wait_for_all`` and ``two_node`` are the quorum settings. ``conditions`` are fields of
+        ``corosyncsim.Conditions``, such as ``delay=0.02`` or ``loss=0.05``. Raises ValueError for an impossible value, TypeError
+        for an unknown field, and RuntimeError if the ring does not form within a simulated minute.
         """
         ...

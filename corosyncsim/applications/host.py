@@ -1,21 +1,26 @@
 """A simulated host, as replicas see it.
 
 State directories are real SQLite files below a temporary directory. A record reaches them only when it counts as synced. Until
-then it is in a model of the page cache, which outlives the process but not the host.
+then it is in a model of the page cache, which outlives the process but not the host. SQLite itself need not sync.
 """
 
 from __future__ import annotations
 
 import asyncio
+import errno
+import os
+import sqlite3
 from collections import deque
 from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from pathlib import Path
 from random import Random
-from typing import Final
+from typing import Any, Final
+from unittest.mock import patch
 
 from coroipc.handshake import Daemon
+from corosyncsim.applications.clocks import BEGINNING
 from corosyncsim.applications.loop import current
 from corosyncsim.applications.sandbox import Discarded
 from corosyncsim.kernel import Kernel
@@ -23,16 +28,14 @@ from libcpg.replication.host import Host, already_claimed
 from libcpg.replication.journal import Done, Record
 from libcpg.replication.storage import StateDirectory
 
-BEGINNING: Final = 1.8e9
-"""The time of day at which every simulation begins."""
 SYNC_SECONDS: Final = (0.001, 0.01)
 
 
 class SimulatedDisk:
     """One open state directory."""
 
-    def __init__(self, storage: StateDirectory, random: Random, wake: Callable[[], object]) -> None:
-        self.storage, self._random, self._wake = storage, random, wake
+    def __init__(self, storage: StateDirectory, host: SimulatedHost, wake: Callable[[], object]) -> None:
+        self.storage, self._host, self._wake = storage, host, wake
         self._loop = asyncio.get_running_loop()
         self._jobs: deque[tuple[Record, Done]] = deque()
         self._unsynced: list[Record] = []
@@ -58,17 +61,19 @@ class SimulatedDisk:
         self.storage.close()
 
     def _begin(self) -> None:
-        self._loop.call_later(self._random.uniform(*SYNC_SECONDS) if self._jobs[0][0].needs_sync else 0.0, self._finish)
+        self._loop.call_later(self._host.sync_time() if self._jobs[0][0].needs_sync else 0.0, self._finish)
 
     def _finish(self) -> None:
         record, done = self._jobs.popleft()
-        self._unsynced.append(record)
-        if record.needs_sync:
-            self._sync()
+        error = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC)) if self._host.disk_is_full else None
+        if error is None:
+            self._unsynced.append(record)
+            if record.needs_sync:
+                self._sync()
         if self._jobs:
             self._begin()
         self._idle.set()
-        done(None)
+        done(error)
         self._wake()
 
     def _sync(self) -> None:
@@ -76,7 +81,8 @@ class SimulatedDisk:
             self.storage.write(self._unsynced.pop(0))
 
     def _process_ended(self) -> None:
-        if self._jobs and self._random.random() < 0.5:  # The write in progress may have reached the page cache.
+        # The write in progress may have reached the page cache.
+        if self._jobs and not self._host.disk_is_full and self._host.random.random() < 0.5:
             self._unsynced.append(self._jobs[0][0])
 
 
@@ -85,7 +91,9 @@ class SimulatedHost(Host):
 
     def __init__(self, kernel: Kernel, random: Random, root: Callable[[], Path]) -> None:
         """``root`` returns the real directory that stands for the host's ``/``."""
-        self._kernel, self._random, self._root = kernel, random, root
+        self._kernel, self.random, self._root = kernel, random, root
+        self.paused = self.disk_is_full = False
+        self._slow_sync = self._slow_until = 0.0
         self._claims: dict[bytes, ExitStack] = {}
         self._disks: dict[tuple[str, bytes], SimulatedDisk] = {}
 
@@ -93,7 +101,7 @@ class SimulatedHost(Host):
         return BEGINNING + self._kernel.now
 
     def random_bytes(self, count: int) -> bytes:
-        return self._random.randbytes(count)
+        return self.random.randbytes(count)
 
     def scheduler(self) -> Callable[[Callable[[], object]], object]:
         return current.get().when_idle
@@ -112,11 +120,32 @@ class SimulatedHost(Host):
     ) -> SimulatedDisk:
         if (earlier := self._disks.pop((directory, group), None)) is not None:
             earlier.close(sync=True)
-        storage = StateDirectory(self._root() / directory.lstrip("/"), group, node, replicas)
-        disk = self._disks[directory, group] = SimulatedDisk(storage, self._random, wake)
+        with patch.object(sqlite3, "connect", partial(_connect_without_syncs, sqlite3.connect)):
+            storage = StateDirectory(self._root() / directory.lstrip("/"), group, node, replicas)
+        disk = self._disks[directory, group] = SimulatedDisk(storage, self, wake)
         return disk
+
+    def slow_down_disk(self, latency: float, seconds: float) -> None:
+        """Add ``latency`` to each sync, for the next ``seconds``."""
+        self._slow_sync, self._slow_until = latency, self._kernel.now + seconds
+
+    def sync_time(self) -> float:
+        """Return the seconds that a sync takes if it begins now."""
+        return self.random.uniform(*SYNC_SECONDS) + max(min(self._slow_sync, self._slow_until - self._kernel.now), 0.0)
 
     def lose_power(self) -> None:
         """Drop whatever is not synced. The processes must have ended."""
         while self._disks:
             self._disks.popitem()[1].close(sync=False)
+
+
+def _connect_without_syncs(connect: Callable[..., sqlite3.Connection], *arguments: Any, **options: Any) -> sqlite3.Connection:
+    """Open a database that never waits for the real disk, and ignores attempts to change that."""
+
+    def authorize(action: int, name: str | None, *unused: object) -> int:
+        return sqlite3.SQLITE_IGNORE if (action, name) == (sqlite3.SQLITE_PRAGMA, "synchronous") else sqlite3.SQLITE_OK
+
+    connection = connect(*arguments, **options)
+    connection.execute("PRAGMA synchronous = OFF")
+    connection.set_authorizer(authorize)
+    return connection

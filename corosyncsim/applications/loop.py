@@ -12,15 +12,19 @@ from __future__ import annotations
 
 import asyncio
 import sys
-import threading
-from collections import deque
+from collections import Counter, deque
 from collections.abc import AsyncGenerator, Callable, Coroutine
+from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from contextvars import Context, ContextVar, copy_context
 from functools import partial
+from itertools import count
+from random import Random
 from typing import Any, Final, NoReturn, TypeVar
+from zlib import crc32
 
-from corosyncsim.applications import sandbox
+from corosyncsim.applications import ordering, sandbox
+from corosyncsim.applications.workers import Pools
 from corosyncsim.kernel import Kernel
 
 T = TypeVar("T")
@@ -29,8 +33,10 @@ SLICE_ITERATIONS: Final = 100
 SHORTEST_PREEMPTION: Final = 0.001
 LONGEST_PREEMPTION: Final = 0.1
 """Between these seconds, a preemption lasts 1 % of the time that the process has been busy, so that an endless loop ends soon."""
-UNWIND_ATTEMPTS: Final = 100
-"""The most times that a coroutine may await again while it is being discarded."""
+CLOCK_READS_LIMIT: Final = 1_000_000
+"""The most times that a process may read a clock without waiting."""
+TEST_PID: Final = 1999
+"""The pid of the test itself. Those of its processes follow, and those of ``Cluster.program`` are lower."""
 
 current: Final[ContextVar[Incarnation]] = ContextVar("current")
 
@@ -42,9 +48,12 @@ class Finished(Exception):
 class Incarnation:
     """The tasks and callbacks of the test itself, or of one run of a process."""
 
-    def __init__(self, loop: Loop, name: str, enter: Callable[[], object] = lambda: None) -> None:
+    def __init__(self, loop: Loop, name: str, pid: int, enter: Callable[[], object] = lambda: None) -> None:
         """``enter`` sets further variables in each of its contexts."""
-        self.loop, self.name, self._enter = loop, name, enter
+        self.loop, self.name, self.pid, self._enter = loop, name, pid, enter
+        self.entropy = Random(f"entropy of {pid} in seed {loop.seed}")
+        self.pools = Pools(self, f"workers of {pid} in seed {loop.seed}")
+        self.hashed: Counter[str] = Counter()
         self.alive, self.paused = True, False
         self.tasks: dict[asyncio.Task[Any], None] = {}
         self.ready: deque[asyncio.Handle] = deque()
@@ -57,7 +66,7 @@ class Incarnation:
         self.resources = ExitStack()
         """What the operating system releases when the process ends."""
         self.on_exit: Callable[[], None] = lambda: None
-        """Called when its last task has ended, or on ``sys.exit``."""
+        """Called when its last task and worker have ended, or on ``sys.exit``."""
         self._deferred: list[asyncio.Handle] = []
         self._turn_due = False
         self._busy_since: float | None = None
@@ -66,8 +75,12 @@ class Incarnation:
     def enter(self) -> None:
         """Make the current context one of this process."""
         current.set(self)
-        sandbox.on_refusal.set(partial(self.loop.fail, who=self.name))
         self._enter()
+
+    def new_context(self) -> Context:
+        context = Context()
+        context.run(self.enter)
+        return context
 
     def wake(self) -> None:
         if not self._turn_due and self.alive:
@@ -87,18 +100,22 @@ class Incarnation:
         """Stop for good. The tasks are kept, because collecting them would run their ``finally`` blocks."""
         self.alive = False
         self.resources.close()
+        for pool in self.pools.all():
+            pool.release_idle_workers()
         for task in self.tasks:
             task.cancel()  # It never runs again, but a queue or lock that it shares must stop counting it as a waiter.
 
     def discard(self) -> None:
         """Unwind the remaining coroutines, rather than leave them to the garbage collector in the middle of a later test."""
-        context = Context()
-        context.run(self.enter)
+        for pool in self.pools.all():
+            with suppress(sandbox.SimulationError):
+                pool.discard()
+        context = self.new_context()
         context.run(sandbox.discarding.set, self is not self.loop.test)
         while self.tasks:
             coroutine: Any = self.tasks.popitem()[0].get_coro()
             with suppress(BaseException):
-                for _ in range(UNWIND_ATTEMPTS):
+                for _ in range(sandbox.UNWIND_ATTEMPTS):
                     context.run(coroutine.throw, sandbox.Discarded())
 
     def task_ended(self, task: asyncio.Task[Any]) -> None:
@@ -110,12 +127,15 @@ class Incarnation:
                 self.loop.failed_tasks.append((self.name, task))
         elif error is not None:  # Such as pytest's Failed, which no application expects.
             self.loop.fail(error, self.name)
-        if not self.tasks:
+        self.exit_if_done()
+
+    def exit_if_done(self) -> None:
+        if not self.tasks and not any(pool.busy for pool in self.pools.all()):
             self.on_exit()
 
     def _turn(self) -> None:
         loop = self.loop
-        loop.active = self
+        loop.active, loop.clock_reads = self, 0
         sys.set_asyncgen_hooks(firstiter=None, finalizer=self._close_generator)
         try:
             busy = self._run_slice()
@@ -125,8 +145,6 @@ class Incarnation:
                 loop.fail(exiting, self.name)
             self.on_exit()
         loop.active = loop.test
-        if loop.thread_started():
-            loop.fail(sandbox.SimulationError(sandbox.THREAD), self.name)
         if loop.finished:
             raise Finished
         if not busy:
@@ -156,9 +174,7 @@ class Incarnation:
 
     def _close_generator(self, generator: AsyncGenerator[Any, Any]) -> None:
         if self.alive:
-            context = Context()
-            context.run(self.enter)
-            self.loop.call_soon(lambda: self.loop.create_task(generator.aclose()), context=context)
+            self.loop.call_soon(lambda: self.loop.create_task(generator.aclose()), context=self.new_context())
 
 
 def _refusing(reason: str) -> Any:
@@ -171,8 +187,9 @@ def _refusing(reason: str) -> Any:
 class Loop(asyncio.BaseEventLoop):
     """The kernel drives this loop. The base class contributes only its tasks and futures."""
 
-    def __init__(self) -> None:
+    def __init__(self, seed: int) -> None:
         super().__init__()
+        self.seed, self.clock_reads = seed, 0
         self.set_debug(False)
         self.kernel = Kernel(0)
         """A placeholder, until the test creates its cluster."""
@@ -180,9 +197,10 @@ class Loop(asyncio.BaseEventLoop):
         self.failure: BaseException | None = None
         self.failed_tasks: list[tuple[str, asyncio.Task[Any]]] = []
         self.incarnations: list[Incarnation] = []
-        self.test = self.active = Incarnation(self, "the test")
-        self.thread_started: Callable[[], bool] = lambda: False
-        self._thread = threading.get_ident()
+        self.test = self.active = Incarnation(self, "the test", TEST_PID)
+        self._task_numbers = count(1)
+        self._timers: dict[float, list[tuple[Incarnation, asyncio.TimerHandle]]] = {}
+        """Timers that expire together are one action, since the kernel takes too many at an instant for an endless loop."""
 
     def fail(self, error: BaseException, who: str) -> None:
         """End the test with this exception, unless it has failed already."""
@@ -201,6 +219,20 @@ class Loop(asyncio.BaseEventLoop):
     def time(self) -> float:
         return self.kernel.now
 
+    def read_clock(self) -> float:
+        """Return the time to an application, unless it is waiting for that in a busy loop, which would never end."""
+        self.clock_reads += 1
+        if self.clock_reads > CLOCK_READS_LIMIT:
+            self.clock_reads = 0
+            sandbox.refuse(f"the clock was read {CLOCK_READS_LIMIT} times in a row; virtual time passes only in a sleep or await")
+        return self.kernel.now
+
+    def next_hash(self, kind: str) -> int:
+        """Return the hash for a new object. Each kind is counted apart, since Python versions differ in their internal tasks."""
+        owner = self.owner()
+        owner.hashed[kind] += 1
+        return crc32(f"{self.seed} {owner.pid} {kind} {owner.hashed[kind]}".encode())
+
     def is_running(self) -> bool:
         return asyncio._get_running_loop() is self
 
@@ -213,7 +245,7 @@ class Loop(asyncio.BaseEventLoop):
         return handle
 
     def call_soon_threadsafe(self, callback: Callable[..., object], *args: Any, context: Context | None = None) -> asyncio.Handle:  # type: ignore[override]
-        if threading.get_ident() != self._thread:
+        if sandbox.this_thread.loop is not self:
             self.fail(sandbox.SimulationError(sandbox.THREAD), "another thread")
             raise sandbox.SimulationError(sandbox.THREAD)
         return self.call_soon(callback, *args, context=context)
@@ -223,11 +255,26 @@ class Loop(asyncio.BaseEventLoop):
     ) -> asyncio.TimerHandle:
         context = copy_context() if context is None else context
         timer = asyncio.TimerHandle(when, callback, args, self, context)
-        self.kernel.at(when, self.owner(context).expire, timer)
+        if when not in self._timers:
+            self._timers[when] = []
+            self.kernel.at(when, self._expire, when)
+        self._timers[when].append((self.owner(context), timer))
         return timer
 
+    def _expire(self, when: float) -> None:
+        for owner, timer in self._timers.pop(when):
+            owner.expire(timer)
+
+    def create_future(self) -> asyncio.Future[Any]:
+        return ordering.Future(loop=self)
+
     def create_task(self, coro: Coroutine[Any, Any, T], **options: Any) -> asyncio.Task[T]:  # type: ignore[override]
-        task = super().create_task(coro, **options)
+        task: asyncio.Task[T]
+        if self.get_task_factory() is None:
+            options["name"] = options.get("name") or f"Task-{next(self._task_numbers)}"
+            task = ordering.Task(coro, loop=self, **options)
+        else:
+            task = super().create_task(coro, **options)
         task._log_destroy_pending = False  # type: ignore[attr-defined]
         context = options.get("context") or copy_context()
         owner = self.owner(context)
@@ -262,7 +309,14 @@ class Loop(asyncio.BaseEventLoop):
     def remove_signal_handler(self, sig: int) -> bool:
         return self.owner().signal_handlers.pop(sig, None) is not None
 
-    run_in_executor = _refusing(sandbox.THREAD)
+    def run_in_executor(self, executor: Executor | None, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
+        return asyncio.wrap_future(self.owner().pools.of(executor).submit(partial(func, *args)), loop=self)
+
+    def set_default_executor(self, executor: Any) -> None:
+        if not isinstance(executor, ThreadPoolExecutor):
+            raise TypeError("executor must be ThreadPoolExecutor instance")
+        self.owner().pools.default_executor = executor
+
     subprocess_exec = subprocess_shell = _refusing(sandbox.SUBPROCESS)
     add_writer = getaddrinfo = create_connection = create_server = create_datagram_endpoint = _refusing(sandbox.SOCKET)
     create_unix_connection = create_unix_server = connect_read_pipe = connect_write_pipe = _refusing(sandbox.SOCKET)

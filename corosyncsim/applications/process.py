@@ -5,17 +5,17 @@ from __future__ import annotations
 import asyncio
 import signal
 from collections.abc import Callable, Coroutine, Iterator
-from contextvars import Context
 from functools import partial
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from coroipc.system import System, current_system
 from corosyncsim.applications.channel import SimulatedClientTransport
+from corosyncsim.applications.host import SimulatedHost
 from corosyncsim.applications.loop import Incarnation, Loop
 from corosyncsim.applications.sandbox import SimulationError, refuse
 from corosyncsim.model.node import SimulatedNode
 from corosyncsim.services.services import Services
-from libcpg.replication.host import Host, current_host
+from libcpg.replication.host import current_host
 
 T = TypeVar("T")
 
@@ -28,7 +28,7 @@ class Placement(NamedTuple):
     """What a process runs on."""
 
     node: SimulatedNode
-    host: Host
+    host: SimulatedHost
     services: Services
     loop: Loop
     pids: Iterator[int]
@@ -42,7 +42,7 @@ class Process(Generic[T]):
     node: int
     """The id of its node."""
     pid: int
-    """The pid that the cluster sees. It changes with each restart."""
+    """The pid that the cluster sees, and that ``os.getpid`` returns in the process. It changes with each restart."""
 
     def __init__(self, placement: Placement, name: str, main: Callable[[], Coroutine[Any, Any, T]]) -> None:
         """Do not construct this directly; use ``SimulatedCluster.spawn``."""
@@ -109,13 +109,13 @@ class Process(Generic[T]):
             current_system.set(System(placement.loop.time, lambda: pid, refuse_blocking, connect))
             current_host.set(placement.host)
 
-        incarnation = self._incarnation = Incarnation(placement.loop, f"node {self.node} {self._name}[{pid}]", enter)
+        incarnation = self._incarnation = Incarnation(placement.loop, f"node {self.node} {self._name}[{pid}]", pid, enter)
         incarnation.on_exit = partial(self._end, "exits")
         self._ended = asyncio.Event()
-        context = Context()
-        context.run(incarnation.enter)
-        self._task = context.run(placement.loop.create_task, self._run(incarnation))
+        self._task = incarnation.new_context().run(placement.loop.create_task, self._run(incarnation))
         self._note("starts")
+        if placement.host.paused:
+            self.pause()
 
     async def _run(self, incarnation: Incarnation) -> T:
         try:

@@ -1,6 +1,7 @@
-"""Refuses the operations that would take simulated code outside the simulation.
+"""Tells simulated code from the rest of the program, and refuses the operations that would take it outside the simulation.
 
-Python reports these to audit hooks (PEP 578), so no module is patched. The hook acts only in the context of simulated code.
+Code is simulated while it runs in the simulation's thread, or in one of its workers. Other threads, such as pytest's, are not
+affected. Python reports most of these operations to audit hooks (PEP 578); only those of ``threading`` need a patch.
 """
 
 from __future__ import annotations
@@ -8,29 +9,48 @@ from __future__ import annotations
 import os
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cache
-from typing import Any, Final, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NoReturn
+from unittest.mock import patch
+
+if TYPE_CHECKING:
+    from corosyncsim.applications.loop import Loop
+    from corosyncsim.applications.workers import Worker
 
 SOCKET: Final = "a real socket cannot be simulated; pass the application a fake, such as an asyncio.Queue"
-THREAD: Final = "a thread or executor cannot be simulated; call the function directly, or use a task"
+THREAD: Final = "a thread of the application's own cannot be simulated; use asyncio.to_thread() or loop.run_in_executor()"
 SUBPROCESS: Final = "a subprocess cannot be simulated; use cluster.spawn(), or test on local_cluster"
+SIGNAL: Final = "a signal would reach a real process; use process.terminate(), kill() or pause()"
+BLOCKING_WAIT: Final = (
+    "a thread that blocks on the event loop or on another thread cannot be simulated; return from the function, "
+    "and await the result in a coroutine"
+)
+UNWIND_ATTEMPTS: Final = 100
+"""The most times that a coroutine or a worker may wait again while it is being discarded."""
 _REFUSED: Final = {
     **{f"socket.{call}": SOCKET for call in ("__new__", "bind", "connect", "sendto", "sendmsg", "getaddrinfo", "gethostbyname")},
     **dict.fromkeys(("_thread.start_new_thread", "_thread.start_joinable_thread"), THREAD),
     **dict.fromkeys(("subprocess.Popen", "os.fork", "os.forkpty", "os.system", "os.posix_spawn", "os.exec"), SUBPROCESS),
+    **dict.fromkeys(("os.kill", "os.killpg"), SIGNAL),
 }
 _FILE_CHANGES: Final = {
     "sqlite3.connect",
     *(f"os.{call}" for call in ("remove", "rename", "mkdir", "rmdir", "truncate", "link", "symlink")),
 }
 
-on_refusal: Final[ContextVar[Callable[[BaseException], None] | None]] = ContextVar("on_refusal", default=None)
-"""Set in simulated code. It fails the test, even if the application catches the error."""
+
+class _ThisThread(threading.local):
+    loop: Loop | None = None
+    """Set while the thread runs simulated code."""
+    worker: Worker | None = None
+
+
+this_thread: Final = _ThisThread()
 discarding: Final = ContextVar("discarding", default=False)
-"""Set while the coroutines of a dead process are unwound, when they must not change any file."""
+"""Set while the code of a dead process is unwound, when it must not change any file."""
 
 
 class SimulationError(RuntimeError):
@@ -38,48 +58,56 @@ class SimulationError(RuntimeError):
 
 
 class Discarded(BaseException):
-    """Unwinds the coroutines that are left when a test has ended."""
+    """Unwinds the coroutines and workers that are left when a test has ended."""
 
 
 def refuse(reason: str) -> NoReturn:
-    """Fail the test, and raise SimulationError."""
+    """Raise SimulationError, and fail the test even if the application catches it."""
     error = SimulationError(reason)
-    if (fail := on_refusal.get()) is not None:
-        fail(error)
+    if (loop := this_thread.loop) is not None:
+        loop.fail(error, loop.owner().name)
     raise error
 
 
-@cache
-def install() -> None:
-    """Add the audit hook, once. Python cannot remove it again."""
-    sys.addaudithook(_audit)
+@contextmanager
+def simulating(loop: Loop | None) -> Iterator[None]:
+    """Treat this thread's code as simulated by ``loop``, or as real if that is None."""
+    previous, this_thread.loop = this_thread.loop, loop
+    try:
+        yield
+    finally:
+        this_thread.loop = previous
 
 
 @contextmanager
-def watching_threads() -> Iterator[Callable[[], bool]]:
-    """Yield a function that returns whether a thread has started, for Python 3.11, which may not report that to audit hooks.
+def refusals() -> Iterator[None]:
+    """Put the refusals in force. Futures, events, queues and semaphores all block in ``Condition.wait``."""
+    start, wait = threading.Thread.start, threading.Condition.wait
 
-    Once ``Thread.start`` has returned, the thread is either still counted, or has called its profile function.
-    """
-    if sys.version_info >= (3, 12):
-        yield lambda: False
-        return
-    previous, before, started = threading.getprofile(), threading.active_count(), threading.Event()
+    def checked_start(thread: threading.Thread) -> None:
+        if this_thread.loop is not None:
+            refuse(THREAD)
+        start(thread)
 
-    def profile(*unused: object) -> None:
-        started.set()
-        sys.setprofile(previous)
+    def checked_wait(condition: threading.Condition, timeout: float | None = None) -> bool:
+        if this_thread.loop is not None and (timeout is None or timeout > 0):
+            refuse(BLOCKING_WAIT)
+        return wait(condition, timeout)
 
-    threading.setprofile(profile)
-    try:
-        yield lambda: threading.active_count() > before or started.is_set()
-    finally:
-        threading.setprofile(previous)
+    _add_audit_hook()
+    with patch.object(threading.Thread, "start", checked_start), patch.object(threading.Condition, "wait", checked_wait):
+        yield
+
+
+@cache
+def _add_audit_hook() -> None:
+    """Add the hook, once. Python cannot remove it again."""
+    sys.addaudithook(_audit)
 
 
 def _audit(event: str, arguments: tuple[Any, ...]) -> None:
     if event in _REFUSED:
-        if on_refusal.get() is not None:
+        if this_thread.loop is not None:
             refuse(_REFUSED[event])
     elif (event in _FILE_CHANGES or (event == "open" and arguments[2] & (os.O_WRONLY | os.O_RDWR))) and discarding.get():
         raise Discarded

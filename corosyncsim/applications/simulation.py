@@ -1,93 +1,111 @@
-"""Runs one test with one seed, and explains its failure."""
+"""The harness of an async test: it runs one seed on virtual time, and explains a failure."""
 
 from __future__ import annotations
 
 import asyncio
+import gc
 import logging
-import random
+import os
 import sys
+import threading
 import traceback
-from collections.abc import Callable, Coroutine, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
 from contextvars import copy_context
 from functools import partial
 from typing import Any, Final, NoReturn, TypeVar
 
 from coroipc.system import System, current_system
 from corosyncsim.applications import sandbox
+from corosyncsim.applications.anyio_support import adapted_anyio
+from corosyncsim.applications.clocks import virtual_clocks
 from corosyncsim.applications.cluster import SimulatedCluster
 from corosyncsim.applications.factory import MakeCluster
+from corosyncsim.applications.forming import plan_for
+from corosyncsim.applications.identity import seeded
 from corosyncsim.applications.loop import Finished, Loop, current
+from corosyncsim.applications.ordering import seeded_hashes
 from corosyncsim.applications.process import refuse_blocking
-from corosyncsim.network import Conditions
-from corosyncsim.plan.faults import IDLE, Plan
-from corosyncsim.plan.options import Options
-from corosyncsim.run import violations_of
-from corosyncsim.scenarios.scenario import CONSENSUS_FACTOR
+from corosyncsim.applications.replay import divergence
 from libcpg.replication.host import Host, current_host
 
 T = TypeVar("T")
 
 TIME_LIMIT: Final = 600.0
 """Default virtual seconds after which a test counts as stuck."""
+COLLECTION_INTERVAL: Final = 1.0
+"""Virtual seconds between garbage collections."""
+_running: Final = threading.Lock()
 
 
 def simulate(test: Callable[[MakeCluster], Coroutine[Any, Any, T]], *, seed: int = 1, time_limit: float = TIME_LIMIT) -> T:
     """Run an async function on virtual time and return its result. Its argument is the factory of ``simulated_cluster``.
 
     Raises the first exception of the test or of a process, with the seed and the log as a note. Raises SimulationError if the
-    test is still running after ``time_limit`` virtual seconds.
+    test is still running after ``time_limit`` virtual seconds. A test that fails is run a second time, and a further note
+    reports any difference.
     """
     replay = f"corosyncsim.simulate({getattr(test, '__name__', 'test')}, seed={seed}, time_limit={time_limit:g})"
-    with Simulation(seed, virtual_time=True) as simulation:
-        return simulation.run(partial(test, simulation), replay, time_limit)
+
+    def run(simulation: Simulation) -> T:
+        with closing(simulation):
+            return simulation.run(partial(test, simulation.make_cluster), replay, time_limit)
+
+    first = Simulation(seed)
+    try:
+        return run(first)
+    except BaseException as error:
+        if not first.is_worth_repeating:
+            raise
+        failure = error
+    notes = list(failure.__notes__)  # The second run may raise the same object.
+    second = Simulation(seed)
+    try:
+        run(second)
+    except BaseException:
+        if not second.is_worth_repeating:
+            raise
+    failure.__notes__ = [*notes, *filter(None, [divergence(seed, first.history, second.history)])]
+    raise failure
 
 
-class Simulation(ExitStack):
-    """A ``MakeCluster``. Exiting it removes the hosts' files or, without ``virtual_time``, checks the ring's guarantees.
+class Simulation:
+    """One run of one seed.
 
-    Those checks would slow an application's test by a third, and say nothing about the application.
+    It does not check the ring's guarantees. That would slow the test by a third, and say nothing about the application.
     """
 
-    def __init__(self, seed: int, *, virtual_time: bool) -> None:
-        super().__init__()
-        self._seed = seed
-        self._clusters: list[SimulatedCluster] = []
-        self._loop = Loop() if virtual_time else None
-        self.callback(self._check_properties if self._loop is None else self._loop.close)
+    def __init__(self, seed: int) -> None:
+        self._seed, self._loop = seed, Loop(seed)
+        self._cluster: SimulatedCluster | None = None
+        self._failure: BaseException | None = None
+        self._outcome = "the test did not start"
 
-    def __call__(
-        self,
-        nodes: int | Sequence[int] = 3,
-        *,
-        seed: int | None = None,
-        token: float = 1.0,
-        wait_for_all: bool = False,
-        **conditions: Any,
-    ) -> SimulatedCluster:
-        if self._loop is not None and (self._clusters or self._loop.kernel.now or self._loop.kernel.pending):
+    @property
+    def history(self) -> list[str]:
+        """The log and the outcome, which two runs of a seed have in common."""
+        return [*self._log(), self._outcome, f"the run took {self._loop.kernel.actions} steps, until {self._loop.time()!r} s"]
+
+    @property
+    def is_worth_repeating(self) -> bool:
+        """Whether the run has failed, other than by Ctrl-C, or by a skip or timeout of pytest."""
+        failure = self._failure
+        if type(failure).__name__ == "Failed":  # It is from pytest.fail(), which pytest-timeout also calls.
+            return not str(failure).startswith("Timeout")
+        return isinstance(failure, Exception | BaseExceptionGroup | asyncio.CancelledError | SystemExit)
+
+    def make_cluster(self, *arguments: Any, **options: Any) -> SimulatedCluster:
+        """See ``MakeCluster``."""
+        if self._cluster is not None or self._loop.kernel.now or self._loop.kernel.pending:
             raise sandbox.SimulationError("a test on virtual time has one cluster, which it must create before it sets any timer")
-        node_ids = tuple(range(1, nodes + 1)) if isinstance(nodes, int) else tuple(sorted(nodes))
-        milliseconds = round(token * 1000)
-        timeouts = {"token": milliseconds, "token_coefficient": 1, "join": 50, "merge": 200}
-        timeouts["consensus"] = round(CONSENSUS_FACTOR * milliseconds)
-        seed, options = self._seed if seed is None else seed, Options(wait_for_all=wait_for_all)
-        plan = Plan(seed, node_ids, timeouts, Conditions(**conditions), IDLE, False, (), 0.0, options)
-        cluster = SimulatedCluster(plan, checks_packets=self._loop is None)
-        self._clusters.append(cluster)
-        cluster.start()
-        if not cluster.run_until(lambda: not cluster.still_apart(), 60.0):
-            raise RuntimeError(f"the nodes did not form a ring: {'; '.join(cluster.still_apart())}")
-        if self._loop is not None:
-            cluster._attach(self._loop, self)
-        return cluster
+        self._cluster = SimulatedCluster(plan_for(self._seed, *arguments, **options), self._loop)
+        return self._cluster
 
     def run(self, test: Callable[[], Coroutine[Any, Any, T]], replay: str, time_limit: float = TIME_LIMIT) -> T:
         """Run the test, and end its processes. ``replay`` tells the user how to repeat a failure."""
+        if not time_limit > 0:
+            raise ValueError(f"time_limit: expected virtual seconds above 0, got {time_limit!r}")
         loop = self._loop
-        assert loop is not None
-        if asyncio._get_running_loop() is not None:
-            raise sandbox.SimulationError("a simulation cannot start inside a running event loop; start it from a plain function")
 
         async def main() -> T:
             current_system.set(System(loop.time, before_blocking=refuse_blocking, connect=_NoHost().claim))
@@ -100,7 +118,7 @@ class Simulation(ExitStack):
             finally:
                 loop.finished = True
 
-        with self._environment(loop), sandbox.watching_threads() as loop.thread_started:
+        with self._environment():
             context = copy_context()
             context.run(loop.test.enter)
             task = context.run(loop.create_task, main())
@@ -110,54 +128,108 @@ class Simulation(ExitStack):
                 loop.fail(error, "the simulator")
             if not loop.finished:
                 loop.fail(_stuck(task, time_limit), "the simulator")
-            failure = _failure(loop)
+            failure = self._failure = _failure(loop)
         if failure is None:
+            self._outcome = "the test passed"
             return task.result()
-        failure.add_note("\n".join(["log in virtual time:", *(line for cluster in self._clusters for line in cluster.log())]))
+        self._outcome = f"the test failed with {failure!r}"
+        failure.add_note("\n".join(["log in virtual time:", *self._log()]))
+        if not os.environ.get("PYTHONHASHSEED", "").isdecimal():
+            failure.add_note("PYTHONHASHSEED is not set, so each process has its own order for a set of strings")
         failure.add_note(f"seed {self._seed} failed; replay it with: {replay}")
         raise failure
 
+    def close(self) -> None:
+        """Remove the hosts' files."""
+        if self._cluster is not None:
+            self._cluster._close()
+        self._loop.close()
+
+    def _log(self) -> list[str]:
+        return [] if self._cluster is None else self._cluster.log()
+
+    def _note(self, who: str, what: str) -> None:
+        if self._cluster is not None:
+            self._cluster._note(who, what)
+
     @contextmanager
-    def _environment(self, loop: Loop) -> Iterator[None]:
-        """Make the loop the running one, seed the ``random`` module, and capture the log."""
-        sandbox.install()
-        root, handler = logging.getLogger(), _Capture(self._clusters)
-        level, disabled, state, hooks = root.level, root.manager.disable, random.getstate(), sys.get_asyncgen_hooks()
-        root.addHandler(handler)
-        root.setLevel(min(level, logging.INFO))
-        random.seed(self._seed)
-        asyncio._set_running_loop(loop)
-        try:
+    def _environment(self) -> Iterator[None]:
+        """Replace all that differs between runs, and restore it afterwards."""
+        if asyncio._get_running_loop() is not None:
+            raise sandbox.SimulationError("a simulation cannot start inside a running event loop; start it from a plain function")
+        if not _running.acquire(blocking=False):
+            raise sandbox.SimulationError("another thread is running a simulation; run seeds in parallel as separate processes")
+        with ExitStack() as stack:
+            stack.callback(_running.release)
+            for part in (
+                _manual_collection(),
+                _captured_log(self._note),
+                adapted_anyio(self._loop),
+                virtual_clocks(),
+                seeded(self._seed),
+                seeded_hashes(),
+                sandbox.refusals(),
+                sandbox.simulating(self._loop),
+                _running_loop(self._loop),
+            ):
+                stack.enter_context(part)
             yield
-        finally:
-            loop.finished = True
+
+
+@contextmanager
+def _running_loop(loop: Loop) -> Iterator[None]:
+    disabled, hooks = logging.root.manager.disable, sys.get_asyncgen_hooks()
+    asyncio._set_running_loop(loop)
+    try:
+        yield
+    finally:
+        loop.finished = True
+        try:
             for incarnation in loop.incarnations:
                 incarnation.end()
             logging.disable()
             for incarnation in loop.incarnations:
                 incarnation.discard()
+        finally:
             logging.disable(disabled)
             asyncio._set_running_loop(None)
             sys.set_asyncgen_hooks(*hooks)
-            random.setstate(state)
-            root.setLevel(level)
-            root.removeHandler(handler)
 
-    def _check_properties(self) -> None:
-        for cluster in self._clusters:
-            violations = violations_of(cluster)
-            assert not violations, "\n".join(map(str, violations))
+
+@contextmanager
+def _manual_collection() -> Iterator[None]:
+    """Leave garbage collection to ``_advance``. Python's own timing depends on what ran before, and finalizers can act."""
+    was_enabled = gc.isenabled()
+    gc.collect(0)
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
+@contextmanager
+def _captured_log(note: Callable[[str, str], None]) -> Iterator[None]:
+    root, handler, level = logging.root, _Capture(note), logging.root.level
+    root.addHandler(handler)
+    root.setLevel(min(level, logging.INFO))
+    try:
+        yield
+    finally:
+        root.setLevel(level)
+        root.removeHandler(handler)
 
 
 class _Capture(logging.Handler):
-    def __init__(self, clusters: list[SimulatedCluster]) -> None:
+    def __init__(self, note: Callable[[str, str], None]) -> None:
         super().__init__()
-        self._clusters = clusters
+        self._note = note
         self.setFormatter(logging.Formatter("%(levelname)s %(message)s"))
 
     def emit(self, record: logging.LogRecord) -> None:
-        if self._clusters and (incarnation := current.get(None)) is not None:
-            self._clusters[0]._note(incarnation.name, self.format(record))
+        if (incarnation := current.get(None)) is not None:
+            self._note(incarnation.name, self.format(record))
 
 
 class _NoHost(Host):
@@ -168,7 +240,9 @@ class _NoHost(Host):
 def _advance(loop: Loop, time_limit: float) -> None:
     with suppress(Finished):
         loop.kernel.run_until(0.0)  # If the test creates its cluster now, that cluster's kernel takes over.
-        loop.kernel.run_until(time_limit)
+        while loop.kernel.pending and loop.time() < time_limit:
+            loop.kernel.run_until(min(max(loop.time() + COLLECTION_INTERVAL, loop.kernel.next_time), time_limit))
+            gc.collect(0)
 
 
 def _stuck(task: asyncio.Task[Any], time_limit: float) -> sandbox.SimulationError:

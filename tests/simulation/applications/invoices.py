@@ -5,18 +5,17 @@ from contextlib import suppress
 
 import pytest
 
-from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, LockLost, NotApplied, OutcomeUnknown
+from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, LockLost
 
 
 async def issue_invoices(issued):
     async with AsyncReplicatedDictionary("billing", [1, 2, 3], create=True, state_directory="/var/lib/billing") as billing:
         lock = AsyncLock(billing, "invoices")
         while True:
-            with suppress(LockLost, NotApplied, OutcomeUnknown):
+            with suppress(LockLost):
                 async with lock:
-                    number = int(await billing.get("last") or 0) + 1
+                    number = len(issued) + 1
                     await asyncio.sleep(1)  # Render the invoice.
-                    await billing.set("last", b"%d" % number)
                     issued.append(number)
 
 

@@ -10,7 +10,8 @@ import socket
 import subprocess
 import sys
 import threading
-from concurrent.futures import ThreadPoolExecutor
+import time
+from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
@@ -20,6 +21,7 @@ from corosyncsim import SimulationError, simulate
 from libcpg.replication import ReplicatedDictionary
 
 simulation = pytest.mark.simulation
+REAL_PID = os.getpid()
 
 
 def now():
@@ -286,7 +288,10 @@ REFUSED = {
     "server": (lambda: asyncio.start_server(print, "127.0.0.1", 0), "real socket"),
     "reader": (lambda: asyncio.get_running_loop().add_reader(0, print), "real socket"),
     "thread": (lambda: threading.Thread(target=int).start(), "thread"),
-    "to_thread": (lambda: asyncio.to_thread(int), "thread"),
+    "process pool": (lambda: asyncio.get_running_loop().run_in_executor(Executor(), int), "use a ThreadPoolExecutor"),
+    "sleep": (lambda: time.sleep(1), "await asyncio.sleep"),
+    "blocking wait": (lambda: threading.Event().wait(1), "blocks on the event loop"),
+    "signal": (lambda: os.kill(REAL_PID, 0), "process.terminate"),
     "executor": (lambda: ThreadPoolExecutor().submit(int), "thread"),
     "subprocess": (lambda: subprocess.run(["true"], check=True), "subprocess"),
     "asyncio subprocess": (lambda: asyncio.create_subprocess_exec("true"), "subprocess"),

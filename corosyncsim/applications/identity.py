@@ -1,0 +1,63 @@
+"""Gives each simulated process its own pid, and random numbers that follow the seed.
+
+``uuid4``, ``secrets`` and ``SystemRandom`` all read ``os.urandom``. State that outlives the run gets real values: a module's
+globals while it is imported, and the names of temporary files. It would otherwise draw numbers in one run and not in the next.
+"""
+
+from __future__ import annotations
+
+import _random
+import os
+import random
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from types import FrameType
+from typing import Any, Final
+from unittest.mock import patch
+
+from corosyncsim import kernel
+from corosyncsim.applications.loop import Loop
+from corosyncsim.applications.redirect import redirected
+from corosyncsim.applications.sandbox import this_thread
+
+_OUTLIVE_THE_RUN: Final = ("importlib._bootstrap", "_frozen_importlib", "tempfile")
+_DETECT_FORKS: Final = ("coroipc.", "libcpg.")
+"""These compare pids to detect a fork, and would take the test's look at a process's replica for one."""
+
+
+def _outlives_the_run() -> bool:
+    frame: FrameType | None = sys._getframe(1)
+    while frame is not None and (module := frame.f_globals.get("__name__")) != kernel.__name__:
+        if module in _OUTLIVE_THE_RUN:
+            return True
+        frame = frame.f_back
+    return False
+
+
+def _getpid(loop: Loop, real: Callable[[], int]) -> int:
+    caller = sys._getframe(2).f_globals.get("__name__", "")
+    return real() if caller.startswith(_DETECT_FORKS) or _outlives_the_run() else loop.owner().pid
+
+
+def _urandom(loop: Loop, real: Callable[..., bytes], size: int, flags: int = 0) -> bytes:
+    return real(size) if _outlives_the_run() else loop.owner().entropy.randbytes(size)
+
+
+@contextmanager
+def seeded(seed: int) -> Iterator[None]:
+    """Seed the ``random`` module, and redirect the operating system's random numbers and the pid."""
+    real_seed = _random.Random.seed
+
+    def seed_generator(generator: _random.Random, value: Any = None) -> None:
+        """``Random()`` reads the operating system's entropy in C."""
+        real_seed(generator, int.from_bytes(os.urandom(16)) if value is None and this_thread.loop is not None else value)
+
+    with ExitStack() as stack:
+        stack.callback(random.setstate, random.getstate())
+        random.seed(seed)
+        stack.enter_context(patch.object(_random.Random, "seed", seed_generator))
+        stack.enter_context(redirected(os, "getpid", _getpid))
+        for name in {"urandom", "getrandom"} & vars(os).keys():  # Some builds of Python lack the second.
+            stack.enter_context(redirected(os, name, _urandom))
+        yield
