@@ -18,6 +18,8 @@ from corosynclab.waiting import wait_until
 _CHUNK: Final = 65536
 TAIL_BYTES: Final = 65536
 """How much of a program's output is searched for its last lines."""
+OUTPUT_LIMIT: Final = 64 << 20
+"""The most bytes of each stream that are kept until the test reads them."""
 
 
 class Program:
@@ -73,11 +75,12 @@ def _kill(pids: set[int]) -> set[int]:
 class _Relay:
     """Drains a program's pipe into a file, and feeds ``stream`` from that file as fast as the test reads it.
 
-    The program thus never blocks, and ``stream`` is still a pipe, which ``select`` and ``communicate`` need.
+    The program thus never blocks, and ``stream`` is still a pipe, which ``select`` and ``communicate`` need. The file is a
+    ring of ``OUTPUT_LIMIT`` bytes. A test that falls further behind reads a line that says how much it has missed.
     """
 
     def __init__(self, stream: IO[str], path: Path) -> None:
-        self._path = path
+        self._path, self._stored = path, 0
         file, source = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600), os.dup(stream.fileno())
         reader, sink = os.pipe()
         os.dup2(reader, stream.fileno(), inheritable=False)
@@ -88,9 +91,9 @@ class _Relay:
         self._thread.start()
 
     def tail(self, lines: int) -> list[str]:
+        end = self._stored
         with self._path.open("rb") as file:
-            file.seek(max(self._path.stat().st_size - TAIL_BYTES, 0))
-            return file.read(TAIL_BYTES).decode(errors="replace").splitlines()[-lines:]
+            return _read_ring(file.fileno(), max(end - TAIL_BYTES, 0), end).decode(errors="replace").splitlines()[-lines:]
 
     def close(self) -> None:
         os.eventfd_write(self._stop, 1)
@@ -98,10 +101,10 @@ class _Relay:
         os.close(self._stop)
 
     def _run(self, source: int, file: int, sink: int) -> None:
-        stored = passed = 0
+        passed = 0
         at_end = False
         try:
-            while (has_backlog := passed < stored) or not at_end:
+            while (has_backlog := passed < self._stored) or not at_end:
                 poll = select.poll()
                 poll.register(self._stop, select.POLLIN)
                 if not at_end:
@@ -112,12 +115,28 @@ class _Relay:
                 if self._stop in ready:
                     return
                 if source in ready:
-                    data = os.read(source, _CHUNK)
-                    stored, at_end = stored + os.write(file, data), not data
+                    offset = self._stored % OUTPUT_LIMIT
+                    data = os.read(source, min(_CHUNK, OUTPUT_LIMIT - offset))
+                    self._stored, at_end = self._stored + os.pwrite(file, data, offset), not data
                 if sink in ready:
-                    passed += os.write(sink, os.pread(file, _CHUNK, passed))
+                    passed = self._pass_on(file, sink, passed)
         except BrokenPipeError:
             pass  # The test has closed its end, so close the program's too.
         finally:
             for descriptor in (source, file, sink):
                 os.close(descriptor)
+
+    def _pass_on(self, file: int, sink: int, passed: int) -> int:
+        """Write to the test's pipe from this position of the output, and return the next one."""
+        if self._stored - passed <= OUTPUT_LIMIT:
+            return passed + os.write(sink, _read_ring(file, passed, min(passed + _CHUNK, self._stored)))
+        resumed = self._stored - OUTPUT_LIMIT // 2
+        resumed += _read_ring(file, resumed, resumed + _CHUNK).find(b"\n") + 1
+        os.write(sink, b"\n[corosynclab: %d bytes of unread output were dropped]\n" % (resumed - passed))
+        return resumed
+
+
+def _read_ring(file: int, start: int, end: int) -> bytes:
+    offset = start % OUTPUT_LIMIT
+    data = os.pread(file, min(end - start, OUTPUT_LIMIT - offset), offset)
+    return data + os.pread(file, end - start - len(data), 0)

@@ -21,6 +21,8 @@ from corosynclab.workers import in_parallel, interrupt_once
 
 CHECKOUT: Final = Path(__file__).parents[1]
 FAILED, CANNOT_START, INTERRUPTED = 1, 2, 130
+SEEDS_LIMIT: Final = 100_000
+"""The most seeds of one campaign, whose cases are all drawn before it starts."""
 STATUSES: Final = "Exit status: 0 if the campaign passed, 1 if it failed, 2 if it could not start, 130 if it was interrupted."
 
 
@@ -96,6 +98,10 @@ def add_build_option(to: argparse.ArgumentParser) -> None:
 
 
 def seeds(firsts: Sequence[int], count: int) -> list[int]:
+    """Return ``count`` consecutive seeds from each of ``firsts``. Exit with a message if they are too many."""
+    if len(firsts) * count > SEEDS_LIMIT:
+        print(f"error: expected at most {SEEDS_LIMIT} seeds, got {len(firsts) * count}", file=sys.stderr)
+        sys.exit(CANNOT_START)
     return sorted({first + offset for first in firsts for offset in range(count)})
 
 
