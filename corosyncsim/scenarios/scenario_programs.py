@@ -15,12 +15,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final
 
+from coroipc.errors import CorosyncError
 from corosyncsim.cluster import Cluster
 from corosyncsim.record.journal import ClientJournal
 from corosyncsim.scenarios.scenario import BadScenario, Command
 from corosyncsim.services.member import Member
 from libcpg.messages import Address, ConfigurationChange, Deliver, Guarantee
-from libcpg.session import Event
+from libcpg.session import Event, group_name
 
 PROGRAM_VERBS: Final = frozenset({"join", "say", "say-safe", "quit", "die"})
 """Commands whose first argument is a client's name."""
@@ -80,6 +81,10 @@ class NamedPrograms:
 
     def _join(self, cluster: Cluster, command: Command) -> list[str]:
         name, group = _words(command, "a program and a group")
+        try:
+            group_name(group)
+        except CorosyncError as error:
+            raise BadScenario(f"{command}: {error}") from error
         self._called(command, name).join(group)
         return []
 
