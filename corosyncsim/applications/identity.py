@@ -6,12 +6,12 @@ globals while it is imported, and the names of temporary files. It would otherwi
 
 from __future__ import annotations
 
-import _random
 import os
 import random
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from types import FrameType
 from typing import Any, Final
 from unittest.mock import patch
@@ -47,16 +47,17 @@ def _urandom(loop: Loop, real: Callable[..., bytes], size: int, flags: int = 0) 
 @contextmanager
 def seeded(seed: int) -> Iterator[None]:
     """Seed the ``random`` module, and redirect the operating system's random numbers and the pid."""
-    real_seed = _random.Random.seed
+    real_seed = random.Random.seed
 
-    def seed_generator(generator: _random.Random, value: Any = None) -> None:
-        """``Random()`` reads the operating system's entropy in C."""
-        real_seed(generator, int.from_bytes(os.urandom(16)) if value is None and this_thread.loop is not None else value)
+    def seed_generator(generator: random.Random, a: Any = None, version: int = 2) -> None:
+        """Without a seed, ``Random`` would read the operating system's entropy in C."""
+        real_seed(generator, os.urandom(16) if a is None and this_thread.loop is not None else a, version)
 
     with ExitStack() as stack:
         stack.callback(random.setstate, random.getstate())
         random.seed(seed)
-        stack.enter_context(patch.object(_random.Random, "seed", seed_generator))
+        stack.enter_context(patch.object(random.Random, "seed", seed_generator))
+        stack.enter_context(patch.object(random, "seed", partial(seed_generator, vars(random)["_inst"])))
         stack.enter_context(redirected(os, "getpid", _getpid))
         for name in {"urandom", "getrandom"} & vars(os).keys():  # Some builds of Python lack the second.
             stack.enter_context(redirected(os, name, _urandom))

@@ -107,9 +107,7 @@ class Worker:
         frames = list(traceback.walk_stack(sys._current_frames()[self._thread.ident]))
         if used == before and not any(frame.f_globals.get("__name__") == "bdb" for frame, _ in frames):  # Unless in a debugger.
             where = "".join(traceback.StackSummary.extract(reversed(frames)).format()[-5:]).rstrip()
-            sandbox.refuse(
-                f"{sandbox.BLOCKING_WAIT}. A worker has waited for {BLOCKED_SECONDS:g} real seconds at:\n{where}"
-            )
+            sandbox.refuse(f"{sandbox.BLOCKING_WAIT}. A worker has waited for {BLOCKED_SECONDS:g} real seconds at:\n{where}")
         return used
 
 

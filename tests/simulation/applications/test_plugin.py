@@ -6,6 +6,7 @@ import shlex
 import subprocess
 import sys
 from pathlib import Path
+from textwrap import indent
 
 import pytest
 
@@ -15,7 +16,48 @@ HERE = Path(__file__).parent
 EXAMPLE = (HERE / "invoices.py").read_text()
 WARNINGS = ("-Werror", "-Wignore:The configuration option")  # pytest-asyncio asks for a setting of its own.
 FIX = """
-await billing.set("last", b"%d" % number, lock=lock)
+async with lock as token:
+    tokens.add(token)
+    number = len(issued) + 1
+    await asyncio.sleep(1)  # Render the invoice.
+    if token == max(tokens):
+        issued.append(number)
+"""
+FAILS_TWICE = """
+import asyncio, itertools, logging, pytest
+
+runs = itertools.count()
+
+@pytest.fixture
+def events():
+    return []
+
+class TestSame:
+    @pytest.mark.simulation
+    async def test_with_new_fixtures(self, simulated_cluster, events, tmp_path):
+        simulated_cluster(1)
+        events.append(vars(self).setdefault("calls", []))
+        self.calls.append(1)
+        logging.info("%s in %s", events, tmp_path)
+        assert [object() for _ in range(9)] == []
+
+@pytest.mark.simulation
+async def test_differs(simulated_cluster):
+    pytest.fail(f"run {next(runs)}")
+"""
+REAL_TIME = """
+import asyncio, pytest
+
+@pytest.mark.timeout(60)
+@pytest.mark.simulation(time_limit=1e6)
+async def test_long_in_virtual_time(simulated_cluster):
+    await asyncio.sleep(99999)
+
+@pytest.mark.timeout(1)
+@pytest.mark.simulation
+async def test_long_in_real_time(simulated_cluster):
+    for _ in range(10**10):
+        pass
 """
 BESIDE_PYTEST_ASYNCIO = """
 import asyncio, pytest
@@ -59,7 +101,8 @@ def test_seed_finds_the_mistake_and_the_printed_command_repeats_it(tmp_path):
     output = run_pytest(tmp_path, EXAMPLE, "-x", "-pno:asyncio")
     assert "assert len(set(issued)) == len(issued)" in output
     replay = re.search(r"seed \d+ failed; replay it with: pytest (.*)", output)
-    assert replay[0] in (HERE.parents[2] / "docs/howto/testing.md").read_text()
+    assert re.sub(r"\d+", "2", replay[0]) in (HERE.parents[2] / "docs/howto/testing.md").read_text()
+    assert "does not replay" not in output
     repeated = run_pytest(tmp_path, EXAMPLE, *shlex.split(replay[1]))
     assert "\n1 failed in" in repeated
     assert notes(repeated) == notes(output)
@@ -73,8 +116,38 @@ def test_the_test_in_the_readme_finds_the_mistake(tmp_path):
     assert "replay it with" in output
 
 
-def test_fix_passes(tmp_path):
-    assert "\n10 passed" in run_pytest(tmp_path, EXAMPLE.replace(FIX.strip().replace(", lock=lock", ""), FIX.strip()))
+def test_mistake_shows_in_many_seeds_and_its_fix_in_none(tmp_path):
+    assert run_pytest(tmp_path, EXAMPLE, "--tb=no").count("FAILED") >= 3
+    fixed = re.sub(r"(?s)\n +async with lock:.*?append\(number\)\n", indent(FIX, " " * 16), EXAMPLE)
+    for old, new in (
+        ("s(issued)", "s(issued, tokens)"),
+        ("s, issued)", "s, issued, tokens)"),
+        ("d = []", "d, tokens = [], set()"),
+    ):
+        fixed = fixed.replace(old, new)
+    assert "\n10 passed" in run_pytest(tmp_path, fixed)
+
+
+@pytest.mark.parametrize("workers", ["-n0", "-n1"])
+def test_failing_seed_runs_again_with_new_fixtures(tmp_path, workers):
+    output = run_pytest(tmp_path, FAILS_TWICE, workers)
+    assert "\n2 failed in" in output
+    assert output.count("does not replay") == 1
+    assert "second: the test failed with run 1" in output
+
+
+def test_pytest_keeps_real_time(tmp_path):
+    output = run_pytest(tmp_path, REAL_TIME, "--durations=1")
+    assert "\n1 failed, 1 passed in" in output
+    assert re.search(r"^\d\.\d+s call .*test_long_in_real_time", output, re.MULTILINE)
+    assert "does not replay" not in output
+
+
+def test_only_a_simulation_needs_time_machine(tmp_path):
+    (tmp_path / "conftest.py").write_text("import sys\nsys.modules['time_machine'] = None")
+    output = run_pytest(tmp_path, OWN_MARKER + "async def test_async(simulated_cluster): pass", "-pno:time_machine")
+    assert "\n2 passed, 1 error" in output
+    assert "the Python package time_machine is not installed" in output
 
 
 @pytest.mark.parametrize("mode", ["strict", "auto"])
@@ -87,6 +160,7 @@ def test_pytest_asyncio_keeps_its_tests_and_leaves_ours(tmp_path, mode):
     ("arguments", "function", "message"),
     [
         ("seeds=0", "async def test(simulated_cluster)", "expected a count of at least 1"),
+        ("seeds=10**8", "async def test(simulated_cluster)", "at most 100000, got 100000000"),
         ("seed=3", "async def test(simulated_cluster)", "got the arguments ['seed']"),
         ("seeds=2", "def test(simulated_cluster)", "needs an async def test"),
         ("seeds=2", "async def test()", "uses the fixture simulated_cluster"),

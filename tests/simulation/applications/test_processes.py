@@ -19,6 +19,7 @@ import pytest
 import libcpg
 from corosyncsim import SimulationError, simulate
 from libcpg.replication import ReplicatedDictionary
+from tests.simulation.applications.running import run_process
 
 simulation = pytest.mark.simulation
 REAL_PID = os.getpid()
@@ -36,13 +37,6 @@ async def tick(ticks):
     while True:
         ticks.append(now())
         await asyncio.sleep(1)
-
-
-def run_process(main, **options):
-    async def test(make):
-        return await make(1).spawn(1, main).wait()
-
-    return simulate(test, **options)
 
 
 def test_timeouts_task_groups_and_queues_run_on_virtual_time():
