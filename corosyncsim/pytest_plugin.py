@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 
 SEEDS_LIMIT: Final = 100_000
 """The most seeds of one test. pytest keeps an item for each in memory."""
-_SIMULATION: Final = pytest.StashKey["Simulation"]()
+_SIMULATION: Final = "_corosyncsim_simulation"
+"""The attribute of an item that has its harness. The plugin must also load in a pytest that is too old to have a stash."""
 _USAGE = "@pytest.mark.simulation(seeds=1, time_limit=600)"
 _KEYWORDS = {"seeds", "time_limit"}
 
@@ -79,11 +80,10 @@ def pytest_pyfunc_call(pyfuncitem: Any) -> bool | None:
     arguments = {name: pyfuncitem.funcargs[name] for name in pyfuncitem._fixtureinfo.argnames}
     replay = shlex.join(["pytest", pyfuncitem.config.cwd_relative_nodeid(pyfuncitem.nodeid), f"--corosyncsim-replay={seed}"])
     options = {name: value for name, value in pyfuncitem.get_closest_marker("simulation").kwargs.items() if name != "seeds"}
-    pyfuncitem.stash[_SIMULATION].run(partial(test, **arguments), replay, **options)
+    getattr(pyfuncitem, _SIMULATION).run(partial(test, **arguments), replay, **options)
     return True
 
 
-@pytest.hookimpl(tryfirst=True)
 def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
     """Run a seed that has failed a second time, with new fixtures, and add any difference to its report."""
     if (seed := _seed_of(item)) is None:
@@ -110,10 +110,7 @@ def _run(item: pytest.Item, nextitem: pytest.Item | None) -> tuple[list[pytest.T
     if vars(item).pop("_instance", None) is not None:  # A test that is a method gets a new instance of its class.
         cast(Any, item).obj = None
     reports = runtestprotocol(item, log=False, nextitem=nextitem)
-    simulation = item.stash.get(_SIMULATION, None)
-    if simulation is not None:
-        del item.stash[_SIMULATION]  # pytest keeps its items until it exits.
-    return reports, simulation
+    return reports, vars(item).pop(_SIMULATION, None)
 
 
 @pytest.fixture
@@ -138,5 +135,5 @@ def simulated_cluster(request: pytest.FixtureRequest) -> Iterator[MakeCluster]:
             yield cast(MakeCluster, harness.make_cluster)
     else:
         with closing(Simulation(seed)) as simulation:
-            request.node.stash[_SIMULATION] = simulation
+            setattr(request.node, _SIMULATION, simulation)
             yield simulation.make_cluster

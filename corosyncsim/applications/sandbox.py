@@ -1,7 +1,7 @@
 """Tells simulated code from the rest of the program, and refuses the operations that would take it outside the simulation.
 
 Code is simulated while it runs in the simulation's thread, or in one of its workers. Other threads, such as pytest's, are not
-affected. Python reports most of these operations to audit hooks (PEP 578); only those of ``threading`` need a patch.
+affected. Python reports most of these operations to audit hooks (PEP 578); only those of threads need a patch.
 """
 
 from __future__ import annotations
@@ -9,7 +9,8 @@ from __future__ import annotations
 import os
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cache
@@ -82,12 +83,7 @@ def simulating(loop: Loop | None) -> Iterator[None]:
 @contextmanager
 def refusals() -> Iterator[None]:
     """Put the refusals in force. Futures, events, queues and semaphores all block in ``Condition.wait``."""
-    start, wait = threading.Thread.start, threading.Condition.wait
-
-    def checked_start(thread: threading.Thread) -> None:
-        if this_thread.loop is not None:
-            refuse(THREAD)
-        start(thread)
+    wait = threading.Condition.wait
 
     def checked_wait(condition: threading.Condition, timeout: float | None = None) -> bool:
         if this_thread.loop is not None and (timeout is None or timeout > 0):
@@ -95,8 +91,19 @@ def refusals() -> Iterator[None]:
         return wait(condition, timeout)
 
     _add_audit_hook()
-    with patch.object(threading.Thread, "start", checked_start), patch.object(threading.Condition, "wait", checked_wait):
+    with (
+        patch.object(threading.Condition, "wait", checked_wait),
+        patch.object(threading.Thread, "start", _refusing_thread(threading.Thread.start)),
+        patch.object(ThreadPoolExecutor, "submit", _refusing_thread(ThreadPoolExecutor.submit)),  # It may have an idle thread.
+    ):
         yield
+
+
+def _refusing_thread(real: Callable[..., object]) -> Callable[..., object]:
+    def method(*arguments: object, **keywords: object) -> object:
+        return real(*arguments, **keywords) if this_thread.loop is None else refuse(THREAD)
+
+    return method
 
 
 @cache

@@ -159,6 +159,16 @@ def test_executors_that_are_shut_down_release_their_threads():
     assert run_process(main) <= threading.active_count() + 1
 
 
+def test_direct_submission_is_refused_even_if_a_real_thread_is_idle():
+    async def main():
+        executor.submit(int)
+
+    with ThreadPoolExecutor(1) as executor:
+        executor.submit(int).result()
+        with pytest.raises(SimulationError, match="run_in_executor"):
+            run_process(main)
+
+
 def test_killed_process_takes_no_threads_from_the_next():
     async def main(seconds):
         await asyncio.gather(*(anyio.to_thread.run_sync(time.sleep, seconds) for _ in range(40)))
