@@ -28,20 +28,37 @@ _ORIGINS: Final = {
 }
 
 
+def _monotonic(loop: Loop, real: object) -> float:
+    return loop.read_clock()
+
+
 def _monotonic_ns(loop: Loop, real: object = None) -> int:
     return round(loop.read_clock() * _NANOSECONDS)
 
 
-def _cpu_time(loop: Loop, real: object = None) -> float:
-    """Computing takes no virtual time."""
-    return 0 * loop.read_clock()
+def _cpu_time(loop: Loop, real: object) -> float:
+    return float(_cpu_time_ns(loop))
+
+
+def _cpu_time_ns(loop: Loop, real: object = None) -> int:
+    """Computing takes no virtual time. The reading still counts towards the limit of a busy loop."""
+    loop.read_clock()
+    return 0
+
+
+def _ctime(loop: Loop, real: Callable[[float], str], seconds: float | None = None) -> str:
+    return real(time.time() if seconds is None else seconds)
+
+
+def _asctime(loop: Loop, real: Callable[..., str], *given: object) -> str:
+    return real(*given or [time.localtime()])
 
 
 def _clock_gettime_ns(loop: Loop, real: Callable[[int], float], clock: int) -> int:
     if clock in _ORIGINS:
         return _ORIGINS[clock] * _NANOSECONDS + _monotonic_ns(loop)
     real(clock)  # It raises the error for an unknown clock. The others measure CPU time.
-    return int(_cpu_time(loop))
+    return _cpu_time_ns(loop)
 
 
 def _sleep(loop: Loop, real: Callable[[float], None], seconds: float) -> None:
@@ -62,14 +79,18 @@ def _time_of_day_ns() -> int:
 
 
 _REPLACEMENTS: Final[dict[str, Replacement]] = {
-    **dict.fromkeys(("monotonic", "perf_counter"), lambda loop, real: loop.read_clock()),
-    **dict.fromkeys(("monotonic_ns", "perf_counter_ns"), _monotonic_ns),
-    **dict.fromkeys(("process_time", "thread_time"), _cpu_time),
-    **dict.fromkeys(("process_time_ns", "thread_time_ns"), lambda loop, real: int(_cpu_time(loop))),
+    "monotonic": _monotonic,
+    "monotonic_ns": _monotonic_ns,
+    "perf_counter": _monotonic,
+    "perf_counter_ns": _monotonic_ns,
+    "process_time": _cpu_time,
+    "process_time_ns": _cpu_time_ns,
+    "thread_time": _cpu_time,
+    "thread_time_ns": _cpu_time_ns,
     "clock_gettime": lambda loop, real, clock: _clock_gettime_ns(loop, real, clock) / _NANOSECONDS,
     "clock_gettime_ns": _clock_gettime_ns,
-    "ctime": lambda loop, real, seconds=None: real(time.time() if seconds is None else seconds),
-    "asctime": lambda loop, real, *given: real(*given or [time.localtime()]),
+    "ctime": _ctime,
+    "asctime": _asctime,
     "sleep": _sleep,
 }
 

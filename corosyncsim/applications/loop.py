@@ -275,7 +275,7 @@ class Loop(asyncio.BaseEventLoop):
             task = ordering.Task(coro, loop=self, **options)
         else:
             task = super().create_task(coro, **options)
-        task._log_destroy_pending = False  # type: ignore[attr-defined]
+        task._log_destroy_pending = False  # type: ignore[union-attr]
         context = options.get("context") or copy_context()
         owner = self.owner(context)
         owner.tasks[task] = None
