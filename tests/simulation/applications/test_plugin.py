@@ -53,7 +53,7 @@ import asyncio, pytest
 async def test_long_in_virtual_time(simulated_cluster):
     await asyncio.sleep(99999)
 
-@pytest.mark.timeout(1)
+@pytest.mark.timeout(1, func_only=True)
 @pytest.mark.simulation
 async def test_long_in_real_time(simulated_cluster):
     for _ in range(10**10):
@@ -137,9 +137,9 @@ def test_failing_seed_runs_again_with_new_fixtures(tmp_path, workers):
 
 
 def test_pytest_keeps_real_time(tmp_path):
-    output = run_pytest(tmp_path, REAL_TIME, "--durations=1")
+    output = run_pytest(tmp_path, REAL_TIME, "--durations=0")
     assert "\n1 failed, 1 passed in" in output
-    assert re.search(r"^\d\.\d+s call .*test_long_in_real_time", output, re.MULTILINE)
+    assert 0.9 < float(re.search(r"^(\S+)s call .*test_long_in_real_time", output, re.MULTILINE)[1]) < 60
     assert "does not replay" not in output
 
 
