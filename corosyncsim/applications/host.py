@@ -24,7 +24,7 @@ from corosyncsim.applications.clocks import BEGINNING
 from corosyncsim.applications.loop import current
 from corosyncsim.applications.sandbox import Discarded
 from corosyncsim.kernel import Kernel
-from libcpg.replication.host import Host, already_claimed
+from libcpg.replication.host import ReplicaEnvironment, already_claimed
 from libcpg.replication.journal import Done, Record
 from libcpg.replication.storage import StateDirectory
 
@@ -86,7 +86,7 @@ class SimulatedDisk:
             self._unsynced.append(self._jobs[0][0])
 
 
-class SimulatedHost(Host):
+class SimulatedHost(ReplicaEnvironment):
     """The disk, clock and claims of one node."""
 
     def __init__(self, kernel: Kernel, random: Random, root: Callable[[], Path]) -> None:

@@ -27,7 +27,7 @@ from corosyncsim.applications.loop import Finished, Loop, current
 from corosyncsim.applications.ordering import seeded_hashes
 from corosyncsim.applications.process import refuse_blocking
 from corosyncsim.applications.replay import divergence
-from libcpg.replication.host import Host, current_host
+from libcpg.replication.host import ReplicaEnvironment, current_host
 
 T = TypeVar("T")
 
@@ -232,7 +232,7 @@ class _Capture(logging.Handler):
             self._note(incarnation.name, self.format(record))
 
 
-class _NoHost(Host):
+class _NoHost(ReplicaEnvironment):
     def claim(self, *unused: object, **options: object) -> NoReturn:
         sandbox.refuse("the test itself runs on no node; connect in a process, with cluster.spawn(node, function)")
 

@@ -33,7 +33,7 @@ class Disk(Protocol):
     async def aclose(self) -> None: ...
 
 
-class Host:
+class ReplicaEnvironment:
     """The real host."""
 
     def time(self) -> float:
@@ -77,4 +77,4 @@ def already_claimed(group: bytes) -> Exist:
     )
 
 
-current_host: Final = ContextVar("current_host", default=Host())  # noqa: B039 - stateless
+current_host: Final = ContextVar("current_host", default=ReplicaEnvironment())  # noqa: B039 - stateless

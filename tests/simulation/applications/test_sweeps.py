@@ -56,7 +56,7 @@ async def test_holders_never_overlap_and_no_key_vanishes_untold(simulated_cluste
 @pytest.mark.parametrize(
     ("defect", "test", "finding"),
     [
-        ((Leases, "want", lambda *_: None), ordinary_day, "a bystander has lost"),
+        ((Leases, "set_timers", lambda *_: None), ordinary_day, "a bystander has lost"),
         ((Leases, "has_lapsed", lambda *_: True), lambda make: any_faults(make, ["partition"]), "two holders"),
         ((LostKeys, "add", lambda *_: None), ordinary_day, "vanished untold"),
     ],
