@@ -16,6 +16,7 @@ from coroipc.handshake import SMALL_MESSAGES, Options
 from libcmap import Cmap
 from libquorum import Quorum
 from libsam.health import HealthCheck, HeartbeatThread
+from libsam.lifeline import Lifeline
 from libsam.pipes import Command, Message, ProgramEnd
 from libsam.policy import Policy, Settings, checked_data, checked_settings, checked_signal
 from libsam.quorum import QuorumWatch
@@ -56,6 +57,7 @@ class Sam:
         self._settings = Settings(0, Policy.QUIT)
         self._quorum: QuorumWatch | None = None
         self._program: ProgramEnd | None = None
+        self._lifeline: Lifeline | None = None
         self._supervised_pid: int | None = None
         self._heartbeats: HeartbeatThread | None = None
 
@@ -88,12 +90,16 @@ class Sam:
         signal number. All instances share stored data and files that are already open. Call this before starting threads or
         connecting to the daemon, which a child does not inherit, or installing signal handlers, which the supervisor would keep.
 
+        The child ends with its supervisor. SIGTERM, SIGINT and SIGHUP are passed on to it, and the supervisor then waits for it
+        to exit instead of restarting it. If the supervisor is killed, so is the child.
+
         C: sam_register. Raises BadHandle, LibraryError (pipe or fork failed); with CMAP also TryAgain, AccessDenied.
         """
         with self._call("sam_register"):
             connect = partial(Cmap, max_message_size=self._max_message_size, **self._options)
             record = StatusKeys(connect, os.getpid()) if self._settings.policy & Policy.CMAP else None
-            self._program = Supervisor(self._settings, self._quorum, record).register()
+            supervisor = Supervisor(self._settings, self._quorum, record)
+            self._program, self._lifeline = supervisor.register(), supervisor.lifeline
             self._supervised_pid = os.getpid()
             self._quorum = None
             return self._settings.instance
@@ -190,7 +196,7 @@ class Sam:
             self._send(Message(Command.MARK_FAILED))
 
     def finalize(self) -> None:
-        """End supervision permanently. The process will not be restarted.
+        """End supervision permanently. The process will not be restarted, and no longer ends with its supervisor.
 
         C: sam_finalize. Raises BadHandle, LibraryError (no supervisor), Busy.
         """
@@ -201,6 +207,8 @@ class Sam:
                 self._program.check_idle(Command.STOP)
             if self._state == State.STARTED:
                 self._send(Message(Command.STOP))
+            if self._lifeline is not None:
+                self._lifeline.release()
             if self._heartbeats is not None:
                 self._heartbeats.end()
             if self._quorum is not None:

@@ -55,7 +55,7 @@ class Verdict(Enum):
     """The supervisor's response to an instance's exit."""
 
     RESTART = "fork the next instance"
-    QUIT = "exit normally: health checks were off"
+    QUIT = "exit normally: health checks were off, or the supervisor was asked to stop"
     FAIL = "exit: the process failed"
 
 
@@ -114,9 +114,9 @@ class Supervision:
             return self.step(Input.QUORATE, now)
         return action
 
-    def verdict(self) -> Verdict:
-        """Decide what to do after the instance has exited."""
-        if self.phase in (Phase.STOPPED, Phase.WAITING):
+    def verdict(self, *, is_stopping: bool = False) -> Verdict:
+        """Decide what to do after the instance has exited. That is no failure if the supervisor has been asked to stop."""
+        if self.phase in (Phase.STOPPED, Phase.WAITING) or (is_stopping and not self._marked_failed):
             return Verdict.QUIT
         restart = self._settings.policy & Policy.RESTART and not self._marked_failed
         return Verdict.RESTART if restart else Verdict.FAIL

@@ -1,7 +1,7 @@
 """The supervisor process, which forks the application, monitors it and restarts it on failure.
 
-It blocks in a single poll of the command pipe, the child's pidfd and the quorum connection. It detects the child's exit through
-the pidfd, because other processes may hold the pipes open.
+It blocks in a single poll of the command pipe, the child's pidfd, the requests to stop and the quorum connection. It detects the
+child's exit through the pidfd, because other processes may hold the pipes open.
 
 Source: sam_overview(3), docs/protocol/client-api.md §7.2.
 """
@@ -21,6 +21,7 @@ from typing import Final
 
 from coroipc.errors import LibraryError, MessageError
 from coroipc.syscalls import pidfd_open, pidfd_send_signal
+from libsam.lifeline import Lifeline, StopRequests, die_of
 from libsam.pipes import Command, Message, ProgramEnd, SupervisorEnd, open_pipes
 from libsam.policy import LAST_INSTANCE, Settings
 from libsam.quorum import QuorumWatch
@@ -49,6 +50,7 @@ class _Instance:
     pid: int
     pidfd: int
     pipes: SupervisorEnd
+    lifeline: Lifeline
 
 
 class Supervisor:
@@ -59,6 +61,8 @@ class Supervisor:
         self._settings = settings
         self._quorum = quorum
         self._status_keys = record
+        self.lifeline: Lifeline | None = None
+        """In the supervised process, its tie to the supervisor."""
 
     def register(self) -> ProgramEnd:
         """Fork the application, and again after each failure. Only the children return; the supervisor exits with the last one.
@@ -84,9 +88,10 @@ class Supervisor:
         No exception may propagate in the parent, since the calling code now runs in the child.
         """
         try:
+            stops = StopRequests(mask)
             while True:
-                signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-                verdict, status = self._monitor(instance)
+                signal.pthread_sigmask(signal.SIG_SETMASK, mask | stops.signals)
+                verdict, status = self._monitor(instance, stops)
                 if verdict != Verdict.RESTART:
                     break
                 if self._status_keys is not None:
@@ -94,13 +99,15 @@ class Supervisor:
                 signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
                 pipes, following = self._fork()
                 if following is None:
+                    stops.close()
                     return pipes
                 instance = following
             self._finish(verdict)
+            if stops.received and status == KILLED_STATUS + stops.received:
+                die_of(stops.received)
             os._exit(status)
         except KeyboardInterrupt:
-            signal.signal(signal.SIGINT, signal.SIG_DFL)
-            os.kill(os.getpid(), signal.SIGINT)
+            die_of(signal.SIGINT)
         except BaseException:
             traceback.print_exc()
             with contextlib.suppress(Exception):
@@ -118,17 +125,23 @@ class Supervisor:
                     stream.flush()  # Otherwise both processes would write the buffered output.
         program, supervisor = open_pipes()
         settings = self._settings
-        before, pid = settings.instance, 0
+        before, pid, lifeline = settings.instance, 0, None
         settings.instance = 0 if before == LAST_INSTANCE else before + 1
         try:
+            lifeline = Lifeline()
             pid = os.fork()
             if pid == 0:
+                self.lifeline = lifeline
+                lifeline.leave_to_supervisor()
                 self._await_supervisor(program, supervisor)
                 return program, None
-            instance = _Instance(pid, pidfd_open(pid), supervisor)
+            lifeline.tie(pid)
+            instance = _Instance(pid, pidfd_open(pid), supervisor, lifeline)
         except OSError as error:
             program.close()
             supervisor.close()
+            if lifeline is not None:
+                lifeline.close()
             if pid > 0:
                 os.waitpid(pid, 0)  # The child exits as soon as it sees the closed pipe.
             settings.instance = before
@@ -149,12 +162,13 @@ class Supervisor:
         if not admitted:
             os._exit(SUPERVISOR_FAILURE)
 
-    def _monitor(self, instance: _Instance) -> tuple[Verdict, int]:
+    def _monitor(self, instance: _Instance, stops: StopRequests) -> tuple[Verdict, int]:
         """Monitor an instance until it exits. Return the verdict and its exit status."""
         supervision = Supervision(self._settings, quorate=self._quorum is not None and self._quorum.quorate)
         try:
-            while instance.pidfd not in self._wait(instance, supervision):
+            while instance.pidfd not in self._wait(instance, supervision, stops):
                 self._read_commands(instance, supervision)
+                self._pass_on(instance, stops)
                 now = time.monotonic()
                 if supervision.deadline is not None and now >= supervision.deadline:
                     self._step(instance, supervision, Input.TIMEOUT)
@@ -163,15 +177,27 @@ class Supervisor:
             self._read_commands(
                 instance, supervision
             )  # The final messages, such as STOP, determine whether the exit is a failure.
-            return supervision.verdict(), _exit_status(instance.pid)
+            stops.take()  # A signal to the whole process group may have ended the instance first.
+            return supervision.verdict(is_stopping=stops.received is not None), _exit_status(instance.pid)
         finally:
             os.close(instance.pidfd)
             instance.pipes.close()
+            instance.lifeline.close()
 
-    def _wait(self, instance: _Instance, supervision: Supervision) -> set[int]:
+    def _pass_on(self, instance: _Instance, stops: StopRequests) -> None:
+        """Pass the requests to stop on to the instance. If it has ended its supervision, obey them alone."""
+        numbers = stops.take()
+        if stops.received and not instance.lifeline.is_tied:
+            self._finish(Verdict.QUIT)
+            die_of(stops.received)
+        for number in numbers:
+            pidfd_send_signal(instance.pidfd, number)
+
+    def _wait(self, instance: _Instance, supervision: Supervision, stops: StopRequests) -> set[int]:
         """Wait for input or the next deadline, and return the readable descriptors."""
         poll = select.poll()
         poll.register(instance.pidfd, select.POLLIN)
+        poll.register(stops, select.POLLIN)
         if not instance.pipes.at_end:
             poll.register(instance.pipes, select.POLLIN)
         deadlines = [supervision.deadline]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import signal
 import sys
 from collections.abc import Iterator
 
@@ -115,3 +117,14 @@ def test_quorum_policy_stops_process_with_daemon(pair: Lab) -> None:
             program.tell("exit 0")
             assert program.end() == 0
             assert program.keys(cmap) == {}
+
+
+@pytest.mark.extensive
+def test_a_stopped_supervisor_leaves_no_key_for_the_watchdog(cluster: Lab, cmap: Cmap) -> None:
+    program = supervised(cluster)
+    program.expect("started")
+    os.kill(program.supervisor, signal.SIGTERM)
+    program.expect("warned")
+    program.tell("exit 4")
+    assert program.end() == 4
+    assert program.keys(cmap) == {}

@@ -36,6 +36,7 @@ class OnePartSupervisor:
     """Stands in for Supervisor: the process goes on as the first instance, and nobody supervises it."""
 
     told: Told
+    lifeline = None
 
     def __init__(self, settings: Settings, quorum: object, record: object) -> None:
         settings.instance += 1

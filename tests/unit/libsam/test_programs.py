@@ -285,28 +285,85 @@ def test_an_exception_that_leaves_the_block_and_ends_the_program_is_a_failure() 
     assert (lines, status) == (["try 0", "try 1", "try 2"], 9)
 
 
-def test_an_interrupted_supervisor_dies_of_it_and_never_runs_the_program() -> None:
-    lines, status = run("""
-        import select
-        from coroipc.errors import LibraryError
-        from coroipc.syscalls import pidfd_open
-
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGKILL, signal.SIGUSR1])
+@pytest.mark.parametrize("instance", [1, 2])
+def test_a_program_ends_with_its_supervisor_and_is_not_restarted(number, instance) -> None:
+    lines, status = run(f"""
+        signal.signal(signal.SIGHUP, signal.SIG_DFL)
         sam = Sam()
         sam.initialize(0, Policy.RESTART)
         try:
-            sam.register()
+            say("instance", instance := sam.register())
         except KeyboardInterrupt:
             say("the supervisor runs the program")
         sam.start()
-        supervisor = pidfd_open(os.getppid())
-        os.kill(os.getppid(), signal.SIGINT)
-        select.select([supervisor], [], [])
-        try:
-            sam.hc_send()
-        except LibraryError:
-            say("alone")
+        if instance < {instance}:
+            os._exit(1)
+        os.kill(os.getppid(), {number:d})
+        hang()
     """)
-    assert (lines, status) == (["alone"], -signal.SIGINT)
+    assert (lines, status) == (["instance 1", "instance 2"][:instance], -number)
+
+
+def test_a_supervisor_that_is_asked_to_stop_waits_for_the_program_s_cleanup() -> None:
+    lines, status = run("""
+        sam = Sam()
+        sam.initialize(0, Policy.RESTART)
+        sam.register()
+        sam.start()
+        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+        os.kill(os.getppid(), signal.SIGTERM)
+        signal.sigwait({signal.SIGTERM})
+        sam.data_store(b"the supervisor still replies")
+        say("cleaned up")
+        sys.exit(3)
+    """)
+    assert (lines, status) == (["cleaned up"], 3)
+
+
+def test_ctrl_c_reaches_the_program_once() -> None:
+    lines, _ = run("""
+        import fcntl, termios
+        keyboard, terminal = os.openpty()
+        fcntl.ioctl(terminal, termios.TIOCSCTTY, 0)
+        sam = Sam()
+        sam.initialize(0, Policy.RESTART)
+        sam.register()
+        sam.start()
+        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTERM})
+        os.kill(os.getppid(), signal.SIGSTOP)  # A second signal would otherwise merge with the first.
+        os.write(keyboard, b"\\x03")
+        signal.sigwait({signal.SIGINT})
+        os.kill(os.getppid(), signal.SIGTERM)
+        os.kill(os.getppid(), signal.SIGCONT)
+        say(signal.sigwait({signal.SIGINT, signal.SIGTERM}).name, *signal.sigpending())
+    """)
+    assert lines == ["SIGTERM"]
+
+
+def test_a_program_that_executes_another_still_ends_with_its_supervisor() -> None:
+    lines, status = run("""
+        sam = Sam()
+        sam.initialize(0, Policy.QUIT)
+        sam.register()
+        os.execv("/bin/sh", ["sh", "-c", "echo executed; kill -KILL $PPID; exec sleep 1000"])
+    """)
+    assert (lines, status) == (["executed"], -signal.SIGKILL)
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
+def test_a_finalized_program_outlives_its_supervisor(number) -> None:
+    lines, status = run(f"""
+        import select
+        from coroipc.syscalls import pidfd_open
+
+        with supervised(0, Policy.RESTART):
+            supervisor = pidfd_open(os.getppid())
+        os.kill(os.getppid(), {number:d})
+        select.select([supervisor], [], [])
+        say("alone")
+    """)
+    assert (lines, status) == (["alone"], -number)
 
 
 def test_a_program_that_cannot_be_watched_does_not_run() -> None:
