@@ -236,7 +236,7 @@ def _read_engines(document: Document, node: Node) -> None:
             "name": fields.text("name"),
             "import": fields.text("import"),
             "id": fields.number("id"),
-            "crash_policy": fields.text("crash_policy", "restart"),
+            "crash_policy": fields.text("crash_policy", "auto"),
             "confinement": fields.text("confinement", "no") == "yes",
         }
         for same in ("name", "id"):

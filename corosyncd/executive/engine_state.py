@@ -47,7 +47,10 @@ class EngineState:
 
     name: str
     crash_policy: str = "restart"
-    """What to do when the engine dies: "restart" restarts it, "leave" stops the node."""
+    """What to do when the engine dies: "restart" restarts it, and "leave" stops the node.
+
+    "auto" restarts it too, but disables it if it has lost messages that no synchronisation will make up for.
+    """
     phase: Phase = Phase.ABSENT
     service_id: int = -1
     load_name: str = ""

@@ -136,6 +136,7 @@ class Supervision:
         state.ring.withdraw(SYNC_TAG + engine.service_id)
         if self._round.sync.in_process and engine.sync_data_sent:
             self._round.reform = True
+        lost = len(engine.outstanding[0][0]) if engine.outstanding and not engine.synchronised else 0
         undelivered = engine.reset_link()
         self._engine_gone(engine)
         if was_stopping or self._stopping is not None:
@@ -159,7 +160,11 @@ class Supervision:
                 self._disable(engine, reason)
             else:
                 self.shutdown(reason, EXIT_FATAL)
+        elif lost and engine.crash_policy == "auto":
+            self._disable(engine, f"engine {engine.name} died and may have lost {lost} message(s); see its crash_policy")
         else:
+            if lost:
+                state.logger.warning("engine_lost_messages", engine=engine.name, messages=lost)
             self.spawn(engine)
 
     def _is_enabled(self, setting: str) -> bool:

@@ -24,7 +24,7 @@ class EngineSpec:
     shares_process: bool = False
     """Whether the engine shares one process with the other lightly loaded engines, which saves 4 MB per engine."""
     crash_policy: str = "restart"
-    """What to do when the engine dies: "restart" restarts it, "leave" stops the node."""
+    """What to do when the engine dies; see ``EngineState``."""
     confined: bool = True
 
     @property
@@ -56,5 +56,5 @@ def engine_specs(settings: DaemonSettings) -> list[EngineSpec]:
     specs = [spec for spec in UPSTREAM_ENGINES if spec.name != "votequorum" or uses_votequorum(settings)]
     for loaded in settings["engines"]:
         spec = EngineSpec(loaded["name"], loaded["import"], loaded["name"].upper()[:6], ring_bytes=RING_BYTES)
-        specs.append(replace(spec, crash_policy=loaded.get("crash_policy", "restart"), confined=loaded.get("confinement", False)))
+        specs.append(replace(spec, crash_policy=loaded["crash_policy"], confined=loaded["confinement"]))
     return specs

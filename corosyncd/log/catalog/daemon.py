@@ -58,6 +58,7 @@ SERV: Final[Templates] = {
     "engine_fatal": "{reason}",
     "engine_died": "Engine {engine} has died: {reason}",
     "engine_disabled": "Engine {engine} is disabled until the daemon is restarted: {reason}",
+    "engine_lost_messages": "Engine {engine} may have lost {messages} message(s), which it had not confirmed when it died",
     "engine_killed": "Killing engine {engine}: {reason}",
     "engine_restarted": "Engine {engine} is back (restart {restarts} since this node started)",
     "engine_protocol_error": "Engine {engine} violated the engine link protocol: {reason}",

@@ -467,7 +467,7 @@ def test_engines_are_kept_for_the_daemon_and_in_the_map(tmp_path: Path) -> None:
     assert errors(loaded) == []
     assert loaded.settings["engines"] == [
         {"name": "inventory", "import": "company.inventory:Engine", "id": 9, "crash_policy": "leave", "confinement": False},
-        {"name": "b", "import": "m:C", "id": 8, "crash_policy": "restart", "confinement": False},
+        {"name": "b", "import": "m:C", "id": 8, "crash_policy": "auto", "confinement": False},
     ]
     keys = dict(loaded.keys)
     assert keys["system.engines.0.import"] == text("company.inventory:Engine")
