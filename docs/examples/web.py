@@ -15,9 +15,10 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from libcpg import AsyncCpg, CorosyncError, Deliver, Exist, LibraryError
+from libcpg import AsyncCpg, ConfigurationChange, CorosyncError, Deliver, Exist, LibraryError
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary
 
+NODES = {1, 2, 3}
 logger = logging.getLogger(__name__)
 
 
@@ -25,7 +26,7 @@ async def run_once_per_cluster(job: Callable[[int], Coroutine[None, None, None]]
     """Run ``job`` with a fencing token in one worker of one node. Every worker calls this."""
     while True:
         try:
-            async with AsyncReplicatedDictionary("web", [1, 2, 3], create=True, state_directory=directory) as jobs:
+            async with AsyncReplicatedDictionary("web", NODES, create=True, state_directory=directory) as jobs:
                 lock = AsyncLock(jobs, "scheduler")
                 while True:
                     async with lock as token, asyncio.TaskGroup() as tasks:
@@ -40,14 +41,18 @@ async def run_once_per_cluster(job: Callable[[int], Coroutine[None, None, None]]
 
 
 class Cache:
-    """A worker's cache. A plain group carries the invalidations, and every worker is a member."""
+    """A worker's cache. A plain group carries the invalidations, and every worker is a member.
+
+    Invalidations do not cross a partition, so it caches only while the workers of all NODES are in the group.
+    """
 
     def __init__(self) -> None:
         self._values: dict[str, bytes] = {}
         self._group: AsyncCpg | None = None
+        self._hears_all = False
 
     def get(self, key: str, load: Callable[[], bytes]) -> bytes:
-        if self._group is None:  # It would miss invalidations.
+        if not self._hears_all:  # It would miss invalidations.
             return load()
         if key not in self._values:
             self._values[key] = load()
@@ -71,9 +76,11 @@ class Cache:
                             self._values.pop(event.data.decode(), None)
                         else:  # The members have changed, and some may have missed messages.
                             self._values.clear()
+                            if isinstance(event, ConfigurationChange):
+                                self._hears_all = {member.nodeid for member in event.members} >= NODES
             except CorosyncError as error:
                 logger.warning("not caching: %s", error)
-            self._group = None
+            self._group, self._hears_all = None, False
             self._values.clear()
             await asyncio.sleep(1)
 

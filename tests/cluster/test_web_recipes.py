@@ -66,3 +66,10 @@ def test_one_worker_schedules_and_caches_follow_writes(expendable, tmp_path, mon
     lab.start(node.number)
     check_caches(b"fourth")
     assert schedulers(3)
+
+    lab.cut(3)
+    lab[1].wait_members([1, 2])
+    assert request(sockets[1], "PUT", b"fifth") == b"fifth"
+    wait_until(lambda: answers() == {b"fifth"}, "the node that is cut off to drop its cache", lab.logs)
+    assert request(sockets[1], "PUT", b"sixth") == b"sixth"
+    wait_until(lambda: answers() == {b"sixth"}, "a write during the partition", lab.logs)
