@@ -11,7 +11,8 @@ from __future__ import annotations
 
 import json
 import struct
-from collections.abc import Callable
+from collections import OrderedDict
+from collections.abc import Callable, Mapping
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 from weakref import ref
@@ -24,6 +25,9 @@ KEY_LIMIT: Final = 4096
 """The maximum length of a key in UTF-8 bytes."""
 DICTIONARY_LIMIT: Final = 512 << 20
 """The size limit for all keys and values, plus 8 bytes per key. It ensures that the snapshot can be transferred."""
+DELETIONS_LIMIT: Final = 1 << 20
+"""The size limit for the remembered revisions of deleted keys. Each counts 64 plus the key's length."""
+_DELETION_OVERHEAD: Final = 64
 
 SUCCEEDED: Final = b"\1"
 NOT_HELD: Final = b"\2"
@@ -169,7 +173,9 @@ class DictionaryState:
         self.ephemeral: dict[Owner, set[str]] = {}
         self._owners: dict[str, Owner] = {}
         self._revisions: dict[str, int] = {}
-        self._size = 0
+        self._deletions: OrderedDict[str, int] = OrderedDict()
+        """The revisions of the latest deletions, oldest first. Only watches need them, so replicas may know different ones."""
+        self._size = self._deletions_size = 0
 
     def entry(self, key: str) -> Entry | None:
         """Return a key's Entry, or None if it is absent."""
@@ -258,6 +264,7 @@ class DictionaryState:
             if value is None:
                 del self.data[key]
                 self._revisions.pop(key, None)
+                self._note_deletion(key, self.revision)
             else:
                 self.data[key] = value
                 if self.upgraded:
@@ -267,6 +274,13 @@ class DictionaryState:
             if self.observers or self.watches:
                 self._notify(Change(key, value, previous, self.revision))
         return b"" if expected_length == _ANY and previous is None and revision is None else SUCCEEDED
+
+    def _note_deletion(self, key: str, revision: int) -> None:
+        if self._deletions.pop(key, None) is None:
+            self._deletions_size += _DELETION_OVERHEAD + len(key)
+        self._deletions[key] = revision
+        while self._deletions_size > DELETIONS_LIMIT:
+            self._deletions_size -= _DELETION_OVERHEAD + len(self._deletions.popitem(last=False)[0])
 
     def _assign(self, key: str, owner: Owner | None) -> None:
         """Make a key an ephemeral key of ``owner``, or an ordinary key if that is None."""
@@ -281,32 +295,48 @@ class DictionaryState:
     def snapshot(self) -> bytes:
         """Serialise the state as a list: a header, then all keys, then all values.
 
-        The header holds the revision and, after the upgrade, the keys' revisions, their owners and the locks. The JSON key of the
-        locks shows whether TRY and GUARDED are enabled.
+        The header holds the revision and, after the upgrade, the keys' revisions, their owners, the latest deletions and the
+        locks. The JSON key of the locks shows whether TRY and GUARDED are enabled.
         """
         head = NUMBER.pack(self.revision)
         if self.upgraded:
             owners = [[place, *self._owners[key]] for place, key in enumerate(self.data) if key in self._owners]
             head += struct.pack(f"<{len(self.data)}Q", *map(self._revisions.__getitem__, self.data))
             rest = {"owners": owners, _LOCKS[self.has_guards]: self.locks.as_json(), "exact": self.exact_tokens}
-            rest["tokens"] = self.locks.tokens
+            rest["tokens"], rest["deletions"] = self.locks.tokens, list(self._deletions.items())
             head += json.dumps(rest).encode()
         return pack_list([head, *map(str.encode, self.data), *self.data.values()])
 
     def restore(self, snapshot: bytes) -> None:
-        """Replace the state with a snapshot's.
-
-        Observers get one Change for each key whose value differs, because a snapshot does not have the individual changes.
-        """
+        """Replace the state with a snapshot's. Observers get the last Change of each key, which is all that a snapshot has."""
+        revision, revisions = self.revision, self._revisions
         items = unpack_list(snapshot)
         values = 1 + len(items) // 2
         before, self.data = self.data, dict(zip(map(bytes.decode, items[1:values]), items[values:], strict=True))
         (self.revision,) = NUMBER.unpack_from(items[0])
         self._restore_extensions(items[0][NUMBER.size :])
         self._size = len(snapshot) - len(pack_list(items[:1]))
-        for key in sorted(before.keys() | self.data.keys()) if self.observers or self.watches else ():
-            if before.get(key) != self.data.get(key):
-                self._notify(Change(key, self.data.get(key), before.get(key), self.revision))
+        if self.observers or self.watches:
+            for change in self._changes_since(revision, before, revisions):
+                self._notify(change)
+
+    def _changes_since(self, revision: int, data: Mapping[str, bytes], revisions: Mapping[str, int]) -> list[Change]:
+        """Return the changes that lead from an earlier state to this one, in the order of their revisions.
+
+        A change whose revision is unknown gets one that no other uses: a forgotten deletion, or a write that a forced recovery
+        has undone. A consumer that skips the revisions that it has seen thus misses nothing.
+        """
+        known: dict[str, int] = {}
+        for key in data.keys() | self.data.keys():
+            latest = (self._revisions if key in self.data else self._deletions).get(key, 0)
+            if data.get(key) != self.data.get(key) or revision < latest != revisions.get(key, latest):
+                known[key] = latest if latest > revision else 0
+        used = set(known.values())
+        unused = (each for each in range(revision + 1, self.revision + 1) if each not in used)
+        changes = [
+            Change(key, self.data.get(key), data.get(key), known[key] or next(unused, self.revision)) for key in sorted(known)
+        ]
+        return sorted(changes, key=lambda change: change.revision)
 
     def _restore_extensions(self, data: bytes) -> None:
         """Restore the keys' revisions, their owners and the locks from a snapshot's header.
@@ -315,7 +345,7 @@ class DictionaryState:
         """
         self.upgraded, self.has_guards, self.locks = bool(data), False, LockTable()
         self.ephemeral, self._owners, self._revisions = {}, {}, {}
-        self.exact_tokens = False
+        self.exact_tokens, self._deletions, self._deletions_size = False, OrderedDict(), 0
         if data:
             keys = list(self.data)
             self._revisions = dict(zip(keys, struct.unpack_from(f"<{len(keys)}Q", data), strict=True))
@@ -323,6 +353,8 @@ class DictionaryState:
             self.has_guards = _LOCKS[True] in rest
             self.exact_tokens = rest.get("exact", False)
             self.locks = LockTable.from_json(rest[_LOCKS[self.has_guards]], rest.get("tokens"))
+            for key, revision in rest.get("deletions", ()):
+                self._note_deletion(key, revision)
             for place, node, incarnation in rest["owners"]:
                 self._assign(keys[place], (node, incarnation))
 
