@@ -1,4 +1,4 @@
-"""A replicated dictionary with asyncio: it reads KEY=VALUE lines, and prints every change."""
+"""A replicated dictionary with asyncio: it reads KEY=VALUE lines, and prints every change. It keeps them only in memory."""
 
 import asyncio
 import sys
@@ -16,7 +16,7 @@ async def show(changes: AsyncWatch) -> None:
 async def main(replicas: int, create: bool) -> None:
     lines = asyncio.StreamReader()
     await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
-    async with AsyncReplicatedDictionary("dictionary", range(1, replicas + 1), create=create) as dictionary:
+    async with AsyncReplicatedDictionary("dictionary", range(1, replicas + 1), create=create, state_directory=None) as dictionary:
         showing = asyncio.create_task(show(await dictionary.watch(timeout=None)))
         async for line in lines:
             key, _, value = line.strip().partition(b"=")

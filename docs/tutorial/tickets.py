@@ -1,6 +1,7 @@
 """A replicated ticket dispenser: type the name of a queue to draw its next number."""
 
 import json
+import os
 import sys
 
 from libcpg import CorosyncError
@@ -24,7 +25,8 @@ class Tickets:
 
 
 if __name__ == "__main__":
-    with Replica("tickets", Tickets(), replicas=[1, 2, 3], create="--create" in sys.argv) as replica:
+    directory = os.environ.get("STATE_DIRECTORY", "build/tickets")
+    with Replica("tickets", Tickets(), replicas=[1, 2, 3], create="--create" in sys.argv, state_directory=directory) as replica:
         print("ready", replica.read(lambda tickets: dict(tickets.last), timeout=None), flush=True)
         for line in sys.stdin:
             try:

@@ -2,7 +2,7 @@
 
 Example::
 
-    with ReplicatedDictionary("settings", replicas=[1, 2, 3], create=True) as settings:
+    with ReplicatedDictionary("settings", replicas=[1, 2, 3], create=True, state_directory="/var/lib/settings") as settings:
         settings.set("colour", b"red")
         print(settings.get("colour"))
 """

@@ -6,22 +6,27 @@ import asyncio
 import logging
 import math
 import os
+import sys
 from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
+from pathlib import Path
+from types import EllipsisType
 from typing import Any, Final, Generic, Self, TypeVar
 
-from coroipc.errors import BadHandle, CorosyncError, InheritedConnection, InvalidParameter, LibraryError
+from coroipc.errors import BadHandle, CorosyncError, InheritedConnection, InvalidParameter, LibraryError, NotSupported
 from coroipc.handshake import Daemon
 from coroipc.system import current_system
 from libcpg.async_api import AsyncCpg
 from libcpg.replication.core import FAILURE_TIMEOUT, Core
 from libcpg.replication.daemon_monitor import DaemonMonitor
+from libcpg.replication.errors import NotApplied
 from libcpg.replication.host import Disk, current_host
 from libcpg.replication.lock_blocks import outside_blocks
 from libcpg.replication.log import StateMachine, logger
 from libcpg.replication.peers import check_settings
 from libcpg.replication.status import State, Status
+from libcpg.replication.storage import write_backup
 from libcpg.replication.submissions import Outcome, Submission
 from libcpg.session import MCAST_FLOW_LIMIT, Event, Group, group_name
 
@@ -70,14 +75,25 @@ class AsyncReplica(Generic[M]):
         create: bool = False,
         failure_timeout: float = FAILURE_TIMEOUT,
         on_change: Callable[[Status], object] | None = None,
-        state_directory: str | os.PathLike[str] | None = None,
-        strict_results: bool = False,
+        state_directory: str | os.PathLike[str] | EllipsisType | None = ...,
+        strict_results: bool | None = None,
         instance: str | None = None,
         socket_directory: str | None = None,
         server_user: int | str | None = None,
     ) -> None:
         """The parameters are those of :class:`Replica`. The constructor does not connect."""
         check_settings(replicas, failure_timeout)
+        if (eventlet := sys.modules.get("eventlet.patcher")) and any(map(eventlet.is_monkey_patched, ("thread", "select"))):
+            raise NotSupported(
+                "a replica would hang under eventlet", "use gevent, or a process that is not monkey-patched"
+            )
+        if isinstance(state_directory, EllipsisType):
+            if create:
+                raise InvalidParameter(
+                    "create=True needs a state_directory: pass a path to keep the state when all replicas restart, "
+                    "or None for a service that may then forget it"
+                )
+            state_directory = None
         if state_directory == "":
             raise InvalidParameter("state_directory: expected a path or None, got an empty string")
         self._group = group_name(group)
@@ -157,6 +173,24 @@ class AsyncReplica(Generic[M]):
         """``Replica.force_recovery`` for asyncio."""
         self._open_core().force_recovery()
         self._wake()
+
+    async def make_strict(self, timeout: float | None = TIMEOUT) -> None:
+        """``Replica.make_strict`` for asyncio."""
+        await self.wait_ready(timeout)
+        await self.submit(self._open_core()._strict_command(), timeout)
+
+    async def backup(self, path: str | os.PathLike[str], timeout: float | None = TIMEOUT) -> None:
+        """``Replica.backup`` for asyncio. A thread writes the file."""
+        await asyncio.to_thread(await self.read(lambda _: self._prepare_backup(path), timeout=timeout))
+
+    def _prepare_backup(self, path: str | os.PathLike[str]) -> Callable[[], None]:
+        """Take a snapshot, and return the function that writes it."""
+        target = Path(path).absolute()
+        if self._directory is not None and target.parent.resolve() == Path(self._directory).resolve():
+            raise InvalidParameter(f"backup: expected a file outside the state directory, got {target}")
+        if (record := self._open_core()._final_record()) is None:
+            raise NotApplied("the replica has no state to back up")
+        return partial(write_backup, target, record, self._replicas)
 
     async def aclose(self) -> None:
         """``Replica.close`` for asyncio."""

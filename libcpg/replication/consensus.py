@@ -63,7 +63,7 @@ class Consensus:
         failure_timeout: float,
         random_bytes: Callable[[int], bytes],
         sizes: Sizes,
-        strict_results: bool,
+        strict_results: bool | None,
     ) -> None:
         self._node = address[0]
         self._random_bytes = random_bytes
@@ -74,7 +74,7 @@ class Consensus:
         self._peers = Peers(address, replicas, failure_timeout)
         self._log = Log(machine, strict=strict_results)
         self._journal = Journal(self._log)
-        self._divergence = Divergence(self._node, self._log, self._peers, self._quorums.majority, strict=strict_results)
+        self._divergence = Divergence(self._node, self._log, self._peers, self._quorums.majority)
         self._snapshots = SnapshotSource(self._log, sizes, failure_timeout)
         self._history = self._promised = self._leader = self._log_epoch = 0  # See wire.Report for these fields.
         self._flags = wire.CREATE if create else 0
@@ -180,16 +180,17 @@ class Consensus:
     def _receive_report(self, message: Deliver, sender: Report, now: float) -> bool:
         """Return whether the sender's protocol version is acceptable."""
         body, known = message.data[HEADER.size :], self._peers.published.get(message.nodeid)
-        if known is not None and (known.history, known.body) == (sender.history, body):
+        oldest = 2 if self._log.is_strict_service else 1
+        if known is not None and (known.history, known.body) == (sender.history, body) and known.version >= oldest:
             return True
         published = Published.decode(sender, body, needs_leases=self._has_leases)
         if known is not None and published.version != known.version:
             raise ValueError("its protocol version has changed")
-        if published.version:
+        if published.version >= oldest:
             self._publish(message.nodeid, published, now)
         else:
-            self._peers.refuse(message)
-        return bool(published.version)
+            self._peers.refuse(message, published.version)
+        return published.version >= oldest
 
     def _publish(self, node: int, published: Published, now: float) -> None:
         self._peers.published[node] = published

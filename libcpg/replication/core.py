@@ -20,7 +20,7 @@ from libcpg.replication.errors import StateLost
 from libcpg.replication.journal import Record, Vote, Writer, write_now
 from libcpg.replication.leases import Leases
 from libcpg.replication.list_change import check_may_force
-from libcpg.replication.log import StateMachine
+from libcpg.replication.log import MAKE_STRICT, StateMachine
 from libcpg.replication.loss import SuspectedLoss
 from libcpg.replication.managed import LocalReplica, Managed
 from libcpg.replication.peers import SendMany, check_settings, one_at_a_time
@@ -56,7 +56,7 @@ class Core(Consensus):
         storage: StateDirectory | None = None,
         writer: Writer | None = None,
         clock: Callable[[], float] = time.time,
-        strict_results: bool = False,
+        strict_results: bool | None = None,
     ) -> None:
         """Create at most one per node and group. See :class:`Replica` for other parameters. Raises InvalidParameter, OSError.
 
@@ -138,6 +138,19 @@ class Core(Consensus):
             )
         check_may_force({**self._peers.reports, self._node: self._report()})
         self._flags |= wire.FORCE
+
+    def _strict_command(self) -> bytes:
+        """Return the command for ``Replica.make_strict``. Raises BadOperation."""
+        if self._managed is not None:
+            raise BadOperation("make_strict: a dictionary is always strict")
+        if not self._peers.all_run_this_protocol(self._peers.replicas):
+            raise BadOperation("make_strict: all replicas must be running, with version 2.0 or later")
+        if differing := sorted({*self._peers.differing_results, *self._peers.differing}):
+            raise BadOperation(
+                f"make_strict: the results of nodes {differing} differ from this replica's. "
+                "Pause the commands, and restart the replicas that are wrong without their files, one at a time"
+            )
+        return MAKE_STRICT
 
     def disconnected(self) -> None:
         """Note that the connection to the daemon is lost. The replica continues once it has joined the group again."""
@@ -263,11 +276,14 @@ class Core(Consensus):
 
     def _begin_history(self, supporters: Reports) -> None:
         super()._begin_history(supporters)
-        if self._managed is None:
-            return
         # This needs no command, because every other replica starts the history from a snapshot of this one.
         microseconds, any_flags = int(self._clock() * 1e6), reduce(or_, (report.flags for report in supporters.values()))
-        if not self._log_epoch and not any_flags & wire.RESTARTED:  # A forced recovery can be a first start too.
+        is_new = not self._log_epoch and not any_flags & wire.RESTARTED  # A forced recovery can be a first start too.
+        if self._managed is None:
+            if is_new and self._log.chosen_strict is not False and self._peers.all_run_this_protocol(self._peers.reports):
+                self._log.make_strict()
+            return
+        if is_new:
             self._managed.create(microseconds)
         if any_flags & (wire.FORCE | wire.CHANGE):
             self._managed.skip_ahead(microseconds)

@@ -51,8 +51,8 @@ class Damaged(OSError):
 class Database:
     """The connection to one file. Any thread may use it, one at a time. Methods raise OSError."""
 
-    def __init__(self, path: Path, version: int) -> None:
-        """Open or create the file. Raises NotSupported if it is from a later format than ``version``."""
+    def __init__(self, path: Path, versions: range) -> None:
+        """Open or create the file, with at least the first of the format ``versions``. Raises NotSupported beyond the last."""
         self._path = path
         self._serial_file = Path(f"{path}-serial")
         if not path.exists():  # SQLite gives its other files the same mode.
@@ -62,25 +62,34 @@ class Database:
             detach_in_child(self, Database._abandon)
         with self._closed_on_failure():
             (found,) = self._connection.execute("PRAGMA user_version").fetchone()
-            if found > version:
-                raise NotSupported(f"{path} has format version {found}, and this library reads up to {version}")
-            self._connection.executescript(_SETUP + f"PRAGMA user_version = {version};" * (found != version))
+            if found > versions[-1]:
+                raise NotSupported(f"{path} has format version {found}, and this library reads up to {versions[-1]}")
+            self._connection.executescript(_SETUP)
+            self._version: int = found
+            self.raise_version(versions[0])
             (self._serial,) = self._connection.execute("SELECT coalesce(max(serial), 0) FROM journal").fetchone()
         self._inodes = {name: os.stat(name).st_ino for name in (str(path), f"{path}-wal")}
         self.lost_writes = self._serial < self._noted_serial()
         """Whether the file lacked a transaction that had been synced, when it was opened."""
 
     @classmethod
-    def load(cls, path: Path, version: int) -> tuple[Database, bytearray, list[bytes]]:
+    def load(cls, path: Path, versions: range) -> tuple[Database, bytearray, list[bytes]]:
         """Open the file, and return it with its snapshot and its rows. Raises Damaged only if the disk can read it."""
         with suppress(Damaged):
-            return cls(path, version)._with_contents()
+            return cls(path, versions)._with_contents()
         # SQLite reports EIO as corruption. Plain reads raise that error if it persists, and otherwise fill the page cache.
         for name in (str(path), f"{path}-wal"):
             with suppress(FileNotFoundError), open(name, "rb", buffering=0) as file:
                 for offset in range(0, os.fstat(file.fileno()).st_size, _PAGE):
                     os.pread(file.fileno(), _PAGE, offset)
-        return cls(path, version)._with_contents()
+        return cls(path, versions)._with_contents()
+
+    def raise_version(self, version: int) -> None:
+        """Keep libraries that read only earlier formats from opening the file."""
+        if self._version < version:
+            with self._errors():
+                self._connection.execute(f"PRAGMA user_version = {version}")
+            self._version = version
 
     def read(self) -> tuple[bytearray, list[bytes]]:
         """Return the snapshot and the rows."""
@@ -122,6 +131,11 @@ class Database:
             for start in range(0, len(snapshot), _PART):
                 self._insert("snapshot", memoryview(snapshot)[start : start + _PART])
             self._insert("journal", row)
+
+    def merge_log(self) -> None:
+        """Move the write-ahead log into the file. ``close`` does that too, but ignores errors."""
+        with self._errors():
+            self._connection.execute("PRAGMA journal_mode = DELETE")
 
     def close(self) -> None:
         with self._errors():

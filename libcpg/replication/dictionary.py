@@ -6,6 +6,7 @@ import builtins
 import os
 from collections.abc import Callable, Collection
 from functools import partial
+from types import EllipsisType
 from typing import Any, Literal, Protocol
 
 from coroipc.errors import InvalidParameter
@@ -62,7 +63,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         failure_timeout: float = FAILURE_TIMEOUT,
         on_change: Callable[[Status], object] | None = None,
         on_keys_lost: Callable[[builtins.set[str]], object] | None = None,
-        state_directory: str | os.PathLike[str] | None = None,
+        state_directory: str | os.PathLike[str] | EllipsisType | None = ...,
         instance: str | None = None,
         socket_directory: str | None = None,
         server_user: int | str | None = None,
@@ -147,7 +148,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
     def watch(self, prefix: str = "", *, local: bool = False, timeout: float | None = TIMEOUT) -> Watch:
         """Read the items whose keys start with ``prefix``, and follow their confirmed changes in order.
 
-        If this replica catches up by snapshot, the changes that it missed are merged into one per key.
+        If this replica catches up by snapshot, it reports only the last of the changes that it missed for each key.
         """
         watch = self.read(lambda state: Watch(state, prefix), local=local, timeout=timeout)
         watch._check_may_wait = self._check_may_wait
@@ -185,7 +186,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         failure_timeout: float = FAILURE_TIMEOUT,
         on_change: Callable[[Status], object] | None = None,
         on_keys_lost: Callable[[builtins.set[str]], object] | None = None,
-        state_directory: str | os.PathLike[str] | None = None,
+        state_directory: str | os.PathLike[str] | EllipsisType | None = ...,
         instance: str | None = None,
         socket_directory: str | None = None,
         server_user: int | str | None = None,

@@ -1,11 +1,10 @@
 """Finds the replicas whose applied log differs from this replica's, and those whose results do.
 
 Replicas whose logs differ regard each other as absent, so only a majority that agrees can serve. A replica that differs from such
-a majority stops. Different results are only reported, since equal values can have different encodings.
+a majority stops. Different results count as different logs on a *strict* replica, and are otherwise only reported.
 
 Every message has the *full digest*, of entries and results, at its sender's commit index. A REPORT also has the *entry digest*,
-unless its sender is *strict*: it counts the results as part of the log. A pair of replicas uses the
-full digest if either is strict, so that both reach the same verdict.
+unless its sender is strict. A pair of replicas uses the full digest if either is strict, so that both reach the same verdict.
 
 Only a replica that has got as far can check a digest. If it finds a difference, it publishes its own digest for that index, so
 that the other finds it too.
@@ -22,11 +21,14 @@ from libcpg.replication.wire import READY, REPORT_PREFIX, Published, Report, pac
 class Divergence:
     """Maintains ``Peers.differing`` and ``Peers.differing_results``."""
 
-    def __init__(self, node: int, log: Log, peers: Peers, majority: int, *, strict: bool) -> None:
+    def __init__(self, node: int, log: Log, peers: Peers, majority: int) -> None:
         self._node, self._log, self._peers, self._majority = node, log, peers, majority
-        self._strict = strict
         self._restored = 0, 0, 0
         self._doubted: set[int] = set()
+
+    @property
+    def _strict(self) -> bool:
+        return self._log.strict
 
     def restored(self, history: int, log_epoch: int) -> None:
         """Note where the log stood on disk. A majority had got at least as far before this process received any report."""
@@ -88,7 +90,9 @@ class Divergence:
             peers.differing_results.discard(node)
         else:
             peers.differing.pop(node, None)
-            if not self._strict:
+            if self._strict:
+                peers.differing_results.discard(node)
+            else:
                 self._compare_results(node, peer)
 
     def doubtful(self, log_epoch: int) -> list[int]:

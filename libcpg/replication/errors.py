@@ -18,7 +18,7 @@ class OutcomeUnknown(TimedOut):
 class StateLost(FailedOperation):
     """So many replicas have restarted that the state may have been lost. The command was not applied."""
 
-    advice = "call force_recovery() to continue from the newest surviving state, or pass create=True if this is the first start"
+    advice = "call force_recovery() to continue from the newest surviving state, or at the first start pass create=True"
 
 
 class CommandFailed(FailedOperation):
@@ -34,7 +34,7 @@ class LockLost(FailedOperation):
 
 
 class Diverged(FailedOperation):
-    """The replica has stopped, because its commands, or with ``strict_results`` its results, differ from the group's.
+    """The replica has stopped, because its commands, or in a strict service its results, differ from the group's.
 
     Its directory is kept.
     """

@@ -44,11 +44,13 @@ class Record(NamedTuple):
     part: Part | None = None
     needs_sync: bool = True
     """False if the record only adds the digest of entries that are on disk already."""
+    is_strict_service: bool = False
 
     @classmethod
     def of_state(cls, vote: Vote, log: Log) -> Record:
         """Return a record with a snapshot."""
-        return cls(vote, log.commit, log.commit + 1, log.pending, log.snapshot(with_window=True), log.full_digests.window())
+        state = log.pending, log.snapshot(with_window=True), log.full_digests.window()
+        return cls(vote, log.commit, log.commit + 1, *state, is_strict_service=log.is_strict_service)
 
     @property
     def size(self) -> int:
@@ -180,7 +182,7 @@ class DiskJournal(Journal):
         last = self._written + len(entries)
         commit = min(log.commit, last)
         digests = () if (digest := log.full_digests.at(commit)) is None else (digest,)
-        record = Record(vote, commit, self._written + 1, entries, digests=digests, needs_sync=self._needs_sync)
+        record = Record(vote, commit, self._written + 1, entries, None, digests, None, self._needs_sync, log.is_strict_service)
         step = self._sizes.part + 2 * record.size  # The compaction must outpace the log.
         if self._part is not None:
             return record._replace(part=Part(self._part.state, self._part.end, self._part.end + step))

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple, Protocol
 from zlib import crc32
 
 from libcpg.replication.digests import Digests
+from libcpg.replication.results import PICKLE_REFUSED, comparable, is_pickle
 from libcpg.replication.wire import ENTRY, pack_list, unpack_list
 
 logger: Final = logging.getLogger("libcpg.replication")
@@ -28,6 +29,10 @@ CHAIN_ENTRIES: Final = ENTRY.pack(_NO_NODE, 0, 1) + pack_list([])
 
 A later snapshot has it in its list of sessions, followed by entry digests.
 """
+_STRICT: Final = ENTRY.pack(_NO_NODE, 0, 2) + pack_list([])
+"""Marks the snapshot of a strict service, at the end of its list of sessions."""
+MAKE_STRICT: Final = b"\0libcpg.replication\0make_strict\0\xd1\x5e\x8c\x07"
+"""The command that makes a service strict after its entry. The state machine does not see it."""
 _SNAPSHOT: Final = struct.Struct("<IQ")
 """A snapshot's header: the full digest and the size of the session list. That list and the state machine's data follow."""
 
@@ -39,8 +44,8 @@ class StateMachine(Protocol):
         """Execute a confirmed command and return its result.
 
         Both effect and result must depend only on the state and the command: no clocks, random numbers, I/O or set order. An
-        exception becomes the submitter's CommandFailed and undoes nothing, so validate first. Results are compared byte for byte,
-        so equal results should have equal encodings, which pickle does not ensure.
+        exception becomes the submitter's CommandFailed and undoes nothing, so validate first. The replicas compare their results:
+        JSON by its value, and anything else by its bytes. A pickled result fails with CommandFailed.
         """
 
     def snapshot(self) -> bytes:
@@ -78,8 +83,12 @@ def _from(entries: deque[bytes], start: int) -> Iterable[bytes]:
 class Log:
     """The entries after index ``base``, up to ``last``. Those up to ``commit`` have been applied."""
 
-    def __init__(self, machine: StateMachine, *, strict: bool = False) -> None:
-        self._strict = strict
+    def __init__(self, machine: StateMachine, *, strict: bool | None = None) -> None:
+        self.chosen_strict = strict
+        """This replica's ``strict_results``."""
+        self.is_strict_service = False
+        """Whether the full digest covers the ``comparable`` results, and pickles are refused. This is part of the state."""
+        self._makes_strict = False
         self.base = self.commit = self.last = 0
         self.full_digests = Digests()
         """The checksums of the entries and their results, up to ``commit``."""
@@ -96,6 +105,17 @@ class Log:
         self.volume = 0
         """The total size of all entries that this replica has ever applied."""
         self._pending: deque[bytes] = deque()
+
+    @property
+    def strict(self) -> bool:
+        """Whether this replica counts the results as part of the log."""
+        return self.is_strict_service if self.chosen_strict is None else self.chosen_strict
+
+    def make_strict(self) -> None:
+        """Make the service strict from ``commit`` on. Earlier results are forgotten, since their encodings may have differed."""
+        self.is_strict_service = self.chains_entries = True
+        self.sessions[_NO_NODE] = Session(0, 2, [])
+        self.full_digests = Digests(self.commit, [self.entry_digests.latest])
 
     def append(self, entry: bytes) -> None:
         self._pending.append(entry)
@@ -139,7 +159,7 @@ class Log:
         while self.commit < index:
             entry = self._pending.popleft()
             node, incarnation, number = ENTRY.unpack_from(entry)
-            self._host_faults = 0
+            self._host_faults, self._makes_strict = 0, False
             # An empty command is a read barrier, or has been withdrawn.
             results = [self._apply(command) if command else b"" for command in unpack_list(entry, ENTRY.size)]
             self.sessions[node] = Session(incarnation, number, results)
@@ -148,6 +168,8 @@ class Log:
             self.full_digests.append(self._next_full_digest(entry, results))
             self.entry_digests.append(self._next_entry_digest(entry))
             self.commit += 1
+            if self._makes_strict and not self.is_strict_service:
+                self.make_strict()
             self._applied.append(entry)
             self.applied_bytes += len(entry) + ENTRY_OVERHEAD
             self.volume += len(entry)
@@ -167,6 +189,7 @@ class Log:
                 if node != _NO_NODE
             ]
             + self._snapshot_marks(with_window)
+            + [_STRICT] * self.is_strict_service
         )
         return b"".join([_SNAPSHOT.pack(self.full_digests.latest, len(sessions)), sessions, self._machine.snapshot()])
 
@@ -186,7 +209,7 @@ class Log:
 
     def _snapshot_marks(self, with_window: bool) -> list[bytes]:
         # Only this replica reads a snapshot with a window, and it has no use for entry digests while it is strict.
-        needs_window = with_window and self.covers_entries and not self._strict
+        needs_window = with_window and self.covers_entries and not self.strict
         if self.chains_entries or needs_window:
             mark = CHAIN_ENTRIES if self.chains_entries else COVER_ENTRIES
             digests = self.entry_digests.window() if with_window else [self.entry_digests.latest]
@@ -194,9 +217,10 @@ class Log:
         return [_COVERED] if self.covers_entries else []
 
     def _restore_sessions(self, index: int, sessions: bytes) -> None:
-        self.sessions, self.chains_entries = {}, False
+        self.sessions, self.chains_entries, self.is_strict_service = {}, False, False
         digests: list[int] = []
         for session in unpack_list(sessions):
+            self.is_strict_service |= session == _STRICT
             node, incarnation, number = ENTRY.unpack_from(session)
             if session.startswith((COVER_ENTRIES, CHAIN_ENTRIES)):
                 self.chains_entries = session.startswith(CHAIN_ENTRIES)
@@ -208,8 +232,8 @@ class Log:
         self.entry_digests = Digests(index, digests or [self._digest_of_sessions()])
 
     def _next_full_digest(self, entry: bytes, results: list[bytes]) -> int:
-        outcomes = b"\0".join([b"!" if type(result) is Failure else result for result in results])
-        digest = crc32(outcomes, self.full_digests.latest)
+        outcomes = [b"!" if type(result) is Failure else result for result in results]
+        digest = crc32(b"\0".join(map(comparable, outcomes) if self.is_strict_service else outcomes), self.full_digests.latest)
         return crc32(entry, digest) if self.covers_entries else digest
 
     def _next_entry_digest(self, entry: bytes) -> int:
@@ -226,6 +250,9 @@ class Log:
         return digest
 
     def _apply(self, command: bytes) -> bytes:
+        if command == MAKE_STRICT:
+            self._makes_strict = True
+            return b""
         try:
             result = self._machine.apply(command)
             if not isinstance(result, bytes):
@@ -239,4 +266,4 @@ class Log:
             with suppress(Exception):
                 text += f": {error}"
             return Failure(text.encode(errors="replace"))
-        return result
+        return Failure(PICKLE_REFUSED) if self.is_strict_service and is_pickle(result) else result

@@ -14,6 +14,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 from queue import Empty, SimpleQueue
+from types import EllipsisType
 from typing import Final, Generic, Self, TypeVar
 
 from coroipc.channel import CLOSE_TIMEOUT
@@ -55,8 +56,8 @@ class Replica(Generic[M]):
         create: bool = False,
         failure_timeout: float = FAILURE_TIMEOUT,
         on_change: Callable[[Status], object] | None = None,
-        state_directory: str | os.PathLike[str] | None = None,
-        strict_results: bool = False,
+        state_directory: str | os.PathLike[str] | EllipsisType | None = ...,
+        strict_results: bool | None = None,
         instance: str | None = None,
         socket_directory: str | None = None,
         server_user: int | str | None = None,
@@ -73,8 +74,10 @@ class Replica(Generic[M]):
         :param failure_timeout: Seconds of silence after which the other replicas consider a replica failed.
         :param on_change: Called with each new Status.
         :param state_directory: Directory for the replica's log. With it, a command is confirmed only once it is on disk.
-        :param strict_results: Whether to stop with Diverged if the bytes of the results differ from a majority's. By default,
-            that is only logged, and shown in ``Status.differing_results``. Use the same value on all replicas.
+            None keeps the state in memory. With ``create``, you must pass one or the other.
+        :param strict_results: Whether to stop with Diverged if the results differ from a majority's, rather than only report
+            that in ``Status.differing_results``. The default is on, except in a service that was created with False or by
+            version 1.3.0; see ``make_strict``. Use the same value on all replicas.
         :param instance: Name of the daemon instance. Default: ``COROSYNC_INSTANCE``, or the unnamed instance.
         :param socket_directory: Directory of the daemon's sockets, if they are in the file system. Default:
             ``COROSYNC_SOCKET_DIRECTORY``.
@@ -178,6 +181,21 @@ class Replica(Generic[M]):
         with self._exclusive:
             core.force_recovery()
         self._wake()
+
+    def make_strict(self, timeout: float | None = TIMEOUT) -> None:
+        """Make an existing service strict, as a new one is. Call it once, on any replica. Version 1.3.0 then cannot run it.
+
+        Raises BadOperation unless all replicas are running and their results agree, and otherwise as ``submit`` does.
+        """
+        self.submit(self.read(lambda _: self._replica._open_core()._strict_command(), timeout=timeout), timeout)
+
+    def backup(self, path: str | os.PathLike[str], timeout: float | None = TIMEOUT) -> None:
+        """Write the state to a file, with every command confirmed before the call. The service keeps running.
+
+        An existing file is replaced only once the new one is complete. Raises OSError, InvalidParameter for a path in the state
+        directory, and otherwise as ``read`` does.
+        """
+        self.read(lambda _: self._replica._prepare_backup(path), timeout=timeout)()
 
     def close(self) -> None:
         """Leave the group. Pending commands raise NotApplied or OutcomeUnknown. Idempotent, and safe in a signal handler.

@@ -8,9 +8,10 @@ from __future__ import annotations
 import os
 import struct
 from collections.abc import Collection
-from contextlib import suppress
+from contextlib import closing, suppress
 from hashlib import sha256
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
@@ -23,6 +24,9 @@ from libcpg.session import Group, group_name
 
 VERSION: Final = 4
 """Differs from version 3 only in that the log and the snapshot may have ``log.CHAIN_ENTRIES`` and entry digests."""
+STRICT_VERSION: Final = 5
+"""Version 4, for a service that is marked as strict. Only such a service uses it, so that any other can return to 1.3.0."""
+_VERSIONS: Final = range(VERSION, STRICT_VERSION + 1)
 _ROW: Final = struct.Struct("<5Q?")
 """The first item of a row: the Vote, the commit index, the index of the first entry, and ``used``.
 
@@ -60,6 +64,20 @@ class _Row(NamedTuple):
 def _successor(record: Record) -> Record:
     """Return a record that changes nothing if it follows this one."""
     return Record(record.vote, record.commit, record.first + len(record.entries), [], digests=record.digests[-1:])
+
+
+def write_backup(path: Path, record: Record, replicas: Collection[int]) -> None:
+    """Write a database with a record's snapshot. It takes the place of ``path`` only once it is complete. Raises OSError."""
+    from libcpg.replication.database import Database
+
+    nodes = tuple(sorted(replicas))
+    with TemporaryDirectory(prefix=f".{path.name}.", dir=path.parent) as folder:
+        with closing(Database(Path(folder, "copy"), _VERSIONS)) as database:
+            database.raise_version(STRICT_VERSION if record.is_strict_service else VERSION)
+            database.replace(record.snapshot or b"", _Row(record, True, nodes, nodes).encode())
+            database.merge_log()
+        os.replace(Path(folder, "copy"), path)
+    sync_directory(path.parent)
 
 
 class StateDirectory:
@@ -109,13 +127,13 @@ class StateDirectory:
         from libcpg.replication.database import SUFFIXES, Damaged, Database  # Only replicas with a directory need SQLite.
 
         try:
-            self._database, snapshot, rows = Database.load(path, VERSION)
+            self._database, snapshot, rows = Database.load(path, _VERSIONS)
         except Damaged as error:
             logger.error("this replica has lost its state and its epoch, and keeps the file as %s.damaged: %s", path.name, error)
             for suffix in SUFFIXES:
                 with suppress(FileNotFoundError):
                     os.replace(f"{path}{suffix}", f"{path}.damaged{suffix}")
-            self._database = Database(path, VERSION)
+            self._database = Database(path, _VERSIONS)
             return bytearray(), []
         return snapshot, list(map(_Row.decode, rows))
 
@@ -176,6 +194,8 @@ class StateDirectory:
         if self._earlier is not None:  # Until the first vote, the import can be repeated, such as with a corrected list.
             self._earlier.retire()
             self._earlier = None
+        if record.is_strict_service:
+            self._database.raise_version(STRICT_VERSION)
         if self.replay_differs and record.snapshot is None:  # Only the promise is new, so the previous code can still resume.
             record = self._stored._replace(vote=self._stored.vote._replace(promised=record.vote.promised))
         former = () if record.snapshot and record.vote.history else self.former_replicas

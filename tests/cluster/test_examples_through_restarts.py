@@ -73,7 +73,9 @@ def test_registration_of_the_guide_comes_back(expendable):
             exec(loop, {"registry": third, "key": "service", "address": b"here"})
 
     def connect(node):
-        return expendable[node].connect(ReplicatedDictionary, "registry", [1, 2, 3], create=True, on_keys_lost=told.append)
+        return expendable[node].connect(
+            ReplicatedDictionary, "registry", [1, 2, 3], create=True, state_directory=None, on_keys_lost=told.append
+        )
 
     with connect(1) as first, connect(2), connect(3) as third, first.watch(timeout=DEADLINE) as changes:
         thread = threading.Thread(target=register)

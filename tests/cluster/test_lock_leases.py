@@ -33,7 +33,7 @@ def test_lease_follows_a_reload(local_cluster):
 
 def test_block_guards_its_writes_through_a_restart_of_the_daemon(local_cluster, caplog):
     node = local_cluster(1)[1]
-    with node.connect(ReplicatedDictionary, "a", [1], create=True) as jobs:
+    with node.connect(ReplicatedDictionary, "a", [1], create=True, state_directory=None) as jobs:
         with (lock := Lock(jobs, "job")) as token:
             assert Lock(jobs, "job").holder(timeout=DEADLINE) == Holder(1, token)
             node.stop()
@@ -50,7 +50,10 @@ def test_crash_of_the_cmap_engine_costs_no_lock(local_cluster, monkeypatch):
     monkeypatch.setattr("libcpg.replication.daemon_monitor.POLL_SECONDS", 1000)  # Not during the few milliseconds of a poll.
     lab = local_cluster(3)
     with ExitStack() as stack:
-        first, second, _ = (stack.enter_context(node.connect(ReplicatedDictionary, "a", [1, 2, 3], create=True)) for node in lab)
+        first, second, _ = (
+            stack.enter_context(node.connect(ReplicatedDictionary, "a", [1, 2, 3], create=True, state_directory=None))
+            for node in lab
+        )
         token, engine = (lock := Lock(first, "job")).acquire(DEADLINE), lab[1].pid_of("cmap")
         os.kill(engine, signal.SIGKILL)
         wait_until(lambda: lab[1].pid_of("cmap") != engine, "a new engine")

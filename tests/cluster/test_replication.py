@@ -29,7 +29,7 @@ def start(cluster, request):
 
 @pytest.mark.extensive
 def test_restarted_replica_recovers_large_state(start):
-    first, second = start(1, NODES, create=True), start(2, NODES)
+    first, second = start(1, NODES, create=True, state_directory=None), start(2, NODES)
     items = {f"key {number}": os.urandom(300_000) for number in range(8)}
     for future in [second.submit_nowait(write_command(*item), DEADLINE) for item in items.items()]:
         future.result()
@@ -53,7 +53,7 @@ def test_example_in_the_manual(cluster, tmp_path):
 
 
 def test_threads_increment_without_losing_updates(start):
-    replicas = start(1, NODES, create=True), start(2, NODES)
+    replicas = start(1, NODES, create=True, state_directory=None), start(2, NODES)
     changes = replicas[0].watch("counter", timeout=DEADLINE)
 
     def increment(replica):
@@ -74,7 +74,7 @@ def test_threads_increment_without_losing_updates(start):
 
 
 def test_asyncio_replica_works_with_a_blocking_one(cluster, start, request):
-    other = start(1, NODES, create=True)
+    other = start(1, NODES, create=True, state_directory=None)
 
     async def program():
         async with AsyncReplicatedDictionary(request.node.name, NODES, instance=cluster[2].instance) as replica:
@@ -99,9 +99,9 @@ def test_misuse_gets_clear_errors(start):
         start(1, [2])
     with pytest.raises(LibraryError):
         ReplicatedDictionary("group", [1], instance="no such daemon")
-    replica = start(1, [1], create=True)
+    replica = start(1, [1], create=True, state_directory=None)
     with pytest.raises(Exist, match="on this node"):
-        start(1, [1], create=True)
+        start(1, [1], create=True, state_directory=None)
     errors = []
 
     def observer(change):
@@ -133,7 +133,7 @@ def test_replica_stops_when_its_state_may_be_damaged(cluster, start, request):
             raise Interruption
 
     changes = []
-    replica = start(1, Failing(), [1], kind=Replica, create=True, on_change=changes.append)
+    replica = start(1, Failing(), [1], kind=Replica, create=True, state_directory=None, on_change=changes.append)
     with pytest.raises(OutcomeUnknown, match="Interruption"):
         replica.submit(b"x", DEADLINE)
     with cluster[1].connect(Cpg) as cpg:
@@ -145,7 +145,7 @@ def test_replica_stops_when_its_state_may_be_damaged(cluster, start, request):
 
 @pytest.mark.extensive
 def test_replica_survives_daemon_restart(expendable, start):
-    first, second = start(1, NODES, create=True), start(2, NODES)
+    first, second = start(1, NODES, create=True, state_directory=None), start(2, NODES)
     second.set("before", b"", DEADLINE)
     expendable[2].kill()
     wait_until(lambda: second.status.state is State.DISCONNECTED, "the replica to notice")

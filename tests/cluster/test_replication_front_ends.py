@@ -1,21 +1,24 @@
 """Locks, state directories and the ways in which ordinary programs use a replica, on a real daemon."""
 
 import asyncio
-import re
+import pickle
 import shutil
 import subprocess
 import sys
 import threading
-from pathlib import Path
+from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 import uvloop
 
 from corosynclab import DEADLINE, wait_until
-from libcpg import BadOperation, InvalidParameter, TimedOut
+from libcpg import BadOperation, InvalidParameter, NotSupported, TimedOut
 from libcpg.replication import (
     AsyncLock,
+    AsyncReplica,
     AsyncReplicatedDictionary,
+    CommandFailed,
     Entry,
     Lock,
     LockLost,
@@ -30,7 +33,7 @@ from tests.simulation.replication.steps import Journal
 
 FORKING = """import os, libcpg
 from libcpg.replication import Lock, ReplicatedDictionary
-data = ReplicatedDictionary("forking", [1], create=True)
+data = ReplicatedDictionary("forking", [1], create=True, state_directory=None)
 changes, lock = data.watch(timeout=None), Lock(data, "job", grace=600)
 lock.acquire()
 if os.fork() == 0:
@@ -44,7 +47,7 @@ print(data.status.is_leader, lock.held)
 """
 AFTER_MAIN = """import sys, threading
 from libcpg.replication import ReplicatedDictionary
-data = ReplicatedDictionary("after main", [1], create=True)
+data = ReplicatedDictionary("after main", [1], create=True, state_directory=None)
 data.set("key", b"kept", None)
 def work():
     threading.main_thread().join()
@@ -72,7 +75,7 @@ def node(cluster):
 
 @pytest.fixture
 def data(node, request):
-    with node.connect(ReplicatedDictionary, request.node.name, [1], create=True) as data:
+    with node.connect(ReplicatedDictionary, request.node.name, [1], create=True, state_directory=None) as data:
         data.wait_ready(DEADLINE)
         yield data
 
@@ -129,7 +132,10 @@ def test_guarded_writes_need_their_lock(node, data):
     )
     with lock:
         assert [write() for write in writes] == [None, True, True, True]
-        with node.connect(ReplicatedDictionary, "another", [1], create=True) as another, pytest.raises(InvalidParameter):
+        with (
+            node.connect(ReplicatedDictionary, "another", [1], create=True, state_directory=None) as another,
+            pytest.raises(InvalidParameter),
+        ):
             another.set("key", b"", lock=lock)
     for write in writes:
         with pytest.raises(LockLost):
@@ -142,7 +148,9 @@ def test_asyncio_lock_and_imminent_timeouts(node, request, run):
     async def program():
         errors = []
         asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
-        async with AsyncReplicatedDictionary(request.node.name, [1], create=True, instance=node.instance) as data:
+        async with AsyncReplicatedDictionary(
+            request.node.name, [1], create=True, state_directory=None, instance=node.instance
+        ) as data:
             first, cancelled, last = (AsyncLock(data, "job", grace=DEADLINE) for _ in range(3))
             async with first as token:
                 waiters = [asyncio.create_task(each.acquire(DEADLINE)) for each in (cancelled, last)]
@@ -264,21 +272,23 @@ def test_close_leaves_nothing_to_replay_or_logs_an_error(node, request, tmp_path
 
 
 @pytest.mark.extensive
-def test_backup_command_of_the_manual_works_repeatedly_and_during_writes(node, tmp_path):
-    guide = (Path(__file__).parents[2] / "docs/howto/replication.md").read_text()
-    script, folder = re.search(r"python3 -c '(.*?)'", guide, re.DOTALL)[1], tmp_path / "state"
-    command = [sys.executable, "-c", script, folder / "backup.1.db", tmp_path / "copy"]
+def test_backup_works_repeatedly_and_during_writes(node, tmp_path):
+    folder = tmp_path / "state"
     with node.connect(ReplicatedDictionary, "backup", [1], create=True, state_directory=folder) as data:
         for value in (b"first night", b"kept"):
             data.set("before", value, DEADLINE)
-            with subprocess.Popen(command) as backup:
-                wait_until(lambda: data.set("during", b"", DEADLINE) or backup.poll() is not None, "the backup")
-            assert backup.returncode == 0
+            with ThreadPoolExecutor() as pool:
+                backup = pool.submit(data.backup, tmp_path / "copy", DEADLINE)
+                wait_until(lambda: data.set("during", b"", DEADLINE) or backup.done(), "the backup")  # noqa: B023
+                backup.result()
+        with pytest.raises(InvalidParameter, match="outside the state directory"):
+            data.backup(folder / "backup.1.db", DEADLINE)
+        with pytest.raises(IsADirectoryError):
+            data.backup(folder, DEADLINE)
         data.set("before", b"changed", DEADLINE)
         token = Lock(data, "job").acquire(DEADLINE)
     shutil.rmtree(folder)
-    assert subprocess.run(command, capture_output=True, check=False).returncode == 1
-    assert list(tmp_path.iterdir()) == [tmp_path / "copy"]
+    assert [(each.name, each.stat().st_mode & 0o777) for each in tmp_path.iterdir()] == [("copy", 0o600)]
     folder.mkdir()
     shutil.copy(tmp_path / "copy", folder / "backup.1.db")
     with node.connect(ReplicatedDictionary, "backup", [1], create=True, state_directory=folder) as data:
@@ -286,3 +296,40 @@ def test_backup_command_of_the_manual_works_repeatedly_and_during_writes(node, t
         data.force_recovery()
         wait_until(lambda: data.status.state is State.READY, "the recovery")
         assert (data.get("before", timeout=DEADLINE), Lock(data, "job").acquire(DEADLINE) > token) == (b"kept", True)
+
+
+def test_service_in_memory_can_be_made_strict_and_backed_up_with_asyncio(node, tmp_path):
+    async def main():
+        options = {"create": True, "state_directory": None, "strict_results": False, "instance": node.instance}
+        async with AsyncReplica("converted", Journal(), [1], **options) as replica:
+            await replica.submit(b"kept", DEADLINE)
+            await replica.make_strict(DEADLINE)
+            await replica.backup(tmp_path / "converted.1.db", DEADLINE)
+
+    asyncio.run(main())
+    machine = Journal()
+    with node.connect(Replica, "converted", machine, [1], state_directory=tmp_path) as replica:
+        wait_until(lambda: replica.status.state is State.LOST, "the state LOST")
+        replica.force_recovery()
+        wait_until(lambda: replica.status.state is State.READY, "the recovery")
+        replica.make_strict(DEADLINE)
+        assert machine.data == [b"kept"]
+        machine.apply = pickle.dumps
+        with pytest.raises(CommandFailed, match="pickle"):
+            replica.submit(b"next", DEADLINE)
+
+
+@pytest.mark.parametrize("kind", [ReplicatedDictionary, AsyncReplicatedDictionary, Replica, AsyncReplica])
+def test_create_needs_a_choice_of_where_to_keep_the_state(kind):
+    machine = [Journal()] if kind in (Replica, AsyncReplica) else []
+    with pytest.raises(InvalidParameter, match=r"state_directory: pass a path .* or None"):
+        kind("forgetful", *machine, [1], create=True, instance="absent")
+
+
+def test_eventlet_is_refused_clearly(node, tmp_path, monkeypatch):
+    patched = set()
+    monkeypatch.setitem(sys.modules, "eventlet.patcher", SimpleNamespace(is_monkey_patched=patched.__contains__))
+    ReplicatedDictionary("green", [1], instance=node.instance).close()
+    patched.add("thread")
+    with pytest.raises(NotSupported, match="eventlet"):
+        ReplicatedDictionary("green", [1], create=True, state_directory=tmp_path, instance=node.instance)

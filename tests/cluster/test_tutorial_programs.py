@@ -35,7 +35,8 @@ def test_asyncio_dictionary(cluster: Lab) -> None:
 
 @pytest.mark.extensive
 @pytest.mark.exhaustive
-def test_ticket_dispenser(local_cluster: MakeLab) -> None:
+def test_ticket_dispenser(local_cluster: MakeLab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("STATE_DIRECTORY", str(tmp_path))
     lab = local_cluster(3)
 
     def start(node: int, *options: str) -> subprocess.Popen[str]:
@@ -54,7 +55,13 @@ def test_ticket_dispenser(local_cluster: MakeLab) -> None:
     assert draw(first) == "ticket 4"
     second.terminate()
     second.wait()
-    assert next_line(start(2)) == "ready {'bakery': 4}"
+    second = start(2)
+    assert next_line(second) == "ready {'bakery': 4}"
+    for program in (first, second, third):
+        program.terminate()
+        program.wait()
+    first, _, _ = start(1, "--create"), start(2), start(3)
+    assert [next_line(first), draw(first)] == ["ready {'bakery': 4}", "ticket 5"]
 
 
 @pytest.mark.extensive

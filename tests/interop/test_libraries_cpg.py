@@ -343,7 +343,9 @@ def test_a_ring_that_parts_and_heals_takes_processes_away_and_brings_them_back(c
 
 
 def test_replicated_state_survives_a_rolling_restart(clients: Clients) -> None:
-    replicas = {node: clients.open(ReplicatedDictionary, "rolling", NODES, node=node, create=True) for node in NODES}
+    replicas = {
+        node: clients.open(ReplicatedDictionary, "rolling", NODES, node=node, create=True, state_directory=None) for node in NODES
+    }
     items = {}
     for node in NODES:
         items[str(node)] = os.urandom(400_000)

@@ -12,7 +12,10 @@ from libcpg.replication import Lock, ReplicatedDictionary
 def outlast_a_bystander_after_a_reload(lab):
     """The lab's ``token`` is 1 s. The stall after the reload is longer than the lease before it."""
     with ExitStack() as stack:
-        first, second, _ = (stack.enter_context(node.connect(ReplicatedDictionary, "a", [1, 2, 3], create=True)) for node in lab)
+        first, second, _ = (
+            stack.enter_context(node.connect(ReplicatedDictionary, "a", [1, 2, 3], create=True, state_directory=None))
+            for node in lab
+        )
         holder, waiter, lease = Lock(first, "job"), Lock(second, "job"), first._replica._core._leases.own
         holder.acquire(DEADLINE)
         before = lease.term.default

@@ -19,7 +19,7 @@ async def visit(*calls):
 
 async def run(make, main, replicas):
     async def process():
-        async with AsyncReplicatedDictionary("group", replicas, create=True) as shared:
+        async with AsyncReplicatedDictionary("group", replicas, create=True, state_directory=None) as shared:
             await main(shared)
 
     await make(1).spawn(1, process).wait()

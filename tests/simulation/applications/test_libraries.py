@@ -147,7 +147,7 @@ async def test_unsynced_write_survives_the_process_but_not_the_host(simulated_cl
 async def test_node_has_one_replica_of_a_group(simulated_cluster):
     async def main(seconds):
         try:
-            async with AsyncReplicatedDictionary("group", [1, 2], create=True):
+            async with AsyncReplicatedDictionary("group", [1, 2], create=True, state_directory=None):
                 return await asyncio.sleep(seconds, "ran")
         except Exist:
             return "refused"

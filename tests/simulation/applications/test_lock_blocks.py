@@ -14,7 +14,7 @@ pytestmark = pytest.mark.simulation
 
 async def run(make, main, **options):
     async def process():
-        async with AsyncReplicatedDictionary("group", [1], create=True, **options) as shared:
+        async with AsyncReplicatedDictionary("group", [1], create=True, state_directory=None, **options) as shared:
             await main(shared)
             return "done"
 
@@ -109,7 +109,7 @@ async def test_callbacks_other_tasks_and_another_dictionary_are_not_guarded(simu
 
         tasks = [asyncio.create_task(earlier())]
         lock = AsyncLock(shared, "job", on_lost=lambda: tasks.append(asyncio.create_task(shared.set("callback", b""))))
-        async with AsyncReplicatedDictionary("other", [1], create=True) as other, lock:
+        async with AsyncReplicatedDictionary("other", [1], create=True, state_directory=None) as other, lock:
             await take_away(shared, lock)
             await other.set("key", b"")
             await asyncio.gather(*tasks)
@@ -128,7 +128,7 @@ async def test_reserved_name_is_refused(simulated_cluster):
 
 async def test_every_replica_knows_the_holder_also_from_a_snapshot(simulated_cluster):
     async def process(node):
-        async with AsyncReplicatedDictionary("group", [1, 2, 3], create=True) as shared:
+        async with AsyncReplicatedDictionary("group", [1, 2, 3], create=True, state_directory=None) as shared:
             locks[node] = AsyncLock(shared, "job")
             await asyncio.Event().wait()
 

@@ -25,7 +25,9 @@ class Registry:
         return self
 
     async def _run(self, node):
-        shared = self.shared[node] = AsyncReplicatedDictionary("group", [1, 2, 3], create=True, on_keys_lost=self.told.append)
+        shared = self.shared[node] = AsyncReplicatedDictionary(
+            "group", [1, 2, 3], create=True, state_directory=None, on_keys_lost=self.told.append
+        )
         shared._make_core = partial(shared._make_core, sizes=SHORT_LOG)
         async with shared:
             if node == 3:

@@ -3,7 +3,7 @@
 No directory is rolled back, so every replica is healthy:
 
 - None stops, and none ignores another.
-- None reports different results if the program's are stable.
+- None reports different results if the program's are stable, or in a strict service if only their JSON encoding varies.
 - The service resumes by itself. Only after a replay that differed may it need the forced recovery that the error advises.
 - In the end all replicas have the same commands, and every confirmed one exactly once.
 """
@@ -15,9 +15,9 @@ from tempfile import TemporaryDirectory
 
 from libcpg.replication import CommandFailed, Core, Diverged, State
 from libcpg.replication.transfer import Sizes
-from tests.simulation.replication.programs import PROGRAMS, STABLE
+from tests.simulation.replication.programs import PROGRAMS, STABLE, SortedSnapshot
 from tests.simulation.replication.simulation import MEMORY, RESUME_SECONDS
-from tests.simulation.replication.world import FAILURE_TIMEOUT, TINY, World
+from tests.simulation.replication.world import DEFAULT, FAILURE_TIMEOUT, TINY, World
 
 ROUNDS = 3
 
@@ -34,6 +34,8 @@ class Healthy:
         """Run the simulation and return its violations."""
         random = self.random
         replicas, upgrades = random.choice((3, 3, 3, 5, 4, 2, 1)), random.choice((False, False, True, True))
+        is_strict = not upgrades and self._program in (*STABLE, SortedSnapshot)
+        self._is_stable = is_strict or self._program in STABLE
         with TemporaryDirectory(dir=MEMORY, prefix="replication-") as directory:
             self.world = world = World(
                 replicas,
@@ -43,6 +45,7 @@ class Healthy:
                 sizes=random.choice((TINY._replace(chunk=4000, window=12000, part=400), Sizes())),
                 directory=directory,
                 old=range(1, replicas + 1) if upgrades else (),
+                strict=DEFAULT if is_strict or upgrades else False,
             )
             world.observe, world.on_failure = self._observe, self._stopped
             try:
@@ -120,7 +123,7 @@ class Healthy:
         world.partition(detection=0)
         if world.run(RESUME_SECONDS, self._all_serve):
             return True
-        if self._problems or self._program in STABLE:
+        if self._problems or self._is_stable:
             return False
         if not any(each.storage.replay_differs for each in world.processes.values()):
             return False
@@ -141,7 +144,7 @@ class Healthy:
             other = self.world.processes.get(node)
             if other and other.core._incarnation == report.incarnation:
                 self._problems.append(f"node {process.node} ignores the healthy replica on node {node}")
-        if self._program in STABLE and (core.status.differing_results or core.status.state is State.DIVERGED):
+        if self._is_stable and (core.status.differing_results or core.status.state is State.DIVERGED):
             self._problems.append(f"node {process.node} reports a difference in equal results")
 
     def _stopped(self, process, error):

@@ -7,6 +7,7 @@ is 3.14 if it is odd and otherwise 3.11.
 import json
 import math
 import pickle
+import struct
 from functools import reduce
 from operator import add
 from random import Random
@@ -38,6 +39,16 @@ class PlainJson:
 class ExceptionText(PlainJson):
     def result(self):
         raise PermissionError(f"refused by process {self.process}")
+
+
+class Packed(PlainJson):
+    def result(self):
+        return struct.pack("<Qd", len(self.jobs), len(self.jobs) / 3)
+
+
+class Text(PlainJson):
+    def result(self):
+        return f"[büro] {len(self.jobs)} jobs.".encode()
 
 
 class PickledRecords(PlainJson):
@@ -81,6 +92,6 @@ class JsonErrorText(PlainJson):
         return b"Illegal trailing comma before end of array" if self.is_new_python else b"Expecting value"
 
 
-STABLE = (PlainJson, ExceptionText)
+STABLE = (PlainJson, ExceptionText, Packed, Text)
 VARYING = (PickledRecords, SortedSnapshot, SetOrder, PickledNumber, FloatSum, JsonErrorText)
 PROGRAMS = STABLE + VARYING

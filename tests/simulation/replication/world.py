@@ -23,6 +23,8 @@ from tests.simulation.replication.previous import previous
 FAILURE_TIMEOUT = 0.6
 TINY = Sizes(batch=64, chunk=48, catch_up=192, window=144, log=400, log_during_transfer=4000, part=16)
 """So that a few keys already need truncation and a snapshot of many chunks."""
+DEFAULT = object()
+"""As ``strict``: each release's own default."""
 BEGINNING = 1.8e9
 """The time of day at which a world begins."""
 RING_QUEUE = 1 << 20
@@ -53,7 +55,7 @@ class Process:
             storage=self.storage,
             writer=self._write,
             clock=lambda: BEGINNING + world.now,
-            strict_results=world.strict,
+            **{} if world.strict is DEFAULT else {"strict_results": world.strict},
         )
         if self.old:
             self.core._leases.set_timers(0.1, 0.1)  # Without them, that version makes no promises.

@@ -123,8 +123,8 @@ def test_later_format_is_refused(tmp_path):
     world = formed(directory=tmp_path)
     world.kill(1)
     with closing(sqlite3.connect(world.directory / "group.1.db")) as database:
-        database.execute("PRAGMA user_version = 5")
-    with pytest.raises(NotSupported, match="format version 5"):
+        database.execute("PRAGMA user_version = 6")
+    with pytest.raises(NotSupported, match="format version 6"):
         world.start(1)
 
 

@@ -106,7 +106,7 @@ def test_dropping_a_large_snapshot_opens_no_file_elsewhere(tmp_path: Path, drop:
 
     large, small = memoryview(bytes(100 << 20)), memoryview(b"small")
     with system_call(OPEN(note), b"open"):
-        database = Database(tmp_path / "group.1.db", VERSION)
+        database = Database(tmp_path / "group.1.db", range(VERSION, VERSION + 1))
         database.append_with_part(b"row", large, b"first", is_last=drop == "finish")
         if drop == "replace":
             database.replace(b"small", b"first")
