@@ -84,9 +84,7 @@ class AsyncReplica(Generic[M]):
         """The parameters are those of :class:`Replica`. The constructor does not connect."""
         check_settings(replicas, failure_timeout)
         if (eventlet := sys.modules.get("eventlet.patcher")) and any(map(eventlet.is_monkey_patched, ("thread", "select"))):
-            raise NotSupported(
-                "a replica would hang under eventlet", "use gevent, or a process that is not monkey-patched"
-            )
+            raise NotSupported("a replica would hang under eventlet", "use gevent, or a process that is not monkey-patched")
         if isinstance(state_directory, EllipsisType):
             if create:
                 raise InvalidParameter(
