@@ -20,22 +20,32 @@ class Block:
         self.request = request
         """The block's latest acquisition of the lock."""
         self.is_open = True
-        _blocks.set((*(each for each in _blocks.get() if each.is_open), self))
+        self._ended_elsewhere = False
+        self._entry = _blocks.set((*(each for each in _blocks.get() if each.is_open), self))
+
+    @property
+    def guards(self) -> bool:
+        """A release ends the guard, but a loss does not: a task that is left over would overwrite the successor's work."""
+        return not self.request.released and not self._ended_elsewhere
 
     def close(self) -> None:
+        """Another task or thread cannot take the block from the one that entered it, so it ends the guard for all."""
         self.is_open = False
-        _blocks.set(tuple(each for each in _blocks.get() if each is not self))
+        others = tuple(each for each in _blocks.get() if each is not self)
+        try:
+            _blocks.reset(self._entry)
+        except ValueError:
+            self._ended_elsewhere = True
+        del self._entry  # It refers to earlier blocks.
+        _blocks.set(others)
 
 
 _blocks: Final[ContextVar[tuple[Block, ...]]] = ContextVar("lock_blocks", default=())
 
 
 def guarding_requests(replica: object) -> Iterator[Request]:
-    """Yield the locks that a write to this replica needs.
-
-    A release ends the guard, but a loss does not: a task that is left over would overwrite the successor's work.
-    """
-    return (each.request for each in _blocks.get() if each.replica is replica and not each.request.released)
+    """Yield the locks that a write to this replica needs."""
+    return (each.request for each in _blocks.get() if each.replica is replica and each.guards)
 
 
 def outside_blocks(function: Callable[P, object], *args: P.args, **kwargs: P.kwargs) -> None:

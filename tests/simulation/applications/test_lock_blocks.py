@@ -101,6 +101,25 @@ async def test_guard_follows_a_release_and_an_acquisition_inside_the_block(simul
     await run(simulated_cluster, main)
 
 
+async def test_block_that_another_task_ends_leaves_no_guard_behind(simulated_cluster):
+    """asyncio closes an abandoned generator in a task of its own."""
+
+    async def main(shared):
+        async def jobs():
+            async with lock:
+                yield
+
+        lock, generator = AsyncLock(shared, "job"), jobs()
+        await anext(generator)
+        await take_away(shared, lock)
+        await asyncio.ensure_future(generator.aclose())
+        await shared.set("after", b"")
+        await asyncio.create_task(shared.set("later task", b""))
+        assert list(await shared.items()) == ["after", "later task"]
+
+    await run(simulated_cluster, main)
+
+
 async def test_callbacks_other_tasks_and_another_dictionary_are_not_guarded(simulated_cluster):
     async def main(shared):
         async def earlier():
