@@ -21,7 +21,12 @@ class Block:
         """The block's latest acquisition of the lock."""
         self.is_open = True
         self._ended_elsewhere = False
-        self._entry = _blocks.set((*(each for each in _blocks.get() if each.is_open), self))
+        self._entry = _blocks.set((*(each for each in _blocks.get() if not self._replaces(each)), self))
+
+    def _replaces(self, other: Block) -> bool:
+        """Return whether an earlier block is over. One whose lock was lost is over only for a task that has that lock again."""
+        is_same_lock = other.replica is self.replica and other.request.name == self.request.name
+        return not other.is_open and (is_same_lock or not other.guards)
 
     @property
     def guards(self) -> bool:

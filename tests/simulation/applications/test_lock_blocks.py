@@ -120,6 +120,23 @@ async def test_block_that_another_task_ends_leaves_no_guard_behind(simulated_clu
     await run(simulated_cluster, main)
 
 
+@pytest.mark.parametrize("name", ["job", "other"])
+async def test_task_left_over_from_a_loss_writes_again_only_under_that_lock(simulated_cluster, name):
+    async def main(shared):
+        async def write():
+            await asyncio.sleep(1)
+            async with AsyncLock(shared, name):
+                await shared.set("key", b"")
+
+        async with (lock := AsyncLock(shared, "job")):
+            task = asyncio.create_task(write())
+            await take_away(shared, lock)
+        await asyncio.wait([task])
+        assert (isinstance(task.exception(), LockLost), await shared.get("key") is None) == (name == "other",) * 2
+
+    await run(simulated_cluster, main)
+
+
 async def test_callbacks_other_tasks_and_another_dictionary_are_not_guarded(simulated_cluster):
     async def main(shared):
         async def earlier():
