@@ -234,7 +234,9 @@ class LockRequests:
                 then(outcome)
 
         command = extended_command(operation, replica.owner, number, self._state.token_epoch(replica.status.epoch), name.encode())
-        return replica.submit((operation, number), command, done)
+        # A release must not overtake the writes that its lock guards, or they would fail although it was never lost.
+        guard = extended_command(Operation.GUARDED, replica.owner, number, 0, b"") if operation is Operation.RELEASE else b""
+        return replica.submit((operation, number), command, done, after=guard)
 
 
 def _notify(request: Request) -> None:

@@ -41,8 +41,8 @@ class LocalReplica:
             self.leads_since = now if status.is_leader else math.inf
         self.now, self.status, self.history = now, status, history
 
-    def submit(self, key: object, command: bytes, done: Callable[[Outcome], object]) -> bool:
-        """Queue a command ahead of the application's, and return True, unless one with the same ``key`` awaits its outcome."""
+    def submit(self, key: object, command: bytes, done: Callable[[Outcome], object], after: bytes = b"") -> bool:
+        """Queue a command with ``add_internal``, and return True, unless one with the same ``key`` awaits its outcome."""
 
         def finish(outcome: Outcome) -> None:
             self._in_flight.discard(key)
@@ -51,7 +51,7 @@ class LocalReplica:
         if key in self._in_flight:
             return False
         self._in_flight.add(key)
-        self._submissions.add_internal(Internal(command, finish, self.now + self.peers.failure_timeout))
+        self._submissions.add_internal(Internal(command, finish, self.now + self.peers.failure_timeout), after)
         return True
 
     def just_confirmed(self) -> Iterator[tuple[bytes, bytes]]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Callable
+from itertools import compress, count
 from typing import Final
 
 from coroipc.errors import CorosyncError, InvalidParameter, QueueFull, TooBig
@@ -85,9 +86,10 @@ class Submissions:
         if submission.deadline < self.expiry:
             self.expiry = submission.deadline
 
-    def add_internal(self, submission: Internal) -> None:
-        """Queue an internal command after other internal commands, but ahead of the application's."""
-        place = next((place for place, each in enumerate(self._queue) if not isinstance(each, Internal)), len(self._queue))
+    def add_internal(self, submission: Internal, after: bytes = b"") -> None:
+        """Queue an internal command after other internal commands and those that contain ``after``, but ahead of the rest."""
+        earlier = (isinstance(each, Internal) or (after and after in each.command) for each in self._queue)
+        place = max(compress(count(1), earlier), default=0)
         self._queue.insert(place, submission)
         self._queued_bytes += len(submission.command)
         self.expiry = min(self.expiry, submission.deadline)

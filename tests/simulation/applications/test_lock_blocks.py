@@ -101,6 +101,18 @@ async def test_guard_follows_a_release_and_an_acquisition_inside_the_block(simul
     await run(simulated_cluster, main)
 
 
+async def test_release_does_not_overtake_the_writes_of_a_task(simulated_cluster):
+    async def main(shared):
+        async with (lock := AsyncLock(shared, "job")):
+            task = asyncio.create_task(shared.set("key", b"first"))
+            await asyncio.sleep(0)
+        assert await lock.try_acquire()
+        await task
+        assert await shared.get("key") == b"first"
+
+    await run(simulated_cluster, main)
+
+
 async def test_block_that_another_task_ends_leaves_no_guard_behind(simulated_cluster):
     """asyncio closes an abandoned generator in a task of its own."""
 
