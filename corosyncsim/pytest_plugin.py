@@ -13,7 +13,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 import pytest
-from _pytest.runner import runtestprotocol
 
 from corosyncd.extras import needs
 from corosyncsim.applications.factory import MakeCluster as MakeCluster
@@ -107,6 +106,8 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
 
 
 def _run(item: pytest.Item, nextitem: pytest.Item | None) -> tuple[list[pytest.TestReport], Simulation | None]:
+    from _pytest.runner import runtestprotocol  # It is private, so only the simulated tests may depend on it.
+
     if vars(item).pop("_instance", None) is not None:  # A test that is a method gets a new instance of its class.
         cast(Any, item).obj = None
     reports = runtestprotocol(item, log=False, nextitem=nextitem)

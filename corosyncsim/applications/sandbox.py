@@ -14,12 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final, NoReturn
+from typing import Any, Final, NoReturn
 from unittest.mock import patch
-
-if TYPE_CHECKING:
-    from corosyncsim.applications.loop import Loop
-    from corosyncsim.applications.workers import Worker
 
 SOCKET: Final = "a real socket cannot be simulated; pass the application a fake, such as an asyncio.Queue"
 THREAD: Final = "a thread of the application's own cannot be simulated; use asyncio.to_thread() or loop.run_in_executor()"
@@ -44,9 +40,9 @@ _FILE_CHANGES: Final = {
 
 
 class _ThisThread(threading.local):
-    loop: Loop | None = None
-    """Set while the thread runs simulated code."""
-    worker: Worker | None = None
+    loop: Any = None
+    """The ``Loop``, while the thread runs simulated code. Its module and that of ``Worker`` import this one."""
+    worker: Any = None
 
 
 this_thread: Final = _ThisThread()
@@ -71,7 +67,7 @@ def refuse(reason: str) -> NoReturn:
 
 
 @contextmanager
-def simulating(loop: Loop | None) -> Iterator[None]:
+def simulating(loop: object) -> Iterator[None]:
     """Treat this thread's code as simulated by ``loop``, or as real if that is None."""
     previous, this_thread.loop = this_thread.loop, loop
     try:
