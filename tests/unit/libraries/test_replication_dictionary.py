@@ -4,7 +4,15 @@ import pytest
 
 from coroipc.errors import NameTooLong, QueueFull
 from libcpg.replication import Change, Watch, dictionary_state, watch
-from libcpg.replication.dictionary_state import KEY_LIMIT, SUCCEEDED, DictionaryState, swap_command, write_command
+from libcpg.replication.dictionary_state import (
+    KEY_LIMIT,
+    SUCCEEDED,
+    DictionaryState,
+    Operation,
+    extended_command,
+    swap_command,
+    write_command,
+)
 
 
 def test_compare_and_set_tells_empty_from_absent():
@@ -37,6 +45,7 @@ def test_invalid_keys_and_values_are_rejected():
 def test_watch_continues_from_its_initial_items_and_across_a_snapshot():
     state, ahead = DictionaryState(), DictionaryState()
     for each in (state, ahead):
+        each.apply(extended_command(Operation.UPGRADE, (0, 0), 1, 0, b""))
         each.apply(write_command("a/old", b"1"))
     with Watch(state, "a/") as changes:
         assert changes.next_change(0) is None
@@ -47,7 +56,7 @@ def test_watch_continues_from_its_initial_items_and_across_a_snapshot():
             ahead.apply(write_command(key, value))
         state.restore(ahead.snapshot())
     assert changes.initial == {"a/old": b"1"}
-    assert list(changes) == [Change("a/new", b"3", None, 3), Change("a/new", b"5", b"3", 6), Change("a/old", None, b"1", 6)]
+    assert list(changes) == [Change("a/new", b"3", None, 3), Change("a/new", b"5", b"3", 5), Change("a/old", None, b"1", 6)]
 
 
 def test_watch_that_falls_behind_ends_with_an_error(monkeypatch):

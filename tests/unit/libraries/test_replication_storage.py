@@ -106,7 +106,7 @@ def test_failed_compaction_is_repeated_without_new_entries():
 
 @pytest.mark.extensive
 def test_compaction_bounds_the_log_on_disk(tmp_path):
-    world = World(1, directory=tmp_path)
+    world = World(1, machine=ManagedState, directory=tmp_path)
     for number in range(100):
         submit(world, 1, write_command("key", b"%d" % number))
     world.kill(1)
