@@ -203,13 +203,16 @@ def _check_longer_sync(node: Node, sbd: Sbd, timers: Timers, verdict: Verdict) -
     if distrust := _distrust(node.dependents, sbd, timers):
         verdict.refuse(f"sbd would {'reset' if sbd.running else 'not start on'} {node.name}: {distrust}")
     elif sbd.outdated:
-        verdict.refuse(
-            f"sbd's configuration on {node.name} was edited after sbd started, and a watchdog timeout below "
-            f"{_device_seconds(timers)} s would reset the host. Restart sbd first: corosyncctl restart --all, or stop --all "
-            "and start --all"
-        )
+        _refuse_outdated(node, _device_seconds(timers), verdict)
     elif sbd.timeout is None:
         verdict.refuse(f"sbd's watchdog timeout on {node.name} cannot be read; check its configuration and its disks")
+
+
+def _refuse_outdated(node: Node, needed: int, verdict: Verdict) -> None:
+    verdict.refuse(
+        f"sbd's configuration on {node.name} was edited after sbd started, and a watchdog timeout below "
+        f"{needed} s would reset the host. Restart sbd first: corosyncctl restart --all, or stop --all and start --all"
+    )
 
 
 def _check_change(node: Node, sbd: Sbd, keys: Keys, verdict: Verdict) -> None:
@@ -236,6 +239,10 @@ def _check_rules(nodes: Nodes, number: int, sbd: Sbd, step: Reconfigure, verdict
             verdict.refuse(f"this change would break a rule of sbd on {node.name}: {text}")
         elif (rule, text) not in known:
             verdict.warnings.append(text)
+    if step.keeps_sbd_rules and sbd.outdated:
+        needed, _ = advised_timeouts(Timers.of(step.keys[number]))
+        if all(advised_timeouts(Timers.of(other.keys))[0] < needed for other in nodes.values()):
+            _refuse_outdated(node, needed, verdict)
 
 
 def _check_survivor(nodes: Nodes, number: int, stopping: Collection[int], gets_two_node: bool, verdict: Verdict) -> None:

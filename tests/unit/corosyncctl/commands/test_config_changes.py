@@ -159,6 +159,9 @@ def under_sbd(cluster, fence=0, **sbd):
         ({"timeout": 15, "diskless": False, "msgwait": 20}, 9000, "can reset a host during a pause"),
         ({"timeout": 15, "fence": 40}, 5000, "assumes a reset after 40 s"),
         ({"timeout": 5, "fence": 30}, 5000, "assumes a reset after 30 s"),  # Another rule is already broken.
+        ({"timeout": 70, "outdated": True}, 30000, "edited after sbd started"),
+        ({"timeout": 70, "outdated": True}, 3700, ""),
+        ({"timeout": 70}, 30000, ""),
         ({"timeout": 15, "fence": 45}, 5000, ""),
         ({"timeout": 5}, 9000, ""),
         ({"timeout": 5, "fence": 10}, 3000, ""),
