@@ -17,8 +17,8 @@ from corosyncd.config.redaction import REDACTED, redacted, shown
 from corosyncd.config.tree import Mapping, Node, Scalar, Sequence
 from libcmap import Plain
 
-_WRITTEN_BY_DAEMON: Final = ("config.", "resources.", "runtime.", "uidgid.")
-MAP_PREFIXES: Final = (*_WRITTEN_BY_DAEMON, "logging.", "nodelist.", "quorum.", "system.", "totem.")
+_WRITTEN_BY_DAEMON: Final = ("config.", "resources.process.", "resources.system.", "runtime.", "uidgid.")
+MAP_PREFIXES: Final = ("config.", "resources.", "runtime.", "uidgid.", "logging.", "nodelist.", "quorum.", "system.", "totem.")
 """The prefixes of the daemon's own keys. Application keys are omitted, since they may hold anything."""
 _OF_THE_DEVICE: Final = re.compile(
     r"quorum\.device\.(net\.(host|port|tls|algorithm|tie_breaker|keep_active_partition_tie_breaker|force_ip_version"

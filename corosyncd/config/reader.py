@@ -6,11 +6,13 @@ suggests the closest known key.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from corosyncd.config.kinds import Kind
 from corosyncd.config.problems import STATUS_CONFIGURATION, STATUS_LOGGING, Place, Problems
+from corosyncd.config.redaction import REDACTED
 from corosyncd.config.schema import LISTS, SECTIONS, String, names
 from corosyncd.config.tree import Mapping, Node, Scalar, Sequence
 from corosyncd.config.typos import describe
@@ -68,6 +70,7 @@ class Reader:
         """Store a map key, replacing any earlier value. An invalid name is reported as an error."""
         if not is_valid_name(name):
             message = f"this name cannot be a key of the map: letters, digits and . _ / : - up to {MAXIMUM_NAME_LENGTH} in all"
+            name = re.sub(r"(exec_\S*\s).*", rf"\1{REDACTED}", name)  # Without its colon, a heuristic's command is in the name.
             self.error(name, message, found=name, place=place)
             return
         self.values[name] = value

@@ -44,6 +44,7 @@ quorum:
       exec_long: >-
         /usr/bin/psql
         token: PRIVATE
+resources: {{shop: {{password: PRIVATE}}}}
 shop: {{token: PRIVATE, name: PRIVATE}}
 """
 
@@ -105,4 +106,12 @@ def test_two_files_that_differ_in_a_heuristic_do_not_quote_it(tmp_path, monkeypa
     paths[0].write_text(text)
     paths[1].write_text(copy_for("n1", "a.yaml", text.replace("PRIVATE1", "PRIVATE2"), "a.conf"))
     errors = "\n".join(map(str, load("").errors))
+    assert ("exec_db" in errors, "PRIVATE" in errors) == (True, False)
+
+
+def test_the_error_for_a_heuristic_without_its_colon_does_not_quote_it(tmp_path):
+    text = copy_for("n1", "a.yaml", file_of(1, 2), "a.conf")
+    line = "quorum {\n device {\n heuristics {\n exec_db /bin/db -pPRIVATE -h db:3306\n }\n }\n"
+    (tmp_path / "a.conf").write_text(text.replace("quorum {\n", line))
+    errors = repr(load(f"{tmp_path}/a.conf").errors)
     assert ("exec_db" in errors, "PRIVATE" in errors) == (True, False)
