@@ -40,11 +40,10 @@ def daemon(probe: bool = False) -> tuple[str, Snapshot | None]:
         return "hung", None
 
 
-def key_file_of(config: str) -> str:
-    """Return the path of the key file that a configuration names, or the default."""
-    path = source.choose(config)[0]
+def key_file_of(path: str, suffix: str = "") -> str:
+    """Return the key file that a configuration file names, or the default. The file may have been renamed with a suffix."""
     with suppress(Failed):
-        return editor(path, read_text(path) or "").get(TOTEM, "keyfile") or KEY_FILE
+        return editor(path, read_text(path + suffix) or "").get(TOTEM, "keyfile") or KEY_FILE
     return KEY_FILE
 
 
@@ -69,7 +68,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
     if snapshot and request.compare:
         with time_limit(PREDICT_SECONDS):
             pending = predict(loaded, try_ports=False)
-    key_file = request.key_file or key_file_of(config)
+    key_file = request.key_file or key_file_of(source.choose(config)[0])
     installed = versions.installed(snapshot) if request.installed or snapshot is None else None
     state = State(
         version=versions.running(snapshot) if snapshot else installed or "no daemon installed",

@@ -20,14 +20,16 @@ def remove_files(config: str) -> Retired:
     The key goes first, because only the configuration tells where it is, and an interrupted run is repeated.
     """
     paths = [Path(path) for path in source.candidates(config) if path and os.path.exists(path)]
-    key = Path(key_file_of(config))
+    key = Path(key_file_of(source.choose(config)[0]))
     if paths:
         _delete_key_file(key, paths[0].parent)
     has_key = key.exists()
     for path in paths:  # On a packaged example alone, the host would be a quorate cluster.
         _delete_inline_key(path)
-        has_key |= holds_key(read_text(str(path)) or "")
         os.replace(path, f"{path}.removed")
+    for name in source.candidates(config):  # An earlier run may have renamed it.
+        if name and (text := read_text(f"{name}.removed")) is not None:
+            has_key |= holds_key(text) or os.path.exists(key_file_of(name, ".removed"))
     return Retired(has_key)
 
 
@@ -45,10 +47,7 @@ def _delete_key_file(key: Path, folder: Path) -> None:
 
 def _delete_inline_key(path: Path) -> None:
     """Remove a configuration's inline key from it and from the backups beside it. A link may lead to a shared file, and stays."""
-    if not holds_key(text := read_text(str(path)) or ""):
-        return
-    key = Secrets([text], shortest=16)
     for copy in (*path.parent.glob(f"{glob.escape(path.stem)}.*bak"), path):
-        if not copy.is_symlink():
-            cleaned = key.removed_from(read_text(str(copy)) or "")
+        if not copy.is_symlink() and holds_key(text := read_text(str(copy)) or ""):
+            cleaned = Secrets([text], shortest=16).removed_from(text)
             replace_file(str(copy), cleaned.encode(errors="surrogateescape"), backup=False)

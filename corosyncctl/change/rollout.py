@@ -60,6 +60,8 @@ class Rollout:
         """Whether two_node may be turned on."""
         self.keeps_sbd_rules = False
         """Whether to refuse files that newly break a watchdog rule. The commands that change nodes or votes only warn of that."""
+        self.copies_local_file = False
+        """Whether every node gets a copy of this node's file, as a joining one does, and so must keep it as private."""
         self.allowed_outages: list[str] = getattr(options, "allow_outage", [])
         """The resources that may be down while a node is."""
         self._assumed_down: list[str] = getattr(options, "assume_down", [])
@@ -370,7 +372,7 @@ class Rollout:
         requests = {}
         is_private = any(state.private for host, state in self.states.items() if host.local)
         for host in sorted(hosts):
-            private = is_private and host in self.joiners  # Its file is a copy of this node's.
+            private = is_private and (host in self.joiners or (self.copies_local_file and not self.states[host].private))
             if files := uploads(
                 self.states[host], self.files[host], self.keys.get(host), self.users.get(host, {}), private=private
             ):

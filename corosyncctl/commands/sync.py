@@ -19,7 +19,7 @@ from corosyncd.config import source
 def sync(options: argparse.Namespace) -> int:
     """Copy this node's configuration to all nodes, reload, and verify the result. Raises Failed."""
     with rolling_out(options) as rollout:
-        rollout.keeps_sbd_rules = True
+        rollout.keeps_sbd_rules = rollout.copies_local_file = True
         hosts = rollout.begin(check_names=False)
         local = rollout.local
         if local.errors:

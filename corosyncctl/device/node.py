@@ -191,7 +191,8 @@ def stop(*, forget: bool) -> None:
     if all(_status() for _ in polling(PROGRAM_SECONDS, 0.1)):
         raise Failed(f"{SERVICE} is still running")
     if forget:
-        shutil.rmtree(DATABASE, ignore_errors=True)
+        for database in (DATABASE, DATABASE.with_suffix(".bak")):
+            shutil.rmtree(database, ignore_errors=True)
 
 
 HANDLERS: Final = (

@@ -88,7 +88,12 @@ def _quotable(text: str) -> Iterator[str]:
 
 def holds_key(text: str) -> bool:
     """Return whether a configuration has an inline key, even one that is commented out or has lost its name to a typo."""
-    return any(end - start >= KEY_LENGTH for start, end in _suspects(text))
+    return any(end - start >= KEY_LENGTH and not _is_prose(text, start, end) for start, end in _suspects(text))
+
+
+def _is_prose(text: str, start: int, end: int) -> bool:
+    is_comment = text[max(start - _LINE, 0) : start].rpartition("\n")[2].lstrip().startswith("#")
+    return is_comment and max(map(len, text[start:end].split())) < KEY_LENGTH / 2
 
 
 class Secrets:

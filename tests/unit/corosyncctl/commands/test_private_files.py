@@ -13,7 +13,7 @@ from tests.unit.corosyncctl.scripted_cluster import FILE, PATH
 
 KEY = "Invented" * 20
 INLINE = FILE.replace("totem:\n", f"totem:\n  key: {KEY}\n")
-HARMLESS = FILE + "# key: see corosync-keygen\nshop:\n  key: value\n"
+HARMLESS = FILE + "# key: see corosync-keygen" + ", and the runbook" * 8 + "\nshop:\n  key: value\n"
 
 
 @pytest.fixture(autouse=True)
@@ -124,6 +124,7 @@ def test_a_key_file_that_other_nodes_may_share_stays_and_is_reported(tmp_path, m
     if how == "instance":
         monkeypatch.setenv("COROSYNC_INSTANCE", "one-of-several")
     assert remove_files(str(file)).has_key
+    assert remove_files(str(file)).has_key  # As after an interruption.
     assert key.read_text() == KEY
 
 
@@ -134,3 +135,20 @@ def test_node_remove_says_whether_the_key_is_still_there(cluster, capsys, has_ke
     cluster.retire = lambda *request: retire(*request) | {"has_key": has_key}
     assert main(["node", "remove", "n3"]) == 0
     assert ("still has the cluster's key" in capsys.readouterr().out) == has_key
+
+
+def test_a_removed_node_loses_a_key_that_only_a_backup_has(tmp_path):
+    file = with_key_file(tmp_path, tmp_path / "key")
+    backup = written(tmp_path / "corosync.yaml.bak", INLINE, 0o600)
+    assert not remove_files(str(file)).has_key
+    assert KEY not in backup.read_text()
+
+
+@pytest.mark.extensive
+def test_sync_keeps_a_private_file_private(cluster):
+    modes, write, inspect = {}, cluster.write, cluster.inspect
+    cluster.inspect = lambda node, request: inspect(node, request) | {"private": node != 3}
+    cluster.write = lambda node, request: modes.update({node: request["files"][PATH].get("mode")}) or write(node, request)
+    cluster.files[1] = HARMLESS
+    assert main(["config", "sync", "--force"]) == 0
+    assert modes == {2: None, 3: 0o600}
