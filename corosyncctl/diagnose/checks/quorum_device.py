@@ -50,7 +50,10 @@ def _heuristic(found: Device) -> Result:
             return Result(
                 Severity.PASS, f"{text}; it would fail here: {found.obstacle}", suggestion=f"Repair that, and run {rerun}"
             )
-        step = f"To add it, run {rerun}\nTo go without it, run corosyncctl config set quorum.device.heuristics.mode=off"
+        step = (
+            f"To add it, run {rerun}\nIts pings must pass on both nodes, so run doctor on the other one too.\n"
+            "To go without it, run corosyncctl config set quorum.device.heuristics.mode=off"
+        )
         return Result(Severity.WARN, text, step)
     if found.obstacle:
         step = f"Repair that, or run {rerun}, which updates the heuristic and removes it if it still fails."

@@ -119,6 +119,7 @@ def failed_heuristics(departures: Sequence[Explanation], records: Records, remar
     """Return each node's first failed heuristic after a split, if that can have cost one of them the quorum device's vote.
 
     The device votes for a lone survivor whatever its result, so some node that failed must have lost quorum or been fenced.
+    A node that has also lost the server, as when its cable is pulled, was not in a tie.
     """
     if (split := departures[0].at) is None:
         return {}
@@ -128,6 +129,7 @@ def failed_heuristics(departures: Sequence[Explanation], records: Records, remar
         record = during(records.get(node, []), since, until)
         until = next((each.time for each in record if each.kind == "start"), until)  # A starting node is meant to fail.
         losers |= {node for each in record if each.kind == "no quorum" and each.time < until}
-        if failure := next((each for each in during(lines, since, until) if each.name == HEURISTIC_FAILED), None):
-            failures[node] = failure
+        first = {each.name: each for each in reversed(during(lines, since, until))}
+        if HEURISTIC_FAILED in first and "network_trouble" not in first:
+            failures[node] = first[HEURISTIC_FAILED]
     return failures if losers & failures.keys() else {}

@@ -52,11 +52,12 @@ def test_a_heuristic_that_fails_on_both_nodes_decides_nothing(explain):
     "logs",
     [
         lambda: split().refuse(3),
+        lambda: split().heuristic(3).heuristic(3, text="Server didn't send echo reply message on time").refuse(3),
         lambda: Pair().idle(60).split([1]).heuristic(1).condemn().fence(),
         lambda: Pair().heuristic(3).idle(60).split([1], [3]).refuse(3),
         lambda: split().refuse(3).wait(20).start(3).heuristic(3, text="worker: process peer_seen finished with status 1"),
     ],
-    ids=["none fails", "a lone survivor", "long before", "a starting node"],
+    ids=["none fails", "a pulled cable", "a lone survivor", "long before", "a starting node"],
 )
 def test_a_heuristic_that_cost_no_vote_is_not_blamed(explain, logs):
     assert "heuristic" not in explain(logs().files(PAIR)).out
