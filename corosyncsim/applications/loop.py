@@ -245,7 +245,7 @@ class Loop(asyncio.BaseEventLoop):
         return handle
 
     def call_soon_threadsafe(self, callback: Callable[..., object], *args: Any, context: Context | None = None) -> asyncio.Handle:  # type: ignore[override]
-        if sandbox.this_thread.loop is not self:
+        if self != sandbox.this_thread.loop:
             self.fail(sandbox.SimulationError(sandbox.THREAD), "another thread")
             raise sandbox.SimulationError(sandbox.THREAD)
         return self.call_soon(callback, *args, context=context)

@@ -16,14 +16,12 @@ import weakref
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Executor, ThreadPoolExecutor
+from contextvars import Context
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Protocol
 
 from corosyncsim.applications import sandbox
-
-if TYPE_CHECKING:
-    from corosyncsim.applications.loop import Incarnation
 
 DEFAULT_WORKERS: Final = 32
 """The size of the default executor. asyncio's depends on the number of CPUs, up to this."""
@@ -35,10 +33,19 @@ BLOCKED_SECONDS: Final = 3.0
 Job = tuple[Callable[[], object], concurrent.futures.Future[Any]]
 
 
+class Owner(Protocol):
+    """The simulated process that a worker belongs to."""
+
+    @property
+    def loop(self) -> Any: ...
+    def new_context(self) -> Context: ...
+    def exit_if_done(self) -> None: ...
+
+
 class Worker:
     """A thread that runs only during ``step``."""
 
-    def __init__(self, owner: Incarnation, initialize: Callable[[], object]) -> None:
+    def __init__(self, owner: Owner, initialize: Callable[[], object]) -> None:
         self._owner, self._initialize = owner, initialize
         self._function: Callable[[], object] | None = None
         self.result: object = None
@@ -114,7 +121,7 @@ class Worker:
 class Pool:
     """Runs functions in the order of their submission, on up to ``size`` workers."""
 
-    def __init__(self, owner: Incarnation, random: Random, size: int, initialize: Callable[[], object] = lambda: None) -> None:
+    def __init__(self, owner: Owner, random: Random, size: int, initialize: Callable[[], object] = lambda: None) -> None:
         self._owner, self._random, self._size, self._initialize = owner, random, size, initialize
         self._jobs: deque[Job] = deque()
         self._workers: list[Worker] = []
@@ -182,7 +189,7 @@ class Pool:
 class Pools:
     """The pools of one process. An executor that several processes share, as a global, stands for a separate pool in each."""
 
-    def __init__(self, owner: Incarnation, seed: str) -> None:
+    def __init__(self, owner: Owner, seed: str) -> None:
         self._new_pool = partial(Pool, owner, Random(seed))
         self.default_executor: ThreadPoolExecutor | None = None
         self._default = self._new_pool(DEFAULT_WORKERS)
