@@ -11,7 +11,8 @@ from importlib.machinery import ModuleSpec
 from pathlib import Path
 
 ARCHIVE = Path(__file__).parents[2] / "data/replication-1.3.0.tar.gz"
-PACKAGE = "replication_1_3_0"
+PACKAGE = "libcpg.replication_1_3_0"
+"""Within libcpg it gets the real pid in a simulation, as today's library does for its fork check."""
 SHARED = ("status", "errors", "host")
 """These modules are today's, so that both versions report with the same classes, and run on the same simulated host."""
 
@@ -22,13 +23,13 @@ class Importer:
             self._sources = {name: archive.extractfile(name).read().decode() for name in archive.getnames()}
 
     def find_spec(self, name, path, target=None):
-        return ModuleSpec(name, self, is_package=name == PACKAGE) if name.partition(".")[0] == PACKAGE else None
+        return ModuleSpec(name, self, is_package=name == PACKAGE) if f"{name}.".startswith(f"{PACKAGE}.") else None
 
     def create_module(self, spec):
         return None
 
     def exec_module(self, module):
-        file = f"{module.__name__.partition('.')[2] or '__init__'}.py"
+        file = f"{module.__name__[len(PACKAGE) + 1 :] or '__init__'}.py"
         source = self._sources[file].replace("from libcpg.replication", f"from {PACKAGE}")
         exec(compile(source, f"{ARCHIVE}/{file}", "exec"), vars(module))
 
