@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import random
 import sys
+import uuid
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -24,6 +25,8 @@ from corosyncsim.applications.sandbox import this_thread
 _OUTLIVE_THE_RUN: Final = ("importlib._bootstrap", "_frozen_importlib", "tempfile")
 _DETECT_FORKS: Final = ("coroipc.", "libcpg.")
 """These compare pids to detect a fork, and would take the test's look at a process's replica for one."""
+_HARDWARE_ADDRESS: Final = 0x03_00_00_00_00_01
+"""For ``uuid1``, which under time-machine would start a subprocess to find the real one."""
 
 
 def _outlives_the_run() -> bool:
@@ -58,6 +61,7 @@ def seeded(seed: int) -> Iterator[None]:
         random.seed(seed)
         stack.enter_context(patch.object(random.Random, "seed", seed_generator))
         stack.enter_context(patch.object(random, "seed", partial(seed_generator, vars(random)["_inst"])))
+        stack.enter_context(patch.object(uuid, "_node", _HARDWARE_ADDRESS))
         stack.enter_context(redirected(os, "getpid", _getpid))
         for name in {"urandom", "getrandom"} & vars(os).keys():  # Some builds of Python lack the second.
             stack.enter_context(redirected(os, name, _urandom))

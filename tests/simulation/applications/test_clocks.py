@@ -159,6 +159,7 @@ def reseeded():
     "draw",
     [
         uuid.uuid4,
+        uuid.uuid1,
         secrets.token_hex,
         partial(os.urandom, 8),
         random.SystemRandom().random,
@@ -190,6 +191,15 @@ async def test_getpid_is_that_of_the_process(simulated_cluster):
     cluster = simulated_cluster(1)
     for process in (cluster.spawn(1, main), cluster.spawn(1, main)):
         assert await process.wait() == (process.pid,) * 3 != (os.getpid(),) * 3
+
+
+def test_host_address_in_uuid1_is_not_looked_up(monkeypatch):
+    async def main():
+        return uuid.uuid1().node
+
+    monkeypatch.setattr(uuid, "_node", None)
+    assert run_process(main) >> 40 & 1, "RFC 4122 sets the multicast bit in an address that is made up"
+    assert uuid._node is None
 
 
 def test_state_that_outlives_a_run_does_not_change_it(tmp_path, monkeypatch):
