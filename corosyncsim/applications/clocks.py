@@ -16,7 +16,7 @@ import time_machine
 
 from corosyncsim.applications.loop import Loop
 from corosyncsim.applications.redirect import Replacement, redirected
-from corosyncsim.applications.sandbox import refuse, this_thread
+from corosyncsim.applications.sandbox import is_restricted, refuse, this_thread
 
 BEGINNING: Final = 1_800_000_000
 """The time of day at which every simulation begins: 2027-01-15 08:00 UTC."""
@@ -62,7 +62,7 @@ def _clock_gettime_ns(loop: Loop, real: Callable[[int], float], clock: int) -> i
 
 
 def _sleep(loop: Loop, real: Callable[[float], None], seconds: float) -> None:
-    if not seconds > 0:
+    if not seconds > 0 or not is_restricted():
         real(seconds)
     elif this_thread.worker is not None:
         this_thread.worker.sleep(seconds)

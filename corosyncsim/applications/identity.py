@@ -13,16 +13,14 @@ import uuid
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
-from types import FrameType
 from typing import Any, Final
 from unittest.mock import patch
 
-from corosyncsim import kernel
 from corosyncsim.applications.loop import Loop
 from corosyncsim.applications.redirect import redirected
-from corosyncsim.applications.sandbox import this_thread
+from corosyncsim.applications.sandbox import is_called_from, this_thread
 
-_OUTLIVE_THE_RUN: Final = ("importlib._bootstrap", "_frozen_importlib", "tempfile")
+_OUTLIVE_THE_RUN: Final = ("<frozen importlib._bootstrap>", "tempfile.py")
 _DETECT_FORKS: Final = ("coroipc.", "libcpg.")
 """These compare pids to detect a fork, and would take the test's look at a process's replica for one."""
 _HARDWARE_ADDRESS: Final = 0x03_00_00_00_00_01
@@ -30,12 +28,7 @@ _HARDWARE_ADDRESS: Final = 0x03_00_00_00_00_01
 
 
 def _outlives_the_run() -> bool:
-    frame: FrameType | None = sys._getframe(1)
-    while frame is not None and (module := frame.f_globals.get("__name__")) != kernel.__name__:
-        if module in _OUTLIVE_THE_RUN:
-            return True
-        frame = frame.f_back
-    return False
+    return is_called_from(_OUTLIVE_THE_RUN, sys._getframe())
 
 
 def _getpid(loop: Loop, real: Callable[[], int]) -> int:

@@ -2,6 +2,8 @@
 
 Code is simulated while it runs in the simulation's thread, or in one of its workers. Other threads, such as pytest's, are not
 affected. Python reports most of these operations to audit hooks (PEP 578); only those of threads need a patch.
+
+A debugger waits for its user in the thread that it has stopped, so nothing is refused to it.
 """
 
 from __future__ import annotations
@@ -9,13 +11,16 @@ from __future__ import annotations
 import os
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cache
+from types import FrameType
 from typing import Any, Final, NoReturn
 from unittest.mock import patch
+
+from corosyncsim import kernel
 
 SOCKET: Final = "a real socket cannot be simulated; pass the application a fake, such as an asyncio.Queue"
 THREAD: Final = "a thread of the application's own cannot be simulated; use asyncio.to_thread() or loop.run_in_executor()"
@@ -27,6 +32,8 @@ BLOCKING_WAIT: Final = (
 )
 UNWIND_ATTEMPTS: Final = 100
 """The most times that a coroutine or a worker may wait again while it is being discarded."""
+DEBUGGERS: Final = ("bdb.py", "pydevd.py")
+"""The files of pdb and its relatives, and of the debugger of VS Code and PyCharm."""
 _REFUSED: Final = {
     **{f"socket.{call}": SOCKET for call in ("__new__", "bind", "connect", "sendto", "sendmsg", "getaddrinfo", "gethostbyname")},
     **dict.fromkeys(("_thread.start_new_thread", "_thread.start_joinable_thread"), THREAD),
@@ -66,6 +73,20 @@ def refuse(reason: str) -> NoReturn:
     raise error
 
 
+def is_called_from(files: Collection[str], frame: FrameType | None) -> bool:
+    """Return whether the simulated part of a stack has code from a file with one of these names."""
+    while frame is not None and frame.f_globals is not vars(kernel):
+        if os.path.basename(frame.f_code.co_filename) in files:
+            return True
+        frame = frame.f_back
+    return False
+
+
+def is_restricted() -> bool:
+    """Return whether the refusals apply to the caller."""
+    return this_thread.loop is not None and not is_called_from(DEBUGGERS, sys._getframe())
+
+
 @contextmanager
 def simulating(loop: object) -> Iterator[None]:
     """Treat this thread's code as simulated by ``loop``, or as real if that is None."""
@@ -82,7 +103,7 @@ def refusals() -> Iterator[None]:
     wait = threading.Condition.wait
 
     def checked_wait(condition: threading.Condition, timeout: float | None = None) -> bool:
-        if this_thread.loop is not None and (timeout is None or timeout > 0):
+        if (timeout is None or timeout > 0) and is_restricted():
             refuse(BLOCKING_WAIT)
         return wait(condition, timeout)
 
@@ -97,7 +118,7 @@ def refusals() -> Iterator[None]:
 
 def _refusing_thread(real: Callable[..., object]) -> Callable[..., object]:
     def method(*arguments: object, **keywords: object) -> object:
-        return real(*arguments, **keywords) if this_thread.loop is None else refuse(THREAD)
+        return refuse(THREAD) if is_restricted() else real(*arguments, **keywords)
 
     return method
 
@@ -110,7 +131,7 @@ def _add_audit_hook() -> None:
 
 def _audit(event: str, arguments: tuple[Any, ...]) -> None:
     if event in _REFUSED:
-        if this_thread.loop is not None:
+        if is_restricted():
             refuse(_REFUSED[event])
     elif (event in _FILE_CHANGES or (event == "open" and arguments[2] & (os.O_WRONLY | os.O_RDWR))) and discarding.get():
         raise Discarded

@@ -111,9 +111,9 @@ class Worker:
         assert self._thread.ident is not None
         with sandbox.simulating(None):
             used = time.clock_gettime(time.pthread_getcpuclockid(self._thread.ident))
-        frames = list(traceback.walk_stack(sys._current_frames()[self._thread.ident]))
-        if used == before and not any(frame.f_globals.get("__name__") == "bdb" for frame, _ in frames):  # Unless in a debugger.
-            where = "".join(traceback.StackSummary.extract(reversed(frames)).format()[-5:]).rstrip()
+        frame = sys._current_frames()[self._thread.ident]
+        if used == before and not sandbox.is_called_from(sandbox.DEBUGGERS, frame):
+            where = "".join(traceback.format_stack(frame, limit=5)).rstrip()
             sandbox.refuse(f"{sandbox.BLOCKING_WAIT}. A worker has waited for {BLOCKED_SECONDS:g} real seconds at:\n{where}")
         return used
 

@@ -1,7 +1,9 @@
 """Thread pools in a simulated process: asyncio's, the application's executors, and anyio's."""
 
 import asyncio
+import bdb
 import contextvars
+import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -216,6 +218,39 @@ def test_worker_that_blocks_in_c_is_shown_where_but_a_busy_one_is_left_alone(mon
     finally:
         for _ in range(2):
             queue.put(None)
+
+
+@pytest.mark.parametrize("in_worker", [False, True])
+def test_debugger_may_wait_in_the_thread_that_it_has_stopped(in_worker):
+    class Debugger(bdb.Bdb):
+        def user_line(self, frame):
+            before = time.monotonic()
+            waits.append(threading.Event().wait(0.001))
+            time.sleep(0.001)
+            waits.append(time.monotonic() - before)
+            self.set_continue()
+
+    def stops():
+        Debugger().runcall(lambda: None)
+
+    async def main():
+        return await asyncio.to_thread(stops) if in_worker else stops()
+
+    waits, trace = [], sys.gettrace()
+    try:
+        run_process(main)
+    finally:
+        sys.settrace(trace)
+    assert waits == [False, 0]
+
+
+def test_refusals_hold_in_a_simulation_that_a_debugger_has_started():
+    async def main():
+        time.sleep(0.001)
+
+    # pdb and pydevd call the program from their own files.
+    with pytest.raises(SimulationError, match=r"time\.sleep"):
+        exec(compile("run_process(main)", "/debugger/pydevd.py", "exec"), {"run_process": run_process, "main": main})
 
 
 def test_def_endpoint_runs_unchanged():
