@@ -18,9 +18,9 @@ from unittest.mock import patch
 
 from corosyncsim.applications.loop import Loop
 from corosyncsim.applications.redirect import redirected
-from corosyncsim.applications.sandbox import is_called_from, this_thread
+from corosyncsim.applications.sandbox import IMPORTER, is_called_from, this_thread
 
-_OUTLIVE_THE_RUN: Final = ("<frozen importlib._bootstrap>", "tempfile.py")
+_OUTLIVE_THE_RUN: Final = (IMPORTER, "tempfile.py")
 _DETECT_FORKS: Final = ("coroipc.", "libcpg.")
 """These compare pids to detect a fork, and would take the test's look at a process's replica for one."""
 _HARDWARE_ADDRESS: Final = 0x03_00_00_00_00_01

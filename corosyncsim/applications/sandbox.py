@@ -3,7 +3,8 @@
 Code is simulated while it runs in the simulation's thread, or in one of its workers. Other threads, such as pytest's, are not
 affected. Python reports most of these operations to audit hooks (PEP 578); only those of threads need a patch.
 
-A debugger waits for its user in the thread that it has stopped, so nothing is refused to it.
+A debugger waits for its user in the thread that it has stopped, so nothing is refused to it. Nor is it to a module that is being
+imported, since that happens only in the first run that needs the module.
 """
 
 from __future__ import annotations
@@ -34,6 +35,7 @@ UNWIND_ATTEMPTS: Final = 100
 """The most times that a coroutine or a worker may wait again while it is being discarded."""
 DEBUGGERS: Final = ("bdb.py", "pydevd.py")
 """The files of pdb and its relatives, and of the debugger of VS Code and PyCharm."""
+IMPORTER: Final = "<frozen importlib._bootstrap>"
 _REFUSED: Final = {
     **{f"socket.{call}": SOCKET for call in ("__new__", "bind", "connect", "sendto", "sendmsg", "getaddrinfo", "gethostbyname")},
     **dict.fromkeys(("_thread.start_new_thread", "_thread.start_joinable_thread"), THREAD),
@@ -84,7 +86,7 @@ def is_called_from(files: Collection[str], frame: FrameType | None) -> bool:
 
 def is_restricted() -> bool:
     """Return whether the refusals apply to the caller."""
-    return this_thread.loop is not None and not is_called_from(DEBUGGERS, sys._getframe())
+    return this_thread.loop is not None and not is_called_from((*DEBUGGERS, IMPORTER), sys._getframe())
 
 
 @contextmanager

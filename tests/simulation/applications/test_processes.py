@@ -13,6 +13,7 @@ import threading
 import time
 from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import suppress
+from importlib import import_module
 
 import pytest
 
@@ -293,6 +294,24 @@ REFUSED = {
     "blocking client": (lambda: libcpg.Cpg(instance="absent"), "blocking cpg client"),
     "blocking replica": (lambda: ReplicatedDictionary("group", [1], instance="absent"), "blocking ReplicatedDictionary"),
 }
+
+
+def test_module_may_be_imported_late_whatever_it_does_on_import(tmp_path, monkeypatch):
+    """urllib3 opens a socket to detect IPv6. Only the first test to import it would fail."""
+    (tmp_path / "probes.py").write_text("import socket\nsocket.socket().close()\ndef connect(): socket.socket()")
+    monkeypatch.syspath_prepend(tmp_path)
+    imported = []
+
+    async def main():
+        imported.append(import_module("probes"))
+        imported[0].connect()
+
+    try:
+        with pytest.raises(SimulationError, match="real socket") as caught:
+            run_process(main)
+    finally:
+        sys.modules.pop("probes", None)
+    assert "connect" in [entry.name for entry in caught.traceback]
 
 
 @pytest.mark.parametrize("name", REFUSED)
