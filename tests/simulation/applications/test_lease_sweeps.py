@@ -40,7 +40,12 @@ def ignores_grace(self, owner, leases=LockTable.leases):
     ids=["grace is not waited for", "a silent holder is expired", "a renewal waits for the disk"],
 )
 def test_sweeps_find_planted_defects(monkeypatch, defect, sweep, finding):
+    def failure(seed):
+        try:
+            simulate(sweep, seed=seed)
+        except (AssertionError, ExceptionGroup) as error:
+            return repr(error)
+        return ""
+
     monkeypatch.setattr(*defect)
-    with pytest.raises((AssertionError, ExceptionGroup)) as raised:
-        list(map(lambda seed: simulate(sweep, seed=seed), range(1, 60)))  # noqa: C417
-    assert finding in repr(raised.value)
+    assert any(finding in failure(seed) for seed in range(1, 60))
