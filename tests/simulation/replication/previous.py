@@ -39,4 +39,5 @@ def previous():
     """Return the package."""
     sys.meta_path.insert(0, Importer())
     sys.modules.update({f"{PACKAGE}.{name}": import_module(f"libcpg.replication.{name}") for name in SHARED})
+    import_module(f"{PACKAGE}.journal").Record.is_strict_service = False  # A simulated host has today's StateDirectory.
     return import_module(PACKAGE)
