@@ -185,11 +185,11 @@ class Supervisor:
             instance.lifeline.close()
 
     def _pass_on(self, instance: _Instance, stops: StopRequests) -> None:
-        """Pass the requests to stop on to the instance. If it has ended its supervision, obey them alone."""
+        """Pass the requests to stop on to the instance. If it had already ended its supervision, obey them alone."""
         numbers = stops.take()
-        if stops.received and not instance.lifeline.is_tied:
+        if numbers and not instance.lifeline.is_tied:
             self._finish(Verdict.QUIT)
-            die_of(stops.received)
+            die_of(numbers[-1])
         for number in numbers:
             pidfd_send_signal(instance.pidfd, number)
 

@@ -321,6 +321,22 @@ def test_a_supervisor_that_is_asked_to_stop_waits_for_the_program_s_cleanup() ->
     assert (lines, status) == (["cleaned up"], 3)
 
 
+def test_a_supervisor_that_is_asked_to_stop_also_waits_for_the_cleanup_after_the_block() -> None:
+    lines, status = run("""
+        import select
+        from coroipc.syscalls import pidfd_open
+
+        with supervised(0, Policy.RESTART):
+            supervisor = pidfd_open(os.getppid())
+            signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+            os.kill(os.getppid(), signal.SIGTERM)
+            signal.sigwait({signal.SIGTERM})
+        say("alone" if select.select([supervisor], [], [], 0.5)[0] else "awaited")
+        sys.exit(3)
+    """)
+    assert (lines, status) == (["awaited"], 3)
+
+
 def test_ctrl_c_reaches_the_program_once() -> None:
     lines, _ = run("""
         import fcntl, termios
