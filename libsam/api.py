@@ -91,7 +91,8 @@ class Sam:
         connecting to the daemon, which a child does not inherit, or installing signal handlers, which the supervisor would keep.
 
         The child ends with its supervisor. SIGTERM, SIGINT and SIGHUP are passed on to it, and the supervisor then waits for it
-        to exit instead of restarting it. If the supervisor is killed, so is the child.
+        to exit instead of restarting it. A child that handles SIGHUP stays under its policy. If the supervisor is killed, so is
+        the child.
 
         C: sam_register. Raises BadHandle, LibraryError (pipe or fork failed); with CMAP also TryAgain, AccessDenied.
         """

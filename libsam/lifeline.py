@@ -63,8 +63,7 @@ class StopRequests:
         """Watch those that the program has not handled, ignored or ``blocked``. Raises OSError."""
         defaults = (signal.SIG_DFL, signal.default_int_handler)
         self.signals = {number for number in _STOP_SIGNALS if signal.getsignal(number) in defaults} - blocked
-        self.received: int | None = None
-        """The latest of them."""
+        self.received: set[int] = set()
         mask = struct.pack("=Q120x", sum(1 << (number - 1) for number in self.signals))
         self._descriptor: int = ctypes.CDLL(None, use_errno=True).signalfd(-1, mask, os.O_CLOEXEC | os.O_NONBLOCK)
         if self._descriptor < 0:
@@ -80,8 +79,12 @@ class StopRequests:
             pending = list(_SIGNAL_INFO.iter_unpack(os.read(self._descriptor, len(_STOP_SIGNALS) * _SIGNAL_INFO.size)))
         except BlockingIOError:
             return []
-        self.received = pending[-1][0]
+        self.received.update(number for number, _ in pending)
         return [number for number, origin in pending if (number, origin) != (signal.SIGINT, _SI_KERNEL)]
+
+    def explain_exit(self, killed_by: int) -> bool:
+        """Return whether the process has exited on request. Many programs reload on SIGHUP, so it counts only if it was fatal."""
+        return killed_by in self.received or bool(self.received - {signal.SIGHUP})
 
     def close(self) -> None:
         """Close the descriptor."""

@@ -103,8 +103,8 @@ class Supervisor:
                     return pipes
                 instance = following
             self._finish(verdict)
-            if stops.received and status == KILLED_STATUS + stops.received:
-                die_of(stops.received)
+            if status - KILLED_STATUS in stops.received:
+                die_of(status - KILLED_STATUS)
             os._exit(status)
         except KeyboardInterrupt:
             die_of(signal.SIGINT)
@@ -178,7 +178,8 @@ class Supervisor:
                 instance, supervision
             )  # The final messages, such as STOP, determine whether the exit is a failure.
             stops.take()  # A signal to the whole process group may have ended the instance first.
-            return supervision.verdict(is_stopping=stops.received is not None), _exit_status(instance.pid)
+            status = _exit_status(instance.pid)
+            return supervision.verdict(is_stopping=stops.explain_exit(status - KILLED_STATUS)), status
         finally:
             os.close(instance.pidfd)
             instance.pipes.close()

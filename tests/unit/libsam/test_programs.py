@@ -337,6 +337,23 @@ def test_a_supervisor_that_is_asked_to_stop_also_waits_for_the_cleanup_after_the
     assert (lines, status) == (["awaited"], 3)
 
 
+@pytest.mark.parametrize(("signals", "expected"), [("HUP", ([1, 2], 0)), ("TERM HUP", ([1], 1))])
+def test_a_program_that_reloads_on_sighup_is_still_restarted_after_a_crash(signals, expected) -> None:
+    lines, status = run(f"""
+        signal.signal(signal.SIGHUP, signal.SIG_DFL)
+        with supervised(0, Policy.RESTART) as sam:
+            say(instance := int(sam.data_restore() or 1))
+            if instance == 1:
+                sam.data_store(b"2")
+                for number in (signal.Signals["SIG" + name] for name in "{signals}".split()):
+                    signal.pthread_sigmask(signal.SIG_BLOCK, [number])
+                    os.kill(os.getppid(), number)
+                    signal.sigwait([number])
+                os._exit(1)
+    """)
+    assert (list(map(int, lines)), status) == expected
+
+
 def test_ctrl_c_reaches_the_program_once() -> None:
     lines, _ = run("""
         import fcntl, termios
