@@ -145,6 +145,8 @@ class Core(Consensus):
             raise BadOperation("make_strict: a dictionary is always strict")
         if not self._peers.all_run_this_protocol(self._peers.replicas):
             raise BadOperation("make_strict: all replicas must be running, with version 2.0 or later")
+        if self._log.has_returned_pickle:
+            raise BadOperation("make_strict: apply() has returned a pickle, which would fail from then on. Return JSON instead")
         if differing := sorted({*self._peers.differing_results, *self._peers.differing}):
             raise BadOperation(
                 f"make_strict: the results of nodes {differing} differ from this replica's. "

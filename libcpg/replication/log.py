@@ -89,6 +89,8 @@ class Log:
         self.is_strict_service = False
         """Whether the full digest covers the ``comparable`` results, and pickles are refused. This is part of the state."""
         self._makes_strict = False
+        self.has_returned_pickle = False
+        """Whether ``apply`` has returned a pickle in this process, while the service was not strict."""
         self.base = self.commit = self.last = 0
         self.full_digests = Digests()
         """The checksums of the entries and their results, up to ``commit``."""
@@ -266,4 +268,7 @@ class Log:
             with suppress(Exception):
                 text += f": {error}"
             return Failure(text.encode(errors="replace"))
-        return Failure(PICKLE_REFUSED) if self.is_strict_service and is_pickle(result) else result
+        if self.is_strict_service:
+            return Failure(PICKLE_REFUSED) if is_pickle(result) else result
+        self.has_returned_pickle = self.has_returned_pickle or is_pickle(result)
+        return result

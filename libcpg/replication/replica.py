@@ -185,7 +185,8 @@ class Replica(Generic[M]):
     def make_strict(self, timeout: float | None = TIMEOUT) -> None:
         """Make an existing service strict, as a new one is. Call it once, on any replica. Version 1.3.0 then cannot run it.
 
-        Raises BadOperation unless all replicas are running and their results agree, and otherwise as ``submit`` does.
+        This cannot be undone. Raises BadOperation unless all replicas are running and their results agree, or if ``apply`` has
+        returned a pickle in this process, and otherwise as ``submit`` does.
         """
         self.submit(self.read(lambda _: self._replica._open_core()._strict_command(), timeout=timeout), timeout)
 

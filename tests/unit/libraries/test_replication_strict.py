@@ -184,6 +184,14 @@ def test_make_strict_converts_a_service_of_1_3_0(tmp_path, caplog):
     check_other_results_stop_a_replica(world)
 
 
+def test_make_strict_refuses_a_service_that_returns_pickles(tmp_path):
+    world = service(PickledRecords, tmp_path, strict=False)
+    write_everywhere(world)
+    with pytest.raises(BadOperation, match="pickle"):
+        make_strict(world)
+    assert isinstance(submit(world, 1, b"job"), bytes)
+
+
 @pytest.mark.extensive
 def test_strict_service_refuses_1_3_0(tmp_path, caplog):
     world = service(PlainJson, tmp_path)
