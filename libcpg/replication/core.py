@@ -280,12 +280,12 @@ class Core(Consensus):
         super()._begin_history(supporters)
         # This needs no command, because every other replica starts the history from a snapshot of this one.
         microseconds, any_flags = int(self._clock() * 1e6), reduce(or_, (report.flags for report in supporters.values()))
-        is_new = not self._log_epoch and not any_flags & wire.RESTARTED  # A forced recovery can be a first start too.
         if self._managed is None:
-            if is_new and self._log.chosen_strict is not False and self._peers.all_run_this_protocol(self._peers.reports):
+            may_be_strict = self._log.chosen_strict is not False and self._peers.all_run_this_protocol(self._peers.reports)
+            if may_be_strict and not self._log_epoch:  # A total loss takes the mark of a strict service with it.
                 self._log.make_strict()
             return
-        if is_new:
+        if not self._log_epoch and not any_flags & wire.RESTARTED:  # A forced recovery can be a first start too.
             self._managed.create(microseconds)
         if any_flags & (wire.FORCE | wire.CHANGE):
             self._managed.skip_ahead(microseconds)

@@ -116,6 +116,20 @@ def test_replica_with_other_results_stops_by_default(tmp_path, durable):
     check_other_results_stop_a_replica(world)
 
 
+def test_service_is_strict_after_a_total_loss(tmp_path):
+    world = service(PlainJson, tmp_path)
+    for node in world.nodes:
+        world.kill(node)
+    for file in tmp_path.glob("*.db*"):
+        file.unlink()
+    for node in world.nodes:
+        world.start(node)
+    assert world.run(5, lambda: states(world) == [State.LOST] * 3)
+    world[1].core.force_recovery()
+    assert world.run(5, world.ready)
+    check_other_results_stop_a_replica(world)
+
+
 def test_pickled_result_fails_at_once_with_the_remedy():
     world = service(PickledRecords)
     error = submit(world, 2, b"job")
