@@ -6,6 +6,7 @@ Each seed is a separate test, so that it has fixtures of its own and can be repl
 from __future__ import annotations
 
 import inspect
+import os
 import shlex
 from collections.abc import Iterator
 from contextlib import closing
@@ -77,7 +78,8 @@ def pytest_pyfunc_call(pyfuncitem: Any) -> bool | None:
     # Look the function up again, because pytest-asyncio may have wrapped the item's own in its event loop.
     test = getattr(pyfuncitem.instance or pyfuncitem.module, pyfuncitem.originalname)
     arguments = {name: pyfuncitem.funcargs[name] for name in pyfuncitem._fixtureinfo.argnames}
-    replay = shlex.join(["pytest", pyfuncitem.config.cwd_relative_nodeid(pyfuncitem.nodeid), f"--corosyncsim-replay={seed}"])
+    path = os.path.relpath(pyfuncitem.path, pyfuncitem.config.invocation_params.dir)
+    replay = shlex.join(["pytest", f"{path}::{pyfuncitem.nodeid.partition('::')[2]}", f"--corosyncsim-replay={seed}"])
     options = {name: value for name, value in pyfuncitem.get_closest_marker("simulation").kwargs.items() if name != "seeds"}
     getattr(pyfuncitem, _SIMULATION).run(partial(test, **arguments), replay, **options)
     return True

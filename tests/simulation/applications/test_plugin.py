@@ -108,6 +108,13 @@ def test_seed_finds_the_mistake_and_the_printed_command_repeats_it(tmp_path):
     assert notes(repeated) == notes(output)
 
 
+def test_printed_command_works_in_a_subdirectory_of_the_project(tmp_path):
+    (tmp_path / "pytest.ini").touch()
+    (folder := tmp_path / "tests").mkdir()
+    output = run_pytest(folder, FAILS_TWICE, "-kTestSame")
+    assert "replay it with: pytest 'test_invoices.py::TestSame::test_with_new_fixtures[seed1]' --corosyncsim-replay=1" in output
+
+
 def test_the_test_in_the_readme_finds_the_mistake(tmp_path):
     test = re.search(r"```python\n(@pytest.*?)```", (HERE.parents[2] / "README.md").read_text(), re.DOTALL)[1]
     output = run_pytest(tmp_path, EXAMPLE.partition("@pytest.mark")[0] + test, "-x", "-pno:asyncio")
