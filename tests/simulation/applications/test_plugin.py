@@ -101,7 +101,7 @@ def test_seed_finds_the_mistake_and_the_printed_command_repeats_it(tmp_path):
     output = run_pytest(tmp_path, EXAMPLE, "-x", "-pno:asyncio")
     assert "assert len(set(issued)) == len(issued)" in output
     replay = re.search(r"seed \d+ failed; replay it with: pytest (.*)", output)
-    assert re.sub(r"\d+", "2", replay[0]) in (HERE.parents[2] / "docs/howto/testing.md").read_text()
+    assert replay[0] in (HERE.parents[2] / "docs/howto/testing.md").read_text()
     assert "does not replay" not in output
     repeated = run_pytest(tmp_path, EXAMPLE, *shlex.split(replay[1]))
     assert "\n1 failed in" in repeated
