@@ -88,7 +88,7 @@ class Sam:
 
         With RESTART, a new child returns after each failure. The supervisor exits with the last child's status, or 128 plus the
         signal number. All instances share stored data and files that are already open. Call this before starting threads or
-        connecting to the daemon, which a child does not inherit, or installing signal handlers, which the supervisor would keep.
+        connecting to the daemon, which a child does not inherit, or installing handlers for other signals than those below.
 
         The child ends with its supervisor. SIGTERM, SIGINT and SIGHUP are passed on to it, and the supervisor then waits for it
         to exit instead of restarting it. A child that handles SIGHUP stays under its policy. If the supervisor is killed, so is

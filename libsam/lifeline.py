@@ -10,14 +10,17 @@ import ctypes
 import fcntl
 import os
 import signal
+import socket
 import struct
 import threading
+from contextlib import suppress
 from typing import Final
 
 _STOP_SIGNALS: Final = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)
-_SIGNAL_INFO: Final = struct.Struct("=I4xi116x")
-"""The number and the origin in ``struct signalfd_siginfo``."""
-_SI_KERNEL: Final = 0x80
+_SIGNAL_INFO: Final = struct.Struct("=I124x")
+"""The number in ``struct signalfd_siginfo``."""
+_BROADCAST_SECONDS: Final = 0.2
+"""How long an init system may take to signal the processes of a service one by one."""
 
 
 class Lifeline:
@@ -56,13 +59,44 @@ class Lifeline:
         os.close(self._held)
 
 
+class Witness:
+    """An idle process beside the supervised one, which tells whether a signal was sent to both or only to the supervisor.
+
+    systemd and a terminal signal every process, and a second signal would interrupt the cleanup that the first has started.
+    """
+
+    def __init__(self) -> None:
+        """Fork the process, while all signals are blocked. It exits with the supervisor. Raises OSError."""
+        self._socket, theirs = socket.socketpair()
+        if os.fork() == 0:
+            try:
+                os.closerange(0, theirs.fileno())
+                os.closerange(theirs.fileno() + 1, os.sysconf("SC_OPEN_MAX"))
+                while question := theirs.recv(1):
+                    theirs.send(bytes([signal.sigtimedwait(question, _BROADCAST_SECONDS) is not None]))
+            finally:
+                os._exit(0)
+        theirs.close()
+
+    def has_received(self, number: int) -> bool:
+        """Return whether it has received this signal since it was last asked. One that has been killed has not."""
+        with suppress(OSError):
+            self._socket.send(bytes([number]), socket.MSG_NOSIGNAL)
+            return self._socket.recv(1) == b"\1"
+        return False
+
+    def close(self) -> None:
+        """Close this process's connection to it."""
+        self._socket.close()
+
+
 class StopRequests:
     """The signals that ask the supervisor to exit, as a descriptor. They must be blocked while it is in use."""
 
     def __init__(self, blocked: set[signal.Signals | int]) -> None:
-        """Watch those that the program has not handled, ignored or ``blocked``. Raises OSError."""
-        defaults = (signal.SIG_DFL, signal.default_int_handler)
-        self.signals = {number for number in _STOP_SIGNALS if signal.getsignal(number) in defaults} - blocked
+        """Watch those that the program has not ignored or ``blocked``. Raises OSError."""
+        self.signals = {number for number in _STOP_SIGNALS if signal.getsignal(number) != signal.SIG_IGN} - blocked
+        self.witness = Witness()
         self.received: set[int] = set()
         mask = struct.pack("=Q120x", sum(1 << (number - 1) for number in self.signals))
         self._descriptor: int = ctypes.CDLL(None, use_errno=True).signalfd(-1, mask, os.O_CLOEXEC | os.O_NONBLOCK)
@@ -74,21 +108,23 @@ class StopRequests:
         return self._descriptor
 
     def take(self) -> list[int]:
-        """Consume the pending signals, and return those to pass on. A terminal has already sent Ctrl-C to both processes."""
+        """Consume and return the pending signals."""
         try:
-            pending = list(_SIGNAL_INFO.iter_unpack(os.read(self._descriptor, len(_STOP_SIGNALS) * _SIGNAL_INFO.size)))
+            pending = os.read(self._descriptor, len(_STOP_SIGNALS) * _SIGNAL_INFO.size)
         except BlockingIOError:
             return []
-        self.received.update(number for number, _ in pending)
-        return [number for number, origin in pending if (number, origin) != (signal.SIGINT, _SI_KERNEL)]
+        numbers = [number for (number,) in _SIGNAL_INFO.iter_unpack(pending)]
+        self.received.update(numbers)
+        return numbers
 
     def explain_exit(self, killed_by: int) -> bool:
         """Return whether the process has exited on request. Many programs reload on SIGHUP, so it counts only if it was fatal."""
         return killed_by in self.received or bool(self.received - {signal.SIGHUP})
 
     def close(self) -> None:
-        """Close the descriptor."""
+        """Close the descriptors."""
         os.close(self._descriptor)
+        self.witness.close()
 
 
 def die_of(number: int) -> None:

@@ -192,7 +192,8 @@ class Supervisor:
             self._finish(Verdict.QUIT)
             die_of(numbers[-1])
         for number in numbers:
-            pidfd_send_signal(instance.pidfd, number)
+            if not (stops.witness.has_received(number) and _shares_process_group(instance.pid)):
+                pidfd_send_signal(instance.pidfd, number)
 
     def _wait(self, instance: _Instance, supervision: Supervision, stops: StopRequests) -> set[int]:
         """Wait for input or the next deadline, and return the readable descriptors."""
@@ -255,6 +256,12 @@ class Supervisor:
         if self._status_keys is not None:
             self._status_keys.remove()
             self._status_keys.close()
+
+
+def _shares_process_group(pid: int) -> bool:
+    with contextlib.suppress(ProcessLookupError):
+        return os.getpgid(pid) == os.getpgrp()
+    return False
 
 
 def _exit_status(pid: int) -> int:

@@ -354,6 +354,41 @@ def test_a_program_that_reloads_on_sighup_is_still_restarted_after_a_crash(signa
     assert (list(map(int, lines)), status) == expected
 
 
+def test_a_signal_to_all_processes_reaches_the_program_once() -> None:
+    lines, _ = run("""
+        sam = Sam()
+        sam.initialize(0, Policy.RESTART)
+        sam.register()
+        sam.start()
+        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTERM})
+        os.kill(os.getppid(), signal.SIGSTOP)  # A second signal would otherwise merge with the first.
+        os.killpg(0, signal.SIGTERM)
+        signal.sigwait({signal.SIGTERM})
+        os.kill(os.getppid(), signal.SIGCONT)
+        sam.data_store(b"the supervisor takes its signals after this reply")
+        sam.data_store(b"and before this one")
+        say("pending:", *signal.sigpending())
+    """)
+    assert lines == ["pending:"]
+
+
+def test_a_handler_from_before_the_registration_runs_only_in_the_program() -> None:
+    lines, status = run("""
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(3))
+        sam = Sam()
+        sam.initialize(0, Policy.RESTART)
+        sam.register()
+        sam.start()
+        try:
+            os.kill(os.getppid(), signal.SIGTERM)
+            hang()
+        finally:
+            sam.data_store(b"the supervisor still replies")
+            say("cleaned up")
+    """)
+    assert (lines, status) == (["cleaned up"], 3)
+
+
 def test_ctrl_c_reaches_the_program_once() -> None:
     lines, _ = run("""
         import fcntl, termios
