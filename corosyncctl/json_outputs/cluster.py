@@ -154,7 +154,7 @@ class Snapshot(Versioned):
     frames_resent: int | None
     """Frames that this node has retransmitted."""
     disabled_engines: list[str]
-    """Engines that were disabled after repeated failures."""
+    """Engines that were disabled after a failure."""
     stalled: bool | None
     """Whether a test message was not delivered in time; null if none was sent."""
     cpg_refused: bool

@@ -54,7 +54,7 @@ METRICS: Final[dict[str, tuple[str, Sequence[str]]]] = {
     "link_pings_total": ("Heartbeats sent; reported while the link is connected.", _LINK),
     "link_pongs_total": ("Heartbeats answered; reported while the link is connected.", _LINK),
     "engine_restarts_total": ("Deaths of a service engine.", ("engine",)),
-    "engine_disabled": ("Whether a service engine is disabled after repeated failures.", ("engine",)),
+    "engine_disabled": ("Whether a service engine is disabled after a failure.", ("engine",)),
     "config_version": ("The config_version in force.", ()),
     "config_in_force": ("Whether the configuration file is valid and in force.", ()),
     "key_in_force": ("Whether the key file is the one in force.", ()),

@@ -55,7 +55,7 @@ def engines(seen: Vantage) -> Iterator[Finding]:
     """Report engines that are disabled, keep dying, or refuse clients."""
     disabled = seen.view.disabled_engines
     for name in disabled:
-        summary = f"The engine {name} is disabled after repeated failures."
+        summary = f"The engine {name} is disabled after a failure."
         yield seen.finding("engine-disabled", Severity.WARN, summary, "Check the log, then restart the daemon.")
     deaths = [each for each in seen.lately if each.name == "engine_died"]
     for name, count in Counter(str(each.fields.get("engine")) for each in deaths).items():
