@@ -22,7 +22,7 @@ class StateLost(FailedOperation):
 
 
 class CommandFailed(FailedOperation):
-    """The command was confirmed, and ``apply`` raised an exception."""
+    """The command was confirmed, and ``apply`` raised an exception or, in a strict service, returned a pickle."""
 
     advice = "the state machine rejected the command"
 

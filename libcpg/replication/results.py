@@ -10,10 +10,7 @@ import pickletools
 import re
 from typing import Any, Final
 
-PICKLE_REFUSED: Final = (
-    b"the command was applied, but its result is a pickle, whose bytes can differ between healthy replicas. "
-    b"Return JSON or struct.pack() from apply() instead, or create the service with strict_results=False"
-)
+PICKLE_REFUSED: Final = b"the command was applied, but apply() returned a pickle, whose bytes can differ between healthy replicas"
 _DEPTH_LIMIT: Final = 100
 """JSON that is nested more deeply counts by its bytes, since each Python version gives up at another depth."""
 _JSON: Final = re.compile(rb'\s*(?:[\[{"]|-?\d+[.eE])')

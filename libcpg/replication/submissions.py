@@ -15,6 +15,7 @@ from typing import Final
 from coroipc.errors import CorosyncError, InvalidParameter, QueueFull, TooBig
 from libcpg.replication.errors import CommandFailed, NotApplied, OutcomeUnknown
 from libcpg.replication.log import Failure, logger
+from libcpg.replication.results import PICKLE_REFUSED
 from libcpg.replication.wire import pack_list
 
 COMMAND_LIMIT: Final = 512 << 10
@@ -121,7 +122,7 @@ class Submissions:
 
     def confirm_batch(self, results: list[bytes]) -> None:
         for submission, result in zip(self.batch, results, strict=True):
-            self.finished.append((submission, CommandFailed(result.decode()) if type(result) is Failure else result))
+            self.finished.append((submission, _error(result) if type(result) is Failure else result))
         self.batch = []
 
     def fail_queue(self, error: Callable[[], CorosyncError]) -> None:
@@ -162,3 +163,11 @@ def call_back(done: Callable[[Outcome], object], outcome: Outcome) -> None:
         done(outcome)
     except Exception:
         logger.exception("a command's callback raised an exception")
+
+
+def _error(failure: bytes) -> CommandFailed:
+    if failure == PICKLE_REFUSED:
+        return CommandFailed(
+            failure.decode(), "return JSON or struct.pack() instead, or create the service with strict_results=False"
+        )
+    return CommandFailed(failure.decode())

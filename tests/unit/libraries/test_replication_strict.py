@@ -134,7 +134,7 @@ def test_pickled_result_fails_at_once_with_the_remedy():
     world = service(PickledRecords)
     error = submit(world, 2, b"job")
     assert isinstance(error, CommandFailed)
-    assert "Return JSON" in str(error)
+    assert ("return JSON" in str(error), "rejected" in str(error)) == (True, False)
     assert isinstance(submit(service(PickledRecords, strict=False), 2, b"job"), bytes)
 
 
