@@ -55,7 +55,7 @@ PASSING: Final = """
     cpg_message_dropped datagrams_invalid decompression_failed engine_crashed engine_died engine_killed engine_protocol_error
     engine_send_failed engine_start_failed event_loop_error exit_notice_failed failed_to_receive frame_flood frame_forged
     frames_missing helper_restarted join_flood key_change_waiting load_test_ignored members_unlisted message_undecodable
-    node_unlisted orders_dropped process_not_scheduled
+    engine_lost_messages node_unlisted orders_dropped process_not_scheduled
     quorum_config_notice quorum_config_rejected recovery_failed recovery_failed_repeatedly
     reload_failed request_failed request_too_long resource_deleted resource_failed resource_late resource_period_invalid
     resource_unreadable ring_not_delivering ring_sequence_implausible ring_stalled send_failed
