@@ -100,7 +100,7 @@ def test_history_is_linearizable_and_the_group_recovers(seed):
     assert simulation.counts["confirmed"] > 10
 
 
-@pytest.mark.parametrize("seed", series([65, *range(1, 15)], 0, in_ci=8))
+@pytest.mark.parametrize("seed", series([65, *range(2, 16)], 0, in_ci=8))
 def test_no_confirmed_write_is_lost_in_power_failures(seed):
     simulation = DurableSimulation(seed)
     assert simulation.run() == []

@@ -16,6 +16,10 @@ class PeersAreNotCompared(Core):
 
 
 class EntriesAreNotCompared(Core):
+    def _begin_history(self, supporters):
+        self._log.make_strict = lambda: None  # That covers the entries too.
+        super()._begin_history(supporters)
+
     def _cover_entries(self):
         pass
 
