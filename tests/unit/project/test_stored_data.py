@@ -24,13 +24,17 @@ STORED = ROOT / "tests/data/stored"
 @pytest.mark.parametrize("name", ["corosync.yaml", "corosync.conf"])
 def test_configuration_and_key(tmp_path, name):
     """NAME.json has the keys that the first version loaded from the file."""
+
+    def stored(name):  # The loader checks the log's directory, which only root can write on a real host.
+        return (STORED / name).read_text().replace("/var/log/corosync", str(tmp_path))
+
     (tmp_path / "authkey").write_bytes(key := (STORED / "authkey").read_bytes())
     (tmp_path / "authkey").chmod(0o400)
-    (tmp_path / name).write_text((STORED / name).read_text().replace("totem {", f"totem {{\n  keyfile: {tmp_path}/authkey"))
+    (tmp_path / name).write_text(stored(name).replace("totem {", f"totem {{\n  keyfile: {tmp_path}/authkey"))
     host = HostFacts(addresses=lambda: ["192.0.2.11", "198.51.100.11"], state_directory=lambda: str(tmp_path))
     loaded = load(str(tmp_path / name), strict=True, hint="1", host=host)
     assert (loaded.errors, loaded.warnings) == ([], [])
-    expected, keys = json.loads((STORED / f"{name}.json").read_text()), dict(loaded.keys)
+    expected, keys = json.loads(stored(f"{name}.json")), dict(loaded.keys)
     assert {each: keys[each].python() for each in expected} == expected
     assert loaded.knet_key == (key if name == "corosync.conf" else b"")
 
