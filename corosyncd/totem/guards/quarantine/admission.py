@@ -189,6 +189,9 @@ class Admission:
         for node, entry in zip(members, token.entries, strict=True):
             if entry[:2] in self._recent_rings or entry.ring_sequence < view.installed_sequence:
                 departed.pop(node, None)  # It only appears to have rejoined, because it or this node missed an installation.
+        if not quarantine.majority.formed_by([node for node in view.members if node not in lost]):
+            # The nodes that stayed with this one are a minority, so it was this side that was paused or cut off.
+            departed = {node: notified for node, notified in departed.items() if notified or node not in members}
         self.late_answer_at = self.gives_up_at = inf
         self.invited.clear()
         self._joins.forget()
