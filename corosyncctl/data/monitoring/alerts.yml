@@ -87,7 +87,12 @@ groups:
         annotations:
           summary: "Link {{ $labels.link }} to {{ $labels.peer }} is down. Run corosyncctl explain links."
       - alert: CorosyncLinkFlapping
-        expr: increase(corosync_link_down_total[15m]) > 3.5
+        # Restarts are left out. This node's resets the counter, and a peer's changes the membership without a token timeout.
+        expr: >-
+          increase(corosync_link_down_total[15m]) > 3.5
+          unless resets(corosync_link_down_total[15m]) > 0
+          unless ignoring (peer, peer_id, link)
+          (increase(corosync_membership_changes_total[15m]) > 3.5 and increase(corosync_token_losses_total[15m]) < 1.5)
         labels: {severity: warning}
         annotations:
           summary: "Link {{ $labels.link }} to {{ $labels.peer }} keeps going down. Check its cables and switches."

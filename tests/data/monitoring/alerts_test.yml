@@ -82,6 +82,20 @@ tests:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{alertname="CorosyncLinkDown", instance="a", cluster_name="c", peer="b", peer_id="2", link="0"}', value: 1}]
+  # Two rolling restarts on a, four restarts of the peer on b, and on c a port that flaps and stalls the ring each time.
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_link_down_total{instance="a", cluster_name="c", peer="b", peer_id="2", link="0"}', values: 2x19 1 2 2 1 2x39}
+      - {series: 'corosync_link_down_total{instance="b", cluster_name="c", peer="a", peer_id="1", link="0"}', values: 1x19 2+1x3 5x39}
+      - {series: 'corosync_membership_changes_total{instance="b", cluster_name="c"}', values: 2x19 4+2x3 10x39}
+      - {series: 'corosync_token_losses_total{instance="b", cluster_name="c"}', values: 0x59}
+      - {series: 'corosync_link_down_total{instance="c", cluster_name="c", peer="a", peer_id="1", link="0"}', values: 1x19 2+1x3 5x39}
+      - {series: 'corosync_membership_changes_total{instance="c", cluster_name="c"}', values: 2x19 4+2x3 10x39}
+      - {series: 'corosync_token_losses_total{instance="c", cluster_name="c"}', values: 0x19 1+1x3 4x39}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 27m
+        exp_samples: [{labels: '{alertname="CorosyncLinkFlapping", instance="c"}', value: 1}]
   - interval: 1m
     input_series:
       - {series: 'corosync_link_down_total{instance="a", cluster_name="c", peer="b", peer_id="2", link="0"}', values: 1x9 2x9 3+1x39}
