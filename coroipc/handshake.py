@@ -43,6 +43,13 @@ FORCE_MARKER = "/etc/libqb/force-filesystem-sockets"
 """If this file exists, clients and servers use file-system sockets instead of abstract ones."""
 
 DEFAULT_SOCKET_DIRECTORY = "/run"
+DEBIAN_SOCKET_DIRECTORY = "/tmp"
+"""The directory that Debian and its derivatives compile into libqb instead."""
+
+_TOO_MANY = (
+    "this user has reached system.user_connection_limit, or the daemon has run out of file descriptors; its log says which. "
+    "Close some connections, or raise the limit"
+)
 
 _ABSTRACT_PATH_SIZE = 108
 
@@ -122,11 +129,20 @@ def socket_address(service: str, instance: str | None = None, filesystem_directo
     return b"\0" + encoded.ljust(_ABSTRACT_PATH_SIZE - 1, b"\0")
 
 
+def debian_address(address: bytes | str) -> str | None:
+    """Return the path at which Debian's libqb expects a socket of the default directory; None for any other address."""
+    if isinstance(address, str) and os.path.dirname(address) == DEFAULT_SOCKET_DIRECTORY and "@" not in address:
+        return os.path.join(DEBIAN_SOCKET_DIRECTORY, os.path.basename(address))
+    return None
+
+
 def locate(service: str, daemon: Daemon) -> tuple[bytes | str, int | None]:
     """Return a service's address and the additional user that may listen there. Raises TypeError for an unknown keyword."""
     if unknown := daemon.keys() - Daemon.__annotations__.keys():
         raise TypeError(f"unexpected keyword argument {min(unknown)!r}")
     address = socket_address(service, instance_name(daemon.get("instance")), socket_directory(daemon.get("socket_directory")))
+    if (other := debian_address(address)) and not os.path.exists(address) and os.path.exists(other):
+        address = other  # Debian's Corosync listens only there.
     return address, server_user(daemon.get("server_user"))
 
 
@@ -266,7 +282,8 @@ def parse_response(response: bytes, server_pid: int) -> Accepted:
         raise LibraryError(f"the daemon's reply is not a connection response (id {identifier}, size {size})")
     if error:
         number = abs(error)
-        raise error_for(status_from_errno(number), f"the daemon refused the connection ({errno.errorcode.get(number, number)})")
+        refusal = f"the daemon refused the connection ({errno.errorcode.get(number, number)})"
+        raise LibraryError(refusal, _TOO_MANY) if number == errno.EMFILE else error_for(status_from_errno(number), refusal)
     if transport != SHARED_MEMORY_TRANSPORT:
         raise error_for(status_from_errno(errno.ENOTSUP), "the daemon offers no shared memory (system.qb_ipc_type)")
     paths = tuple(os.fsdecode(prefix.split(b"\0", 1)[0]) for prefix in prefixes)

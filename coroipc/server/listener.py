@@ -9,8 +9,9 @@ import errno
 import os
 import socket
 from contextlib import suppress
+from pathlib import Path
 
-from coroipc.handshake import listener_of, socket_address, socket_directory
+from coroipc.handshake import debian_address, listener_of, socket_address, socket_directory
 
 BACKLOG = 512
 """Connections that may queue while an engine restarts (upstream: 128)."""
@@ -21,6 +22,8 @@ def listen(service: str, *, instance: str | None = None, directory: str | None =
 
     Raises OSError: EADDRINUSE if Corosync or corosyncd holds the abstract name, ENOENT if the directory is missing. An existing
     path is replaced, because the daemon's pid lock proves that it is stale.
+
+    A path in /run also gets a link where Debian's C clients look.
     """
     address = socket_address(service, instance, socket_directory(directory))
     listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
@@ -40,6 +43,10 @@ def listen(service: str, *, instance: str | None = None, directory: str | None =
             # Any user may connect. Access is then checked against the client's credentials.
             os.chmod(address, 0o777)
         listening.listen(BACKLOG)
+        if other := debian_address(address):
+            with suppress(OSError):  # A container may have no /tmp that can be written.
+                Path(other).unlink(missing_ok=True)
+                os.symlink(address, other)
     except BaseException:
         listening.close()
         raise
@@ -52,6 +59,8 @@ def close_listener(listening: socket.socket) -> None:
         address = listening.getsockname()
         if isinstance(address, str) and address:
             os.unlink(address)
+            if other := debian_address(address):
+                os.unlink(other)
     listening.close()
 
 

@@ -186,7 +186,10 @@ class Server:
             raise OSError(errno.EAGAIN, f"the limit of {READ_ONLY_CONNECTION_LIMIT} read-only connections is reached")
         same_user = (other.uid == client.uid and not other.closed for other in self.connections.values())
         if client.uid and sum(same_user) >= self._user_connection_limit:
-            raise OSError(errno.EMFILE, f"the user has reached the limit of {self._user_connection_limit} connections")
+            raise OSError(
+                errno.EMFILE,
+                f"the user has reached the limit of {self._user_connection_limit} connections (system.user_connection_limit)",
+            )
 
     def _reason(self, error: OSError) -> str:
         """Describe an error; if descriptors have run out, name the process that holds the most connections."""

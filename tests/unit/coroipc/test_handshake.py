@@ -97,6 +97,12 @@ def test_names_that_do_not_fit_are_refused() -> None:
             handshake.socket_address(*arguments)
 
 
+def test_a_refusal_for_too_many_connections_names_the_limit():
+    with pytest.raises(errors.LibraryError, match=r"system\.user_connection_limit") as refusal:
+        handshake.parse_response(handshake.connection_response(-errno.EMFILE), 0)
+    assert "is running" not in str(refusal.value)
+
+
 def test_the_environment_chooses_instance_and_directory(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.delenv("COROSYNC_INSTANCE", raising=False)
     monkeypatch.delenv("COROSYNC_SOCKET_DIRECTORY", raising=False)
