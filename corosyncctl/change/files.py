@@ -46,6 +46,8 @@ def replace_file(path: str, data: bytes, mode: int | None = None, *, backup: boo
 
     A file or a backup with an inline key is never left open to other users.
     """
+    if problem := why_irreplaceable(path):
+        raise Failed(problem)
     target = Path(path).resolve()
     target.parent.mkdir(parents=True, exist_ok=True)
     descriptor, temporary = tempfile.mkstemp(prefix=f".{target.name}.", dir=target.parent)
@@ -67,6 +69,23 @@ def replace_file(path: str, data: bytes, mode: int | None = None, *, backup: boo
     finally:
         Path(temporary).unlink(missing_ok=True)
     sync_directory(target.parent)
+
+
+def why_irreplaceable(path: str) -> str | None:
+    """Return why a file's mount prevents replacing it, if it does. Writing it in place could leave half a file."""
+    target = Path(path).resolve()
+    if target.exists() and _mount_id(target) != _mount_id(target.parent):
+        return f"{path} is a mount point, and cannot be replaced; mount its directory instead, or edit it outside the container"
+    return None
+
+
+def _mount_id(path: Path) -> list[str]:
+    """``os.path.ismount`` misses a bind mount within one file system."""
+    descriptor = os.open(path, os.O_PATH)
+    try:
+        return [line for line in Path(f"/proc/self/fdinfo/{descriptor}").read_text().splitlines() if line.startswith("mnt_id")]
+    finally:
+        os.close(descriptor)
 
 
 def _safe_mode(mode: int, data: bytes) -> int:
