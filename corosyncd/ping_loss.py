@@ -28,6 +28,8 @@ HEAVY_SHARE: Final = 46 / 128
 """The share of lost pings, 36 %, from which TCP has no useful throughput. ``knet/loss_meter.py`` derives it."""
 REPORTED_SHARE: Final = 0.028
 """The share of lost pings from which the operator is warned. ``knet/loss_rate.py`` derives it."""
+REPAIRED_SECONDS: Final = 150.0
+"""How long that warning outlasts the last lost ping."""
 
 
 class Watch(NamedTuple):

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from ipaddress import ip_address
 from typing import Final, NamedTuple
 
-from corosyncd.config.addresses import interface_addresses, interface_of
+from corosyncd.config.addresses import interface_addresses, interface_of, is_elsewhere
 
 _GET_FLAGS: Final = 0x8913
 _GET_MTU: Final = 0x8921
@@ -22,7 +22,7 @@ class Interface(NamedTuple):
     link: int
     address: str
     name: str = ""
-    """The interface name; empty if the address is not on any interface that is up."""
+    """The interface name; empty if no interface that is up can use the address."""
     carrier: bool = False
     mtu: int = 0
 
@@ -42,7 +42,7 @@ def inspect(addresses: Mapping[int, str]) -> tuple[Interface, ...]:
 
 
 def _interface(link: int, address: str) -> Interface:
-    if not (index := interface_of(address)):
+    if not (index := interface_of(address)) or is_elsewhere(address):
         return Interface(link, address)
     name = socket.if_indextoname(index)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:

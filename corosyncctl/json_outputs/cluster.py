@@ -34,7 +34,7 @@ class LinkEntry(TypedDict):
     handshake: Literal["silent", "heard", "unanswered", "answered", "new", "established"] | None
     """The [state of the link](statistics.md#the-daemon) if it is down or the node is not a member; null if unknown."""
     pings_sent: int | None
-    """The heartbeats sent; given only for a link of Corosync that is down."""
+    """The heartbeats sent; given only while the link is down."""
     pongs_received: int | None
     """The replies to them."""
     loss: float | None

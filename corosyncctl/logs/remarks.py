@@ -19,6 +19,7 @@ DYING_LINE: Final = "daemon_last_line"
 RETRANSMITS: Final = "ring_trouble"
 """These two are copies of the daemon's own lines that its flight record lacks."""
 HEURISTIC_FAILED: Final = "heuristic_failed"
+LINK_REPAIRED: Final = "network_repaired"
 KERNEL_BOOT: Final = r"Linux version \d|Command line: "
 _TARGET: Final = r"'?(?P<target>\w(?:[\w.-]{0,253}\w)?)'?"
 _ACTION: Final = r"['(]?(?:reboot|off|poweroff)[')]?"
@@ -84,6 +85,7 @@ _TEXTS: Final = {
         ("daemon_died", r"Killed process \d+ \(corosync\)|corosync\[\d+\]:? (?:segfault|general protection)"),
         ("self_fence", r"Initiating system reboot"),
         ("network_trouble", r"Link (?:is )?[Dd](?:own|OWN)|link (?<!SATA link )(?:status definitely )?down"),
+        (LINK_REPAIRED, r"Link (?:is )?U[pP]\b|link (?<!SATA link )(?:status definitely )?up\b"),
         ("network_trouble", r"now running without any active"),
         ("network_trouble", r"Detected (?:Hardware|Tx) Unit Hang|NETDEV WATCHDOG|Reset adapter"),
         ("host_trouble", r"Out of memory|soft lockup|hard LOCKUP|blocked for more than|Kernel panic|BUG: |Trigger a crash"),

@@ -19,11 +19,10 @@ from collections import deque
 from math import inf
 from typing import Final
 
-from corosyncd.ping_loss import REPORTED_SHARE
+from corosyncd.ping_loss import REPAIRED_SECONDS, REPORTED_SHARE
 
 WINDOW_REPLIES: Final = 240
 LONGEST_GAP_PINGS: Final = 4
-REPAIRED_SECONDS: Final = 150.0
 REPAIRED_REPLIES: Final = 140
 
 

@@ -281,6 +281,8 @@ def _links_up(case: Case, node: ObservedNode, past: Explanation) -> Explanation 
         return _found(node, Cause.JOINING, False, detail=seen if answers else "its packets have begun to arrive")
     if node.reachable:
         return _found(node, Cause.NOT_JOINING, False)
+    if Handshake.UNANSWERED in states and case.network.is_vacant(*node.links):
+        return _found(node, Cause.VACANT_ADDRESS, False)
     if Handshake.UNANSWERED in states:
         return _found(node, Cause.FIREWALL, False, detail="its packets arrive here, but ours are not answered")
     return None
@@ -340,7 +342,7 @@ def _quarantined(case: Case, found: Explanation) -> Explanation:
 
 def _blame_quarantine(case: Case, found: Explanation, node: int, cause: str, peer: int) -> Explanation:
     guessed_stop = found.cause is Cause.STOPPED and found.confidence is not Confidence.CERTAIN
-    half_heard = found.cause is Cause.FIREWALL and cause == "lossy"
+    half_heard = found.cause in (Cause.FIREWALL, Cause.VACANT_ADDRESS) and cause == "lossy"
     if found.cause not in _SYMPTOMS and not guessed_stop and not half_heard:
         return found
     detail = reason(cause, case.name(peer))

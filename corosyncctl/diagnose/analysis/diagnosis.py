@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
-from corosyncctl.diagnose.analysis import links, local, ring
+from corosyncctl.diagnose.analysis import links, local, own_loss, ring
 from corosyncctl.diagnose.analysis.absence import why
 from corosyncctl.diagnose.analysis.wording import findings_of
 from corosyncctl.diagnose.history.explanation import Cause, Explanation
@@ -51,8 +51,11 @@ def diagnose(case: Case) -> Diagnosis:
     if ring_case.snapshot:
         found += _peers(ring_case, [each for each in absences if case.snapshot or each.node not in case.absent], found)
     for seen in case.vantages.values():
-        if any(node.id == seen.view.node and node.quarantine and node.quarantine.is_lossy for node in seen.view.nodes):
-            found = [each for each in found if each.observer != seen.view.node or each.id not in _LIKE_OWN_LOSS]
+        others = [each for each in found if each.observer != seen.view.node or each.id not in _LIKE_OWN_LOSS]
+        if own_loss.reported(seen):
+            found = others
+        elif others != found and (suspicion := list(own_loss.suspected(seen))):  # A more specific cause takes precedence.
+            found = others + suspicion
     for ring_rule in (ring.quarantines, ring.flapping, ring.stall, ring.unstable, ring.device, ring.expected_votes):
         found += _once_each(each for seen in case.witnesses for each in ring_rule(seen, found))
     found += [each for seen in case.vantages.values() for each in ring.unlisted_members(seen)]

@@ -80,9 +80,11 @@ def interfaces(seen: Vantage) -> Iterator[Finding]:
         else:
             name = "address-missing"
             summary = f"does not have its address {own.address} for link {own.link} on any interface that is up."
-            step = (
-                f"On {seen.name}, bring the interface up and restore the address (has DHCP changed it?). Check with: ip address"
-            )
+            step = f"On {seen.name}, bring the interface up and restore the address (has DHCP changed it?)."
+            if ":" in own.address:
+                summary = f"cannot use its address {own.address} for link {own.link}: it is missing, or is a duplicate."
+                step += ' If it is marked "dadfailed", remove it from the other host that had it, then delete and add it here.'
+            step += " Check with: ip address"
         yield seen.finding(name, Severity.FAIL, f"{seen.name} {summary}", step, nodes=(seen.view.node,), links=links)
 
 

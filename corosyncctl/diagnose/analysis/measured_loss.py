@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from corosyncctl.cluster.snapshot import ObservedLink
 from corosyncctl.diagnose.history.event import Event
 from corosyncctl.diagnose.model.case import Links, Vantage
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.tool import listed
-from corosyncd.ping_loss import REPORTED_SHARE
+from corosyncd.ping_loss import REPAIRED_SECONDS, REPORTED_SHARE
 
 MOVE_SERVICES: Final = 'To have Pacemaker move services off such a port, see "Moving services off a bad port" in the manual.'
 _AFTERMATH_SECONDS: Final = 20
@@ -35,21 +36,27 @@ def findings(seen: Vantage, lossy: Links) -> Iterator[Finding]:
         yield _finding(seen, number, [(node, link) for node, link in lossy if link.number == number])
 
 
+def _was_clean(link: ObservedLink, age: int) -> bool:
+    """Return whether a link is known to have lost nothing when another one lost a ping ``age`` seconds ago."""
+    has_forgotten = age > REPAIRED_SECONDS / 2 or 0 < (link.last_loss_seconds or 0) <= age + REPAIRED_SECONDS
+    return not link.loss and not has_forgotten
+
+
 def _finding(seen: Vantage, number: int, lossy: Links) -> Finding:
     """Name the port that the lossy links share.
 
     This node's port is cleared only if no other link has lost anything. The link to the next node in the ring gets the most
-    pings, so the others are slower to show the same loss.
+    pings, so the others are slower to show the same loss. After a repair, they also forget it at different times.
     """
     peers = listed(node.name for node, _ in lossy)
     share = max(link.loss or 0.0 for _, link in lossy)
     age = min(link.last_loss_seconds or 0 for _, link in lossy)
     summary = f"Packet loss on link {number} to {peers}: about {100 * share:.0f} % of the pings, most recently {age} s ago."
-    shares = [link.loss for node, link in seen.links if link.number == number and node.member and link.loss is not None]
-    others = [each for each in shares if each < REPORTED_SHARE]
+    measured = [link for node, link in seen.links if link.number == number and node.member and link.loss is not None]
+    others = [link for link in measured if (link.loss or 0.0) < REPORTED_SHARE]
     if len(lossy) > max(len(others), 1):
         step = f"The lossy links share the port of {seen.name}, unless all nodes report this. Check {_CHECK}."
-    elif others and not any(others):
+    elif others and all(_was_clean(link, age) for link in others):
         step = f"The other nodes are reached without loss, so check the port of {peers}: {_CHECK}."
     else:
         step = f"The fault may be at either port, that of {seen.name} or of {peers}. For each, check {_CHECK}."

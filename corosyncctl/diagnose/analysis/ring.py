@@ -50,16 +50,21 @@ def _removal(seen: Vantage, inner: Sequence[Finding], node: int, troubled: Colle
 
 
 def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
-    """Report nodes that keep leaving without notice. If all other nodes leave together, blame the observing node."""
+    """Report nodes that keep leaving without notice. Blame the observing node if it was paused, or all others left together."""
     departures: dict[tuple[int, ...], list[Event]] = defaultdict(list)
     expelled: set[int] = set()
+    paused = was_paused = False
     for each in seen.lately:
-        if each.name == "kill_requested":
+        if each.is_long_pause:
+            paused = True
+        elif each.kind == "ring":
+            was_paused, paused = paused, False
+        elif each.name == "kill_requested":
             expelled.add(each.fields["node"])
         elif each.name == "leave_not_received":
             nodes = tuple(node.id for node in seen.view.nodes if node.id in each.fields["nodes"] and node.id not in expelled)
             expelled -= set(each.fields["nodes"])
-            departures[(seen.view.node,) if 1 < len(nodes) == len(seen.view.nodes) - 1 else nodes].append(each)
+            departures[(seen.view.node,) if was_paused or 1 < len(nodes) == len(seen.view.nodes) - 1 else nodes].append(each)
     known = {node for each in inner if each.id in ("crash-loop", "quarantined", "node-unstable") for node in each.nodes}
     explained = any(each.id in ("broken-pair", "duplicate-address") for each in inner)
     troubled = known.union(*(nodes for nodes, events in departures.items() if len(events) >= REPEATS))
@@ -221,7 +226,8 @@ def no_quorum(case: Case, seen: Vantage, inner: Sequence[Finding]) -> Iterator[F
         return
     changes = [each for each in seen.run if each.kind in ("quorate", "no quorum")][-1:]
     since = "".join(f" It was lost at {moment(each.time)}." for each in changes if each.kind == "no quorum")
-    if any(IDS[each.id] == "network" and each.observer == case.here for each in inner):
+    own = [each for each in inner if each.observer == case.here]
+    if any(IDS[each.id] == "network" or (each.id, each.nodes) == ("node-unstable", (case.here,)) for each in own):
         step, remedy = "Repair this node's network first. The others may have quorum: do not lower the expected votes.", None
     elif quorate := listed(node.name for node in view.missing if node.id in case.views and case.views[node.id].quorate):
         step, remedy = f"The partition of {quorate} has quorum. Restore the contact with it; {DO_NOT}", None

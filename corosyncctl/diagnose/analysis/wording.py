@@ -118,6 +118,12 @@ WORDS: Final = {
         f"Allow {_PORTS} in both directions, on both nodes.",
         "a firewall on either host; a filter in the network between them; heavy packet loss; a wrong ARP entry or route",
     ),
+    Cause.VACANT_ADDRESS: Words(
+        "network-failed",
+        "its packets arrive here, but no host answers for its address",
+        'Run ip address on {culprits}. An IPv6 address that is marked "dadfailed" was a duplicate, and must be added again.',
+        "its host cannot use the address; its port receives little or nothing",
+    ),
     Cause.UNRESPONSIVE: Words(
         "node-unresponsive",
         "its host answers ping, but its daemon does not",
@@ -201,7 +207,7 @@ _ORDERLY: Final = (Cause.STOPPED, Cause.KILLED)
 _NEED_SYNC: Final = (Cause.CONFIG_VERSION, Cause.NODE_LIST, Cause.SETTINGS)
 _DEPARTURES: Final = (*EXITS, Cause.HOST_FAILED, Cause.NOT_SCHEDULED, Cause.NETWORK, Cause.SILENCE, Cause.BROKEN_PAIR)
 """The causes that are events, as opposed to lasting states."""
-_OWN_SIDE: Final = (Cause.SILENCE, Cause.NETWORK, Cause.FIREWALL, Cause.UNRESPONSIVE, Cause.UNKNOWN)
+_OWN_SIDE: Final = (Cause.SILENCE, Cause.NETWORK, Cause.FIREWALL, Cause.VACANT_ADDRESS, Cause.UNRESPONSIVE, Cause.UNKNOWN)
 """The causes that point to a fault of the local node if they apply to all other nodes at the same time."""
 
 

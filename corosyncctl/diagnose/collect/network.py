@@ -80,9 +80,18 @@ def ping_all(targets: Sequence[tuple[str, str, int]], ip_version: str = "ipv6-4"
         large = pool.map(lambda target: _ping(target[1], ip_version, target[2])[1] if target[2] else None, targets)
     # Lost large pings say nothing about their size if small ones are lost too.
     return tuple(
-        Peer(name, address, seconds, bool(long) if long or (short, long) == (PINGS, 0) else None)
+        Peer(
+            *(name, address, seconds),
+            long_passes=bool(long) if long or (short, long) == (PINGS, 0) else None,
+            unresolved=short == 0 and _is_unresolved(_numeric(address, ip_version)),
+        )
         for (name, address, _), (seconds, short), long in zip(targets, small, large, strict=True)
     )
+
+
+def _is_unresolved(address: str) -> bool:
+    """Return whether the kernel has asked in vain for an address's card. Hardly any firewall filters those requests."""
+    return bool(output_of(("ip", "neighbour", "show", "to", address.partition("%")[0], "nud", "failed", "nud", "incomplete")))
 
 
 def _ping(address: str, ip_version: str, mtu: int) -> tuple[float | None, int | None]:

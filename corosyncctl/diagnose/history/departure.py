@@ -223,7 +223,8 @@ def _unwitnessed(records: Records, incident: Incident, own: Break) -> Explanatio
     """Explain a departure that no other node has recorded."""
     node, events = own.node, records[own.node]
     if own.pause:
-        return _paused(node, node, own.pause)
+        began = own.pause.time - timedelta(milliseconds=own.pause.fields["pause_ms"])
+        return replace(_paused(node, node, own.pause), since=began)
     if own.lost:
         found = _explained(node, Cause.NETWORK, Confidence.LIKELY, [(node, events[own.place])])
         return replace(found, lost=tuple(sorted(own.lost)))

@@ -84,6 +84,11 @@ class Event:
         """Whether the event is a step of fencing, with a ``target`` field."""
         return self.name in remarks.NAMES and self.name != "peer_state" and "target" in self.fields
 
+    @property
+    def is_long_pause(self) -> bool:
+        """Whether the event is a pause that exceeded the token timeout, so that the other nodes began to form a new ring."""
+        return self.name == "process_paused" and bool(0 < self.fields["token_ms"] < self.fields["pause_ms"])
+
     def is_notable(self) -> bool:
         """Return whether the event has a known kind, or is a warning or worse."""
         return self.name in KINDS or self.level not in ROUTINE

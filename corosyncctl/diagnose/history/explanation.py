@@ -40,6 +40,8 @@ class Cause(Enum):
     HUNG = "hung"
     REFUSING = "refusing clients"
     FIREWALL = "firewall"
+    VACANT_ADDRESS = "vacant address"
+    """The node's packets arrive, but its host does not answer for its address."""
     UNRESPONSIVE = "unresponsive"
     """The node's host answers ping, but nothing is known about its daemon."""
     JOINING = "joining"

@@ -347,7 +347,7 @@ def _pause_before(events: Sequence[Event], place: int) -> Event | None:
     """Return a pause of more than the token timeout after which this was the first ring, unless the token was lost before it."""
     since_ring = list(since_last_ring(events, place))
     for each in since_ring:
-        if each.name == "process_paused" and 0 < each.fields["token_ms"] < each.fields["pause_ms"]:
+        if each.is_long_pause:
             began = each.time - timedelta(milliseconds=each.fields["pause_ms"])
             is_recent = events[place].time - each.time < timedelta(milliseconds=max(10_000, 3 * each.fields["token_ms"]))
             return each if is_recent and not any(it.kind == "token lost" and it.time < began for it in since_ring) else None

@@ -14,7 +14,7 @@ from corosyncctl.diagnose.history.failures import OPEN
 from corosyncctl.diagnose.history.identity import short
 from corosyncctl.diagnose.history.outages import LEAD_UP
 from corosyncctl.diagnose.history.records import Records, during
-from corosyncctl.logs.remarks import DYING_LINE, RETRANSMITS
+from corosyncctl.logs.remarks import DYING_LINE, LINK_REPAIRED, RETRANSMITS
 from corosyncctl.logs.times import JITTER
 
 _LONG_BEFORE: Final = timedelta(minutes=10)
@@ -86,7 +86,7 @@ def _own_trouble(found: Explanation, record: Sequence[Event], remarks: Sequence[
     usual = {_wording(each) for each in during(remarks, onset - _LONG_BEFORE, onset - _LONG_BEFORE / 2)}
     lines = during(remarks, since, until)
     for each in lines:
-        if _can_explain(each, found, onset) and _wording(each) not in usual:
+        if _can_explain(each, found, onset) and _wording(each) not in usual and not _had_ended(each, lines, found, onset):
             yield each
     yield from _lasting_retransmits(lines, min(onset, until))
 
@@ -105,6 +105,25 @@ def _can_explain(each: Event, found: Explanation, onset: datetime) -> bool:
     if each.name == "watchdog_trouble":
         return found.cause in OPEN
     return each.name == "host_trouble" and found.cause not in (Cause.NETWORK, Cause.BROKEN_PAIR)
+
+
+def _had_ended(each: Event, lines: Sequence[Event], found: Explanation, onset: datetime) -> bool:
+    """Return whether network trouble was over before the incident began.
+
+    The kernel logs the return of a port's carrier. corosync-qdevice logs no return, but repeats its complaint every few seconds.
+    """
+    if each.name != "network_trouble":
+        return False
+    began = onset - (JITTER if found.silent else _JUST_BEFORE)
+    if each.subsystem != "kernel":
+        return all(other.time < began for other in lines if (other.name, other.subsystem) == (each.name, each.subsystem))
+    repairs = (other for other in lines if other.name == LINK_REPAIRED and each.time <= other.time < began)
+    return any(_port(other) == _port(each) for other in repairs)
+
+
+def _port(each: Event) -> str:
+    """Return the part of the kernel's line that names the port."""
+    return re.sub(r"\[ *[\d.]+\]", "", each.text).lower().partition("link")[0].strip()
 
 
 def _lasting_retransmits(lines: Sequence[Event], onset: datetime) -> list[Event]:

@@ -13,7 +13,7 @@ from corosyncctl.diagnose.history.incident import RESET_WINDOW
 from corosyncctl.diagnose.history.outages import LEAD_UP
 from corosyncctl.diagnose.history.records import Records
 from corosyncctl.logs.levels import ROUTINE, UNKNOWN
-from corosyncctl.logs.remarks import LAST_LINE, RETRANSMITS
+from corosyncctl.logs.remarks import LAST_LINE, LINK_REPAIRED, RETRANSMITS
 
 _ALIKE: Final = 3
 """The number of lines of one kind that a timeline has for each side, besides the evidence."""
@@ -150,7 +150,7 @@ def _room(each: Event) -> int:
 
 def _is_of_note(each: Event) -> bool:
     if each.is_remark:
-        return each.fields.get("state") != "member" and each.name != RETRANSMITS
+        return each.fields.get("state") != "member" and each.name not in (RETRANSMITS, LINK_REPAIRED)
     if each.name in _OF_EVERY_START or any(text in each.text for text in _NOISE):
         return False
     if each.name:

@@ -48,6 +48,8 @@ class Peer(NamedTuple):
     """The shortest round trip in seconds; None without a reply, which may be due to a firewall."""
     long_passes: bool | None = None
     """Whether packets of the expected MTU arrive unfragmented; None if that is not known."""
+    unresolved: bool = False
+    """Whether the address is on this segment, and ARP or neighbour discovery gets no answer for it."""
 
 
 class Network(NamedTuple):
@@ -62,6 +64,10 @@ class Network(NamedTuple):
     def answers(self, *links: ObservedLink) -> bool:
         """Return whether the far end of any of these links has replied to ping."""
         return any(peer.address == link.address and peer.round_trip is not None for link in links for peer in self.peers or ())
+
+    def is_vacant(self, *links: ObservedLink) -> bool:
+        """Return whether no host answers for the address at the far end of any of these links."""
+        return {link.address for link in links} <= {peer.address for peer in self.peers or () if peer.unresolved}
 
 
 class Files(NamedTuple):

@@ -154,6 +154,27 @@ def test_first_sign_of_a_silent_node(explain, tag, text, is_sign):
     assert ("first sign" in told, text in told) == (is_sign, is_sign)
 
 
+NO_SERVER = ("corosync-qdevice[8]", "Can't connect to qnetd host. (-5986): Network address not available (in use?)")
+DOWN, UP = (("kernel", f"e1000e 0000:00:1f.6 eno1: NIC Link is {state}") for state in ("Down", "Up 1000 Mbps Full Duplex"))
+
+
+@pytest.mark.parametrize(
+    ("earlier", "later", "during", "is_sign"),
+    [
+        (NO_SERVER, NO_SERVER, None, False),
+        (NO_SERVER, NO_SERVER, NO_SERVER, True),
+        (DOWN, UP, None, False),
+        (DOWN, ("kernel", UP[1].replace("eno1", "eno2")), None, True),
+    ],
+    ids=["the server is back", "it is still away", "the carrier is back", "another port's is"],
+)
+def test_trouble_that_has_ended_is_no_first_sign(explain, earlier, later, during, is_sign):
+    logs = quiet().say([3], *earlier).wait(3).say([3], *later).wait(8)
+    if during:
+        logs.say([3], *during)
+    assert ("first sign" in summary(explain(logs.split(REST, (3,)).files()))) == is_sign
+
+
 def logged(name, /, **fields):
     template = CATALOG[name].template
     return fill(template, {"reason": "Operation not permitted", "resource": "load_15min", "device": "/dev/watchdog"} | fields)

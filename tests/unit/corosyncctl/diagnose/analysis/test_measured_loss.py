@@ -11,7 +11,8 @@ def losing(shares, count=3, links=1, age=7):
     """Return node 1's view. ``shares`` has the loss by node and link number; the other links lose nothing."""
     snapshot = view(count, tuple(range(1, count + 1)), links=links)
     for node in snapshot.nodes[1:]:
-        own = (link._replace(loss=shares.get((node.id, link.number), 0.0), last_loss_seconds=age) for link in node.links)
+        lost = ((link, shares.get((node.id, link.number))) for link in node.links)
+        own = (link._replace(loss=share or 0.0, last_loss_seconds=None if share is None else age) for link, share in lost)
         snapshot = changed(snapshot, node.id, links=tuple(own))
     return snapshot
 
@@ -42,6 +43,21 @@ def test_finding_names_the_port(snapshot, where, advice):
     assert advice in finding.next_step
 
 
+@pytest.mark.parametrize(
+    "snapshot",
+    [losing({(2, 0): 0.15, (3, 0): 0.0}, age=40), losing({(2, 0): 0.15}, age=130)],
+    ids=["the other link has just forgotten its loss", "it may have forgotten a loss that it never reported"],
+)
+def test_no_healthy_port_is_blamed_while_a_repaired_one_is_forgotten(snapshot):
+    (finding,) = diagnose(case(snapshot)).findings
+    assert "either port" in finding.next_step
+
+
+@pytest.mark.parametrize(("share", "text"), [(0.0125, ""), (0.19, "19 % loss")])
+def test_no_figure_is_shown_while_the_estimate_is_too_low(share, text):
+    assert losing({(2, 0): share}).nodes[1].links[0].loss_text == text
+
+
 def test_stray_losses_are_no_finding():
     assert diagnose(case(losing({(2, 0): 0.025, (3, 0): 0.004}))).findings == []
 
@@ -55,7 +71,7 @@ def test_status_shows_each_links_loss(capsys):
 @pytest.mark.parametrize(("ages", "found"), [((260, 170), []), ((100, 50), ["packet-loss"])], ids=["before", "after"])
 def test_logged_loss_counts_only_after_the_repair(name, ages, found):
     fields = {"node": 2, "link": 0, "reason": ""} if name == "link_down" else {"node": 2}
-    assert ids(case(losing({}, age=180), *[(age, name, fields) for age in ages])) == found
+    assert ids(case(losing({(2, 0): 0.0, (3, 0): 0.0}, age=180), *[(age, name, fields) for age in ages])) == found
 
 
 def test_repair_of_one_link_does_not_hide_the_others_flapping():
