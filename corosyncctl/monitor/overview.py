@@ -17,6 +17,7 @@ from corosyncctl.monitor.planned_stops import stopped_during
 from corosyncctl.monitor.readings import Reading
 from corosyncctl.monitor.sampler import BACKGROUND_SECONDS, HISTORY_SECONDS, HUNG, LATENCIES_KEPT, NOT_RUNNING, Sampler
 from corosyncctl.tool import counted
+from corosyncd.ping_loss import REPORTED_SHARE
 
 
 def case_of(reading: Reading, state_directory: str, files: Files | None) -> Case:
@@ -58,7 +59,7 @@ def margin(snapshot: Snapshot) -> str:
     spare = votes.total - votes.needed
     if not snapshot.quorate:
         return f"{counted(-spare, 'vote')} short" if spare < 0 else "waiting for all nodes"
-    return f"can lose {counted(spare, 'vote')}" if spare > 0 else "the next failure loses quorum"
+    return f"can lose {counted(spare, 'vote')}" if spare > 0 else "the next failure can cost quorum"
 
 
 def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
@@ -84,5 +85,7 @@ def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
         "memberships": [(each.time, None if each.members is None else sorted(each.members)) for each in memberships],
         "stopped": stopped_during(case, memberships, reading.time),
         "quorum": [(each.time, each.quorate) for each in memberships],
+        "listed_since": sampler.listed_since,
+        "reported_loss": REPORTED_SHARE,
         "history_seconds": HISTORY_SECONDS,
     }

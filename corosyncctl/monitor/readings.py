@@ -26,9 +26,10 @@ from corosyncd.knet.key import KEY_FILE
 from libcpg import Cpg
 from libquorum import Quorum, Track
 
+LAST_LONG_PAUSE: Final = "schedmiss.0.timestamp"
 _COUNTERS: Final = (
     *("srp.operational_entered", "srp.operational_token_lost", "srp.mtt_rx_token", "srp.time_since_token_last_received"),
-    *("totem.pauses", "totem.broken_pairs", "schedmiss.0.timestamp"),
+    *("totem.pauses", "totem.broken_pairs", LAST_LONG_PAUSE),
 )
 _DAEMON_PATHS: Final = ("totem.keyfile", "system.state_dir", ".logfile")
 

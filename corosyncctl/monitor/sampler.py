@@ -18,7 +18,7 @@ from corosyncctl.cluster.handshakes import with_handshakes
 from corosyncctl.diagnose.collect.events import recent
 from corosyncctl.diagnose.history.event import members_changed
 from corosyncctl.diagnose.model.case import Files
-from corosyncctl.monitor.readings import DaemonMonitor, Reading, compare_files
+from corosyncctl.monitor.readings import LAST_LONG_PAUSE, DaemonMonitor, Reading, compare_files
 from corosyncctl.tool import printable
 
 BACKGROUND_SECONDS: Final = 5.0
@@ -51,6 +51,12 @@ class Membership(NamedTuple):
     quorate: bool | None = None
 
 
+def _was_away(before: Reading, after: Reading) -> bool:
+    """Return whether the daemon or this process did not run for a while between two readings."""
+    has_paused = before.counters.get(LAST_LONG_PAUSE) != after.counters.get(LAST_LONG_PAUSE)
+    return has_paused or after.time - before.time > BACKGROUND_SECONDS + HUNG_SECONDS
+
+
 class Sampler:
     """Observes the local daemon from ``start`` until the process exits. It is thread-safe."""
 
@@ -70,6 +76,9 @@ class Sampler:
         self.stalls = 0
         self.memberships: deque[Membership] = deque(maxlen=MEMBERSHIPS_KEPT)
         self.history: deque[Reading] = deque(maxlen=LATENCIES_KEPT)
+        self.listed_since: dict[int, float] = {}
+        """The earliest time at which each node is known to have been in the cluster. Before that, it was not missing."""
+        self._configured_at = float("inf")
 
     def start(self) -> None:
         """Start observing."""
@@ -101,6 +110,7 @@ class Sampler:
             return None if self.error else self.last
 
     def _progress(self) -> None:
+        self._error = self.error  # A hang lasts until the next reading is complete.
         self._asked_at = time.monotonic()
 
     def _observe(self) -> None:
@@ -147,8 +157,10 @@ class Sampler:
     def _publish(self, reading: Reading) -> None:
         snapshot = reading.snapshot
         with self._updated:
-            if self.last is not None and self.error:
+            if self.last is not None and (self.error or _was_away(self.last, reading)):
                 self._remember(self.last.time, None)
+            since = reading.time if self.last else min(reading.time, self._configured_at)
+            self.listed_since = {node.id: min(self.listed_since.get(node.id, since), since) for node in snapshot.nodes}
             span = max(snapshot.token_timeout_seconds, 3 * BACKGROUND_SECONDS) + BACKGROUND_SECONDS
             watched = [*(each for each in self.history if 0 <= reading.time - each.time <= span), reading]
             derived = with_handshakes([each.snapshot for each in watched], reading.time - watched[0].time)
@@ -160,25 +172,41 @@ class Sampler:
             self._updated.notify_all()
 
     def _remember(self, moment: float, members: frozenset[int] | None, quorate: bool | None = None) -> None:
+        # A gap is noticed only at its end, and what was logged just before that end happened within it.
+        while members is None and self.memberships and self.memberships[-1].time > moment:
+            self.memberships.pop()
         if not self.memberships or self.memberships[-1][1:] != (members, quorate):
             self.memberships.append(Membership(moment, members, quorate))
         while len(self.memberships) > 1 and self.memberships[1].time < moment - HISTORY_SECONDS:
             self.memberships.popleft()
 
     def _recall(self) -> None:
-        """Fill the history from the flight record, so that it outlasts a restart of this process."""
+        """Fill the history from the flight record, so that it outlasts a restart of this process.
+
+        A crash or a power failure leaves no entry, so the time from a run's last entry until the next start is unknown.
+        """
         members: frozenset[int] | None = None
         quorate = False
         with self._updated:
             self.memberships.clear()
-            for each in recent(self.state_directory):
-                if each.kind in ("start", "stop"):
-                    members, quorate = frozenset() if each.kind == "start" else None, False
-                    self._remember(each.time.timestamp(), None)
+            events = recent(self.state_directory)
+            for previous, each in zip(events[:1] + events, events, strict=False):
+                moment = each.time.timestamp()
+                if each.kind in ("start", "reload"):
+                    self._configured_at = moment
+                if each.kind == "start":
+                    members, quorate = frozenset(), False
+                    self._remember(min(previous.time.timestamp(), moment), None)
+                elif each.kind == "stop":
+                    members = None
+                    self._remember(moment, None)
+                elif each.is_long_pause:  # The ring that follows ends the gap.
+                    self._remember(moment - each.fields["pause_ms"] / 1000, None)
                 elif each.kind in ("ring", "quorate", "no quorum") and members is not None:
                     joined, left = members_changed(each)
                     members, quorate = members - left | joined, quorate if each.kind == "ring" else each.kind == "quorate"
-                    self._remember(each.time.timestamp(), members, quorate)
+                    self.listed_since = dict.fromkeys(joined, moment) | self.listed_since
+                    self._remember(moment, members, quorate)
 
     def past(self) -> tuple[list[Membership], list[Reading]]:
         """Return copies of the memberships and of the readings for plots."""

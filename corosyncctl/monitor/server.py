@@ -89,6 +89,8 @@ def page_routes(sampler: Sampler) -> list[Route]:
         reading, error = sampler.last, sampler.error
         found = outages.get((error, time.monotonic() // PAGE_AGE), lambda: overview.outage(sampler))
         reply = {"now": time.time(), "host": socket.gethostname(), "error": error, "outage": list(map(overview.problem, found))}
+        local = time.localtime()
+        reply["zone"] = {"name": local.tm_zone, "offset": local.tm_gmtoff}
         if reading is None or request.query_params.get("seen") == (version := repr(reading.time)):
             return JSONResponse(reply)
         return JSONResponse(reply | {"version": version, "view": views.get(version, lambda: overview.as_json(sampler, reading))})

@@ -1,6 +1,9 @@
 """The live page in headless Chromium, against real daemons (``make monitoring``). Screenshots go to build/screenshots."""
 
+import re
+import sys
 import time
+from datetime import datetime
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -22,7 +25,7 @@ def picture(page, name, width=1280, height=420):
     SCREENSHOTS.mkdir(parents=True, exist_ok=True)
     page.screenshot(SCREENSHOTS / f"{name}-phone.png", 360, 1100)
     assert page.evaluate("document.querySelector('main').scrollWidth") <= 360
-    assert page.evaluate(f"[...document.querySelectorAll('button')].every({BESIDE_ITS_COMMAND})")
+    assert page.evaluate(f"[...document.querySelectorAll('.command button')].every({BESIDE_ITS_COMMAND})")
     page.screenshot(SCREENSHOTS / f"{name}.png", width, height)
 
 
@@ -35,7 +38,7 @@ def test_the_page_follows_the_cluster_and_survives_restarts(tmp_path):
             page.call("Page.navigate", url=url)
             shows(page, "5 of 5 nodes", "can lose 2 votes", "As seen from node1", "MTU 1397")
             picture(page, "healthy")
-            page.evaluate("getSelection().selectAllChildren(document.querySelector('tbody td.muted'))")
+            page.evaluate("getSelection().selectAllChildren(document.querySelector('tbody .link .name'))")
             before = page.text()
             wait_until(lambda: page.text() != before, "a redraw")
             assert page.evaluate("getSelection().toString()") == lab[1].address
@@ -55,7 +58,12 @@ def test_the_page_follows_the_cluster_and_survives_restarts(tmp_path):
                 lab[number].faults.rule(f"ip saddr {lab.network.addresses(4 - number)[1]} drop")
             shows(page, "Link 1 to node3 is down")
             picture(page, "degraded", height=560)
-            page.evaluate("[...document.querySelectorAll('button')].at(-1).click()")
+            page.call(
+                "Runtime.evaluate",
+                expression="[...document.querySelectorAll('.command button')].at(-1).click()",
+                userGesture=True,
+            )
+            shows(page, "Copied")
             assert page.evaluate("getSelection().toString()") == "systemctl start corosync"
 
             lab.partition([1, 2], [3, 4])
@@ -122,3 +130,97 @@ def test_32_nodes_fit_one_screen_and_names_stay_text(tmp_path):
             picture(page, "32-nodes", 1440, 900)
             assert page.evaluate("document.images.length") == 0
             assert page.evaluate("document.querySelector('table').getBoundingClientRect().bottom") <= 900
+
+
+def open_row(page, key):
+    """Open a row with the keyboard."""
+    page.evaluate(f"document.querySelector('[data-row=\"{key}\"]').focus()")
+    for kind in ("keyDown", "keyUp"):
+        page.call("Input.dispatchKeyEvent", type=kind, key="Enter", text="\r" * (kind == "keyDown"))
+    wait_until(lambda: page.evaluate("document.activeElement.ariaExpanded") == "true", "the row to open")
+
+
+def periods(page, key):
+    """Return the states that an open row lists."""
+    text = page.evaluate(f"document.querySelector('[data-row=\"{key}\"]').closest('tr').nextSibling.innerText")
+    return re.findall(r"(?m)^[\d:]{8} to [\d:]{8}: (.*)", text)
+
+
+def was_interrupted(page, key):
+    states = periods(page, key)
+    return states[-1] == "member" and "not observed" in states[states.index("member") :]
+
+
+@pytest.mark.parametrize("fault", ["power_off", "freeze"])
+def test_the_nodes_own_outage_is_not_observed_and_no_fault_of_its_peers(tmp_path, fault):
+    with operated(3) as cluster:
+        lab = cluster.lab
+        lab.start()
+        server, url = serve(lab[1])
+        with lab[1].network(), chromium(tmp_path) as page:
+            page.call("Page.navigate", url=url)
+            shows(page, "3 of 3 nodes")
+            open_row(page, 2)
+            assert not was_interrupted(page, 2)
+            if fault == "power_off":
+                assert cluster.ctl(1, "reload")[0] == 0  # The record must show that the first ring lasted.
+                server.kill()
+            with getattr(lab[1].faults, fault)():
+                lab.wait_ring({2, 3})
+                shows(page, "Daemon hung" if fault == "freeze" else "cannot be reached")
+            lab.wait_ring({1, 2, 3})
+            for _ in range(2):  # After a hang, first as it was watched, and then as it is recalled.
+                if server.poll() is not None:
+                    server, _ = serve(lab[1], urlsplit(url).port)
+                shows(page, "3 of 3 nodes", "Last incident: node1 left between")
+                wait_until(lambda: was_interrupted(page, 2), "a gap", page.text)
+                picture(page, f"own-{fault}", height=560)
+                server.kill()
+                server.wait()
+                shows(page, "cannot be reached")
+        assert [node["quarantine"] for node in cluster.json(1, "status")["nodes"]] == [None] * 3
+
+
+def test_long_names_differ_on_a_phone_and_an_added_node_has_no_past(tmp_path):
+    names = [f"prod-fra1-postgres-cluster-node-{number:02}.dc1.example.com" for number in range(1, 17)]
+    with Lab(16, namespaces=True, links=2, system=NO_REAL_TIME) as lab:
+        for entry, name in zip(lab.nodelist, names, strict=True):
+            entry["name"] = name
+        added = lab.nodelist.pop()
+        lab.configure(lab[1])
+        lab[1].start()
+        lab[1].wait_members({1})
+        _, url = serve(lab[1])
+        with lab[1].network(), chromium(tmp_path) as page:
+            page.call("Page.navigate", url=url)
+            shows(page, "1 of 15 nodes")
+            lab.nodelist.append(added)
+            lab.configure(lab[1])
+            lab[1].run(sys.executable, "-m", "corosyncctl", "reload")
+            shows(page, "1 of 16 nodes", f"{names[0]} id 1 (here)", f"{names[15]} id 16", lab[16].address)
+            SCREENSHOTS.mkdir(parents=True, exist_ok=True)
+            for width in (360, 1024, 1920):
+                page.screenshot(SCREENSHOTS / f"long-names-{width}.png", width, 1600)
+                assert page.evaluate("document.querySelector('main').scrollWidth") <= width
+                assert page.evaluate(
+                    "[...document.querySelectorAll('th, td, .name')].every(it => it.scrollWidth <= it.clientWidth + 1)"
+                )
+            old, new = page.evaluate("[...document.querySelectorAll('rect.unreachable')].slice(-2).map(it => it.x.baseVal.value)")
+            assert old < new
+
+
+def test_loss_fits_a_phone_and_times_are_in_the_nodes_zone(tmp_path, monkeypatch):
+    monkeypatch.setenv("TZ", "IST-5:30")
+    with operated(2, links=1, totem={"token": 1000}) as cluster:
+        lab = cluster.lab
+        lab.start()
+        _, url = serve(lab[1])
+        with lab[1].network(), chromium(tmp_path) as page, lab[2].faults.drop(150):
+            page.call("Emulation.setTimezoneOverride", timezoneId="America/New_York")
+            page.call("Page.navigate", url=url)
+            shows(page, "times are in IST", "counts both directions")
+            shown = datetime.strptime(re.search(r" at ([\d:]{8}) · ring", page.text())[1], "%H:%M:%S")
+            assert (time.time() + 5.5 * 3600 - (shown - datetime(1900, 1, 1)).total_seconds()) % 86400 < 60
+            figure = wait_until(lambda: re.search(r"(\d+) % loss", page.text()), "the loss", page.text)
+            assert int(figure[1]) >= 3
+            picture(page, "loss")

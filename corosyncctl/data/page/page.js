@@ -4,13 +4,20 @@
 const POLL_MS = 250;
 const TIMEOUT_MS = 3000;
 const DENSE_NODES = 12;
+const COPIED_MS = 2000;
 // The diagnosis puts a command at the end of a line, after a colon or on a line of its own.
 const COMMAND = /(?<=: |\n {2})((?:corosync[\w-]*|systemctl|journalctl|ip|ping|ps|ssh) [^\n]*[^.\n])$/m;
 const TONES = {member: "good", voting: "good", quorate: "good", stopped: "planned"};
+const PERIODS = {unknown: "not observed", inquorate: "no quorum", absent: "missing", unreachable: "out of reach"};
 const SVG = "http://www.w3.org/2000/svg";
 
+// The findings quote times in the node's time zone, so the whole page uses that one.
+let zone = {name: "UTC", offset: 0};
+let copied = {text: "", until: 0};
+const expanded = new Set();
+
 const byId = (id) => document.getElementById(id);
-const clock = (seconds) => new Date(seconds * 1000).toLocaleTimeString([], {hourCycle: "h23"});
+const clock = (seconds) => new Date((seconds + zone.offset) * 1000).toISOString().slice(11, 19);
 const isPlanned = (problem) => problem.id === "daemon-stopped";
 const problemTone = (problem) => isPlanned(problem) ? "planned" : problem.severity;
 const milliseconds = (seconds) => `${(seconds * 1000).toFixed(2)} ms`;
@@ -43,15 +50,19 @@ function update(parent, ...children) {
   patch(parent, fresh);
 }
 
-const command = (text) => element("span", {class: "command"},
-  element("code", {}, text), element("button", {type: "button", "aria-label": `Copy ${text}`}, "Copy"));
+function command(text) {
+  const label = text === copied.text && Date.now() < copied.until ? "Copied" : "Copy";
+  return element("span", {class: "command"},
+    element("code", {}, text), element("button", {type: "button", "aria-label": `${label} ${text}`, "aria-live": "polite"}, label));
+}
+
 const withCommands = (text) => text.split(COMMAND).map((part, index) => index % 2 ? command(part) : part);
 
 // The newer clipboard API needs HTTPS, which the server does not offer.
 function copy({target}) {
   if (target.tagName !== "BUTTON") return;
   getSelection().selectAllChildren(target.previousSibling);
-  document.execCommand("copy");
+  if (document.execCommand("copy")) copied = {text: target.previousSibling.textContent, until: Date.now() + COPIED_MS};
 }
 
 function nodeState(view, node) {
@@ -89,22 +100,26 @@ function latencyPlot(view, points) {
 function linkCell(view, node, number) {
   const label = {"data-label": `Link ${number}`};
   const link = node.links.find((each) => each.number === number);
-  if (!link || node.id === view.snapshot.node) return element("td", {class: "muted", ...label}, link?.address ?? "");
+  if (!link) return element("td", {}, "");
+  const address = element("span", {class: "name muted"}, link.address);
+  if (node.id === view.snapshot.node) return element("td", {class: "link", ...label}, address);
   const problems = marks(view, (problem) => problem.links.some(([id, each]) => id === node.id && each === number));
   const down = nodeState(view, node) === "stopped" ? "planned" : "bad";
   const tone = !link.connected ? down : problems.length ? "warn" : "good";
-  return element("td", {class: "link", title: link.address, ...label},
-    element("span", {class: `state ${tone}`}, link.connected ? "up" : "down"),
+  const state = element("span", {class: `state ${tone}`}, link.connected ? "up" : "down");
+  if (!link.connected) return element("td", {class: "link", ...label}, state, address, ...problems);
+  return element("td", {class: "link", ...label}, state,
     element("span", {class: "latency"}, link.latency_seconds ? milliseconds(link.latency_seconds) : ""),
     latencyPlot(view, view.latencies[`${node.id}/${number}`] ?? []),
     element("span", {class: "muted"}, link.mtu ? `MTU ${link.mtu}` : ""),
-    element("span", {class: "loss warn"}, link.loss >= 0.01 ? `${Math.round(100 * link.loss)} % loss` : ""), ...problems);
+    element("span", {class: "loss warn"}, link.loss >= view.reported_loss ? `${Math.round(100 * link.loss)} % loss` : ""), ...problems);
 }
 
 // Without quorum, this node is the isolated one, and the state of the missing nodes is unknown.
 function nodeHistory(view, node) {
-  return view.memberships.map(([time, members], index) => {
+  return view.memberships.map(([began, members], index) => {
     const quorate = view.quorum[index][1];
+    const time = Math.max(began, view.listed_since[node.id] ?? view.time);
     if (members === null) return [time, "unknown"];
     if (members.includes(node.id)) return [time, quorate ? "member" : "inquorate"];
     if (view.stopped?.[index].includes(node.id)) return [time, "stopped"];
@@ -115,10 +130,8 @@ function nodeHistory(view, node) {
 const quorumHistory = (view) =>
   view.quorum.map(([time, quorate]) => [time, quorate === null ? "unknown" : quorate ? "quorate" : "inquorate"]);
 
-function timeline(view, history) {
-  const width = 1000;
-  const shortest = 4;  // An absence of a second must still be visible.
-  const position = (time) => Math.max(0, width * (1 - (view.time - time) / timelineSeconds(view)));
+// Joins the entries of a history into periods with one state each.
+function periods(view, history) {
   const spans = [];
   let started = -Infinity;
   history.forEach(([time, state], index) => {
@@ -128,15 +141,24 @@ function timeline(view, history) {
     else if (["member", "quorate"].includes(state)) started = -Infinity;
     else if (history[index + 1] && end - started < 10) state = "unknown";
     if (spans.at(-1)?.state === state) spans.at(-1).end = end;
-    else spans.push({state, start: time, end});
+    else if (end > time || !history[index + 1]) spans.push({state, start: time, end});
   });
-  const bars = (state) => spans.filter((span) => span.state === state).map(({start, end}) => {
-    const length = Math.max(shortest, position(end) - position(start));
-    return element("rect", {class: state, x: position(end) - length, width: length, height: 1},
-      element("title", {}, `${state} from ${clock(start)} to ${clock(end)}`));
+  const first = view.time - timelineSeconds(view);
+  return spans.filter((span) => span.end > first).map((span) => ({...span, start: Math.max(first, span.start)}));
+}
+
+const describe = ({state, start, end}) => `${clock(start)} to ${clock(end)}: ${PERIODS[state] ?? state}`;
+
+function timeline(view, spans) {
+  const width = 1000;
+  const shortest = 4;  // An absence of a second must still be visible.
+  const position = (time) => width * (1 - (view.time - time) / timelineSeconds(view));
+  const bars = (state) => spans.filter((span) => span.state === state).map((span) => {
+    const length = Math.max(shortest, position(span.end) - position(span.start));
+    return element("rect", {class: state, x: position(span.end) - length, width: length, height: 1}, element("title", {}, describe(span)));
   });
   return element("td", {}, element("svg", {class: "timeline", viewBox: `0 0 ${width} 1`, preserveAspectRatio: "none"},
-    ...["member", "quorate", "stopped", "unreachable", "absent", "inquorate"].flatMap(bars)));
+    ...["member", "quorate", "unknown", "stopped", "unreachable", "absent", "inquorate"].flatMap(bars)));
 }
 
 function drawTable(view) {
@@ -146,23 +168,36 @@ function drawTable(view) {
   const row = (title, state, votes, ...rest) => element("tr", {},
     element("th", {scope: "row"}, ...title), element("td", {class: TONES[state[0]] ?? "bad"}, ...state),
     element("td", {class: "votes"}, votes), ...rest);
-  const wide = (text) => links.length ? [element("td", {class: "muted", colspan: links.length}, text)] : [];
+  const wide = (text) => links.length ? [element("td", {colspan: links.length}, ...text ? [element("span", {class: "name muted"}, text)] : [])] : [];
+  // A row's name is a button that shows its details as text, for those who have no mouse.
+  const opener = (key, ...title) => [element("button", {type: "button", class: "name", "data-row": key, "aria-expanded": expanded.has(key)}, ...title)];
+  const details = (key, facts, spans) => expanded.has(key) ? [element("tr", {class: "details"}, element("td", {colspan: 4 + links.length},
+    element("ul", {}, ...[...facts, ...spans.map(describe)].map((text) => element("li", {}, text)))))] : [];
+  const nodeRows = (node) => {
+    const spans = periods(view, nodeHistory(view, node));
+    const note = node.id === snapshot.node ? `id ${node.id} (here)` : `id ${node.id}`;
+    return [
+      row(opener(`${node.id}`, node.name, " ", element("span", {class: "muted"}, note)),
+        [nodeState(view, node), ...marks(view, (problem) => problem.nodes.includes(node.id))],
+        node.member ? node.votes ?? "" : "–", ...links.map((number) => linkCell(view, node, number)), timeline(view, spans)),
+      ...details(`${node.id}`, node.links.map((link) => `Link ${link.number}: ${link.address}`), spans)];
+  };
+  const quorum = periods(view, quorumHistory(view));
   update(byId("head"), element("tr", {},
     ...["Node", "State", "Votes", ...links.map((number) => `Link ${number}`)].map((title) => element("th", {scope: "col"}, title)),
     element("th", {scope: "col"}, element("div", {class: "axis"},
       element("span", {}, `Since ${clock(view.time - timelineSeconds(view))}`), element("span", {}, "now")))));
   byId("nodes").className = snapshot.nodes.length > DENSE_NODES ? "dense" : "";
   update(byId("nodes"),
-    ...snapshot.nodes.map((node) => row(
-      [node.name, element("span", {class: "muted"}, node.id === snapshot.node ? " (here)" : "")],
-      [nodeState(view, node), ...marks(view, (problem) => problem.nodes.includes(node.id))],
-      node.member ? node.votes ?? "" : "–", ...links.map((number) => linkCell(view, node, number)),
-      timeline(view, nodeHistory(view, node)))),
+    ...snapshot.nodes.flatMap(nodeRows),
     ...device ? [row(["Quorum device"], [device, ...marks(view, (problem) => problem.id === "device-not-voting")],
       snapshot.votes.device_votes || "–", ...wide(snapshot.device_host ?? ""), element("td", {}))] : [],
-    row(["Quorum"], [snapshot.quorate ? "quorate" : "no quorum"], snapshot.votes?.total ?? "", ...wide(""),
-      timeline(view, quorumHistory(view))));
-  update(byId("legend"), `Plots show up to ${view.latency_seconds / 60} minutes of latency. MTU is knet's payload per packet. `
+    row(opener("quorum", "Quorum"), [snapshot.quorate ? "quorate" : "no quorum"], snapshot.votes?.total ?? "", ...wide(""),
+      timeline(view, quorum)),
+    ...details("quorum", [], quorum));
+  update(byId("legend"), "Select a name to list its addresses and times. "
+    + `Plots show up to ${view.latency_seconds / 60} minutes of latency. MTU is knet's payload per packet. `
+    + "Loss is the share of pings without a reply, so it counts both directions. "
     + "The timeline covers up to an hour: green is a member with quorum, blue was shut down cleanly, red is missing or without quorum, "
     + "amber was out of reach while this node had no quorum, and grey was not observed.");
   byId("view").hidden = false;
@@ -191,7 +226,7 @@ function liveSummary(view) {
   return {
     name: snapshot.cluster, verdict, tone, problems, incident: view.last_incident,
     margin: [`${members} of ${snapshot.nodes.length} nodes`, view.verdict, view.margin].filter(Boolean).join(" · "),
-    source: `As seen from ${here.name} (${view.daemon}) at ${clock(view.time)} · ring ${ring}`,
+    source: `As seen from ${here.name} (${view.daemon}) at ${clock(view.time)} · ring ${ring} · times are in ${zone.name}`,
   };
 }
 
@@ -199,17 +234,28 @@ function liveSummary(view) {
 function staleSummary(state, view) {
   const name = view?.snapshot.cluster ?? "Corosync";
   if (!state) return {name, verdict: "State unknown", tone: "bad", margin: "corosyncctl serve cannot be reached; retrying."};
-  const verdict = {"daemon-hung": "Daemon hung", "daemon-waiting": "Daemon waiting to start", "clients-refused": "Daemon not responding"}[state.outage[0]?.id]
-    ?? (state.outage.length ? "Daemon down" : "State unknown");
-  return {name, verdict, tone: "bad", margin: `On ${state.host}, ${state.error}.`, problems: state.outage};
+  // The server only knows that it cannot connect, whereas the diagnosis has looked for the daemon's process.
+  const running = {"daemon-waiting": "Daemon waiting to start", "clients-refused": "Daemon not responding"}[state.outage[0]?.id];
+  const verdict = running ?? (state.outage[0]?.id === "daemon-hung" ? "Daemon hung" : state.outage.length ? "Daemon down" : "State unknown");
+  const margin = `On ${state.host}, ${running ? "the daemon accepts no connection" : state.error}.`;
+  return {name, verdict, tone: "bad", margin, problems: state.outage, source: `Times are in ${zone.name}`};
+}
+
+let view = null;
+
+function toggle({target}) {
+  const key = target.closest("[data-row]")?.dataset.row;
+  if (key === undefined) return;
+  if (!expanded.delete(key)) expanded.add(key);
+  drawTable(view);
 }
 
 async function poll() {
-  let view = null;
   let version = "";
   for (;;) {
     const state = await fetch(`state.json?seen=${encodeURIComponent(version)}`, {signal: AbortSignal.timeout(TIMEOUT_MS)})
       .then((response) => response.json()).catch(() => null);
+    zone = state?.zone ?? zone;
     if (state?.view) {
       ({view, version} = state);
       drawTable(view);
@@ -218,10 +264,11 @@ async function poll() {
     drawSummary(stale ? staleSummary(state, view) : liveSummary(view));
     byId("view").className = stale ? "stale" : "";
     byId("stale").hidden = !(stale && view);
-    if (view) update(byId("stale"), `The data below is stale: it is from ${clock(view.time)}.`);
+    if (view) update(byId("stale"), `The data below is stale: it is from ${clock(view.time)} ${zone.name}.`);
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
 }
 
 byId("problems").addEventListener("click", copy);
+byId("nodes").addEventListener("click", toggle);
 poll();

@@ -1,14 +1,19 @@
 """What ``serve`` derives from a reading."""
 
 import gc
+import time
 import weakref
+from itertools import pairwise
 from types import SimpleNamespace
+
+import pytest
 
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.monitor import metrics, overview
-from corosyncctl.monitor.readings import Reading
+from corosyncctl.monitor import sampler as sampling
+from corosyncctl.monitor.readings import LAST_LONG_PAUSE, Reading
 from corosyncctl.monitor.sampler import Membership, Sampler
-from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NOW, START, UNANNOUNCED, record, view
+from tests.unit.corosyncctl.observations import ALL, BACK, EXIT, LEFT, NOW, START, UNANNOUNCED, record, view
 
 READING = Reading(NOW.timestamp(), view(), {}, {}, {}, False)
 
@@ -46,5 +51,62 @@ def test_the_page_lists_a_links_warning_last_and_a_cause_before_its_consequence(
     found = [Finding(name, severity, "", "") for name, severity in severities.items()]
     found[0] = found[0]._replace(links=((2, 1),))
     monkeypatch.setattr(overview, "diagnose", lambda _: SimpleNamespace(findings=found))
-    sampler = SimpleNamespace(past=lambda: ([], []), state_directory="", files=None)
+    sampler = SimpleNamespace(past=lambda: ([], []), state_directory="", files=None, listed_since={})
     assert [each["id"] for each in overview.as_json(sampler, READING)["problems"]] == ["daemon-crashed", "no-quorum", "link-down"]
+
+
+def unobserved(sampler):
+    """Return the ages at which each gap in the history begins and ends."""
+    ages = [(round(READING.time - each.time), each.members) for each in sampler.memberships]
+    return [(begin, end) for (begin, members), (end, _) in pairwise(ages) if members is None]
+
+
+def recalled(monkeypatch, *lines):
+    monkeypatch.setattr(sampling, "recent", lambda _: record((901, START), (900, ALL), (800, "quorum_gained", {}), *lines))
+    sampler = Sampler()
+    sampler._recall()
+    return sampler
+
+
+AGAIN = ((300, START), (299, ALL))
+THAWED = ((300, "token_lost", {"token_ms": 3000, "consensus_ms": 3600}), (299, f"{ALL} left: 2 3"))
+
+
+@pytest.mark.parametrize(
+    ("lines", "gaps"),
+    [
+        (((700, "anything"), *AGAIN), [(700, 299)]),
+        (((500, EXIT), *AGAIN), [(500, 299)]),
+        (((300, "process_paused", {"pause_ms": 21000, "token_ms": 3000}), *THAWED), [(321, 299)]),
+        (((300, "process_paused", {"pause_ms": 1000, "token_ms": 3000}),), []),
+    ],
+    ids=["crash", "clean stop", "hang", "short pause"],
+)
+def test_recalled_history_has_a_gap_where_the_daemon_did_not_run(monkeypatch, lines, gaps):
+    assert unobserved(recalled(monkeypatch, *lines)) == [(901, 900), *gaps]
+
+
+@pytest.mark.parametrize(
+    ("age", "counters", "waited", "is_gap"),
+    [(5, {}, 0, False), (6, {}, 4, True), (3, {LAST_LONG_PAUSE: 1}, 0, True), (60, {}, 0, True)],
+    ids=["ordinary", "hung", "paused between two requests", "the host was suspended"],
+)
+def test_watched_history_has_a_gap_where_the_daemon_did_not_run(age, counters, waited, is_gap):
+    sampler = Sampler()
+    sampler._publish(READING._replace(time=READING.time - age))
+    sampler._asked_at = time.monotonic() - waited
+    sampler._progress()
+    sampler._publish(READING._replace(counters=counters))
+    assert unobserved(sampler) == [(age, 0)] * is_gap
+
+
+def test_a_node_has_no_past_before_it_was_listed(monkeypatch):
+    sampler = recalled(monkeypatch, (400, "config_reloaded", {}))
+    sampler._publish(READING._replace(snapshot=view(4), time=READING.time - 5))
+    sampler._publish(READING._replace(snapshot=view(5)))
+    ages = {node: round(READING.time - since) for node, since in sampler.listed_since.items()}
+    assert ages == {1: 900, 2: 900, 3: 900, 4: 400, 5: 0}
+
+
+def test_the_margin_promises_no_loss_that_a_tie_breaker_can_prevent():
+    assert overview.margin(view(4)) == "the next failure can cost quorum"
