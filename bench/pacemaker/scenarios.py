@@ -101,9 +101,9 @@ def _lose_everywhere(cluster: Cluster, _host: Host) -> None:
         _drop_at_port("numgen random mod 100 < 10", cluster, host)
 
 
-def _at_each_of_two(prefix: str, title: str, options: Options) -> list[Group]:
+def _at_each_of_two(prefix: str, title: str, options: Options, *further_faults: str) -> list[Group]:
     """Return a group for each node of a pair. The struck node runs the service."""
-    faults = ("lost-host", "loss-40", "flapping")
+    faults = ("lost-host", "loss-40", "flapping", *further_faults)
     return [
         Group(f"{prefix}-node{node}-", f"{title}, at node{node}", NODES, options._replace(victim=node), node, faults)
         for node in NODES
@@ -122,11 +122,13 @@ FAULTS: Final = {
     "pair": Fault("a broken pair", lambda cluster, _: cluster.lab.separate([VICTIM], [BYSTANDER])),
     "outage": Fault("the port is down for 6 s", is_unplugged=lambda seconds: seconds < OUTAGE_SECONDS),
     "loss-everywhere": Fault("10 % loss at all nodes", _lose_everywhere, downloads=True),
+    "cut": Fault("a cut between the nodes", lambda cluster, _: cluster.strike("partition")),
 }
+_AT_ONE_OF_THREE: Final = tuple(name for name in FAULTS if name not in ("loss-everywhere", "cut"))
 _WITH_RECIPE: Final = Options(recipe="crmsh")
 _WITH_PRIORITY: Final = _WITH_RECIPE._replace(two_node=True, recommended=True, cib=(PRIORITY_DELAY,))
 GROUPS: Final = (
-    Group("", "Three nodes, at the service's node", CLUSTERS["three"], USUAL, VICTIM, tuple(FAULTS)[:-1]),
+    Group("", "Three nodes, at the service's node", CLUSTERS["three"], USUAL, VICTIM, _AT_ONE_OF_THREE),
     Group("other-", "Three nodes, at another node", CLUSTERS["three"], USUAL, BYSTANDER, ("loss-40", "flapping")),
     Group(
         "ping-",
@@ -136,7 +138,7 @@ GROUPS: Final = (
         VICTIM,
         ("loss-5", "loss-10", "mtu-large", "loss-everywhere"),
     ),
-    *_at_each_of_two("device", "Two nodes and a quorum device", Options(recommended=True)),
+    *_at_each_of_two("device", "Two nodes and a quorum device", Options(recommended=True), "cut"),
     *_at_each_of_two("delay", "Two nodes, node1's fence delayed", Options(two_node=True, recommended=True, cib=(FENCE_DELAY,))),
     Group(
         "priority-",
@@ -144,7 +146,7 @@ GROUPS: Final = (
         NODES,
         _WITH_PRIORITY,
         VICTIM,
-        ("loss-10", "loss-25", "loss-40", "flapping"),
+        ("loss-10", "loss-25", "loss-40", "flapping", "cut"),
     ),
 )
 SCENARIOS: Final = {group.prefix + name: Scenario(group, FAULTS[name]) for group in GROUPS for name in group.faults}

@@ -83,6 +83,15 @@ def test_rows_are_selected_by_pattern_and_struck_node():
         select(["crash"], [1])
 
 
+def test_cut_is_measured_on_two_nodes_with_the_service_on_each():
+    groups = {name: SCENARIOS[name].group for name in select(["*cut"], [1, 2, 3])}
+    assert {name: (group.members, group.options.victim) for name, group in groups.items()} == {
+        "device-node1-cut": ((1, 2), 1),
+        "device-node2-cut": ((1, 2), 2),
+        "priority-cut": ((1, 2), 2),
+    }
+
+
 def test_table_has_the_median_the_range_and_the_fences_of_valid_runs():
     ours = [run("corosyncd", outage, struck=0.0) for outage in (9, 20, 10)]
     theirs = [run("Corosync", 30, struck=12, healthy=1), run("Corosync", 40), run("Corosync", 90, healthy=2, pauses=1)]
