@@ -55,6 +55,8 @@ _DESCRIPTORS: Final = 16
 """The file descriptors that one host needs for its lock and one command."""
 _SSH_FAILED: Final = 255
 _NOT_FOUND: Final = 127
+NOT_INSTALLED: Final = "is not installed there"
+"""What follows a program's name in the error if a host lacks it."""
 
 # One line without backslashes or exclamation marks, which some login shells interpret inside quotes. $0 is the frame marker.
 _FIND: Final = 'PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/sbin; p=$(command -v "$1") || p=$1; shift; set -- "$p" "$@"'
@@ -373,7 +375,7 @@ def _command_error(program: str, status: int, errors: str) -> str:
     if f"{program}: command not found" in error or (status == _NOT_FOUND and f"{program}: " in error):
         # Installing the package would migrate a Corosync node at its next restart.
         portable = " or, where Corosync runs, put the portable corosyncctl in /usr/local/bin" if program == "corosyncctl" else ""
-        return f"{program} is not installed there, or is not on the login's PATH; install it{portable}"
+        return f"{program} {NOT_INSTALLED}, or is not on the login's PATH; install it{portable}"
     if program == "corosyncctl" and re.search("invalid choice|unrecognized arguments", error):
         return "corosyncctl is too old there; upgrade it"
     return error

@@ -16,11 +16,12 @@ from corosyncctl.change.protocol import PROXMOX_FILE
 from corosyncctl.change.state import State
 from corosyncctl.cluster import programs, restart_record, versions
 from corosyncctl.cluster.encryption import encrypts_by_default
+from corosyncctl.cluster.pacemaker_presence import runs_pacemaker
 from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, DryRun, predict
 from corosyncctl.cluster.snapshot import Hung, Snapshot, take, take_probed, time_limit
 from corosyncctl.cluster.uptime import uptime
-from corosyncctl.host import cloud, dependents
+from corosyncctl.host import cloud, dependents, workload
 from corosyncctl.tool import Failed
 from corosyncd.config import source
 from corosyncd.config.load import USERS_DIRECTORY, load
@@ -94,6 +95,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
         encrypts_by_default=request.details and encrypts_by_default(dict(loaded.keys)),
         private=is_private(paths[0]),
         cloud=cloud.provider(),
+        workload=workload.read() if request.workload and snapshot and runs_pacemaker() else None,
     )
     return _with_details(state, paths) if request.details else state
 

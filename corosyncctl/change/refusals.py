@@ -5,18 +5,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from ipaddress import ip_address
 
-from corosyncctl.change.edits import settings_of
+from corosyncctl.change.edits import NODES, addresses_of, name_of, settings_of
 from corosyncctl.change.operations import Checked
 from corosyncctl.change.protocol import PROXMOX_FILE
 from corosyncctl.change.state import State
 from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.cluster.unconfigured import EXAMPLE, REJOIN
 from corosyncctl.cluster.versions import is_too_old
 from corosyncctl.ssh import TargetHost
-from corosyncctl.tool import Failed, listed
+from corosyncctl.tool import Failed, listed, printable_lines
 from corosyncd import OLDEST_RELEASE
 
 
@@ -88,3 +89,22 @@ def refuse_bystanders(
                     raise Failed(f"{node.name} is running but cannot be reached ({leaver_failure}); stop its daemon first")
             elif node.member and node.id in replies[host].links and node.id not in taking_part:
                 raise Failed(f"cannot skip {node.name}: expected a node that is not a member")
+
+
+def refuse_unconfigured(states: Mapping[TargetHost, State], hosts: Iterable[TargetHost]) -> None:
+    """Raise Failed if one of these other hosts lacks the cluster's configuration, which only ``node add`` provides in full."""
+    local = next(state for host, state in states.items() if host.local)
+    for host in hosts:
+        if not host.local and (found := states[host].unconfigured(local.outline)):
+            entry = next(node for node in local.file().sections(NODES) if name_of(node) == host.name)
+            advice = found.advice(host.name, list(addresses_of(entry).values()))
+            raise Failed(
+                printable_lines(f"{found.problem(host.name)}\n{advice}\nTo do without it for now, add --skip {host.name}")
+            )
+
+
+def refuse_example(states: Mapping[TargetHost, State]) -> None:
+    """Raise Failed if this host's file is a package's example, which must be neither started nor given to a cluster's nodes."""
+    local = next(state for host, state in states.items() if host.local)
+    if local.has_only_example or any(local.outline.lacks(each.outline) == EXAMPLE for each in states.values()):
+        raise Failed(f"this host {EXAMPLE}. To join a cluster or replace one of its nodes, {REJOIN}")

@@ -21,7 +21,14 @@ from corosyncctl.change.edits import TOTEM, settings_of, shared_settings, versio
 from corosyncctl.change.file_keys import all_keys_of, keys_of
 from corosyncctl.change.hosts import Agents
 from corosyncctl.change.protocol import HostFailure, Message, Operation, Reply, Request
-from corosyncctl.change.refusals import refuse_bystanders, refuse_isolation, refuse_loopback, refuse_old_release, refuse_proxmox
+from corosyncctl.change.refusals import (
+    refuse_bystanders,
+    refuse_isolation,
+    refuse_loopback,
+    refuse_old_release,
+    refuse_proxmox,
+    refuse_unconfigured,
+)
 from corosyncctl.change.state import State, facts_of, known_hosts
 from corosyncctl.change.uploads import uploads
 from corosyncctl.cluster.prediction import keys_from
@@ -237,6 +244,7 @@ class Rollout:
     def edit(self, hosts: Iterable[TargetHost], change: Callable[[Editor], None]) -> None:
         """Edit each host's own files, and verify that they then agree."""
         for host in hosts:
+            refuse_unconfigured(self.states, [host])
             if not self.states[host].files:
                 raise Failed(f"{host.name} has no configuration; run corosyncctl config sync first")
             editors = [editor(path, text) for path, text in self.states[host].files.items()]

@@ -7,12 +7,14 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from corosyncctl.change.editor import Editor, editor
-from corosyncctl.change.edits import NODES, addresses_of, name_of
+from corosyncctl.change.edits import NODES, addresses_of, name_of, settings_of
 from corosyncctl.change.file_keys import all_keys_of
 from corosyncctl.change.protocol import Message
 from corosyncctl.cluster.prediction import keys_from
 from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.cluster.unconfigured import NO_FILE, REJOIN, Outline, Unconfigured
 from corosyncctl.cluster.versions import restart_pending
+from corosyncctl.cluster.workload import Workload
 from corosyncctl.guard.facts import Dependents, Node, Nodes
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed
@@ -67,17 +69,32 @@ class State(Message):
     """Whether the configuration is closed to other users."""
     cloud: str = ""
     """The provider in whose cloud the host runs, if any."""
+    workload: Workload | None = None
+    """Pacemaker's resources. They are reported on request, if it is running."""
 
     @property
     def outdated(self) -> bool:
         """Whether another daemon has been installed since the running one started."""
         return self.snapshot is not None and restart_pending(self.version, self.installed)
 
+    @property
+    def outline(self) -> Outline:
+        """The cluster in the file that the daemon reads."""
+        return Outline.of_settings(next((settings_of(*file) for file in self.files.items()), {}))
+
+    def unconfigured(self, cluster: Outline) -> Unconfigured | None:
+        """Return what the host has instead of this cluster's configuration; None if it has that, or its daemon runs with it."""
+        if self.daemon != "stopped" and not (self.snapshot and Outline.of_snapshot(self.snapshot).lacks(cluster)):
+            return None
+        lack = self.outline.lacks(cluster) if self.files else NO_FILE
+        needs_force = bool(self.files) and not self.has_only_example
+        return Unconfigured(lack, self.daemon != "stopped", needs_force=needs_force) if lack else None
+
     def file(self) -> Editor:
         """Return the file that the daemon reads. Raises Failed."""
         for path, text in self.files.items():
             return editor(path, text)
-        raise Failed(f"{self.default_file} does not exist; 'corosyncctl setup' creates a cluster")
+        raise Failed(f"{self.default_file} does not exist; 'corosyncctl setup' creates a cluster. To join one, {REJOIN}")
 
     def hosts(self) -> list[TargetHost]:
         """Return the nodes in the file, with this state's node marked as local. Raises Failed."""

@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from typing import Any, Final, NamedTuple
 
 from corosyncctl.cluster.snapshot import SCHEMA
+from corosyncctl.cluster.unconfigured import REJOIN
 from corosyncctl.commands import events
 from corosyncctl.commands.explain_input import OF_THE_PRESENT, account, sort_arguments, with_files, with_system_logs
 from corosyncctl.diagnose.analysis import narrative
@@ -24,7 +25,8 @@ from corosyncctl.tool import Failed, printable_lines
 
 _NO_CLUSTER: Final = (
     "this host has no running daemon, no record of one and no usable configuration (corosyncctl config check). "
-    "To explain log files, run: corosyncctl explain [NODE] PATH..., where - is standard input"
+    "To explain log files, run: corosyncctl explain [NODE] PATH..., where - is standard input. "
+    f"To make this host a node of a cluster, {REJOIN}"
 )
 
 

@@ -6,15 +6,20 @@ import argparse
 import os
 import sys
 from collections.abc import Iterator, Sequence
-from typing import Final
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Any, Final
 
 from corosyncctl.cluster.snapshot import SCHEMA, VOTING, ObservedLink, ObservedNode, Snapshot, retransmit_share
 from corosyncctl.cluster.verdict import verdict
+from corosyncctl.diagnose.analysis import resources
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.diagnose.model import findings
 from corosyncctl.diagnose.model.findings import Finding
 from corosyncctl.tool import aligned
+
+if TYPE_CHECKING:
+    from corosyncctl.cluster.workload import Workload
 
 Row = tuple[str, ...]
 RED: Final = "\x1b[31m{}\x1b[0m"
@@ -41,13 +46,33 @@ def status(options: argparse.Namespace) -> int:
         import json  # Imported lazily to keep the text output fast.
 
         state = case.snapshot.as_json() if case.snapshot else {"schema": SCHEMA, "error": "the daemon is not responding"}
-        print(json.dumps(state | findings.as_json(found)))
+        print(json.dumps(state | workload_as_json(case.workload) | findings.as_json(found)))
     if case.snapshot is None:
         observe.fail_without_daemon(case)
     if not options.json:
-        show(case.snapshot)
+        show(case.snapshot, case.workload)
         show_findings(found)
     return findings.exit_status(found)
+
+
+def workload_as_json(workload: Workload | None) -> dict[str, Any]:
+    """Return the field that ``status`` adds to its JSON where Pacemaker runs."""
+    if workload is None:
+        return {}
+    fields = {name: value for name, value in asdict(workload).items() if name != "outages"}
+    return {"resources": fields | {"unclean": [node.name for node in workload.unclean], "unknown": workload.unknown or None}}
+
+
+def alarm(workload: Workload | None) -> str:
+    """Return the part of the heading that announces an outage; empty if there is none."""
+    if workload and workload.is_blocked:
+        return "FAILOVER BLOCKED · "
+    return "RESOURCE DOWN · " if workload and workload.outages else ""
+
+
+def resource_lines(workload: Workload | None) -> list[str]:
+    """Return the line that says what runs where, if Pacemaker runs."""
+    return [f"Resources: {resources.placement(workload)}."] if workload else []
 
 
 def show_findings(found: Sequence[Finding]) -> None:
@@ -56,12 +81,15 @@ def show_findings(found: Sequence[Finding]) -> None:
         print("", *each.lines(), sep="\n")
 
 
-def show(snapshot: Snapshot) -> None:
-    """Print the verdict, and a row for each voter with its links."""
+def show(snapshot: Snapshot, workload: Workload | None = None) -> None:
+    """Print the verdict, what runs where, and a row for each voter with its links."""
     members = [node for node in snapshot.nodes if node.member]
     print(
-        f"{snapshot.cluster} · {len(members)} of {len(snapshot.nodes)} nodes · {verdict(snapshot)} · "
-        f"ring {snapshot.representative:x}.{snapshot.sequence:x}\n"
+        f"{snapshot.cluster} · {alarm(workload)}{len(members)} of {len(snapshot.nodes)} nodes · {verdict(snapshot)} · "
+        f"ring {snapshot.representative:x}.{snapshot.sequence:x}",
+        *resource_lines(workload),
+        "",
+        sep="\n",
     )
     coloured = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
     for line in _aligned(_rows(snapshot)):

@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.edits import copy_for, settings_of, version_of
+from corosyncctl.change.refusals import refuse_example, refuse_unconfigured
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.change.staleness import refuse_stale
 from corosyncctl.change.state import State
@@ -22,6 +23,10 @@ def sync(options: argparse.Namespace) -> int:
         rollout.keeps_sbd_rules = rollout.copies_local_file = True
         hosts = rollout.begin(check_names=False)
         local = rollout.local
+        refuse_example(rollout.states)
+        # A copy of the file is enough for a stopped host that needs no key.
+        lacking = (host for host, state in rollout.states.items() if state.snapshot or state.key_digest != local.key_digest)
+        refuse_unconfigured(rollout.states, lacking)
         if local.errors:
             raise Failed(local.errors[0])
         file = local.file()

@@ -8,9 +8,10 @@ import re
 import signal
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
+from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 from rich.console import Group, RenderableType
@@ -19,12 +20,15 @@ from rich.table import Table
 from rich.text import Text
 
 from corosyncctl.change.edits import shared_settings
+from corosyncctl.change.hosts import Agents
 from corosyncctl.change.state import State
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.snapshot import SCHEMA, ObservedLink, Snapshot
 from corosyncctl.cluster.verdict import verdict
+from corosyncctl.cluster.workload import Workload
+from corosyncctl.commands.status import alarm, resource_lines, workload_as_json
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
-from corosyncctl.diagnose.collect.observe import quickly
+from corosyncctl.diagnose.collect.observe import quickly, read_workload
 from corosyncctl.diagnose.collect.remote import survey, with_states
 from corosyncctl.diagnose.model import findings
 from corosyncctl.diagnose.model.findings import Finding, Severity
@@ -38,6 +42,8 @@ from corosyncd.config.differences import differences
 WATCH_SECONDS: Final = 0.25
 WATCH_SSH_SECONDS: Final = 2.0
 READING_AGE: Final = 2.0
+WORKLOAD_SECONDS: Final = 2.0
+"""The pause between two questions of ``--watch`` to Pacemaker."""
 
 
 class Screen(NamedTuple):
@@ -59,7 +65,22 @@ def show(options: argparse.Namespace) -> int:
         return _watch(lambda: _cluster(options.config), WATCH_SSH_SECONDS, options.json)
     sampler = Sampler(options.config)
     sampler.start()
-    return _watch(lambda: _local(sampler), WATCH_SECONDS, options.json)
+    with ThreadPoolExecutor(1) as pool:  # Leaving the block waits for Pacemaker's tools, so that none outlives the command.
+        workloads = _workloads(pool)
+        return _watch(lambda: _local(sampler, next(workloads)), WATCH_SECONDS, options.json)
+
+
+def _workloads(pool: ThreadPoolExecutor) -> Iterator[Workload | None]:
+    """Yield Pacemaker's latest reply. Only the first is waited for."""
+    latest = pool.submit(read_workload, patient=False).result()
+    while True:
+        due = time.monotonic() + WORKLOAD_SECONDS
+        while time.monotonic() < due:
+            yield latest
+        asked = pool.submit(read_workload, patient=False)
+        while not asked.done():
+            yield latest
+        latest = asked.result()
 
 
 def _print(screen: Screen, as_json: bool) -> None:
@@ -124,41 +145,52 @@ def _signature(found: list[Finding]) -> list[str]:
     return [re.sub(r"\bin \d+ s\b|\d\d:\d\d:\d\d", "", each.summary + each.next_step) for each in found]
 
 
-def _local(sampler: Sampler) -> Screen:
+def _local(sampler: Sampler, workload: Workload | None) -> Screen:
     reading = sampler.current(READING_AGE)
     if reading is None:
         error, found = sampler.error or "the daemon does not respond", overview.outage(sampler)
         data = {"schema": SCHEMA, "error": error} | findings.as_json(found)
         return Screen(Group(text(error, "red"), *_lines(found)), data, UNREACHABLE, (error, _signature(found)))
-    view, found = reading.snapshot, overview.findings(sampler, reading)
+    case = replace(overview.case_of(reading, sampler.state_directory, sampler.files), workload=workload)
+    view, found = reading.snapshot, diagnose(case).findings
     members = f"{len(view.nodes) - len(view.missing)} of {len(view.nodes)} nodes"
-    head = f"{view.cluster} · {members} · {verdict(view)} · {overview.margin(view)}"
-    content = Group(text(head, "bold" if view.quorate else "bold red"), text(""), _links([view]), *_lines(found))
-    return Screen(content, view.as_json() | findings.as_json(found), 0, (head, view.sequence, view.problems(), _signature(found)))
+    head = f"{view.cluster} · {alarm(workload)}{members} · {verdict(view)} · {overview.margin(view)}"
+    placement, style = resource_lines(workload), "bold" if view.quorate and not alarm(workload) else "bold red"
+    content = Group(text(head, style), *map(text, placement), text(""), _links([view]), *_lines(found))
+    data = view.as_json() | workload_as_json(workload) | findings.as_json(found)
+    return Screen(content, data, 0, (head, placement, view.sequence, view.problems(), _signature(found)))
 
 
 def _cluster(config: str) -> Screen:
+    agents = Agents(config)
     with ThreadPoolExecutor(1) as pool:
-        asked = pool.submit(survey, config, probe=True)
+        asked = pool.submit(survey, config, probe=True, agents=agents)
         case = quickly(config)
     states = asked.result()
-    found, own = diagnose(with_states(case, states)).findings, case.snapshot
-    known = {host: state for host, state in states.items() if isinstance(state, State)}
-    rows = [_row(host, state, known) for host, state in states.items()]
+    case = with_states(case, states, None if config else agents.ssh)
+    found, own, placement = diagnose(case).findings, case.snapshot, resource_lines(case.workload)
+    apart = {*case.unconfigured, *case.strangers} - {case.here}
+    known = {host: state for host, state in states.items() if isinstance(state, State) and host.id not in apart}
+    rows = [_row(host, state, known) if host.id not in apart else _foreign_row(host, state) for host, state in states.items()]
     split = {node for each in found if each.id == "split-brain" for node in each.nodes}
     result = table("NODE", "VERSION", "QUORUM", "RING", "MEMBERS", "CONFIGURATION")
     for row, state in zip(rows, states.values(), strict=True):
         agreement = text(row["configuration"], "" if row["configuration"].startswith("same") else "red")
-        result.add_row(text(row["name"]), text(row["version"] or "-"), *_ring_cells(state, row["id"] in split), agreement)
+        ring = (
+            [text("not in the cluster", "red"), text("-"), text("-")]
+            if row["id"] in apart
+            else _ring_cells(state, row["id"] in split)
+        )
+        result.add_row(text(row["name"]), text(row["version"] or "-"), *ring, agreement)
     notes = [text(f"{host.name}: {note}", "yellow") for host, state in states.items() if (note := _note(state))]
-    head = f"{own.cluster} · {'SPLIT BRAIN · ' * bool(split)}{verdict(own)}" if own else "the local daemon is not responding"
+    alarms = "SPLIT BRAIN · " * bool(split) + alarm(case.workload)
+    head = f"{own.cluster} · {alarms}{verdict(own)}" if own else "the local daemon is not responding"
     links = _links(state.snapshot for state in known.values() if state.snapshot)
-    content = Group(text(head, "bold"), text(""), result, *notes, text(""), links, *_lines(found))
+    content = Group(text(head, "bold"), *map(text, placement), text(""), result, *notes, text(""), links, *_lines(found))
     status = UNREACHABLE if own is None else max(findings.exit_status(found), any(row["problems"] for row in rows))
-    data = (own.as_json() if own else {"schema": SCHEMA}) | {"views": rows} | findings.as_json(found)
-    return Screen(
-        content, data, int(status), ([(row["problems"], row["configuration"], row["version"]) for row in rows], _signature(found))
-    )
+    data = (own.as_json() if own else {"schema": SCHEMA}) | {"views": rows} | workload_as_json(case.workload)
+    nodes = [(row["problems"], row["configuration"], row["version"]) for row in rows]
+    return Screen(content, data | findings.as_json(found), int(status), (nodes, placement, _signature(found)))
 
 
 def _note(state: State | str) -> str:
@@ -195,6 +227,15 @@ def _row(host: TargetHost, state: State | str, known: dict[TargetHost, State]) -
         "configuration": ", ".join(troubles) or same,
         "problems": [*(view.problems() if view else [f"the daemon is {state.daemon}"]), *troubles.values()],
     }
+
+
+def _foreign_row(host: TargetHost, state: State | str) -> dict[str, Any]:
+    """Describe a host that is not configured as this node. Its files are left out of the comparison."""
+    row = _row(host, "it does not have this cluster's configuration", {}) | {"configuration": "not this cluster's"}
+    if isinstance(state, str):
+        return row
+    view = state.snapshot and state.snapshot.as_json()
+    return row | {"version": state.version, "installed": state.installed, "daemon": state.daemon, "snapshot": view}
 
 
 def _disagreements(state: State, known: dict[TargetHost, State]) -> dict[str, str]:

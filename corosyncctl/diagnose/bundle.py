@@ -17,10 +17,13 @@ from datetime import datetime
 from typing import IO, Any, Final
 
 from coroipc.errors import CorosyncError
+from corosyncctl.change.codec import decode, encode
 from corosyncctl.change.files import read_text
 from corosyncctl.cluster.handshakes import Handshake
 from corosyncctl.cluster.programs import output_of
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, ObservedLink, Snapshot, time_limit
+from corosyncctl.cluster.unconfigured import Outline, Unconfigured
+from corosyncctl.cluster.workload import Workload
 from corosyncctl.diagnose import privacy
 from corosyncctl.diagnose.checks import facts, report
 from corosyncctl.diagnose.collect.events import events_in, parse, report_skipped
@@ -93,6 +96,8 @@ def collect(config: str) -> dict[str, str]:
         "restarting": bool(case.restarting),
         "files": case.files[case.here]._asdict() if case.here in case.files else None,
         "system_log_problem": system_log.problem,
+        "workload": encode(case.workload),
+        "unconfigured": case.unconfigured[case.here].predicate if case.here in case.unconfigured else "",
     }
     links = case.vantages[case.here].links if case.snapshot else []
     heard = [(node.id, link.number) for node, link in links if link.handshake == Handshake.UNANSWERED]
@@ -141,6 +146,7 @@ def case_of(files: dict[str, str], events: list[Event] | None = None, parts: Seq
     """Build the diagnosis input from one node's files in a bundle. ``events`` takes the place of events.jsonl."""
     observed = json.loads(files["observed.json"])
     here, (peers, mtus, duplicates) = int(observed["node"]), observed["network"]
+    lack = observed.get("unconfigured")
     if events is None:
         events = list(parse(files["events.jsonl"].split("\n")))
     return Case(
@@ -166,6 +172,8 @@ def case_of(files: dict[str, str], events: list[Event] | None = None, parts: Seq
         restarting=[here] if observed.get("restarting") else [],
         files={here: _files(observed["files"])} if observed.get("files") else {},
         stored_logs={here: SystemLog(parts, printable(observed.get("system_log_problem", _NO_SYSTEM_LOG)))},
+        workload=decode(Workload, observed["workload"]) if observed.get("workload") else None,
+        unconfigured={here: Unconfigured(printable(lack), bool(observed["snapshot"]))} if lack else {},
     )
 
 
@@ -193,6 +201,19 @@ def _events_of(file: IO[bytes], name: str) -> list[Event]:
     return events_in([log])
 
 
+def _unconfigured(host: Case, observer: Case) -> Unconfigured | None:
+    """Return what a host had instead of the observer's configuration. Earlier releases stored only its daemon's view."""
+    if host.snapshot and observer.snapshot and not host.unconfigured:
+        lack = Outline.of_snapshot(host.snapshot).lacks(Outline.of_snapshot(observer.snapshot))
+        return Unconfigured(lack, may_run=True) if lack else None
+    return host.unconfigured.get(host.here)
+
+
+def _is_foreign(host: Case, observer: Case) -> bool:
+    theirs, ours = host.snapshot, observer.snapshot
+    return bool(theirs and ours and Outline.of_snapshot(theirs).is_foreign_to(Outline.of_snapshot(ours)))
+
+
 def read_bundle(path: str) -> Case:
     """Return the observations that a bundle recorded. Nothing is extracted to disk. Raises Failed, OSError."""
     folders: dict[str, dict[str, str]] = {}
@@ -215,7 +236,10 @@ def read_bundle(path: str) -> Case:
         manifest = json.loads(folders.pop("")["manifest.json"])
         cases = {folder: case_of(files, records[folder], [*parts[folder].values()]) for folder, files in folders.items()}
         case = cases.pop(f"node-{manifest['node']}")
-        others = [other for folder, other in cases.items() if other.here in case.names and folder == f"node-{other.here}"]
+        hosts = {node: cases[f"node-{node}"] for node in case.names if f"node-{node}" in cases}
+        unconfigured = {node: found for node, own in hosts.items() if (found := _unconfigured(own, case))}
+        hosts = {node: own for node, own in hosts.items() if node not in unconfigured}
+        others = [own for node, own in hosts.items() if own.here == node and not _is_foreign(own, case)]
         for other in others:
             case.records.update(other.records)
             case.hung.update(other.hung)
@@ -224,14 +248,15 @@ def read_bundle(path: str) -> Case:
         raise Failed(f"{path} is not a bundle from corosyncctl report, or it is damaged") from None
     if not case.names:
         raise Failed(f"{path} is from a host without a daemon or a valid configuration; see its doctor.txt")
-    stopped = {other.here for other in others if not other.snapshot and not other.hung}
-    strangers = {
-        node: own.snapshot for node in case.names if (own := cases.get(f"node-{node}")) and own.here != node and own.snapshot
-    }
     everyone = (case, *others)
+    stopped = {other.here for other in others if not other.snapshot and not other.hung}.union(unconfigured)
+    strangers = {node: own.snapshot for node, own in hosts.items() if own.snapshot and node not in case.views}
+    workloads = (each.workload for each in everyone if each.snapshot and each.snapshot.quorate)
     return replace(
         case,
         strangers=strangers,
+        unconfigured={**case.unconfigured, **unconfigured},
+        workload=next((each for each in workloads if each and not each.unknown), case.workload),
         asked=True,
         stopped=stopped,
         boots={other.here: other.boot for other in others},

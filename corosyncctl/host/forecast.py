@@ -12,7 +12,7 @@ from xml.etree import ElementTree
 from xml.etree.ElementTree import Element, SubElement
 
 from corosyncctl.cluster.programs import brief, run
-from corosyncctl.guard.facts import Forecast
+from corosyncctl.guard.facts import Forecast, Role
 from corosyncctl.host import pacemaker
 from corosyncctl.tool import Failed
 
@@ -35,6 +35,18 @@ def forecast(
         return Forecast(error=f"a copy of the CIB cannot be written: {error.strerror}")
 
 
+def outcome(cib: Element) -> list[Role]:
+    """Predict where the resources run once Pacemaker has nothing left to do. Raises Failed."""
+    try:
+        with tempfile.TemporaryDirectory() as folder:
+            file = Path(folder, "cib.xml")
+            file.write_bytes(ElementTree.tostring(cib))
+            _settle(file)
+            return pacemaker.roles(_status(file))
+    except OSError as error:
+        raise Failed(f"a copy of the CIB cannot be written: {error.strerror}") from None
+
+
 def _simulate(file: Path, cib: Element, stopping: Collection[int], restarted: Collection[int], killed: bool) -> Forecast:
     file.write_bytes(ElementTree.tostring(cib))
     before = _status(file)
@@ -44,13 +56,9 @@ def _simulate(file: Path, cib: Element, stopping: Collection[int], restarted: Co
         if state.get("id", "") in map(str, restarted):
             _forget_failures(state)
         if state.get("id", "") in map(str, stopping) and not killed:
-            _request_shutdown(state)
+            set_attribute(state, "shutdown", str(int(time.time())))  # This is how a stopping Pacemaker asks the DC.
     file.write_bytes(ElementTree.tostring(cib))
-    graph = _transition(file, *(f"--node-fail={name}" for name in names if killed))
-    for _ in range(TRANSITIONS - 1):
-        if graph.find("synapse/action_set/rsc_op") is None:
-            break
-        graph = _transition(file)
+    graph = _settle(file, *(f"--node-fail={name}" for name in names if killed))
     released = [each.get("on_node") for each in graph.iterfind("synapse/action_set/crm_event[@operation='do_shutdown']")]
     after = _status(file)
     left = {name: pacemaker.active_on(after, name) for name in names}
@@ -62,15 +70,14 @@ def _simulate(file: Path, cib: Element, stopping: Collection[int], restarted: Co
     )
 
 
-def _request_shutdown(state: Element) -> None:
-    """Set the attribute with which a stopping Pacemaker asks the DC for its shutdown."""
+def set_attribute(state: Element, name: str, value: str) -> None:
+    """Set a transient attribute in a node's state."""
     parent = state
     for tag in ("transient_attributes", "instance_attributes"):
         child = parent.find(tag)
         parent = SubElement(parent, tag, id=f"{tag}-{state.get('id')}") if child is None else child
-    for pair in parent.findall("nvpair[@name='shutdown']"):
-        parent.remove(pair)
-    SubElement(parent, "nvpair", id=f"shutdown-{state.get('id')}", name="shutdown", value=str(int(time.time())))
+    parent[:] = [pair for pair in parent if pair.get("name") != name]
+    SubElement(parent, "nvpair", id=f"{name}-{state.get('id')}", name=name, value=value)
 
 
 def _forget_failures(state: Element) -> None:
@@ -78,6 +85,16 @@ def _forget_failures(state: Element) -> None:
         for each in list(parent):
             if each.get("name", "").startswith("fail-count-") or each.get("id", "").endswith("_last_failure_0"):
                 parent.remove(each)
+
+
+def _settle(file: Path, *events: str) -> Element:
+    """Apply transitions to the CIB in this file until one has no resource action, and return the last graph."""
+    graph = _transition(file, *events)
+    for _ in range(TRANSITIONS - 1):
+        if graph.find("synapse/action_set/rsc_op") is None:
+            break
+        graph = _transition(file)
+    return graph
 
 
 def _transition(file: Path, *events: str) -> Element:

@@ -25,13 +25,24 @@ _NEVER_PROMOTED: Final = ("unpromoted", "slave")
 _FIRST_SET: Final = "cib-bootstrap-options"
 
 
-def read_cib() -> Element | None:
+def read_cib(seconds: float = TOOL_SECONDS) -> Element | None:
     """Return the live CIB, or None if Pacemaker does not respond."""
     # Before version 3, only --local keeps a query from waiting for the DC. Since then, that option is deprecated.
     for options in (["--local"], []):
-        if (cib := xml_of("cibadmin", "--query", *options)) is not None:
+        if (cib := xml_of("cibadmin", "--query", *options, seconds=seconds)) is not None:
             return cib
     return None
+
+
+def read_monitor(seconds: float = TOOL_SECONDS) -> Element | None:
+    """Return crm_mon's status, or None if Pacemaker does not respond."""
+    monitor = xml_of("crm_mon", "--output-as=xml", "--inactive", seconds=seconds)
+    return None if monitor is None or monitor.find("nodes") is None else monitor
+
+
+def is_idle(dc: str, seconds: float = TOOL_SECONDS) -> bool:
+    """Return whether the designated controller replies that it has nothing to do."""
+    return "S_IDLE" in (output_of(["crmadmin", "--status", dc], seconds) or "")
 
 
 def is_responding() -> bool:
@@ -55,14 +66,13 @@ def status() -> Pacemaker | None:
     cib = read_cib()
     if cib is None:
         return None
-    monitor = xml_of("crm_mon", "--output-as=xml", "--inactive")
-    if monitor is None or monitor.find("nodes") is None:
+    monitor = read_monitor()
+    if monitor is None:
         return None
     # Ask the controller last: once a node is online, an idle controller has dealt with it.
     dc = monitor.find("summary/current_dc[@present='true']")
     name = "" if dc is None else dc.get("name", "")
-    controller = output_of(["crmadmin", "--status", name], TOOL_SECONDS) if name else ""
-    return parse(cib, monitor, name, "S_IDLE" in (controller or ""), output_of(["crm_node", "--list"], TOOL_SECONDS) or "")
+    return parse(cib, monitor, name, bool(name) and is_idle(name), output_of(["crm_node", "--list"], TOOL_SECONDS) or "")
 
 
 def stored_properties() -> dict[str, str] | None:
@@ -97,7 +107,6 @@ def parse(cib: Element, monitor: Element, dc: str, idle: bool, cache: str) -> Pa
                 fences=_fences(monitor, name),
                 directories=[os.path.normpath(path) for each in active_on(monitor, name) if (path := directories.get(each))],
             )
-    role_names = {_name(each): _role_name(each, parents) for each, parents in _resources(monitor.iterfind("resources/*"), ())}
     remembered = [*re.findall(r"^\d+", cache, re.MULTILINE), *(each.get("id", "") for each in cib.iterfind("status/node_state"))]
     active = monitor.iterfind("resources//resource[@active='true']")
     return Pacemaker(
@@ -107,10 +116,12 @@ def parse(cib: Element, monitor: Element, dc: str, idle: bool, cache: str) -> Pa
         maintenance=monitor.find("summary/cluster_options[@maintenance-mode='true']") is not None,
         properties=properties(cib),
         remote_nodes=[each.get("name", "") for each in monitor.iterfind("nodes/node[@type='remote'][@online='true']")],
-        dlm_resources=sorted({_name(each) for each in active if each.get("resource_agent", "").endswith((":controld", ":dlm"))}),
+        dlm_resources=sorted(
+            {name_of(each) for each in active if each.get("resource_agent", "").endswith((":controld", ":dlm"))}
+        ),
         remembered=sorted({int(each) for each in remembered if each.isdecimal()}),
         roles=roles(monitor),
-        failures=[_failure(each, role_names) for each in monitor.iterfind("failures/failure")],
+        failures=failures(monitor),
         guests=_guests(monitor),
         watchdog_nodes=_watchdog_nodes(cib),
         cache_unknown=not cache,
@@ -154,14 +165,35 @@ def roles(monitor: Element) -> list[Role]:
         for promoted in (False, True) if _may_promote(resource, parents) else (False,):
             earlier = found[name, promoted].nodes if (name, promoted) in found else ()
             added = nodes if not promoted or resource.get("role") in _PROMOTED else ()
-            found[name, promoted] = Role(name, promoted, sorted((*earlier, *added)), [_name(each) for each in parents])
+            found[name, promoted] = Role(name, promoted, sorted((*earlier, *added)), [name_of(each) for each in parents])
     return list(found.values())
+
+
+def placement(monitor: Element) -> dict[str, list[str]]:
+    """Return the nodes on which each resource works, even if it is disabled."""
+    found: dict[str, list[str]] = {}
+    for resource, parents in _resources(monitor.iterfind("resources/*"), ()):
+        nodes = [node.get("name", "") for node in resource.iterfind("node") if _is_working(resource)]
+        found.setdefault(_role_name(resource, parents), []).extend(nodes)
+    return found
+
+
+def failures(monitor: Element) -> list[Failure]:
+    """Return the failed actions that have not been cleaned up."""
+    role_names = {name_of(each): _role_name(each, parents) for each, parents in _resources(monitor.iterfind("resources/*"), ())}
+    return [_failure(each, role_names) for each in monitor.iterfind("failures/failure")]
+
+
+def last_action(status: Element) -> int:
+    """Return when the last action in a CIB, or in one node's state, was run, in seconds since the epoch; 0 without any."""
+    times = (each.get("last-rc-change", "") for each in status.iter("lrm_rsc_op"))
+    return max((int(each) for each in times if each.isdecimal()), default=0)
 
 
 def _role_name(resource: Element, parents: tuple[Element, ...]) -> str:
     """Return the name that a resource shares with its other instances, or with its counterparts in a bundle's replicas."""
-    name = _name(resource)
-    if parents and parents[0].tag == "bundle" and name.startswith(f"{_name(parents[0])}-"):
+    name = name_of(resource)
+    if parents and parents[0].tag == "bundle" and name.startswith(f"{name_of(parents[0])}-"):
         return re.sub(r"-(\d+|ip-.*)$", lambda suffix: "" if suffix[1].isdecimal() else "-ip", name)
     return name
 
@@ -180,7 +212,7 @@ def _may_promote(resource: Element, parents: tuple[Element, ...]) -> bool:
 def active_on(monitor: Element, node: str) -> list[str]:
     """Return the resources that are active on a node, including failed ones."""
     resources = (resource for resource, _ in _resources(monitor.iterfind("resources/*"), ()))
-    return [_name(each) for each in resources if any(place.get("name") == node for place in each.iterfind("node"))]
+    return [name_of(each) for each in resources if any(place.get("name") == node for place in each.iterfind("node"))]
 
 
 def _resources(elements: Iterator[Element], parents: tuple[Element, ...]) -> Iterator[tuple[Element, tuple[Element, ...]]]:
@@ -192,8 +224,9 @@ def _resources(elements: Iterator[Element], parents: tuple[Element, ...]) -> Ite
             yield each, parents
 
 
-def _name(resource: Element) -> str:
-    return resource.get("id", "").partition(":")[0]  # Without a clone's instance number.
+def name_of(resource: Element) -> str:
+    """Return a resource's id, without a clone's instance number."""
+    return resource.get("id", "").partition(":")[0]
 
 
 def _failure(failure: Element, role_names: Mapping[str, str]) -> Failure:
@@ -229,9 +262,9 @@ def _precedence(block: Element) -> tuple[bool, bool, float]:
     return block.find("rule") is not None, block.get("id") != _FIRST_SET, -score
 
 
-def xml_of(*command: str) -> Element | None:
+def xml_of(*command: str, seconds: float = TOOL_SECONDS) -> Element | None:
     """Return a tool's output, or None if the tool fails. Raises Failed if the output is not XML."""
-    output = output_of(command, TOOL_SECONDS)
+    output = output_of(command, seconds)
     try:
         return ElementTree.fromstring(output) if output else None
     except ElementTree.ParseError as error:

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from corosyncctl.change.command import Halted
+from corosyncctl.change.operations import Inspect
 from corosyncctl.change.protocol import HostFailure
+from corosyncctl.diagnose.analysis.resources import problems
+from corosyncctl.diagnose.model.findings import Finding
 from corosyncctl.guard.facts import Forecast
 from corosyncctl.guard.pacemaker import stranded
 from corosyncctl.guard.steps import How, Stop
@@ -79,6 +83,25 @@ def verify_resources(
     if cluster.resources.expected:
         viewers = sorted(cluster.pacemakers, key=lambda host: host not in seen_by)
         cluster.wait("resources", viewers[:1], "sees no resource lost", obstacle, seconds=PACEMAKER_SECONDS)
+
+
+def require_failover(cluster: Cluster, host: TargetHost) -> list[Finding]:
+    """Raise Halted if a node's Pacemaker is stuck on a fence. Otherwise return the findings about its resources."""
+    cluster.refresh([host], Inspect(compare=False, workload=True))
+    workload = cluster.stacks[host].state.workload
+    found = list(problems(workload, [each.id for each in cluster.stacks])) if workload else []
+    if workload and workload.is_blocked:
+        lines = (line for each in found for line in each.lines())
+        raise Halted("\n".join(("the cluster is running, but Pacemaker cannot recover its resources.", *lines)))
+    return found
+
+
+def unsettled(cluster: Cluster, host: TargetHost) -> str:
+    """Like ``transition``, but do not wait while Pacemaker retries a fence that keeps failing."""
+    busy, view = transition(cluster, host), cluster.pacemakers.get(host)
+    if busy and view and any(node.unclean for node in view.nodes.values()):
+        require_failover(cluster, host)
+    return busy
 
 
 def offline(cluster: Cluster, host: TargetHost) -> str:

@@ -165,7 +165,7 @@ def bring_up(
         "settle",
         managers,
         "Pacemaker is idle",
-        lambda host: checks.transition(cluster, host),
+        lambda host: checks.unsettled(cluster, host),
         seconds=PACEMAKER_SECONDS,
         just_seen=len(managers) == 1,
     )

@@ -164,11 +164,12 @@ def _within_departure(end: Explanation, whole: Explanation, *, has_rebooted: boo
 
 
 def _stranger(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:
-    """Detect that the daemon on the node's host has replied with another node id."""
+    """Detect that the daemon on the node's host has replied with another node id, or for another cluster."""
     view = case.strangers.get(node.id)
     if view is None:
         return None
-    detail = f"node id: it runs as node {view.node} of the cluster {view.cluster or 'without a name'}"
+    difference = "configuration" if view.node == node.id else "node id"
+    detail = f"{difference}: it runs as node {view.node} of the cluster {view.cluster or 'without a name'}"
     return _found(node, Cause.SETTINGS, True, node.id, detail)
 
 

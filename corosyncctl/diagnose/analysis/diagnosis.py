@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
-from corosyncctl.diagnose.analysis import links, local, own_loss, ring
+from corosyncctl.diagnose.analysis import links, local, own_loss, resources, ring, unconfigured
 from corosyncctl.diagnose.analysis.absence import why
 from corosyncctl.diagnose.analysis.wording import findings_of
 from corosyncctl.diagnose.history.explanation import Cause, Explanation
@@ -36,7 +36,8 @@ class Diagnosis(NamedTuple):
 def diagnose(case: Case) -> Diagnosis:
     """Apply every rule."""
     absences = [why(case, node) for node in case.absent]
-    found = [] if case.snapshot else findings_of(case, absences)
+    found = list(unconfigured.findings(case))
+    found += [] if case.snapshot else findings_of(case, (each for each in absences if each.node not in case.unconfigured))
     found += local.crash_loops(case)
     for rule in (local.engines, local.interfaces, local.names, links.duplicates):
         found += [_with_consequence(case, each, absences) for seen in case.vantages.values() for each in rule(seen)]
@@ -61,14 +62,14 @@ def diagnose(case: Case) -> Diagnosis:
     found += [each for seen in case.vantages.values() for each in ring.unlisted_members(seen)]
     if own := case.vantages.get(ring_case.here):
         found += [*ring.second_quorum(ring_case, own, absences), *ring.no_quorum(ring_case, own, found)]
-    # Skip the file checks if the daemon is waiting to start, because that finding already quotes the file's error.
-    if not any(each.id == "daemon-waiting" and case.here in each.nodes for each in found):
+    # Skip the file checks if a finding already describes this host's file. That of a waiting daemon quotes its error.
+    if case.here not in case.unconfigured and not any(each.id == "daemon-waiting" and case.here in each.nodes for each in found):
         found += local.files(case)
     found += local.unfinished_restart(case)
     if case.multicast:
         found = [_with_multicast(each) for each in found]
-    # Split brain comes first, because repairing its cause merges two sets of running services.
-    return Diagnosis([*ring.split_brain(case), *found, *ring.disagreements(case, found)], absences)
+    # Split brain comes first, because repairing its cause merges two sets of running services. An outage is next.
+    return Diagnosis([*ring.split_brain(case), *resources.findings(case), *found, *ring.disagreements(case, found)], absences)
 
 
 def _with_multicast(finding: Finding) -> Finding:
@@ -117,4 +118,4 @@ def _peers(case: Case, absences: Sequence[Explanation], inner: Sequence[Finding]
         for each in absences
         if each.cause not in (Cause.CUT_OFF, Cause.QUARANTINED) and not (each.cause in vague and cloned & {each.node, case.here})
     ]
-    return findings_of(case, untold)
+    return findings_of(case, (each for each in untold if each.node not in case.unconfigured))

@@ -95,7 +95,8 @@ def _with_incident(case: Case, past: Past, parts: list[str], found: list[Finding
 
 def _is_pressing(finding: Finding) -> bool:
     """Return whether a present fault should have the reader's attention, so that past incidents are only listed."""
-    return finding.severity > Severity.PASS and finding.id != "daemon-stopped" and IDS[finding.id] not in ("configuration", "log")
+    is_minor = finding.id == "daemon-stopped" or IDS[finding.id] in ("configuration", "log")
+    return finding.severity > Severity.PASS and not is_minor and finding.id != "resource-down"  # An incident may be its cause.
 
 
 def _covers(told: Explanation, departure: Explanation) -> bool:

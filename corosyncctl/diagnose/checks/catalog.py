@@ -19,7 +19,7 @@ from corosyncctl.diagnose.checks.installation import file_format, fips, restart,
 from corosyncctl.diagnose.checks.quorum_device import device
 from corosyncctl.diagnose.checks.result import NO_DAEMON, Result
 from corosyncctl.diagnose.checks.scheduling import locking, pauses, priority
-from corosyncctl.diagnose.checks.stack import sbd, unfinished
+from corosyncctl.diagnose.checks.stack import resources, sbd, unfinished
 from corosyncctl.diagnose.checks.timers import FENCING_SECONDS, TOKEN_AND_CONSENSUS, consensus, timeouts, token
 from corosyncctl.diagnose.collect.retransmits import LOST_SHARE, WATCH_SECONDS, are_many
 from corosyncctl.diagnose.model.findings import IDS, Severity
@@ -332,6 +332,7 @@ def confinement(facts: Facts) -> Result:
 
 RULES: Final = {
     "cluster": Rule(cluster, "quorum; messages are delivered; every node and link is up", "votequorum(5)"),
+    "resources": Rule(resources, "no fence keeps failing; every resource that should run has a node", "crm_mon(8)"),
     "quarantine": Rule(
         quarantine, f"warning from {UNSTABLE_FAULTS} recent faults, failure while quarantined", "corosync.yaml(5)"
     ),

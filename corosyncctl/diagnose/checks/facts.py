@@ -23,6 +23,7 @@ from corosyncctl.cluster.confinement import Confinement, confinement
 from corosyncctl.cluster.encryption import encrypts_by_default
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.units import Dependent, restarting_dependents
+from corosyncctl.cluster.workload import Workload
 from corosyncctl.diagnose.analysis import logged
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect import daemon_process, hardening, quorum_device, restart_policy, retransmits
@@ -133,6 +134,8 @@ class Facts:
     """None if the cluster has no quorum device, or no daemon responds."""
     network: Network = Network(duplicates={})  # noqa: RUF009  # It is immutable.
     dependents: Dependents = field(default_factory=Dependents)
+    workload: Workload | None = None
+    """None unless Pacemaker runs on this host."""
 
 
 def gather(path: str = "", case: Case | None = None) -> Facts:
@@ -163,6 +166,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         shared_memory=_free("/dev/shm") or 0,
         fencing_watchdog=above.proxmox_ha,
         dependents=above,
+        workload=case.workload,
         restart=restart_policy.find(),
         has_service=restart_policy.has_service(),
         installed=versions.installed(case.snapshot),

@@ -4,13 +4,26 @@ from __future__ import annotations
 
 from corosyncctl.cluster.prediction import keys_from
 from corosyncctl.cluster.restart_record import FORMER_MAINTENANCE
+from corosyncctl.diagnose.analysis.resources import placement
 from corosyncctl.diagnose.checks.facts import Facts
-from corosyncctl.diagnose.checks.result import Result
+from corosyncctl.diagnose.checks.result import NO_DAEMON, Result
 from corosyncctl.diagnose.model.findings import Severity
 from corosyncctl.guard.facts import Node
 from corosyncctl.guard.judge import judge
 from corosyncctl.guard.sbd import FENCE_TIMEOUT
 from corosyncctl.guard.steps import Continue
+
+
+def resources(facts: Facts) -> Result:
+    """Quorum alone starts no service. Pacemaker must first fence every node that it has lost, and find a node for each resource.
+
+    A fence in progress is no problem, and neither is a resource that is disabled, unmanaged or kept off by standby.
+    """
+    if facts.workload is None:
+        return Result(Severity.PASS, "Pacemaker is not running on this node") if facts.snapshot else NO_DAEMON
+    if facts.workload.unknown:
+        return Result(Severity.SKIP, facts.workload.unknown, "Run as root: crm_mon -1")
+    return Result(Severity.PASS, placement(facts.workload))
 
 
 def sbd(facts: Facts) -> Result:

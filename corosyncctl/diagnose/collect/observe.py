@@ -11,14 +11,16 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Final, NoReturn
+from typing import TYPE_CHECKING, Final, NoReturn
 
 from coroipc.errors import CorosyncError, LibraryError, TimedOut
 from corosyncctl.cluster import restart_record
 from corosyncctl.cluster.flight_record import ASK_SECONDS, DEFAULT_FOLDER, state_directory
 from corosyncctl.cluster.handshakes import listen
 from corosyncctl.cluster.node_list import setting
+from corosyncctl.cluster.pacemaker_presence import runs_pacemaker
 from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, take_probed, time_limit
+from corosyncctl.cluster.unconfigured import Outline
 from corosyncctl.cluster.uptime import uptime
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect.events import events_in, recent, recorded, supersedes
@@ -26,6 +28,9 @@ from corosyncctl.diagnose.history.event import Event
 from corosyncctl.diagnose.model.case import Case
 from corosyncctl.tool import UNREACHABLE, Failed, printable
 from libcmap import Cmap
+
+if TYPE_CHECKING:
+    from corosyncctl.cluster.workload import Workload
 
 PROBED_NODES: Final = 4
 """``status`` probes the network for at most this many suspect nodes, and otherwise leaves that to ``explain``."""
@@ -55,9 +60,19 @@ def quickly(config: str = "") -> Case:
         return _with_restart(without_daemon(config, hung=not isinstance(error, LibraryError)), config)
     case = of_snapshot(snapshot, recent(state_directory()) if snapshot.corosyncd else [])
     case = _with_restart(case, config or snapshot.config_file)
-    case = _with_surroundings(case, snapshot)
+    case = _with_own_example(_with_surroundings(case, snapshot), config)
     doubtful = [node for node in snapshot.nodes if not node.member or not all(link.connected for link in node.links)]
-    return _probed(case, snapshot) if 0 < len(doubtful) <= PROBED_NODES else case
+    case = _probed(case, snapshot) if 0 < len(doubtful) <= PROBED_NODES else case
+    return replace(case, workload=read_workload(patient=False))
+
+
+def read_workload(*, patient: bool) -> Workload | None:
+    """Ask Pacemaker for its resources. Return None if it does not run on this host."""
+    if not runs_pacemaker():
+        return None
+    from corosyncctl.host import workload
+
+    return workload.read(workload.PATIENT_SECONDS if patient else workload.ASK_SECONDS)
 
 
 def thoroughly(config: str = "") -> Case:
@@ -71,7 +86,7 @@ def thoroughly(config: str = "") -> Case:
     except (LibraryError, TimedOut, Hung) as error:
         return _with_restart(without_daemon(config, hung=not isinstance(error, LibraryError), thorough=True), config)
     case = _with_restart(_probed(of_snapshot(snapshot, []), snapshot), config or snapshot.config_file)
-    case = _with_surroundings(case, snapshot)
+    case = _with_own_example(_with_surroundings(case, snapshot), config)
     if snapshot.corosyncd:
         events = _record(state_directory())
     else:  # The daemon is Corosync, so any flight record is left over from an earlier corosyncd.
@@ -79,7 +94,7 @@ def thoroughly(config: str = "") -> Case:
             events = _log(partial(setting, cmap))
     loaded = load(source.specified(config) or snapshot.config_file, hint=str(case.here), host=host_facts(snapshot))
     files = files_of(loaded, snapshot)
-    case = replace(case, uptimes={case.here: uptime()})
+    case = replace(case, uptimes={case.here: uptime()}, workload=read_workload(patient=True))
     return replace(case, records={case.here: events} if events else {}, files={case.here: files} if files else {}, loaded=loaded)
 
 
@@ -94,6 +109,18 @@ def _record(folder: str) -> list[Event]:
 
 def _with_restart(case: Case, config: str) -> Case:
     return replace(case, restarting=[case.here]) if restart_record.is_pending(config) else case
+
+
+def _with_own_example(case: Case, config: str) -> Case:
+    """Note if this host has only an example, or no configuration at all."""
+    view = case.snapshot
+    running = Outline.of_snapshot(view) if view else None
+    if case.hung or (running and (running.nodes > 1 or not running.is_example)):
+        return case
+    from corosyncctl.diagnose.collect.unconfigured import this_host
+
+    found = this_host(config or (view.config_file if view else ""), running)
+    return replace(case, unconfigured={case.here: found}) if found else case
 
 
 def _probed(case: Case, snapshot: Snapshot) -> Case:
@@ -151,7 +178,7 @@ def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -
         events = logged
     files = files_of(loaded, None)
     pid_file = Path(loaded.settings.get("run_dir") or DEFAULT_RUN_DIRECTORY, "corosync.pid")
-    return Case(
+    case = Case(
         here,
         names,
         None,
@@ -163,6 +190,7 @@ def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -
         process=_is_locked(pid_file) if loaded.settings else None,
         services=_services(device=any(key == "quorum.device.net.host" for key, _ in loaded.keys)),
     )
+    return _with_own_example(case, config)
 
 
 def _is_locked(pid_file: Path) -> bool | None:

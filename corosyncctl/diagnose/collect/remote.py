@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
@@ -12,17 +12,21 @@ from typing import Final
 from corosyncctl.change.edits import shared_settings
 from corosyncctl.change.hosts import Agents
 from corosyncctl.change.state import State
+from corosyncctl.cluster.pacemaker_presence import runs_pacemaker
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.cluster.unconfigured import Outline, Unconfigured
+from corosyncctl.cluster.workload import Workload
 from corosyncctl.diagnose.collect.events import events_in, parse, report_skipped, supersedes
 from corosyncctl.diagnose.collect.files import daemon_errors
 from corosyncctl.diagnose.collect.observe import thoroughly
+from corosyncctl.diagnose.collect.unconfigured import without_tool
 from corosyncctl.diagnose.history.event import Event
 from corosyncctl.diagnose.model.case import Case, Daemon, Files
 from corosyncctl.logs.hosts import fetch
 from corosyncctl.logs.reader import Log
-from corosyncctl.ssh import Ssh, TargetHost
+from corosyncctl.ssh import NOT_INSTALLED, Ssh, TargetHost
 from corosyncctl.tool import Failed
 
 _EVENTS: Final = ("corosyncctl", "events", "--json")
@@ -35,7 +39,7 @@ def everywhere(config: str) -> Case:
         states = pool.submit(survey, config, probe=True, agents=agents)
         case = thoroughly(config)
     with suppress(Failed):  # The list of hosts is unavailable; the finding about the local file gives the reason.
-        case = with_states(case, states.result())
+        case = with_states(case, states.result(), None if config else agents.ssh)
     return replace(case, asked=True, records=case.records | records_of(case, agents.ssh))
 
 
@@ -47,7 +51,7 @@ def other_hosts(case: Case) -> list[TargetHost]:
 def records_of(case: Case, ssh: Ssh) -> dict[int, list[Event]]:
     """Fetch the flight record of every other node, or its log if Corosync has run there more recently than corosyncd."""
     found = {}
-    replies = ssh.run({host: _EVENTS for host in other_hosts(case) if host.id not in case.strangers})
+    replies = ssh.run({host: _EVENTS for host in other_hosts(case) if host.id not in {*case.strangers, *case.unconfigured}})
     upstream = {node for node, view in case.views.items() if not view.corosyncd}
     records = {host: [] if host.id in upstream else list(parse(reply.output.split("\n"))) for host, reply in replies.items()}
     logs = fetch(
@@ -71,15 +75,31 @@ def survey(config: str, *, probe: bool = False, agents: Agents | None = None) ->
     agents = agents or Agents(config)
     local = agents.local_state()
     if local.snapshot is None:
-        return agents.states(local.hosts(), probe=probe, installed=True)
+        return agents.states(local.hosts(), probe=probe, installed=True, workload=True)
     nodes = local.snapshot.nodes
     hosts = [TargetHost(node.name, node.id, node.links[0].address if node.links else "", node.id == local.node) for node in nodes]
-    return agents.states(hosts, probe=probe, installed=True)
+    return agents.states(hosts, probe=probe, installed=True, workload=not (local.snapshot.quorate and runs_pacemaker()))
 
 
-def with_states(case: Case, states: Mapping[TargetHost, State | str]) -> Case:
-    """Add the agents' replies to the observations. A daemon with another id than the one addressed has no view of this ring."""
-    known = {host.id: state for host, state in states.items() if not isinstance(state, str) and state.node in (host.id, None)}
+def with_states(case: Case, states: Mapping[TargetHost, State | str], ssh: Ssh | None = None) -> Case:
+    """Add the agents' replies to the observations. With ``ssh``, also look at the missing hosts that have no corosyncctl.
+
+    A daemon of another cluster, or with another id than the one addressed, has no view of this ring.
+    """
+    if case.here in case.unconfigured:  # The hosts in an example's nodelist are no peers of this one.
+        return replace(case, asked=True)
+    own = next((state for host, state in states.items() if host.id == case.here and not isinstance(state, str)), None)
+    cluster = Outline.of_snapshot(case.snapshot) if case.snapshot else own.outline if own else None
+    members = {case.here, *(node.id for node in (case.snapshot.nodes if case.snapshot else ()) if node.member)}
+    absent = {host: state for host, state in states.items() if host.id not in members}
+    unconfigured = _unconfigured(absent, cluster, ssh) if cluster else {}
+    states = {host: state for host, state in states.items() if host.id not in unconfigured}
+    known = {
+        host.id: state
+        for host, state in states.items()
+        if not isinstance(state, str) and state.node in (host.id, None)
+        if host.id in members or not (cluster and state.snapshot and Outline.of_snapshot(state.snapshot).is_foreign_to(cluster))
+    }
     others = {node: state for node, state in known.items() if node != case.here}
     return replace(
         case,
@@ -94,10 +114,26 @@ def with_states(case: Case, states: Mapping[TargetHost, State | str]) -> Case:
         boots={node: state.boot for node, state in others.items()},
         uptimes={**case.uptimes, **{node: state.uptime for node, state in others.items()}},
         hung=case.hung | {node for node, state in others.items() if state.daemon == Daemon.HUNG.value},
-        stopped={node for node, state in others.items() if state.daemon == Daemon.STOPPED.value},
+        stopped={node for node, state in others.items() if state.daemon == Daemon.STOPPED.value}.union(unconfigured),
+        unconfigured=unconfigured,
         restarting={*case.restarting, *(node for node, state in known.items() if state.restart_unfinished)},
         files={node: files for node, state in known.items() if (files := _files_in(state))},
+        workload=_workload(case, others.values()),
     )
+
+
+def _unconfigured(absent: Mapping[TargetHost, State | str], cluster: Outline, ssh: Ssh | None) -> dict[int, Unconfigured]:
+    found = {
+        host.id: each for host, state in absent.items() if isinstance(state, State) and (each := state.unconfigured(cluster))
+    }
+    bare = [host for host, state in absent.items() if isinstance(state, str) and state.startswith(f"corosyncctl {NOT_INSTALLED}")]
+    return found | (without_tool(ssh, bare, cluster) if ssh and bare else {})
+
+
+def _workload(case: Case, others: Iterable[State]) -> Workload | None:
+    """Prefer the Pacemaker of a quorate node, since only that one acts."""
+    quorate = (state.workload for state in others if state.snapshot and state.snapshot.quorate)
+    return next((each for each in quorate if each and not each.unknown), case.workload)
 
 
 def _is_another_node(case: Case, view: Snapshot) -> bool:

@@ -33,14 +33,15 @@ def system_logs(case: Case, node: int | None, until: datetime | None) -> dict[in
             shift = case.history[each][-1].shift if each in case.history else timedelta()
             host = TargetHost(name, each, case.addresses.get(each, ""), local=each == case.here)
             hosts[host] = [(since - shift, end - shift) for since, end in wanted]
-        elif case.asked:
+        elif case.asked and each not in case.unconfigured:
             found[each] = SystemLog(problem="the node could not be queried")
     return found | {host.id: log for host, log in fetch(Ssh(), hosts).items()}
 
 
 def _has_replied(case: Case, node: int) -> bool:
     """A host that is off has already cost its timeouts."""
-    return node not in case.strangers and (node in case.records or case.daemon(node) is not Daemon.UNKNOWN)
+    is_own = node not in case.strangers and node not in case.unconfigured
+    return is_own and (node in case.records or case.daemon(node) is not Daemon.UNKNOWN)
 
 
 def _periods(case: Case, node: int | None, until: datetime) -> list[Period]:

@@ -11,6 +11,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot
+from corosyncctl.cluster.unconfigured import Unconfigured
 from corosyncctl.diagnose.history.event import Event
 from corosyncctl.diagnose.history.identity import short
 from corosyncctl.diagnose.history.incident import Incidents
@@ -20,6 +21,7 @@ from corosyncctl.tool import Failed
 from corosyncd.log.boot_id import boot_id
 
 if TYPE_CHECKING:
+    from corosyncctl.cluster.workload import Workload
     from corosyncctl.logs.system_log import SystemLog
     from corosyncd.config.problems import Outcome
 
@@ -139,7 +141,7 @@ class Case:
     in_retrospect: bool = False
     """Whether a past incident is being described, so that no node counts as absent."""
     strangers: Mapping[int, Snapshot] = field(default_factory=dict)
-    """The snapshots of the hosts whose daemon runs with another node id than this node's list gives them."""
+    """The snapshots of the hosts whose daemon runs in another cluster, or with another node id than this node expects."""
     device_connected: bool | None = None
     """Whether the local corosync-qdevice is connected to its server. It is asked only while the device does not vote."""
     multicast: bool = False
@@ -150,6 +152,10 @@ class Case:
     """The seconds since each host booted."""
     stored_logs: Mapping[int, SystemLog] | None = None
     """The system logs in a bundle, which take the place of the hosts' own."""
+    workload: Workload | None = None
+    """Pacemaker's resources; None if it does not run, or was not asked."""
+    unconfigured: Mapping[int, Unconfigured] = field(default_factory=dict)
+    """The hosts that lack the cluster's configuration. The other hosts among them count as stopped, and are no witnesses."""
 
     def node(self, name: str) -> int:
         """Return the node with this name or id. Raises Failed."""

@@ -137,9 +137,8 @@ def test_the_quarantined_node_does_not_blame_its_network(ctl):
 
 
 def test_watch_prints_a_change_of_health_but_not_the_countdown():
-    first, later, failing = (
-        views._local(sampler(having(entry))).signature for entry in (HELD, HELD._replace(left=9), HELD._replace(passing=False))
-    )
+    entries = (HELD, HELD._replace(left=9), HELD._replace(passing=False))
+    first, later, failing = (views._local(sampler(having(entry)), None).signature for entry in entries)
     assert first == later != failing
 
 

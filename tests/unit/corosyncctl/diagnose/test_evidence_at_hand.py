@@ -45,7 +45,7 @@ def state(snapshot, version="Corosync 3.1.7"):
 
 
 def test_daemon_that_replies_as_another_node_is_not_silent():
-    observed = with_states(case(view(2, (1,))), {TargetHost("n2", 2): state(view(1, (1,), cluster="sample"))})
+    observed = with_states(case(view(2, (1,))), {TargetHost("n2", 2): state(view(members=(1,), cluster="sample"))})
     found, no_quorum = diagnose(observed).findings
     assert (found.id, "node 1 of the cluster sample" in found.summary, no_quorum.remedy) == ("settings-mismatch", True, None)
 

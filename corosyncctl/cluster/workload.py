@@ -1,0 +1,60 @@
+"""What Pacemaker runs, and what it cannot run. The dataclasses travel in replies and bundles, so a new field needs a default."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True)
+class UncleanNode:
+    """A node that Pacemaker has lost and not yet fenced. It may still run resources."""
+
+    name: str
+    id: int = 0
+    """The node id; 0 for a Pacemaker Remote node."""
+    blocked: bool = False
+    """Whether its fence keeps failing or is no longer attempted, although this partition may fence it."""
+    failures: int = 0
+    """The number of failed attempts since the node was lost."""
+    reason: str = ""
+    """Why the last attempt failed, or why there was none; empty if Pacemaker does not say."""
+    resources: Sequence[str] = ()
+    """The resources that were last seen on this node and run on no other."""
+
+
+@dataclass(frozen=True)
+class Outage:
+    """A resource that is meant to run, or to be promoted, and for which Pacemaker has no node."""
+
+    resource: str
+    promoted: bool = False
+    failures: Sequence[str] = ()
+    """Its failed actions."""
+    bans: Sequence[str] = ()
+    """The ids of the location constraints that ban it from a node."""
+
+    @property
+    def label(self) -> str:
+        """The name in messages."""
+        return f"{self.resource} (promoted)" if self.promoted else self.resource
+
+
+@dataclass(frozen=True)
+class Workload:
+    """Pacemaker's resources, as one node sees them. Fence devices are omitted."""
+
+    running: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The nodes of each resource that runs. A promoted one has a second entry, such as ``db (promoted)``."""
+    stopped: Sequence[str] = ()
+    """The resources that run nowhere, whether or not that is intended."""
+    unclean: Sequence[UncleanNode] = ()
+    outages: Sequence[Outage] = ()
+    maintenance: bool = False
+    unknown: str = ""
+    """Why the other fields are empty, as a clause."""
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether a failover waits for a fence that will not succeed by itself."""
+        return any(node.blocked for node in self.unclean)

@@ -1,0 +1,114 @@
+"""The diagnosis of Pacemaker's resources, and the line that says what runs where."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from shlex import quote
+from typing import TYPE_CHECKING, Final
+
+from corosyncctl.diagnose.analysis.absence import signs_of_life
+from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.tool import counted, listed, printable
+
+if TYPE_CHECKING:
+    from corosyncctl.cluster.workload import Outage, UncleanNode, Workload
+
+PLACES: Final = 4
+"""The line names the resources of at most this many sets of nodes. With more, it counts them."""
+
+
+def findings(case: Case) -> list[Finding]:
+    """Report a blocked failover, and resources that cannot run."""
+    if case.workload is None:
+        return []
+    nodes = case.snapshot.nodes if case.snapshot else ()
+    alive = [
+        node.id
+        for node in nodes
+        if node.member or signs_of_life(case, node) or case.network.answers(*node.links) or node.id in case.boots
+    ]
+    return [each._replace(observer=case.here) for each in problems(case.workload, alive)]
+
+
+def problems(workload: Workload, alive: Collection[int]) -> Iterator[Finding]:
+    """Yield the findings for a workload. The hosts of the ``alive`` nodes are known to have power."""
+    for node in workload.unclean:
+        if node.blocked:
+            nodes = (node.id,) if node.id else ()
+            yield Finding("failover-blocked", Severity.FAIL, _blocked(workload, node), _to_confirm(node, node.id in alive), nodes)
+    if workload.outages:
+        yield Finding("resource-down", Severity.FAIL, _down(workload.outages), _to_recover(workload.outages))
+
+
+def _blocked(workload: Workload, node: UncleanNode) -> str:
+    attempts = f"{counted(node.failures, 'attempt')} {'has' if node.failures == 1 else 'have'} failed"
+    why = f"{attempts} ({node.reason})" if node.failures and node.reason else attempts if node.failures else node.reason
+    waiting = listed(node.resources) or ("any resource" if workload.stopped else "its resources")
+    return (
+        f"Pacemaker cannot fence {node.name}: {why or 'it is no longer trying'}. "
+        f"Until {node.name} is known to be off, Pacemaker will not start {waiting} on another node."
+    )
+
+
+def _to_confirm(node: UncleanNode, is_alive: bool) -> str:
+    name = node.name
+    lead = f"The host of {name} is still running, so do not confirm the fence yet. " if is_alive else ""
+    return (
+        f"{lead}Repair the fence device, and run: stonith_admin --reboot {quote(name)}\n"
+        f"If you cannot, power {name} off yourself, or see at its power supply or hypervisor that it is off and will stay off.\n"
+        f"Silence is no proof: if {name} still runs, a confirmation starts its resources twice, which can destroy their data.\n"
+        f"Only when it is off, run: stonith_admin --confirm {quote(name)}"
+    )
+
+
+def _down(outages: Sequence[Outage]) -> str:
+    summary = f"{listed(each.label for each in outages)} should be running, but Pacemaker has no node for "
+    summary += "them." if outages[1:] else "it."
+    if failures := [text for each in outages for text in each.failures]:
+        summary += f" Failed: {listed(failures, 2)}."
+    if bans := [name for each in outages for name in each.bans]:
+        summary += f" Banned from a node by: {listed(bans)}."
+    return summary
+
+
+def _to_recover(outages: Sequence[Outage]) -> str:
+    steps = []
+    if failed := [each.resource for each in outages if each.failures]:
+        steps.append(f"Repair the cause of the failure, then run: crm_resource --cleanup --resource {quote(failed[0])}")
+    bans = [name for each in outages for name in each.bans]
+    if leftovers := [found[1] for name in bans if (found := re.fullmatch(r"cli-ban-(.+?)-on-.+", name))]:
+        steps.append(f"If the ban is no longer wanted, run: crm_resource --clear --resource {quote(leftovers[0])}")
+    elif bans:
+        steps.append("Bring back a node that is allowed, or change the constraint: crm_mon -1 --neg-locations")
+    return "\n".join(steps) or (
+        "Bring back any missing node. To see failures, bans and node attributes, also those of the resources that it depends "
+        "on, run: crm_mon -1 --failcounts --neg-locations --show-node-attributes"
+    )
+
+
+def placement(workload: Workload) -> str:
+    """Say in one line what runs where."""
+    if workload.unknown:
+        return printable(f"unknown, because {workload.unknown}")
+    places: dict[tuple[str, ...], list[str]] = defaultdict(list)
+    for label, nodes in workload.running.items():
+        places[tuple(dict.fromkeys(nodes))].append(label)
+    parts = [f"{listed(labels, 3)} on {_nodes(nodes)}" for nodes, labels in places.items()]
+    if len(parts) > PLACES:
+        count = sum(not label.endswith(" (promoted)") for label in workload.running)
+        parts = [f"{count} running on {_nodes(sorted({node for nodes in places for node in nodes}))}"]
+    if waiting := [label for node in workload.unclean for label in node.resources]:
+        parts.append(f"{listed(waiting, 3)} waiting for a fence")
+    if workload.stopped:
+        parts.append(f"{listed(workload.stopped, 3)} stopped")
+    parts = parts or ["none configured"]
+    if workload.unclean:
+        parts.append(f"{_nodes([node.name for node in workload.unclean])} not fenced yet")
+    return printable("; ".join(parts + ["in maintenance mode"] * workload.maintenance))
+
+
+def _nodes(names: Sequence[str]) -> str:
+    return listed(names) if len(names) <= 3 else counted(len(names), "node")

@@ -1,0 +1,32 @@
+"""The diagnosis rule for hosts that lack the cluster's configuration. Its finding replaces those about their absence."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from corosyncctl.cluster.unconfigured import REJOIN
+from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.tool import printable
+
+ID: Final = "node-unconfigured"
+
+
+def findings(case: Case) -> Iterator[Finding]:
+    """Report each host that has no configuration, or only an example."""
+    for node, host in case.unconfigured.items():
+        name = case.name(node)
+        if node != case.here:
+            known = case.snapshot.find(str(node)) if case.snapshot else None
+            addresses = [link.address for link in known.links] if known else [case.addresses.get(node, "")]
+            summary = printable(f"{host.problem(name)} This node's file is not at fault.")
+            yield Finding(ID, Severity.FAIL, summary, host.advice(name, addresses), (node,), observer=case.here)
+        else:
+            summary = f"This host {host.predicate}{', and runs it as a cluster of its own' * host.may_run}."
+            step = (
+                f"{'First run: systemctl stop pacemaker corosync' * host.may_run}\n"
+                f"If it is to join a cluster or replace one of its nodes, {REJOIN}.\n"
+                "To create a new cluster, use corosyncctl setup."
+            )
+            yield Finding(ID, Severity.WARN if host.may_run else Severity.FAIL, summary, step.strip(), observer=node)

@@ -1,0 +1,131 @@
+"""Reads what Pacemaker runs where, and whether it is stuck on a fence. A healthy cluster costs one call of crm_mon."""
+
+from __future__ import annotations
+
+import time
+from datetime import datetime
+from typing import Final
+from xml.etree.ElementTree import Element
+
+from corosyncctl.cluster.credentials import cut
+from corosyncctl.cluster.workload import UncleanNode, Workload
+from corosyncctl.host import outages, pacemaker
+from corosyncctl.tool import Failed
+
+ASK_SECONDS: Final = 2.0
+"""How long ``status`` waits for each of Pacemaker's tools."""
+PATIENT_SECONDS: Final = 5.0
+"""How long the other commands wait."""
+FAILED_FENCES: Final = 2
+"""The number of failed attempts from which a fence counts as blocked, even though Pacemaker is still retrying."""
+_CONTROLLERS: Final = ("pacemaker-controld", "crmd")
+_OPTIONS: Final = "summary/cluster_options"
+
+
+def read(seconds: float = PATIENT_SECONDS) -> Workload:
+    """Ask this node's Pacemaker, which must be running. Each tool is killed after ``seconds``."""
+    began = time.monotonic()
+    try:
+        monitor = pacemaker.read_monitor(seconds)
+        if monitor is not None:
+            return _examined(monitor, seconds)
+    except Failed as failure:
+        return Workload(unknown=str(failure))
+    if time.monotonic() - began >= seconds:
+        return Workload(unknown=f"Pacemaker did not reply within {seconds:g} s")
+    return Workload(unknown="crm_mon failed: Pacemaker is starting or stopping, or this user may not ask it")
+
+
+def _examined(monitor: Element, seconds: float) -> Workload:
+    dc = monitor.find("summary/current_dc[@present='true']")
+    if dc is None:  # Until the election, every node that has not been seen is shown as unclean.
+        return Workload(unknown="Pacemaker is electing its designated controller")
+    may_act = dc.get("with_quorum") == "true" or monitor.find(f"{_OPTIONS}[@no-quorum-policy='ignore']") is not None
+    lost = _unclean(monitor)
+    names = {node.get("name", "") for node in lost}
+    roles = pacemaker.roles(monitor)
+    running = {role.label: nodes for role in roles if (nodes := [node for node in role.nodes if node not in names])}
+    held = {name: [role.label for role in roles if name in role.nodes and role.label not in running] for name in names}
+    active = {*running, *(label for labels in held.values() for label in labels)}
+    stopped = []
+    for name, nodes in pacemaker.placement(monitor).items():  # This includes the disabled ones, which may be unmanaged and run.
+        if name not in active and nodes and names.isdisjoint(nodes):
+            running[name] = nodes
+        elif name not in active:
+            stopped.append(name)
+    maintenance = monitor.find(f"{_OPTIONS}[@maintenance-mode='true']") is not None
+    # Pacemaker fences no node while it has nothing to manage.
+    is_acting = may_act and not maintenance and monitor.find("resources//resource[@managed='true']") is not None
+    unclean, down = [UncleanNode(node.get("name", ""), _id(node), resources=held[node.get("name", "")]) for node in lost], []
+    if lost and is_acting:
+        unclean = _with_fences(unclean, monitor, dc.get("name", ""), seconds)
+    elif not lost and may_act and not maintenance and any(not role.nodes for role in roles):
+        cib = pacemaker.read_cib(seconds)
+        down = [] if cib is None else outages.find(cib, monitor)
+    return Workload(running, stopped, unclean, down, maintenance)
+
+
+def _unclean(monitor: Element) -> list[Element]:
+    """Return the nodes that await a fence. With fencing off there are none, and a guest node is restarted instead."""
+    if any(monitor.find(f"{_OPTIONS}[@{name}='false']") is not None for name in ("stonith-enabled", "fencing-enabled")):
+        return []
+    return [node for node in monitor.iterfind("nodes/node[@unclean='true']") if not node.get("id_as_resource")]
+
+
+def _id(node: Element) -> int:
+    number = node.get("id", "")
+    return int(number) if number.isdecimal() and node.get("type") != "remote" else 0
+
+
+def _with_fences(nodes: list[UncleanNode], monitor: Element, dc: str, seconds: float) -> list[UncleanNode]:
+    """Decide for each unclean node whether its fence is blocked.
+
+    It is if several attempts have failed, or if the controller is idle nevertheless: it has given up, or has no device to try.
+    While a fence is delayed, under way or waiting for a watchdog, the controller is not idle.
+    """
+    cib = pacemaker.read_cib(seconds)
+    if cib is None:
+        return nodes
+    failed = {node.name: _failed_fences(cib, monitor, node.name) for node in nodes}
+    abandoned: set[str] = set()
+    is_dc_lost = monitor.find("nodes/node[@is_dc='true'][@online='true']") is None
+    if any(len(each) < FAILED_FENCES for each in failed.values()) and not is_dc_lost and pacemaker.is_idle(dc, seconds):
+        later = pacemaker.read_monitor(seconds)  # The controller may be idle because the fence has just succeeded.
+        if later is not None:
+            pending = {each.get("target") for each in later.iterfind(".//fence_event[@status='pending']")}
+            abandoned = {node.get("name", "") for node in _unclean(later)} - pending
+    has_device = cib.find("configuration/resources//*[@class='stonith']") is not None
+    found = []
+    for node in nodes:
+        attempts = failed[node.name]
+        reason = cut(attempts[0].get("exit-reason", "")) if attempts else "" if has_device else "no fence device is configured"
+        blocked = len(attempts) >= FAILED_FENCES or node.name in abandoned
+        found.append(UncleanNode(node.name, node.id, blocked, len(attempts), reason, node.resources))
+    return found
+
+
+def _failed_fences(cib: Element, monitor: Element, name: str) -> list[Element]:
+    """Return the controller's failed attempts to fence a node since it was last in service, the newest first.
+
+    The history also has earlier incidents. One has ended if a fence succeeded, or if the node rejoined, when it was probed.
+    """
+    states = (state for state in cib.iterfind("status/node_state") if state.get("uname") == name)
+    in_service = max(map(pacemaker.last_action, states), default=0)
+    found = []
+    for event in monitor.iter("fence_event"):  # crm_mon lists the newest first.
+        if event.get("target", "").lower() != name.lower() or event.get("action") == "on" or event.get("status") == "pending":
+            continue
+        if event.get("status") != "failed" or _completed(event) < in_service:
+            break
+        if event.get("client", "").startswith(_CONTROLLERS):
+            found.append(event)
+    return found
+
+
+def _completed(event: Element) -> float:
+    """Return the end of a fence in seconds since the epoch, or 0. Pacemaker puts a space before a numeric time zone."""
+    date, _, clock = event.get("completed", "").partition(" ")
+    try:
+        return datetime.fromisoformat(f"{date} {clock.replace(' ', '')}").timestamp()
+    except ValueError:
+        return 0
