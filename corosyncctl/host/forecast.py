@@ -35,14 +35,18 @@ def forecast(
         return Forecast(error=f"a copy of the CIB cannot be written: {error.strerror}")
 
 
-def outcome(cib: Element) -> list[Role]:
-    """Predict where the resources run once Pacemaker has nothing left to do. Raises Failed."""
+def nowhere(cib: Element) -> list[Role]:
+    """Predict which enabled roles have no node once Pacemaker has nothing left to do. Raises Failed.
+
+    There are none if it never finishes starting resources, as when they wait for a guest node: a simulation cannot add one.
+    """
     try:
         with tempfile.TemporaryDirectory() as folder:
             file = Path(folder, "cib.xml")
             file.write_bytes(ElementTree.tostring(cib))
-            _settle(file)
-            return pacemaker.roles(_status(file))
+            if _settle(file).find("synapse/action_set/rsc_op[@operation='start']") is not None:
+                return []
+            return [role for role in pacemaker.roles(_status(file)) if not role.nodes]
     except OSError as error:
         raise Failed(f"a copy of the CIB cannot be written: {error.strerror}") from None
 

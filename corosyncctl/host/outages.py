@@ -54,7 +54,7 @@ def find(cib: Element, monitor: Element) -> list[Outage]:
 
 def _still_down(cib: Element, roles: list[Role]) -> list[Role]:
     """Return those of the roles that are enabled in this CIB, and for which the scheduler finds no node."""
-    nowhere = {role.label for role in forecast.outcome(cib) if not role.nodes} if roles else set()
+    nowhere = {role.label for role in forecast.nowhere(cib)} if roles else set()
     return [role for role in roles if role.label in nowhere]
 
 
@@ -94,10 +94,15 @@ def _released(cleaned: Element, live: Element, roles: Collection[Role]) -> Eleme
     online = [state for state in members if state.get("join") == "member"]
     reported = [{pair.get("name") for pair in state.iter("nvpair")} for state in online]
     permanent = {pair.get("name") for pair in cib.iterfind("configuration/nodes//nvpair")}
+    started = {role.resource: role.nodes for role in roles if not role.promoted}
+    clones = (each for each in cib.iterfind("configuration/resources/*") if each.tag in ("clone", "master", "bundle"))
+    names = [primitive.get("id", "") for each in clones for primitive in each.iter("primitive")]
+    # The agent that sets an attribute is usually a clone, and deletes it where it stops.
+    is_complete = all(state.get("uname") in started.get(name, ()) for state in online for name in names)
 
     def is_awaited(attribute: str) -> bool:
         is_from_agent = not attribute.startswith("#") and attribute not in permanent
-        return is_from_agent and not (is_settled and all(attribute in each for each in reported))
+        return is_from_agent and not (is_settled and (is_complete or all(attribute in each for each in reported)))
 
     def is_hold(each: Element) -> bool:
         if each.tag == "rsc_location":
@@ -106,13 +111,11 @@ def _released(cleaned: Element, live: Element, roles: Collection[Role]) -> Eleme
         return each.tag == "rsc_ticket" or (each.tag == "nvpair" and each.get("name") in _HOLDS)
 
     _remove(cib, is_hold)
-    started = {role.resource: role.nodes for role in roles if not role.promoted}
-    clones = (each for each in cib.iterfind("configuration/resources/*") if each.tag in ("clone", "master", "bundle"))
-    names = [primitive.get("id", "") for each in clones for primitive in each.iter("primitive")]
+    scored = {role.resource: started[role.resource] for role in roles if role.promoted and is_settled}
     for state in online if is_settled else members:
         state.attrib.update(crmd="online", join="member", expected="member")
         for name in names:
-            if not (is_settled and state.get("uname") in started.get(name, ())):
+            if state.get("uname") not in scored.get(name, ()):
                 forecast.set_attribute(state, f"master-{name}", "1")
     return cib
 

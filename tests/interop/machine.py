@@ -127,14 +127,24 @@ class Machine:
         """Whether the machine has booted and has not been powered off since."""
         return self._leader != 0
 
+    def shut_down(self, seconds: float = DEADLINE) -> None:
+        """Have systemd stop all services, and wait until the machine is off."""
+        assert self._nspawn is not None
+        os.kill(self._leader, signal.SIGRTMIN + 4)
+        self._nspawn.wait(seconds)
+        self._forget()
+
     def power_off(self) -> None:
         """Kill the machine without a shutdown."""
         if self._nspawn is not None:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self._leader or self._nspawn.pid, signal.SIGKILL)
             self._nspawn.wait(DEADLINE)
-            self._nspawn, self._leader = None, 0
-            execute("find", *self._cgroups(), "-depth", "-type", "d", "-delete")
+            self._forget()
+
+    def _forget(self) -> None:
+        self._nspawn, self._leader = None, 0
+        execute("find", *self._cgroups(), "-depth", "-type", "d", "-delete")
 
     def _cgroups(self) -> list[Path]:
         """Return the machine's cgroup in each hierarchy that systemd uses. A hybrid host has two."""

@@ -167,9 +167,7 @@ class BootedCluster:
         switch = self.folder / f"node{number}/power-off"
         switch.write_text(POWER_OFF.format(name=machine.name))
         switch.chmod(0o700)
-        options = [f"--network-namespace-path=/run/netns/{self.network.namespace(number)}", f"--bind={self.folder}:/lab"]
-        options.append(f"--bind-ro={packages.virtual_environment()}:/opt/corosyncd")
-        machine.boot(*options, f"--bind-ro={CHECKOUT}:/src")
+        self._boot(number)
         if number == 1:
             shell(machine, SSH)
         else:
@@ -179,6 +177,22 @@ class BootedCluster:
             shell(machine, f"apt-get update; systemctl start observer; {cib} <<END{SEED}END")
         else:
             shell(machine, "systemctl enable --now corosync-qnetd")
+
+    def _boot(self, number):
+        self.network.plug(number, into_switch=True)
+        options = [f"--network-namespace-path=/run/netns/{self.network.namespace(number)}", f"--bind={self.folder}:/lab"]
+        options.append(f"--bind-ro={packages.virtual_environment()}:/opt/corosyncd")
+        self[number].boot(*options, f"--bind-ro={CHECKOUT}:/src")
+
+    def power_on(self, number):
+        """Boot a node again from its disk. Its enabled services start."""
+        self._boot(number)
+        self[number].run("systemctl", "start", "observer")
+
+    def reboot(self, number):
+        """Shut a node down cleanly, and boot it again."""
+        self[number].shut_down(COMMAND_SECONDS)
+        self.power_on(number)
 
     def start_with_corosync(self):
         """Form the cluster with Debian's corosync and a corosync.conf."""
