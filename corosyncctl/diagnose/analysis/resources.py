@@ -95,15 +95,16 @@ def placement(workload: Workload) -> str:
         return printable(f"unknown, because {workload.unknown}")
     places: dict[tuple[str, ...], list[str]] = defaultdict(list)
     for label, nodes in workload.running.items():
-        places[tuple(dict.fromkeys(nodes))].append(label)
-    parts = [f"{listed(labels, 3)} on {_nodes(nodes)}" for nodes, labels in places.items()]
+        if workload.running.get(f"{label} (promoted)") != nodes:
+            places[tuple(dict.fromkeys(nodes))].append(label)
+    parts = [f"{listed(labels)} on {_nodes(nodes)}" for nodes, labels in places.items()]
     if len(parts) > PLACES:
         count = sum(not label.endswith(" (promoted)") for label in workload.running)
         parts = [f"{count} running on {_nodes(sorted({node for nodes in places for node in nodes}))}"]
     if waiting := [label for node in workload.unclean for label in node.resources]:
-        parts.append(f"{listed(waiting, 3)} waiting for a fence")
+        parts.append(f"{listed(waiting)} waiting for a fence")
     if workload.stopped:
-        parts.append(f"{listed(workload.stopped, 3)} stopped")
+        parts.append(f"{listed(workload.stopped)} stopped")
     parts = parts or ["none configured"]
     if workload.unclean:
         parts.append(f"{_nodes([node.name for node in workload.unclean])} not fenced yet")

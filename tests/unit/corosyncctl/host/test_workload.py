@@ -101,7 +101,7 @@ def test_a_hung_tool_is_given_up_and_killed(tmp_path, monkeypatch):
 @pytest.mark.parametrize("nodes", [2, 16])
 def test_fifty_resources_fit_into_a_line(nodes):
     running = {f"resource{number}": [f"node{number % nodes}"] for number in range(50)}
-    assert len(placement(Workload(running, [f"spare{number}" for number in range(9)]))) < 130
+    assert len(placement(Workload(running, [f"spare{number}" for number in range(9)]))) < 180
 
 
 @pytest.mark.parametrize("answers", [False, True])
