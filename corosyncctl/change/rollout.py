@@ -303,7 +303,7 @@ class Rollout:
         verdict = self.judge(device_stopped=device_stopped)
         self.obey(verdict)
         self._stand_alone = verdict.stand_alone
-        replaced = [host for host in self.files if host not in self._edited and not self.force]
+        replaced = [host for host in self.files if not (host in self._edited or self.force or self.states[host].has_only_example)]
         if lost := review.discarded(self.states, self.files, replaced, self.running_version):
             lines = "".join(f"{host.name} would lose {listed(items)}\n" for host, items in lost.items())
             raise Failed(f"{lines}Copy anything worth keeping into this node's file, or add --force to discard it")
