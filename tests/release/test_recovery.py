@@ -153,7 +153,12 @@ def polling(outputs, *nodes):
     def poll(command):
         line = f"PATH=/usr/local/bin:$PATH; corosyncctl {command} --json"
         for node in itertools.takewhile(lambda _: not done.is_set(), itertools.cycle(nodes)):
-            outputs.append(json.loads(node.run("sh", "-c", line, check=False).stdout))
+            result = node.run("sh", "-c", line, check=False)
+            assert "Traceback" not in result.stderr, result.stderr
+            if result.stdout:
+                outputs.append(json.loads(result.stdout))
+            else:  # The daemon has stopped in the middle of the command.
+                print(f"{node.name}: {command}: {result.stderr}")
 
     with ThreadPoolExecutor(2) as pool:
         polls = [pool.submit(poll, command) for command in ("status", "doctor")]
