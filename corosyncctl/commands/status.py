@@ -6,12 +6,11 @@ import argparse
 import os
 import sys
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from corosyncctl.cluster.snapshot import SCHEMA, VOTING, ObservedLink, ObservedNode, Snapshot, retransmit_share
 from corosyncctl.cluster.verdict import verdict
-from corosyncctl.diagnose.analysis import resources
+from corosyncctl.commands.workload import alarm, resource_lines, workload_as_json
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.diagnose.model import findings
@@ -53,26 +52,6 @@ def status(options: argparse.Namespace) -> int:
         show(case.snapshot, case.workload)
         show_findings(found)
     return findings.exit_status(found)
-
-
-def workload_as_json(workload: Workload | None) -> dict[str, Any]:
-    """Return the field that ``status`` adds to its JSON where Pacemaker runs."""
-    if workload is None:
-        return {}
-    fields = {name: value for name, value in asdict(workload).items() if name != "outages"}
-    return {"resources": fields | {"unclean": [node.name for node in workload.unclean], "unknown": workload.unknown or None}}
-
-
-def alarm(workload: Workload | None) -> str:
-    """Return the part of the heading that announces an outage; empty if there is none."""
-    if workload and workload.is_blocked:
-        return "FAILOVER BLOCKED · "
-    return "RESOURCE DOWN · " if workload and workload.outages else ""
-
-
-def resource_lines(workload: Workload | None) -> list[str]:
-    """Return the line that says what runs where, if Pacemaker runs."""
-    return [f"Resources: {resources.placement(workload)}."] if workload else []
 
 
 def show_findings(found: Sequence[Finding]) -> None:

@@ -26,7 +26,7 @@ from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.snapshot import SCHEMA, ObservedLink, Snapshot
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.cluster.workload import Workload
-from corosyncctl.commands.status import alarm, resource_lines, workload_as_json
+from corosyncctl.commands.workload import alarm, resource_lines, workload_as_json
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect.observe import quickly, read_workload
 from corosyncctl.diagnose.collect.remote import survey, with_states
