@@ -10,6 +10,7 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from corosyncctl.cluster.snapshot import ObservedNode
+from corosyncctl.cluster.verdict import expected_votes
 from corosyncctl.diagnose.model.case import Files
 from corosyncctl.diagnose.model.findings import Finding, exit_status
 from corosyncctl.monitor.readings import Reading
@@ -122,7 +123,7 @@ def _values(reading: Reading, files: Files | None, stalls: int | None) -> Iterat
         "reload_refused": reading.reload_refused if snapshot.corosyncd or reading.reload_refused else None,
     }
     if votes is not None:
-        plain |= {"votes": votes.total, "votes_needed": votes.needed, "votes_expected": votes.expected}
+        plain |= {"votes": votes.total, "votes_needed": votes.needed, "votes_expected": expected_votes(snapshot, votes)}
         plain |= {"qdevice_registered": votes.device is not None, "qdevice_votes": votes.device_votes}
         plain["votes_largest"] = max((node.votes or 0 for node in snapshot.nodes if node.member), default=0)
     yield from ((name, value, ()) for name, value in plain.items())

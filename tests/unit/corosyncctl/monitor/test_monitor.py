@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from corosyncctl.cluster.snapshot import Votes
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.monitor import metrics, overview
 from corosyncctl.monitor import sampler as sampling
@@ -110,3 +111,8 @@ def test_a_node_has_no_past_before_it_was_listed(monkeypatch):
 
 def test_the_margin_promises_no_loss_that_a_tie_breaker_can_prevent():
     assert overview.margin(view(4)) == "the next failure can cost quorum"
+
+
+def test_a_node_that_was_dead_at_the_start_counts_towards_the_expected_votes():
+    snapshot = view(2, (1,), quorate=True, votes=Votes(2, 2, 2, "Qdevice", 1, ()))
+    assert b'corosync_votes_expected{cluster_name="test"} 3.0' in metrics.render(READING._replace(snapshot=snapshot), None)
