@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import builtins
 import os
+import time
 from collections.abc import Callable, Collection
 from functools import partial
 from types import EllipsisType
@@ -11,9 +12,10 @@ from typing import Any, Literal, Protocol
 
 from coroipc.errors import InvalidParameter
 from coroipc.handshake import Daemon
-from libcpg.replication.async_replica import TIMEOUT, AsyncReplica
+from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
 from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.dictionary_state import (
+    KEY_COUNT_LIMIT,
     NOT_HELD,
     SUCCEEDED,
     DictionaryState,
@@ -23,7 +25,7 @@ from libcpg.replication.dictionary_state import (
     swap_command,
     write_command,
 )
-from libcpg.replication.errors import LockLost
+from libcpg.replication.errors import CommandFailed, LockLost
 from libcpg.replication.lock_blocks import guarding_requests
 from libcpg.replication.lock_requests import Request
 from libcpg.replication.managed_state import ManagedState
@@ -93,8 +95,8 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         return self.read(lambda state: state.data.get(key), local=local, timeout=timeout)
 
     def items(self, prefix: str = "", *, local: bool = False, timeout: float | None = TIMEOUT) -> dict[str, bytes]:
-        """Return a consistent copy of the items whose keys start with ``prefix``. This scans all keys."""
-        return self.read(partial(_items, prefix), local=local, timeout=timeout)
+        """Return a consistent copy of the items whose keys start with ``prefix``, sorted by key."""
+        return self.read(lambda state: state.data.with_prefix(prefix), local=local, timeout=timeout)
 
     def entry(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> Entry | None:
         """Return a key's value with its revision, or None if it is absent."""
@@ -110,11 +112,11 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         lock: Guard | Literal[False] | None = None,
     ) -> None:
         """Set a key. An ``ephemeral`` key is deleted when this replica exits or fails, unless it has been overwritten by then."""
-        self._write(_set_command(key, value), timeout, ephemeral, lock)
+        self._write(_set_command(key, value), key, timeout, ephemeral, lock)
 
     def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard | Literal[False] | None = None) -> bool:
         """Delete a key, and return whether it existed."""
-        return self._write(write_command(key, None), timeout, False, lock)
+        return self._write(write_command(key, None), None, timeout, False, lock)
 
     def compare_and_set(
         self,
@@ -130,7 +132,8 @@ class ReplicatedDictionary(Replica[DictionaryState]):
 
         In both values, None stands for an absent key.
         """
-        return self._write(swap_command(key, expected, value), timeout, ephemeral, lock)
+        added = key if expected is None and value is not None else None
+        return self._write(swap_command(key, expected, value), added, timeout, ephemeral, lock)
 
     def replace(
         self,
@@ -143,7 +146,8 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         lock: Guard | Literal[False] | None = None,
     ) -> bool:
         """Like ``compare_and_set``, but compare the key's revision, which is 0 if it is absent."""
-        return self._write(write_command(key, value), timeout, ephemeral, lock, _checked(revision))
+        added = key if revision == 0 and value is not None else None
+        return self._write(write_command(key, value), added, timeout, ephemeral, lock, _checked(revision))
 
     def watch(self, prefix: str = "", *, local: bool = False, timeout: float | None = TIMEOUT) -> Watch:
         """Read the items whose keys start with ``prefix``, and follow their confirmed changes in order.
@@ -166,12 +170,21 @@ class ReplicatedDictionary(Replica[DictionaryState]):
     def _write(
         self,
         command: bytes,
+        added: str | None,
         timeout: float | None,
         ephemeral: bool,
         lock: Guard | Literal[False] | None,
         revision: int | None = None,
     ) -> bool:
-        return _succeeded(self.submit(_extended(self._replica, command, ephemeral, revision, lock), timeout))
+        """``added`` is the command's key, unless the command cannot add it."""
+        command = _extended(self._replica, command, ephemeral, revision, lock)
+        if added is not None and self._state.is_full:
+            deadline, refuses = deadline_for(timeout, time.monotonic()), partial(DictionaryState.refuses, key=added)
+            # The local state may be stale, so only a linearizable read can justify a refusal.
+            if self.read(refuses, local=True, timeout=timeout) and self.read(refuses, timeout=_left(deadline, time.monotonic())):
+                raise _full()
+            timeout = _left(deadline, time.monotonic())
+        return _succeeded(self.submit(command, timeout))
 
 
 class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
@@ -214,7 +227,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
 
     async def items(self, prefix: str = "", *, local: bool = False, timeout: float | None = TIMEOUT) -> dict[str, bytes]:
         """``ReplicatedDictionary.items`` for asyncio."""
-        return await self.read(partial(_items, prefix), local=local, timeout=timeout)
+        return await self.read(lambda state: state.data.with_prefix(prefix), local=local, timeout=timeout)
 
     async def entry(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> Entry | None:
         """``ReplicatedDictionary.entry`` for asyncio."""
@@ -230,11 +243,11 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         lock: Guard | Literal[False] | None = None,
     ) -> None:
         """``ReplicatedDictionary.set`` for asyncio."""
-        await self._write(_set_command(key, value), timeout, ephemeral, lock)
+        await self._write(_set_command(key, value), key, timeout, ephemeral, lock)
 
     async def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard | Literal[False] | None = None) -> bool:
         """``ReplicatedDictionary.delete`` for asyncio."""
-        return await self._write(write_command(key, None), timeout, False, lock)
+        return await self._write(write_command(key, None), None, timeout, False, lock)
 
     async def compare_and_set(
         self,
@@ -247,7 +260,8 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         lock: Guard | Literal[False] | None = None,
     ) -> bool:
         """``ReplicatedDictionary.compare_and_set`` for asyncio."""
-        return await self._write(swap_command(key, expected, value), timeout, ephemeral, lock)
+        added = key if expected is None and value is not None else None
+        return await self._write(swap_command(key, expected, value), added, timeout, ephemeral, lock)
 
     async def replace(
         self,
@@ -260,7 +274,8 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         lock: Guard | Literal[False] | None = None,
     ) -> bool:
         """``ReplicatedDictionary.replace`` for asyncio."""
-        return await self._write(write_command(key, value), timeout, ephemeral, lock, _checked(revision))
+        added = key if revision == 0 and value is not None else None
+        return await self._write(write_command(key, value), added, timeout, ephemeral, lock, _checked(revision))
 
     async def watch(self, prefix: str = "", *, local: bool = False, timeout: float | None = TIMEOUT) -> AsyncWatch:
         """``ReplicatedDictionary.watch`` for asyncio."""
@@ -273,12 +288,19 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
     async def _write(
         self,
         command: bytes,
+        added: str | None,
         timeout: float | None,
         ephemeral: bool,
         lock: Guard | Literal[False] | None,
         revision: int | None = None,
     ) -> bool:
-        return _succeeded(await self.submit(_extended(self, command, ephemeral, revision, lock), timeout))
+        command = _extended(self, command, ephemeral, revision, lock)
+        if added is not None and self._state.refuses(added):
+            deadline = deadline_for(timeout, self._loop.time())
+            if await self.read(lambda state: state.refuses(added), timeout=timeout):
+                raise _full()
+            timeout = _left(deadline, self._loop.time())
+        return _succeeded(await self.submit(command, timeout))
 
 
 def _extended(
@@ -303,6 +325,14 @@ def _extended(
     return command
 
 
+def _left(deadline: float, now: float) -> float:
+    return max(deadline - now, 0)
+
+
+def _full() -> CommandFailed:
+    return CommandFailed(f"the dictionary has reached its limit of {KEY_COUNT_LIMIT:,} keys", "delete some before adding others")
+
+
 def _succeeded(result: bytes) -> bool:
     if result == NOT_HELD:
         raise LockLost("the lock was lost before the write could be applied")
@@ -319,10 +349,6 @@ def _set_command(key: str, value: bytes) -> bytes:
     if value is None:
         raise TypeError("expected a value as bytes, got None; use delete() to remove a key")
     return write_command(key, value)
-
-
-def _items(prefix: str, state: DictionaryState) -> dict[str, bytes]:
-    return {key: value for key, value in state.data.items() if key.startswith(prefix)}
 
 
 def _changed(state: DictionaryState, on_change: Callable[[Status], object] | None, status: Status) -> None:

@@ -9,22 +9,29 @@ An *owner* is one incarnation of a replica. Its locks and ephemeral keys are rem
 
 from __future__ import annotations
 
-import json
 import struct
 from collections import OrderedDict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from enum import IntEnum
+from itertools import compress
 from typing import Any, Final, NamedTuple
-from weakref import ref
 
 from coroipc.errors import NameTooLong, NotSupported
-from libcpg.replication.lock_table import LockTable, Owner
-from libcpg.replication.wire import NUMBER, pack_list, unpack_list
+from libcpg.replication.dictionary_snapshot import pack_snapshot, unpack_snapshot
+from libcpg.replication.lock_table import LockTable, Owner, shared_owner
+from libcpg.replication.sorted_items import Place, SortedItems
+from libcpg.replication.watch_index import WatchIndex
+from libcpg.replication.wire import NUMBER
 
 KEY_LIMIT: Final = 4096
 """The maximum length of a key in UTF-8 bytes."""
 DICTIONARY_LIMIT: Final = 512 << 20
 """The size limit for all keys and values, plus 8 bytes per key. It ensures that the snapshot can be transferred."""
+KEY_COUNT_LIMIT: Final = 2_000_000
+"""The number of keys from which new ones are refused. It keeps a snapshot shorter than the default ``failure_timeout``.
+
+The submitter checks it, and ``apply`` must not: version 1.3.0 has no such limit, so its replicas and logs would have other results.
+"""
 DELETIONS_LIMIT: Final = 1 << 20
 """The size limit for the remembered revisions of deleted keys. Each counts 64 plus the key's length."""
 _DELETION_OVERHEAD: Final = 64
@@ -148,17 +155,14 @@ def _command(key: str, expected_length: int, expected: bytes, value: bytes | Non
 
 
 class DictionaryState:
-    """A map from text keys to byte values. Every Change is passed to each of the ``observers`` and ``watches``."""
+    """A map from text keys to byte values. Every Change is passed to the ``observers``, and to its key's ``watches``."""
 
     def __init__(self) -> None:
-        self.data: dict[str, bytes] = {}
+        self.data = SortedItems()
+        """The items. Their revisions are 0 until the upgrade."""
         self.revision = 0
         self.observers: tuple[Callable[[Change], object], ...] = ()
-        self.watches: dict[ref[Any], object] = {}
-        """Weak references to further observers, which are removed when they are garbage-collected.
-
-        Each maps to an object that is kept alive for as long as the observer.
-        """
+        self.watches = WatchIndex()
         self.upgraded = False
         """Whether extended commands are enabled. Until then, snapshots have the first format."""
         self.has_guards = False
@@ -171,16 +175,26 @@ class DictionaryState:
         """
         self.locks = LockTable()
         self.ephemeral: dict[Owner, set[str]] = {}
-        self._owners: dict[str, Owner] = {}
-        self._revisions: dict[str, int] = {}
         self._deletions: OrderedDict[str, int] = OrderedDict()
         """The revisions of the latest deletions, oldest first. Only watches need them, so replicas may know different ones."""
         self._size = self._deletions_size = 0
 
     def entry(self, key: str) -> Entry | None:
         """Return a key's Entry, or None if it is absent."""
-        owner = self._owners.get(key)
-        return Entry(self.data[key], self._revisions.get(key, self.revision), owner and owner[0]) if key in self.data else None
+        if key not in self.data:
+            return None
+        place, _, revision = self.data.find(key)
+        owner = self.data.owner(place)
+        return Entry(self.data[key], revision or self.revision, owner and owner[0])
+
+    def refuses(self, key: str) -> bool:
+        """Return whether setting a key would exceed KEY_COUNT_LIMIT."""
+        return self.is_full and key not in self.data
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the dictionary has KEY_COUNT_LIMIT keys or more. Any thread may read this."""
+        return len(self.data) >= KEY_COUNT_LIMIT
 
     def apply(self, command: bytes) -> bytes:
         """Apply a command, and return its result.
@@ -191,12 +205,13 @@ class DictionaryState:
         if not command.startswith(_ESCAPE):
             return self._write(command, None)
         operation, node, incarnation, number, counter = _EXTENDED.unpack_from(command, len(_ESCAPE))
-        owner, rest = (node, incarnation), command[len(_ESCAPE) + _EXTENDED.size :]
+        owner, rest = shared_owner(node, incarnation), command[len(_ESCAPE) + _EXTENDED.size :]
         if not (self.has_guards if operation >= Operation.TRY else self.upgraded or operation == Operation.UPGRADE):
             raise NotSupported(f"operation {operation} needs an upgraded dictionary")
         match Operation(operation):
             case Operation.UPGRADE:
-                self._revisions = self._revisions if self.upgraded else dict.fromkeys(self.data, self.revision)
+                if not self.upgraded:
+                    self.data.set_revisions(self.revision)
                 if number and not self.has_guards:
                     self._raise_tokens(self.revision)
                 self.upgraded, self.has_guards = True, self.has_guards or bool(number)
@@ -226,7 +241,8 @@ class DictionaryState:
         for number in list(self.locks.requests.get(owner, ())):
             self.locks.release(owner, number)
         for key in sorted(self.ephemeral.get(owner, ())):
-            self._write(write_command(key, None), None)
+            place, previous, _ = self.data.find(key)
+            self._change(key, len(key.encode()), place, previous, None, None)
 
     def _raise_tokens(self, microseconds: int) -> None:
         """Raise the locks' token counter to at least ``microseconds`` times ``_TOKENS_PER_MICROSECOND``.
@@ -246,34 +262,39 @@ class DictionaryState:
         key_length, expected_length, value_length = _COMMAND.unpack_from(command)
         start = _COMMAND.size + key_length
         key = command[_COMMAND.size : start].decode()
-        previous = self.data.get(key)
-        if revision is not None and revision != self._revisions.get(key, 0):
+        place, previous, last_revision = self.data.find(key)
+        if revision is not None and revision != last_revision:
             return b""
         if expected_length != _ANY:
             if previous != (None if expected_length == _ABSENT else command[start : start + expected_length]):
                 return b""
             start += max(expected_length, 0)
         value = None if value_length == _ABSENT else command[start:]
+        if value is not None or previous is not None:
+            self._change(key, key_length, place, previous, value, None if value is None else owner)
+        return b"" if expected_length == _ANY and previous is None and revision is None else SUCCEEDED
+
+    def _change(
+        self, key: str, key_length: int, place: Place, previous: bytes | None, value: bytes | None, owner: Owner | None
+    ) -> None:
         size = self._size + (0 if value is None else 8 + key_length + len(value))
         size -= 0 if previous is None else 8 + key_length + len(previous)
         if size > DICTIONARY_LIMIT:
             raise ValueError(f"the dictionary would exceed {DICTIONARY_LIMIT} bytes")
-        if value is not None or previous is not None:
-            self._size = size
-            self.revision += 1
-            if value is None:
-                del self.data[key]
-                self._revisions.pop(key, None)
-                self._note_deletion(key, self.revision)
-            else:
-                self.data[key] = value
-                if self.upgraded:
-                    self._revisions[key] = self.revision
-            if owner or key in self._owners:
-                self._assign(key, None if value is None else owner)
-            if self.observers or self.watches:
-                self._notify(Change(key, value, previous, self.revision))
-        return b"" if expected_length == _ANY and previous is None and revision is None else SUCCEEDED
+        self._size = size
+        revision = self.revision = self.revision + 1
+        former = None if previous is None else self.data.owner(place)
+        if former != owner:
+            self._reassign(key, former, owner)
+        if value is None:
+            self.data.delete(place)
+            self._note_deletion(key, revision)
+        elif previous is None:
+            self.data.insert(place, key, value, revision if self.upgraded else 0, owner)
+        else:
+            self.data.overwrite(place, value, revision if self.upgraded else 0, owner)
+        if self.observers or self.watches:
+            self._notify(key, value, previous, revision)
 
     def _note_deletion(self, key: str, revision: int) -> None:
         if self._deletions.pop(key, None) is None:
@@ -282,85 +303,69 @@ class DictionaryState:
         while self._deletions_size > DELETIONS_LIMIT:
             self._deletions_size -= _DELETION_OVERHEAD + len(self._deletions.popitem(last=False)[0])
 
-    def _assign(self, key: str, owner: Owner | None) -> None:
-        """Make a key an ephemeral key of ``owner``, or an ordinary key if that is None."""
-        if former := self._owners.pop(key, None):
+    def _reassign(self, key: str, former: Owner | None, owner: Owner | None) -> None:
+        """Move a key between the sets in ``ephemeral``. None stands for an ordinary or absent key."""
+        if former:
             self.ephemeral[former].remove(key)
             if not self.ephemeral[former]:
                 del self.ephemeral[former]
         if owner:
-            self._owners[key] = owner
             self.ephemeral.setdefault(owner, set()).add(key)
 
     def snapshot(self) -> bytes:
-        """Serialise the state as a list: a header, then all keys, then all values.
-
-        The header holds the revision and, after the upgrade, the keys' revisions, their owners, the latest deletions and the
-        locks. The JSON key of the locks shows whether TRY and GUARDED are enabled.
-        """
-        head = NUMBER.pack(self.revision)
-        if self.upgraded:
-            owners = [[place, *self._owners[key]] for place, key in enumerate(self.data) if key in self._owners]
-            head += struct.pack(f"<{len(self.data)}Q", *map(self._revisions.__getitem__, self.data))
-            rest = {"owners": owners, _LOCKS[self.has_guards]: self.locks.as_json(), "exact": self.exact_tokens}
-            rest["tokens"], rest["deletions"] = self.locks.tokens, list(self._deletions.items())
-            head += json.dumps(rest).encode()
-        return pack_list([head, *map(str.encode, self.data), *self.data.values()])
+        """Serialise the state. The JSON key of the locks shows whether TRY and GUARDED are enabled."""
+        if not self.upgraded:
+            return pack_snapshot(self.revision, self.data, None)
+        rest = {_LOCKS[self.has_guards]: self.locks.as_json(), "exact": self.exact_tokens}
+        rest["tokens"], rest["deletions"] = self.locks.tokens, list(self._deletions.items())
+        return pack_snapshot(self.revision, self.data, rest)
 
     def restore(self, snapshot: bytes) -> None:
         """Replace the state with a snapshot's. Observers get the last Change of each key, which is all that a snapshot has."""
-        revision, revisions = self.revision, self._revisions
-        items = unpack_list(snapshot)
-        values = 1 + len(items) // 2
-        before, self.data = self.data, dict(zip(map(bytes.decode, items[1:values]), items[values:], strict=True))
-        (self.revision,) = NUMBER.unpack_from(items[0])
-        self._restore_extensions(items[0][NUMBER.size :])
-        self._size = len(snapshot) - len(pack_list(items[:1]))
+        revision, before = self.revision, self.data
+        self.revision, items, extensions, self._size = unpack_snapshot(snapshot)
+        self.data = SortedItems(items)
+        self.ephemeral = {}
+        for key, owner in compress(zip(items.keys, items.owners, strict=True), items.owners):
+            self._reassign(key, None, owner)
+        self._restore_extensions(extensions)
         if self.observers or self.watches:
-            for change in self._changes_since(revision, before, revisions):
-                self._notify(change)
+            for change in self._changes_since(revision, before):
+                self._notify(*change)
 
-    def _changes_since(self, revision: int, data: Mapping[str, bytes], revisions: Mapping[str, int]) -> list[Change]:
+    def _changes_since(self, revision: int, before: SortedItems) -> list[Change]:
         """Return the changes that lead from an earlier state to this one, in the order of their revisions.
 
         A change whose revision is unknown gets one that no other uses: a forgotten deletion, or a write that a forced recovery
         has undone. A consumer that skips the revisions that it has seen thus misses nothing.
         """
-        known: dict[str, int] = {}
-        for key in data.keys() | self.data.keys():
-            latest = (self._revisions if key in self.data else self._deletions).get(key, 0)
-            if data.get(key) != self.data.get(key) or revision < latest != revisions.get(key, latest):
-                known[key] = latest if latest > revision else 0
-        used = set(known.values())
+        changes = []
+        for key, (previous, earlier), (value, latest) in before.differences(self.data):
+            latest = self._deletions.get(key, 0) if value is None else latest
+            if previous != value or (earlier and revision < latest):
+                changes.append(Change(key, value, previous, latest if latest > revision else 0))
+        used = {change.revision for change in changes}
         unused = (each for each in range(revision + 1, self.revision + 1) if each not in used)
-        changes = [
-            Change(key, self.data.get(key), data.get(key), known[key] or next(unused, self.revision)) for key in sorted(known)
-        ]
+        changes = [change if change.revision else Change(*change[:3], next(unused, self.revision)) for change in changes]
         return sorted(changes, key=lambda change: change.revision)
 
-    def _restore_extensions(self, data: bytes) -> None:
-        """Restore the keys' revisions, their owners and the locks from a snapshot's header.
-
-        ``data`` is empty before the upgrade.
-        """
-        self.upgraded, self.has_guards, self.locks = bool(data), False, LockTable()
-        self.ephemeral, self._owners, self._revisions = {}, {}, {}
+    def _restore_extensions(self, rest: dict[str, Any] | None) -> None:
+        """Restore the latest deletions and the locks. ``rest`` is None before the upgrade."""
+        self.upgraded, self.has_guards, self.locks = rest is not None, False, LockTable()
         self.exact_tokens, self._deletions, self._deletions_size = False, OrderedDict(), 0
-        if data:
-            keys = list(self.data)
-            self._revisions = dict(zip(keys, struct.unpack_from(f"<{len(keys)}Q", data), strict=True))
-            rest = json.loads(data[NUMBER.size * len(keys) :])
+        if rest is not None:
             self.has_guards = _LOCKS[True] in rest
             self.exact_tokens = rest.get("exact", False)
             self.locks = LockTable.from_json(rest[_LOCKS[self.has_guards]], rest.get("tokens"))
             for key, revision in rest.get("deletions", ()):
                 self._note_deletion(key, revision)
-            for place, node, incarnation in rest["owners"]:
-                self._assign(keys[place], (node, incarnation))
 
-    def _notify(self, change: Change) -> None:
-        for observer in self.observers:
-            observer(change)
-        for reference in list(self.watches):
-            if (watch := reference()) is not None:
-                watch(change)
+    def _notify(self, key: str, value: bytes | None, previous: bytes | None, revision: int) -> None:
+        watches = self.watches.of_key(key)
+        if watches or self.observers:
+            change = Change(key, value, previous, revision)
+            for observer in self.observers:
+                observer(change)
+            for reference in watches:
+                if (watch := reference()) is not None:
+                    watch(change)

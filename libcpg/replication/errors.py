@@ -22,7 +22,10 @@ class StateLost(FailedOperation):
 
 
 class CommandFailed(FailedOperation):
-    """The command was confirmed, and ``apply`` raised an exception or, in a strict service, returned a pickle."""
+    """The command was confirmed, and ``apply`` raised an exception or, in a strict service, returned a pickle.
+
+    A dictionary that is full also raises this, and has not applied the write.
+    """
 
     advice = "the state machine rejected the command"
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 Owner = tuple[int, int]
@@ -31,6 +32,12 @@ class Holder(NamedTuple):
     """The node id of its replica."""
     token: int | None
     """Its fencing token; None if this replica has the lock from a snapshot of version 1.3.0."""
+
+
+@lru_cache
+def shared_owner(node: int, incarnation: int) -> Owner:
+    """Return an Owner that its keys can share, to save memory."""
+    return node, incarnation
 
 
 def request_number(serial: int, lease: float | None) -> int:

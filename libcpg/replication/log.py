@@ -7,6 +7,7 @@ import struct
 from collections import deque
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from io import SEEK_END, BytesIO
 from itertools import islice
 from typing import Final, NamedTuple, Protocol
 from zlib import crc32
@@ -78,6 +79,16 @@ def _from(entries: deque[bytes], start: int) -> Iterable[bytes]:
     """Return the entries from an index on, without walking through a long log to reach its last few."""
     count = max(len(entries) - start, 0)
     return list(islice(reversed(entries), count))[::-1] if count < start else islice(entries, start, None)
+
+
+def _with_head(head: bytes, body: BytesIO) -> bytes:
+    """Return ``head`` and then ``body``, which is moved in place. Joining them would need the memory for a second copy."""
+    size = body.seek(0, SEEK_END)
+    body.write(head)
+    with body.getbuffer() as view:
+        view[len(head) :] = view[:size]
+        view[: len(head)] = head
+    return body.getvalue()
 
 
 class Log:
@@ -193,7 +204,7 @@ class Log:
             + self._snapshot_marks(with_window)
             + [_STRICT] * self.is_strict_service
         )
-        return b"".join([_SNAPSHOT.pack(self.full_digests.latest, len(sessions)), sessions, self._machine.snapshot()])
+        return _with_head(_SNAPSHOT.pack(self.full_digests.latest, len(sessions)) + sessions, BytesIO(self._machine.snapshot()))
 
     def restore(self, index: int, snapshot: bytearray, digests: Sequence[int] = ()) -> None:
         """Replace everything with a snapshot taken at ``index``. Empties ``snapshot``, to halve the peak memory."""

@@ -29,10 +29,10 @@ class Subscription:
     """
 
     initial: dict[str, bytes]
-    """The matching items at the start of the watch. The changes continue from exactly this state."""
+    """The matching items at the start of the watch, sorted by key. The changes continue from exactly this state."""
 
     def __init__(self, state: DictionaryState, prefix: str, wake: Callable[[], object]) -> None:
-        self.initial = {key: value for key, value in state.data.items() if key.startswith(prefix)}
+        self.initial = state.data.with_prefix(prefix)
         self._prefix = prefix
         self._wake = wake
         self._pid = os.getpid()
@@ -41,11 +41,11 @@ class Subscription:
         self._written = self._read = 0
         self._closed = self._overflowed = False
         watches = self._watches = state.watches
-        self._reference = ref(self, lambda reference: watches.pop(reference, None))
-        watches[self._reference] = wake
+        self._reference = ref(self, lambda reference: watches.discard(reference, prefix))
+        watches.add(self._reference, prefix, wake)
 
     def __call__(self, change: Change) -> None:
-        if self._closed or not change.key.startswith(self._prefix):
+        if self._closed:
             return
         self._written += _size(change)
         if self._written - self._read > WATCH_LIMIT:
@@ -59,7 +59,7 @@ class Subscription:
     def close(self) -> None:
         """Stop watching. Iteration ends after the changes already queued."""
         self._closed = True
-        self._watches.pop(self._reference, None)
+        self._watches.discard(self._reference, self._prefix)
         self._wake()
 
     def __enter__(self) -> Self:
@@ -77,7 +77,7 @@ class Subscription:
             self._read += _size(change)
             return change
         if closed and self._overflowed:
-            raise QueueFull("this watch fell too far behind and has ended; start a new one")
+            raise QueueFull("this watch fell too far behind and has ended", "start a new one")
         if closed:
             raise BadHandle("the watch is closed")
         return None

@@ -7,6 +7,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -27,6 +28,7 @@ from libcpg.replication import (
     Replica,
     ReplicatedDictionary,
     State,
+    dictionary_state,
 )
 from libcpg.replication.dictionary_state import write_command
 from tests.simulation.replication.steps import Journal
@@ -110,6 +112,18 @@ def test_state_and_tokens_outlast_the_service(node, tmp_path):
     with node.connect(ReplicatedDictionary, "a/b", [1], state_directory=tmp_path) as data:
         assert Lock(data, "job").acquire(DEADLINE) > token
         assert data.items(timeout=DEADLINE) == {"kept": b"1"}
+
+
+def test_full_dictionary_refuses_only_new_keys(data, monkeypatch):
+    monkeypatch.setattr(dictionary_state, "KEY_COUNT_LIMIT", 1)
+    data.set("a", b"", DEADLINE)
+    for add in (partial(data.set, "b"), partial(data.compare_and_set, "b", None), partial(data.replace, "b", 0)):
+        with pytest.raises(CommandFailed, match="keys: delete some"):
+            add(b"", DEADLINE)
+    data.set("a", b"1", None)
+    assert not data.compare_and_set("b", b"1", b"2", DEADLINE)
+    assert data.delete("a", DEADLINE)
+    assert data.replace("b", 0, b"", DEADLINE)
 
 
 def test_free_lock_is_acquired_without_waiting(data):

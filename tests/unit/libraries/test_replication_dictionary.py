@@ -66,5 +66,5 @@ def test_watch_that_falls_behind_ends_with_an_error(monkeypatch):
     for key in "abcd":
         state.apply(write_command(key, b""))
     assert [changes.next_change().key for _ in range(2)] == ["a", "b"]
-    with pytest.raises(QueueFull):
+    with pytest.raises(QueueFull, match=r"has ended: start a new one$"):
         changes.next_change()
