@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Generic, Self, TypeVar, Unpack
 
@@ -101,7 +101,7 @@ class AsyncLibrary(Generic[E]):
 
     async def _iterate(
         self, start: Callable[[], Awaitable[int]], follow: Callable[[int], Awaitable[R]], end: Callable[[int], Awaitable[None]]
-    ) -> AsyncIterator[R]:
+    ) -> AsyncGenerator[R, None]:
         """``BlockingLibrary._iterate`` for asyncio."""
         handle = await start()
         try:

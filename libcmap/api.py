@@ -5,16 +5,19 @@ Source: cmap_overview(8), docs/protocol/client-api.md §2.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
+from typing import TypeVar
 
-from coroipc.errors import NotExist
 from coroipc.handshake import SMALL_MESSAGES
-from coroipc.library import BlockingLibrary, call
+from coroipc.library import BlockingLibrary, Operation, call
 from libcmap import messages
+from libcmap.listing import Listing
 from libcmap.messages import IterationNextResponse, Map, Track
-from libcmap.session import ANY_CHANGE, KeyChange, Session, Tracker, set_value
+from libcmap.session import ANY_CHANGE, KeyChange, Session, Tracker
 from libcmap.values import Plain, Value
+
+R = TypeVar("R")
 
 
 class Cmap(BlockingLibrary[KeyChange]):
@@ -78,14 +81,14 @@ class Cmap(BlockingLibrary[KeyChange]):
         C: cmap_set and its typed variants. Raises AccessDenied (read-only), NameTooLong (invalid key), InvalidParameter (invalid
         value, or over 16384 bytes), NotSupported, LibraryError.
         """
-        self._run(set_value(key, value, kind))
+        self._run(self._session.set(key, value, kind))
 
     def delete(self, key: str) -> None:
         """Remove a key.
 
         C: cmap_delete. Raises NotExist, AccessDenied, NameTooLong, LibraryError.
         """
-        self._run(call(messages.DeleteRequest(key)))
+        self._run(self._session.change(messages.DeleteRequest(key)))
 
     def adjust(self, key: str, step: int) -> None:
         """Add ``step`` (32 bits, signed) to an integer, wrapping at its type's width.
@@ -93,21 +96,21 @@ class Cmap(BlockingLibrary[KeyChange]):
         C: the request behind cmap_inc and cmap_dec. Raises NotExist, InvalidParameter (not an integer, or the step),
         AccessDenied, NameTooLong, LibraryError.
         """
-        self._run(call(messages.AdjustRequest(key, step)))
+        self._run(self._session.change(messages.AdjustRequest(key, step)))
 
     def increment(self, key: str) -> None:
         """Add 1 to an integer, wrapping at its type's width.
 
         C: cmap_inc. Raises NotExist, InvalidParameter (not an integer), AccessDenied, NameTooLong, LibraryError.
         """
-        self._run(call(messages.AdjustRequest(key, 1)))
+        self._run(self._session.change(messages.AdjustRequest(key, 1)))
 
     def decrement(self, key: str) -> None:
         """Subtract 1 from an integer, wrapping at its type's width.
 
         C: cmap_dec. Raises NotExist, InvalidParameter (not an integer), AccessDenied, NameTooLong, LibraryError.
         """
-        self._run(call(messages.AdjustRequest(key, -1)))
+        self._run(self._session.change(messages.AdjustRequest(key, -1)))
 
     def iteration_initialize(self, prefix: str = "") -> int:
         """Open an iteration over the keys that start with ``prefix``, in byte order, and return its handle.
@@ -159,16 +162,19 @@ class Cmap(BlockingLibrary[KeyChange]):
 
         C: cmap_iter_init, _next, _finalize. Raises NameTooLong, LibraryError.
         """
-        return self._iterate(partial(self.iteration_initialize, prefix), self.iteration_next, self.iteration_finalize)
+        return self._list(prefix, Listing(self._session).next_keys)
 
     def items(self, prefix: str = "") -> Iterator[tuple[str, Value]]:
-        """Yield (key, value) for each key that starts with ``prefix``, skipping keys deleted concurrently.
+        """Yield (key, value) for each key that starts with ``prefix``, in byte order.
+
+        corosyncd sends the items in batches, so another client's concurrent changes may or may not be visible. A key that is
+        deleted before its value is read is skipped.
 
         C: cmap_iter_next and cmap_get. Raises NameTooLong, LibraryError.
         """
-        for entry in self.iterate(prefix):
-            try:
-                value = self.get_typed(entry.key)
-            except NotExist:
-                continue
-            yield entry.key, value
+        return self._list(prefix, Listing(self._session).next_items)
+
+    def _list(self, prefix: str, follow: Callable[[int], Operation[Iterable[R]]]) -> Iterator[R]:
+        start = partial(self.iteration_initialize, prefix)
+        for batch in self._iterate(start, lambda handle: self._run(follow(handle)), self.iteration_finalize):
+            yield from batch

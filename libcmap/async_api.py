@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import aclosing
 from functools import partial
+from typing import TypeVar
 
 from coroipc.async_library import AsyncLibrary
-from coroipc.errors import NotExist
 from coroipc.handshake import SMALL_MESSAGES
-from coroipc.library import call
+from coroipc.library import Operation, call
 from libcmap import messages
+from libcmap.listing import Listing
 from libcmap.messages import IterationNextResponse, Map, Track
-from libcmap.session import ANY_CHANGE, KeyChange, Session, Tracker, set_value
+from libcmap.session import ANY_CHANGE, KeyChange, Session, Tracker
 from libcmap.values import Plain, Value
+
+R = TypeVar("R")
 
 
 class AsyncCmap(AsyncLibrary[KeyChange]):
@@ -51,23 +55,23 @@ class AsyncCmap(AsyncLibrary[KeyChange]):
 
     async def set(self, key: str, value: Plain, kind: int | None = None) -> None:
         """``Cmap.set`` for asyncio."""
-        await self._run(set_value(key, value, kind))
+        await self._run(self._session.set(key, value, kind))
 
     async def delete(self, key: str) -> None:
         """``Cmap.delete`` for asyncio."""
-        await self._run(call(messages.DeleteRequest(key)))
+        await self._run(self._session.change(messages.DeleteRequest(key)))
 
     async def adjust(self, key: str, step: int) -> None:
         """``Cmap.adjust`` for asyncio."""
-        await self._run(call(messages.AdjustRequest(key, step)))
+        await self._run(self._session.change(messages.AdjustRequest(key, step)))
 
     async def increment(self, key: str) -> None:
         """``Cmap.increment`` for asyncio."""
-        await self._run(call(messages.AdjustRequest(key, 1)))
+        await self._run(self._session.change(messages.AdjustRequest(key, 1)))
 
     async def decrement(self, key: str) -> None:
         """``Cmap.decrement`` for asyncio."""
-        await self._run(call(messages.AdjustRequest(key, -1)))
+        await self._run(self._session.change(messages.AdjustRequest(key, -1)))
 
     async def iteration_initialize(self, prefix: str = "") -> int:
         """``Cmap.iteration_initialize`` for asyncio."""
@@ -95,13 +99,16 @@ class AsyncCmap(AsyncLibrary[KeyChange]):
 
     def iterate(self, prefix: str = "") -> AsyncIterator[IterationNextResponse]:
         """``Cmap.iterate`` for asyncio."""
-        return self._iterate(partial(self.iteration_initialize, prefix), self.iteration_next, self.iteration_finalize)
+        return self._list(prefix, Listing(self._session).next_keys)
 
-    async def items(self, prefix: str = "") -> AsyncIterator[tuple[str, Value]]:
+    def items(self, prefix: str = "") -> AsyncIterator[tuple[str, Value]]:
         """``Cmap.items`` for asyncio."""
-        async for entry in self.iterate(prefix):
-            try:
-                value = await self.get_typed(entry.key)
-            except NotExist:
-                continue
-            yield entry.key, value
+        return self._list(prefix, Listing(self._session).next_items)
+
+    async def _list(self, prefix: str, follow: Callable[[int], Operation[Iterable[R]]]) -> AsyncIterator[R]:
+        start = partial(self.iteration_initialize, prefix)
+        batches = self._iterate(start, lambda handle: self._run(follow(handle)), self.iteration_finalize)
+        async with aclosing(batches):
+            async for batch in batches:
+                for each in batch:
+                    yield each

@@ -7,7 +7,7 @@ import struct
 from enum import IntEnum
 from typing import Annotated, Final, NamedTuple
 
-from coroipc.errors import InvalidParameter, NameTooLong, Status
+from coroipc.errors import InvalidParameter, MessageError, NameTooLong, Status
 from coroipc.layouts import (
     I32,
     REQUEST,
@@ -173,6 +173,45 @@ class IterationNextResponse(NamedTuple):
     def decode(cls, message: Buffer) -> "IterationNextResponse":
         """Parse an IPC message. Raises MessageError."""
         return decode(cls, message)
+
+
+@message(REQUEST, Request.ITERATION_NEXT, "cmap_iter_next")
+class BatchRequest(NamedTuple):
+    """An IterationNextRequest that may be followed by ``room``: a u64 that asks for up to that many bytes of rows."""
+
+    handle: U64
+    room: Rest = b""
+
+
+@message(RESPONSE, Response.ITERATION_NEXT, "cmap_iter_next")
+class BatchResponse(NamedTuple):
+    """An IterationNextResponse, or an empty one that is followed by ``rows``."""
+
+    key: Key = ""
+    length: U64 = 0
+    kind: U8 = 0
+    rows: Rest = b""
+
+
+BATCH_BYTES: Final = 12_000
+"""The size limit for the rows of a BatchResponse. It then fits the smallest buffer that libqb or ``coroipc`` requests."""
+ROW: Final = struct.Struct("=BBH")
+"""The start of a row: the key's length, the value's type and the value's length. The key and the value follow."""
+Row = tuple[str, int, bytes]
+"""A key, with the type and the bytes of its value."""
+
+
+def unpack_rows(data: bytes) -> list[Row]:
+    """Decode the rows of a BatchResponse. Raises MessageError."""
+    rows, end, head_size = [], 0, ROW.size
+    while end + head_size <= len(data):
+        key_length, kind, length = ROW.unpack_from(data, end)
+        start = end + head_size + key_length
+        end = start + length
+        rows.append((data[start - key_length : start].decode("utf-8", "surrogateescape"), kind, data[start:end]))
+    if end != len(data):
+        raise MessageError(f"cmap_iter_next: the rows end at byte {end} of {len(data)}")
+    return rows
 
 
 @message(REQUEST, Request.ITERATION_FINALIZE, "cmap_iter_finalize")

@@ -3,6 +3,7 @@
 Source: cmap_get(3), cmap_track_add(3), docs/protocol/client-api.md §2.1 and §2.3.
 """
 
+from collections.abc import MutableSet
 from typing import Final, NamedTuple
 
 from coroipc.errors import InvalidParameter, MessageError, TryAgain
@@ -50,8 +51,10 @@ class Session:
     def __init__(self, map_id: int) -> None:
         """``map_id`` is a Map."""
         self.map_id = map_id
+        self.changes = 0
+        """The number of requests that may have changed the map."""
         self._last_instance = 0
-        self._open: set[int] = set()
+        self._open: MutableSet[int] = set()
 
     def event(self, message: bytes) -> KeyChange | None:
         """Decode an event. Return None for one that was still queued when its tracker was deleted. Raises MessageError."""
@@ -80,6 +83,16 @@ class Session:
                 return Value(found.kind, unpack_value(found.value[: found.length], found.kind))
         raise TryAgain(f"cmap_get({key!r})")
 
+    def set(self, key: str, value: Plain, kind: int | None) -> Operation[None]:
+        """Set a key. If ``kind`` is None, infer the type from the value."""
+        kind = guess_type(value) if kind is None else kind
+        yield from self.change(messages.SetRequest(key, kind, pack_value(value, kind)))
+
+    def change(self, request: messages.SetRequest | messages.DeleteRequest | messages.AdjustRequest) -> Operation[None]:
+        """Send a request that changes a key."""
+        self.changes += 1
+        yield from call(request)
+
     def track(self, key: str, kind: Track, *, prefix: bool) -> Operation[Tracker]:
         """Add a tracker for a key or a prefix."""
         kind = Track(kind | Track.PREFIX) if prefix else Track(kind)
@@ -97,12 +110,6 @@ class Session:
         """Delete a tracker."""
         yield from call(messages.TrackDeleteRequest(tracker.handle))
         self._open.discard(tracker.instance)
-
-
-def set_value(key: str, value: Plain, kind: int | None) -> Operation[None]:
-    """Set a key. If ``kind`` is None, infer the type from the value."""
-    kind = guess_type(value) if kind is None else kind
-    yield from call(messages.SetRequest(key, kind, pack_value(value, kind)))
 
 
 def _value(kind: int, data: bytes) -> Value | None:

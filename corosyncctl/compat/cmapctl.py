@@ -8,7 +8,8 @@ from __future__ import annotations
 import re
 import select
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 from coroipc.errors import CorosyncError, Status
@@ -51,7 +52,7 @@ TYPES: Final = {
     "str": ValueType.STRING,
     "bin": ValueType.BINARY,
 }
-TYPE_NAMES: Final = {kind: name for name, kind in TYPES.items()}
+TYPE_NAMES: Final[dict[int, str]] = {kind: name for name, kind in TYPES.items()}
 STATISTICS: Final = ("knet", "totem", "ipc", "schedmiss", "all")
 MAPS: Final = {"icmap": Map.ICMAP, "default": Map.ICMAP, "stats": Map.STATS}
 CHANGES: Final = {Track.ADD: "create", Track.DELETE: "delete", Track.MODIFY: "modify"}
@@ -68,22 +69,17 @@ class MapTool:
 
     def show(self, prefix: str) -> bool:
         """Print the keys that start with ``prefix``. Return whether there were any."""
-        found = False
-        for key, kind in self._keys(prefix):
-            found = True
-            try:
-                # Do not fetch a binary value that will not be printed.
-                self._print(key, self._value(key) if kind != ValueType.BINARY or self._binary else Value(kind, b""))
-            except CorosyncError as error:
-                print(f"Can't get value of {key}. Error {error_name(error)}", file=sys.stderr)
-        return found
+        with failure("Failed to initialize iteration. Error"):
+            lines = [self._line(key, value) for key, value in self._cmap.items(prefix)]
+        sys.stdout.write("".join(lines))
+        return bool(lines)
 
     def get(self, keys: Sequence[str]) -> None:
         """Print these keys, stopping at the first error."""
         for key in keys:
             with failure(f"Can't get key {key}. Error"):
-                value = self._value(key)
-            self._print(key, value)
+                value = retry_while_busy(partial(self._cmap.get_typed, key), ATTEMPTS)
+            print(self._line(key, value), end="")
 
     def set(self, key: str, type_name: str, text: str) -> None:
         """Set a key to the value in ``text``. For the type bin, ``text`` names a file with the value."""
@@ -101,7 +97,9 @@ class MapTool:
 
     def delete_prefix(self, prefix: str) -> None:
         """Delete every key that starts with ``prefix``. Errors are printed, but do not affect the exit status."""
-        for key, _kind in self._keys(prefix):
+        with failure("Failed to initialize iteration. Error"):
+            keys = [entry.key for entry in self._cmap.iterate(prefix)]
+        for key in keys:
             try:
                 self.delete([key])
             except Failed as error:
@@ -153,26 +151,17 @@ class MapTool:
                     value = change.old if change.event == Track.DELETE else change.new
                     print(f"{CHANGES[change.event]}> ", end="")
                     if value is not None:
-                        self._print(change.key, value)
+                        print(self._line(change.key, value), end="")
                 sys.stdout.flush()
 
-    def _keys(self, prefix: str) -> Iterator[tuple[str, int]]:
-        with failure("Failed to initialize iteration. Error"):
-            for entry in self._cmap.iterate(prefix):
-                yield entry.key, entry.kind
-
-    def _value(self, key: str) -> Value:
-        return retry_while_busy(lambda: self._cmap.get_typed(key), ATTEMPTS)
-
-    def _print(self, key: str, value: Value) -> None:
-        name = TYPE_NAMES[ValueType(value.kind)]
-        if isinstance(value.value, bytes):
+    def _line(self, key: str, value: Value) -> str:
+        kind, plain = value
+        if isinstance(plain, bytes):
             # With -q, upstream omits "KEY (" but still prints the closing parenthesis.
             head = "bin)" if self._quiet else f"{key} (bin)"
-            print(f"{head} = {escaped(value.value)}" if self._binary else head)
-            return
-        text = f"{value.value:f}" if isinstance(value.value, float) else str(value.value)
-        print(text if self._quiet else f"{key} ({name}) = {text}")
+            return f"{head} = {escaped(plain)}\n" if self._binary else f"{head}\n"
+        text = f"{plain:f}" if isinstance(plain, float) else plain
+        return f"{text}\n" if self._quiet else f"{key} ({TYPE_NAMES[kind]}) = {text}\n"
 
 
 def parse_value(type_name: str, text: str) -> Plain:

@@ -1,8 +1,8 @@
 """The format of a dictionary's snapshot.
 
-It is a list, as ``wire.pack_list`` encodes it, of a header, then all keys, then all values. The keys may have any order. The header
-holds the dictionary's revision. After the upgrade, the keys' revisions and the *extensions* follow, which are a JSON object.
-Its member ``owners`` lists each ephemeral key's index, node id and incarnation.
+It is a list, as ``wire.pack_list`` encodes it, of a header, then all keys, then all values. The keys may have any order. The
+header holds the dictionary's revision. After the upgrade, the keys' revisions and the *extensions* follow, which are a JSON
+object. Its member ``owners`` lists each ephemeral key's index, node id and incarnation.
 
 The list is written and read as a stream. Building it in memory would take several times the size of the state.
 """

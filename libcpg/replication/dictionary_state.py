@@ -30,7 +30,7 @@ DICTIONARY_LIMIT: Final = 512 << 20
 KEY_COUNT_LIMIT: Final = 2_000_000
 """The number of keys from which new ones are refused. It keeps a snapshot shorter than the default ``failure_timeout``.
 
-The submitter checks it, and ``apply`` must not: version 1.3.0 has no such limit, so its replicas and logs would have other results.
+The submitter checks it, and ``apply`` must not: version 1.3.0 has no such limit, so its results would differ.
 """
 DELETIONS_LIMIT: Final = 1 << 20
 """The size limit for the remembered revisions of deleted keys. Each counts 64 plus the key's length."""

@@ -1,6 +1,6 @@
 """The dictionary's keys in order, each with its value, revision and owner.
 
-This is a B+ tree of two levels. The items are in *pages* of consecutive keys, and a sorted list holds the lower bound of each page.
+This is a B+ tree of two levels. The items are in *pages* of consecutive keys, and a sorted list holds their lower bounds.
 A lookup is two binary searches, and an insertion or deletion moves only the rest of one page.
 
 A page is four parallel arrays, so an item costs 32 bytes beside its key and value. Hash tables of the values and revisions, with

@@ -127,6 +127,13 @@ def test_keys_are_iterated_in_byte_order_below_a_plain_prefix(cmap: Cmap) -> Non
     assert list(cmap.iterate("lab.none")) == []
 
 
+def test_values_of_any_size_are_listed(cmap: Cmap) -> None:
+    items = [(f"lab.{number}", bytes([number]) * size) for number, size in enumerate((1, 16384, 5000, 5000, 5000, 16384))]
+    for key, value in items:
+        cmap.set(key, value)
+    assert [(key, value.value) for key, value in cmap.items("lab.")] == items
+
+
 def test_a_tracker_of_a_prefix_sees_adding_changing_and_removing_by_anybody(clients: Clients, cmap: Cmap) -> None:
     other = clients.open(Cmap)
     tracker = cmap.track("lab.", prefix=True)

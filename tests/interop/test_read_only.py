@@ -5,14 +5,14 @@ import multiprocessing
 import os
 import re
 import sys
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from importlib import import_module
 from pathlib import Path
 
 import pytest
 
 from coroipc.caller import BlockingCaller
-from coroipc.errors import AccessDenied, CorosyncError, LibraryError, Status, TryAgain
+from coroipc.errors import AccessDenied, CorosyncError, LibraryError, NoSections, Status, TryAgain
 from coroipc.layouts import DECLARATIONS, REQUEST, encode, layout
 from coroipc.messages import request, status_of
 from coroipc.server.event_queue import READ_ONLY_OVERFLOW_LIMIT
@@ -131,6 +131,19 @@ def command(node, program, *arguments):
 
 def ctl(node, *arguments):
     return node.run(sys.executable, "-P", "-c", AS_MONITOR, *arguments, check=False)
+
+
+def test_listing_has_what_single_requests_return(node):
+    def listed_and_asked():
+        with Cmap() as cmap:
+            listed, handle, asked = list(cmap.items("totem.")), cmap.iteration_initialize("totem."), []
+            with suppress(NoSections):
+                while key := cmap.iteration_next(handle).key:
+                    asked.append((key, cmap.get_typed(key)))
+            return listed, asked
+
+    listed, asked = as_user(node, listed_and_asked)
+    assert listed == asked != []
 
 
 @pytest.mark.parametrize("service", [name for name, description in ENGINES.items() if description.requests])

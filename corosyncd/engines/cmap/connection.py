@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from coroipc.layouts import encode_text
 from corosyncd.engines.engine import Client
 from corosyncd.icmap.values import Value
-from libcmap.messages import Map
+from libcmap.messages import ROW, Map
 
 
 class KeyIteration:
@@ -26,16 +27,33 @@ class KeyIteration:
 
     def next(self) -> tuple[str, Value] | None:
         """Return the next key and its value, or None at the end."""
+        for item in self._remaining():
+            self._last = item[0]
+            return item
+        return None
+
+    def next_rows(self, room: int) -> tuple[bytes, dict[str, Value]]:
+        """Return as many of the next keys and values as fit into ``room`` bytes, both encoded and as they are."""
+        parts: list[bytes] = []
+        items: dict[str, Value] = {}
+        pack, head_size = ROW.pack, ROW.size
+        for name, value in self._remaining():
+            key = encode_text(name)
+            room -= head_size + len(key) + len(value.data)
+            if room < 0:
+                break
+            parts.append(pack(len(key), value.type, len(value.data)) + key + value.data)
+            self._last, items[name] = name, value
+        return b"".join(parts), items
+
+    def _remaining(self) -> Iterator[tuple[str, Value]]:
         names = self._names
         position = bisect_left(names, self._prefix) if self._last is None else bisect_right(names, self._last)
         while position < len(names) and names[position].startswith(self._prefix):
-            name = names[position]
-            value = self._get(name)
+            value = self._get(names[position])
             if value is not None:
-                self._last = name
-                return name, value
+                yield names[position], value
             position += 1
-        return None
 
 
 class Snapshot:
@@ -70,6 +88,6 @@ class CmapConnection:
     """Whether the client's current request is waiting for the executive."""
     waiting: deque[tuple[int, bytes]] = field(default_factory=deque)
     gone: bool = False
-    listed: tuple[str, Value] | None = None
-    """The entry that an iteration last returned, at ``listed_at``. It is cached because clients usually get its value next."""
+    listed: dict[str, Value] = field(default_factory=dict)
+    """What an iteration last returned, at ``listed_at``. It is cached because clients usually get those values next."""
     listed_at: float = 0.0

@@ -40,7 +40,7 @@ REQUESTS_WAITING = 32
 REFRESH_SECONDS = 1.5
 """The interval at which tracked statistics are checked for changes."""
 LISTED_SECONDS = 1.0
-"""Seconds for which a get request may use the cached statistic that an iteration has just returned."""
+"""Seconds for which a get request may use the cached statistics that an iteration has just returned."""
 REUSE_SECONDS_PER_KEY = 50e-6
 """Seconds per key for which a statistics snapshot is reused.
 
@@ -108,7 +108,7 @@ class CmapEngine(Engine):
             Request.GET: (messages.GetRequest, self._get),
             Request.ADJUST: (messages.AdjustRequest, self._adjust),
             Request.ITERATION_INITIALIZE: (messages.IterationRequest, self._iteration_initialize),
-            Request.ITERATION_NEXT: (messages.IterationNextRequest, self._iteration_next),
+            Request.ITERATION_NEXT: (messages.BatchRequest, self._iteration_next),
             Request.ITERATION_FINALIZE: (messages.IterationFinalizeRequest, self._iteration_finalize),
             Request.TRACK_ADD: (messages.TrackAddRequest, self._track_add),
             Request.TRACK_DELETE: (messages.TrackDeleteRequest, self._track_delete),
@@ -200,7 +200,7 @@ class CmapEngine(Engine):
             if status == Status.OK:
                 self.host.clear_statistics(what)
                 self._forget_statistics()
-                connection.listed = None
+                connection.listed = {}
             return status_response(Response.SET, status)
         return self._change(connection, Request.SET, KeyOperation("set", request.key, Value(request.kind, request.value)))
 
@@ -216,9 +216,9 @@ class CmapEngine(Engine):
 
     def _get(self, connection: CmapConnection, request: messages.GetRequest) -> bytes | None:
         if connection.map is Map.STATS:
-            now, listed = self.host.now(), connection.listed
-            if listed is not None and listed[0] == request.key and now < connection.listed_at + LISTED_SECONDS:
-                return _get_response(listed[1], request.room)
+            now = self.host.now()
+            if request.key in connection.listed and now < connection.listed_at + LISTED_SECONDS:
+                return _get_response(connection.listed[request.key], request.room)
             if now < self._recent_until and request.key in self._recent:
                 return _get_response(self._recent[request.key], request.room)
             self._ask_statistics(connection, lambda snapshot: _get_response(snapshot.values.get(request.key), request.room))
@@ -243,21 +243,26 @@ class CmapEngine(Engine):
             return None
         return opened(KeyIteration(self._names, self.host.key, request.prefix))
 
-    def _iteration_next(self, connection: CmapConnection, request: messages.IterationNextRequest) -> bytes:
+    def _iteration_next(self, connection: CmapConnection, request: messages.BatchRequest) -> bytes:
         iteration = connection.iterations.get(request.handle)
         if iteration is None:
             return encode(messages.IterationNextResponse(), Status.BAD_HANDLE)
-        found = connection.listed = iteration.next()
-        connection.listed_at = self.host.now()
+        connection.listed, connection.listed_at = {}, self.host.now()
+        if request.room:
+            rows, connection.listed = iteration.next_rows(min(int.from_bytes(request.room[:8], "little"), messages.BATCH_BYTES))
+            if rows:
+                return encode(messages.BatchResponse(rows=rows))
+        found = iteration.next()
         if found is None:
             return encode(messages.IterationNextResponse(), Status.NO_SECTIONS)
         name, value = found
+        connection.listed[name] = value
         return encode(messages.IterationNextResponse(name, len(value.data), value.type))
 
     def _iteration_finalize(self, connection: CmapConnection, request: messages.IterationFinalizeRequest) -> bytes:
         known = connection.iterations.pop(request.handle, None) is not None
         if known:
-            connection.listed = None
+            connection.listed = {}
             self._iterations[connection.map].give_back(connection.client.account)
         return status_response(Response.ITERATION_FINALIZE, Status.OK if known else Status.BAD_HANDLE)
 

@@ -25,6 +25,8 @@ from corosyncd.icmap.values import Value, text, uint32, uint64
 from corosyncd.totem.events import RingId
 from libcmap.messages import (
     AdjustRequest,
+    BatchRequest,
+    BatchResponse,
     DeleteRequest,
     GetRequest,
     GetResponse,
@@ -43,6 +45,7 @@ from libcmap.messages import (
     TrackDeleteRequest,
     TrackDeleteResponse,
     decode_event,
+    unpack_rows,
 )
 
 KEYS = {
@@ -470,6 +473,14 @@ def test_an_iteration_over_statistics_is_a_snapshot(observer: Program) -> None:
     step = encode(IterationNextRequest(handle))
     assert [decode(IterationNextResponse, observer.ask(step)).key for _ in STATISTICS] == sorted(STATISTICS)
     assert observer.status(step) == Status.NO_SECTIONS
+
+
+def test_values_of_a_batch_come_from_its_snapshot(observer: Program) -> None:
+    handle = decode(IterationResponse, answered(observer, encode(IterationRequest("stats.")))).handle
+    rows = decode(BatchResponse, observer.ask(encode(BatchRequest(handle, b"\xff" * 8)))).rows
+    assert unpack_rows(rows) == [(name, *value) for name, value in sorted(STATISTICS.items())]
+    observer.node.engine.configuration_changed((), (1,), RingId(1, 4))
+    assert decode(GetResponse, observer.ask(encode(GetRequest("stats.srp.mcast_tx", 8)))).value == uint64(5).data
 
 
 def test_concurrent_statistics_reads_share_a_snapshot(node: Node) -> None:

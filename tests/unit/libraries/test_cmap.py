@@ -8,7 +8,7 @@ import libcmap
 import libcmap.messages as cmap
 import libcmap.session
 from coroipc.errors import InvalidParameter, MessageError, Status, TryAgain
-from coroipc.layouts import decode, encode
+from coroipc.layouts import decode, encode, status_response
 from tests.support.scripted_daemon import Daemon, install
 
 
@@ -91,3 +91,25 @@ def test_a_refused_tracker_leaves_nothing_behind(daemon: Daemon) -> None:
         library.track("some.key")
     daemon.events.append(notification(1))
     assert list(library.events(0)) == []
+
+
+def test_a_daemon_without_batches_is_asked_for_each_value(daemon: Daemon) -> None:
+    replies = iter(
+        [
+            encode(cmap.IterationResponse(1)),
+            encode(cmap.IterationNextResponse("gone", 1, 2)),
+            encode(cmap.GetResponse(), Status.NOT_EXIST),
+            encode(cmap.IterationNextResponse("kept", 1, 2)),
+            encode(cmap.GetResponse(2, 1, b"\7")),
+            encode(cmap.IterationNextResponse(), Status.NO_SECTIONS),
+            status_response(cmap.Response.ITERATION_FINALIZE),
+        ]
+    )
+    daemon.answer = lambda request: next(replies)
+    assert list(libcmap.Cmap().items()) == [("kept", (2, 7))]
+
+
+@pytest.mark.parametrize("length", [2, 6, 7])
+def test_a_truncated_batch_is_an_error(length: int) -> None:
+    with pytest.raises(MessageError, match="rows end"):
+        cmap.unpack_rows((cmap.ROW.pack(3, 2, 1) + b"key\7")[:length])

@@ -1,4 +1,4 @@
-"""The dictionary's sorted keys and indexed watches: they change no result, and a call's work does not grow with what is stored."""
+"""The dictionary's indexes change no result, and keep a call's work from growing with what is stored."""
 
 import sys
 import tracemalloc

@@ -227,6 +227,7 @@ def test_a_message_has_the_id_and_the_sizes_of_the_c_structure(kind: type) -> No
 def test_every_message_of_the_libraries_is_held_against_its_c_structure() -> None:
     declared = {kind for kind in DECLARATIONS if kind.__module__.startswith("lib")}
     extensions = {kind for kind in declared if kind.__module__ == "libcpg.safe_delivery"} | {cpg.PingRequest, cpg.PingResponse}
+    extensions |= {cmap.BatchRequest, cmap.BatchResponse}
     assert set(SIZES) == declared - extensions  # Those have no C structure.
 
 
