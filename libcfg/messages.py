@@ -252,8 +252,11 @@ class LinkStatus(NamedTuple):
 
 
 def _pack_links(links: tuple[LinkStatus, ...]) -> tuple[bytes]:
-    shown = links[:LINK_SLOTS]
-    return (b"".join(_LINK.pack(*each[:4], _array(each.source, 256), _array(each.destination, 256)) for each in shown),)
+    return (b"".join([_pack_link(each) if any(each) else bytes(_LINK.size) for each in links[:LINK_SLOTS]]),)
+
+
+def _pack_link(link: LinkStatus) -> bytes:
+    return _LINK.pack(*link[:4], _array(link.source, 256), _array(link.destination, 256))
 
 
 def _unpack_links(slots: bytes) -> tuple[LinkStatus, ...]:

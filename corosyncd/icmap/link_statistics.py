@@ -5,12 +5,18 @@ from __future__ import annotations
 import re
 from typing import Final
 
+STATES_ONLY: Final = "\0states"
 _NODE: Final = re.compile(r"stats\.knet\.node([0-9]{1,10})\.")
 
 
 def links_to(node_id: int) -> str:
     """Return the prefix of the links to a node."""
     return f"stats.knet.node{node_id}."
+
+
+def states_of_links_to(node_id: int) -> str:
+    """Return a prefix for ``request_statistics`` that asks only for the state and MTU of each link to a node."""
+    return links_to(node_id) + STATES_ONLY
 
 
 def node_of(name: str) -> int | None:

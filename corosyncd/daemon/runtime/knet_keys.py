@@ -52,12 +52,30 @@ def node_keys(knet: Knet, node_id: int, now: float) -> dict[str, Value]:
     return keys
 
 
+def state_keys(knet: Knet, node_id: int, now: float) -> dict[str, Value]:
+    """Return at least those keys of ``node_keys`` that make up a node's status."""
+    if node_id not in knet.hosts:
+        return node_keys(knet, node_id, now)
+    keys: dict[str, Value] = {}
+    for link in knet.hosts[node_id].links.values():
+        keys |= _link_state_keys(f"{links_to(node_id)}link{link.number}.", link)
+    return keys
+
+
 def handshake_keys(knet: Knet, now: float) -> dict[str, Value]:
     """Return corosyncd's own keys ``stats.daemon.handshake.*``."""
     return {
         f"{HANDSHAKES}node{link.host}.link{link.number}": text(link.handshake(knet.config.timeouts, now))
         for host in knet.hosts.values()
         for link in host.links.values()
+    }
+
+
+def _link_state_keys(prefix: str, link: Link) -> dict[str, Value]:
+    return {
+        prefix + "enabled": uint8(1),
+        prefix + "connected": uint8(link.connected),
+        prefix + "mtu": counter32(link.path.payload),
     }
 
 
@@ -70,7 +88,6 @@ def _link_keys(prefix: str, link: Link) -> dict[str, Value]:
     }
     u64 = counters | totals | {"tx_total_errors": link.send_errors, "rx_total_retries": 0}
     u32 = {f"tx_{kind}_{what}": 0 for kind in KINDS for what in ("errors", "retries")} | {
-        "mtu": link.path.payload,
         "latency_min": link.latency_min,
         "latency_max": link.latency_max,
         "latency_ave": link.latency,
@@ -78,7 +95,7 @@ def _link_keys(prefix: str, link: Link) -> dict[str, Value]:
         "up_count": link.up_count,
         "down_count": link.down_count,
     }
-    keys = {prefix + "enabled": uint8(1), prefix + "connected": uint8(link.connected)}
+    keys = _link_state_keys(prefix, link)
     keys |= {prefix + name: uint64(value) for name, value in u64.items()}
     return keys | {prefix + name: counter32(value) for name, value in u32.items()}
 

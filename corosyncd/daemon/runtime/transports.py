@@ -49,8 +49,8 @@ class TransportControl(Protocol):
     def settings_in_force(self, ring_settings: Mapping[str, int]) -> dict[str, Value]:
         """Return the ``runtime.config.totem.`` keys of the running ring and transport."""
 
-    def link_statistics(self, node_id: int | None = None) -> dict[str, Value]:
-        """Return the per-link keys of the statistics map, or only knet's counters for one node."""
+    def link_statistics(self, node_id: int | None = None, states_only: bool = False) -> dict[str, Value]:
+        """Return the per-link keys of the statistics map, or for one node only knet's counters or the links' states."""
 
     def encryption(self, outcome: Outcome) -> Encryption | None:
         """Return the cipher, hash and key of ``outcome``; None if the transport cannot encrypt."""

@@ -53,7 +53,7 @@ class UdpControl:
     def settings_in_force(self, ring_settings: Mapping[str, int]) -> dict[str, Value]:
         return dict(runtime_keys.totem_parameters({**ring_settings, "block_unlisted_ips": self.transport.block_unlisted}))
 
-    def link_statistics(self, node_id: int | None = None) -> dict[str, Value]:
+    def link_statistics(self, node_id: int | None = None, states_only: bool = False) -> dict[str, Value]:
         return {}
 
     def encryption(self, outcome: Outcome) -> None:

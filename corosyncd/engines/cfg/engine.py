@@ -17,7 +17,7 @@ from corosyncd.engines.cfg.reload_reports import ReloadReports
 from corosyncd.engines.cfg.shutdown import DEFAULT_TIMEOUT_MS, Vote
 from corosyncd.engines.cfg.wire import SERVICE_ID, CryptoPhase, Function, KillNode, Reload, ReloadReport
 from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange, KeyOperation, Unconfirmed
-from corosyncd.icmap.link_statistics import links_to
+from corosyncd.icmap.link_statistics import states_of_links_to
 from corosyncd.icmap.runtime_keys import CLUSTER_MANAGER, RELOAD_ERROR, RELOAD_REPORTS, RESOLVED, engine_deaths
 from corosyncd.icmap.values import Value, integer_of, uint8
 from libcfg import messages
@@ -71,7 +71,7 @@ class CfgEngine(Engine):
         super().__init__(host, saved_state)
         self._connections: dict[Client, CfgConnection] = {}
         self._vote: Vote | None = None
-        self._positions: nodes.Positions = {}
+        self._nodes: nodes.NodeList | None = None
         """Cached until a key changes."""
         self._reports = ReloadReports(host)
         self._reload_sent_for: list[CfgConnection] = []
@@ -108,7 +108,7 @@ class CfgEngine(Engine):
 
         pacemakerd may wait for that disconnection before it restarts the daemons that have lost cpg.
         """
-        self._positions = {}
+        self._nodes = None
         self._reports.keys_changed(changes)
         if any(change.name == CPG_DEATHS for change in changes):
             for connection in list(self._connections.values()):
@@ -136,9 +136,9 @@ class CfgEngine(Engine):
 
     # Requests for node and link status.
 
-    def _listed(self) -> nodes.Positions:
-        self._positions = self._positions or nodes.positions(self.host)
-        return self._positions
+    def _listed(self) -> nodes.NodeList:
+        self._nodes = self._nodes or nodes.NodeList(self.host)
+        return self._nodes
 
     def _with_link_states(
         self, connection: CfgConnection, prefix: str, answer: Callable[[Mapping[str, Value]], bytes]
@@ -158,7 +158,7 @@ class CfgEngine(Engine):
     def _ring_status_get(self, connection: CfgConnection, request: messages.RingStatusRequest) -> bytes | None:
         def answer(statistics: Mapping[str, Value]) -> bytes:
             knet, interfaces = nodes.uses_knet(self.host), []
-            for link, address in nodes.link_addresses(self.host, self._listed(), self.host.node_id).items():
+            for link, address in self._listed().addresses(self.host.node_id).items():
                 state = nodes.knet_link_flags(self.host, self._listed(), link, statistics) if knet else "OK"
                 interfaces.append(Interface(f"{link} {address}", state))
             return encode(messages.RingStatusResponse(tuple(interfaces)))
@@ -170,7 +170,7 @@ class CfgEngine(Engine):
 
     def _get_node_addrs(self, connection: CfgConnection, request: messages.GetNodeAddrsRequest) -> bytes:
         node_id = request.nodeid or self.host.node_id
-        addresses = list(nodes.link_addresses(self.host, self._listed(), node_id).values())
+        addresses = list(self._listed().addresses(node_id).values())
         if not addresses:
             return encode(messages.GetNodeAddrsResponse(), Status.NOT_EXIST)
         # The reply has a single address family.
@@ -181,7 +181,7 @@ class CfgEngine(Engine):
         return encode(messages.LocalGetResponse(self.host.node_id))
 
     def _node_status_get(self, connection: CfgConnection, request: messages.NodeStatusRequest) -> bytes | None:
-        if nodes.uses_knet(self.host) and request.nodeid not in self._listed():
+        if nodes.uses_knet(self.host) and request.nodeid not in self._listed().positions:
             return encode(messages.NodeStatusError(), Status.FAILED_OPERATION)
         if request.version != NODE_STATUS_VERSION:
             return encode(messages.NodeStatusError(), Status.NOT_SUPPORTED)
@@ -191,7 +191,7 @@ class CfgEngine(Engine):
                 return encode(nodes.knet_node_status(self.host, self._listed(), request.nodeid, statistics))
             return encode(nodes.udp_node_status(self.host, self._listed(), request.nodeid))
 
-        return self._with_link_states(connection, links_to(request.nodeid), answer)
+        return self._with_link_states(connection, states_of_links_to(request.nodeid), answer)
 
     def _kill_node(self, connection: CfgConnection, request: messages.KillNodeRequest) -> bytes:
         if not nodes.joined(self.host, request.nodeid):

@@ -23,12 +23,26 @@ UDP_OVERHEAD = 90
 
 _NODE_ID_KEY = re.compile(r"nodelist\.node\.(\d+)\.nodeid")
 _LINK_ADDRESS = re.compile(r"r\((\d+)\) ip\(([^)]+)\)")
-
-Positions = Mapping[int, int]
-"""The result of ``positions``."""
+_NO_LINK = LinkStatus()
 
 
-def positions(host: Host) -> dict[int, int]:
+class NodeList:
+    """The nodes and their addresses, as long as no key changes."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self.positions = _positions(host)
+        self._addresses: dict[int, Mapping[int, str]] = {}
+
+    def addresses(self, node_id: int) -> Mapping[int, str]:
+        """Return a node's addresses by link number. An unknown node has none."""
+        found = self._addresses.get(node_id) or _link_addresses(self._host, self.positions.get(node_id), node_id)
+        if found:
+            self._addresses[node_id] = found
+        return found
+
+
+def _positions(host: Host) -> dict[int, int]:
     """Return each node's position in the nodelist, by node id."""
     found = {}
     for name, value in host.keys("nodelist.node."):
@@ -51,11 +65,9 @@ def joined(host: Host, node_id: int) -> bool:
     return text_of(host.key(f"runtime.members.{node_id}.status")) == "joined"
 
 
-def link_addresses(host: Host, listed: Positions, node_id: int) -> dict[int, str]:
-    """Return a node's addresses by link number. An unknown node has none."""
+def _link_addresses(host: Host, position: int | None, node_id: int) -> dict[int, str]:
     resolved = dict(_LINK_ADDRESS.findall(text_of(host.key(f"runtime.members.{node_id}.ip"))))
     found = {int(link): address for link, address in resolved.items() if _is_address(address)}
-    position = listed.get(node_id)
     if position is not None:
         for link in range(LINK_SLOTS):
             name = f"ring{link}_addr"
@@ -65,34 +77,34 @@ def link_addresses(host: Host, listed: Positions, node_id: int) -> dict[int, str
     return dict(sorted(found.items()))
 
 
-def udp_node_status(host: Host, listed: Positions, node_id: int) -> NodeStatus:
+def udp_node_status(host: Host, listed: NodeList, node_id: int) -> NodeStatus:
     """Return a node's status on udp or udpu.
 
     As in Corosync, there is one link, whose ``source`` is the peer's address. A node that is not in the nodelist has no links.
     """
-    if node_id not in listed:
+    if node_id not in listed.positions:
         return NodeStatus(node_id)
     reachable = joined(host, node_id)
     mtu = integer_of(host.key("totem.netmtu"), DEFAULT_NETMTU) - UDP_OVERHEAD
-    link = LinkStatus(True, reachable, False, max(mtu, 0), link_addresses(host, listed, node_id).get(0, ""))
+    link = LinkStatus(True, reachable, False, max(mtu, 0), listed.addresses(node_id).get(0, ""))
     return NodeStatus(node_id, reachable, links=_slots({0: link}))
 
 
-def knet_node_status(host: Host, listed: Positions, node_id: int, statistics: Mapping[str, Value]) -> NodeStatus:
+def knet_node_status(host: Host, listed: NodeList, node_id: int, statistics: Mapping[str, Value]) -> NodeStatus:
     """Return a node's status on knet, with the state of each link to it."""
-    own = link_addresses(host, listed, host.node_id)
+    own = listed.addresses(host.node_id)
     links = {}
-    for number, address in link_addresses(host, listed, node_id).items():
+    for number, address in listed.addresses(node_id).items():
         if number < LINK_SLOTS:
             enabled, connected, mtu = _knet_link(statistics, node_id, number)
             links[number] = LinkStatus(bool(enabled), bool(connected), False, mtu, own.get(number, ""), address)
     return NodeStatus(node_id, joined(host, node_id), links=_slots(links))
 
 
-def knet_link_flags(host: Host, listed: Positions, link: int, statistics: Mapping[str, Value]) -> str:
+def knet_link_flags(host: Host, listed: NodeList, link: int, statistics: Mapping[str, Value]) -> str:
     """Return a link's status as one character per node, in id order: ``n`` for this node, else 1 (enabled) + 2 (connected)."""
     flags = ""
-    for node_id in sorted(listed):
+    for node_id in sorted(listed.positions):
         enabled, connected, _ = _knet_link(statistics, node_id, link)
         flags += "n" if node_id == host.node_id else str(bool(enabled) + 2 * bool(connected))
     return flags
@@ -104,7 +116,7 @@ def _knet_link(statistics: Mapping[str, Value], node_id: int, link: int) -> tupl
 
 
 def _slots(links: Mapping[int, LinkStatus]) -> tuple[LinkStatus, ...]:
-    return tuple(links.get(number, LinkStatus()) for number in range(LINK_SLOTS))
+    return tuple(links.get(number, _NO_LINK) for number in range(LINK_SLOTS))
 
 
 def _is_address(text: str) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from corosyncd.engines.cfg.nodes import link_addresses, positions
+from corosyncd.engines.cfg.nodes import NodeList
 from corosyncd.engines.cpg.connection import CpgConnection
 from corosyncd.engines.cpg.processes import Place
 from corosyncd.engines.cpg.wire import Process
@@ -66,7 +66,7 @@ class Tracer:
 
     def _address(self, node: int) -> str:
         if node not in self._addresses:
-            links = link_addresses(self._host, positions(self._host), node).items()
+            links = NodeList(self._host).addresses(node).items()
             self._addresses[node] = "".join(f"r({link}) ip({address}) " for link, address in links)
         return self._addresses[node]
 

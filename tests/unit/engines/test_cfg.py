@@ -253,6 +253,13 @@ def test_a_node_that_was_never_there_has_its_address_from_the_node_list(node: No
     assert decode(GetNodeAddrsResponse, program.ask(encode(GetNodeAddrsRequest(4)))).as_text() == ("fd00::4",)
 
 
+def test_a_changed_address_is_told(node: Node, program: Program) -> None:
+    for address in ("fd00::4", "fd00::5"):
+        _, change = node.host.map.set("nodelist.node.3.ring0_addr", text(address), client=False)
+        node.engine.keys_changed([change])
+        assert decode(GetNodeAddrsResponse, program.ask(encode(GetNodeAddrsRequest(4)))).as_text() == (address,)
+
+
 def test_the_local_node_is_told(program: Program) -> None:
     assert decode(LocalGetResponse, program.ask(encode(LocalGetRequest()))).nodeid == 1
 

@@ -10,6 +10,7 @@ import pytest
 from corosyncd.executive.actions import Exit, Ready, SpawnEngine, StartRing, StoreExpectedVotes
 from corosyncd.executive.sync import Phase
 from corosyncd.icmap.changes import KeyOperation
+from corosyncd.icmap.link_statistics import links_to, states_of_links_to
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER as BARRIER
 from corosyncd.icmap.rules import writable_by_clients
 from corosyncd.icmap.runtime_keys import RELEASE_KEY
@@ -523,6 +524,15 @@ def test_the_statistics_of_one_nodes_links_need_no_other_engine(prefix, asked):
     node.send(node.engines["cfg"], RequestStatistics(7, prefix))
     cluster.settle()
     assert (len(node.engines["cfg"].received(Statistics)), len(node.engines["cpg"].received(RequestStatistics))) == (1, asked)
+
+
+def test_only_a_request_for_link_states_omits_a_nodes_counters():
+    _, node = idle_node()
+    asked = []
+    node.executive.link_statistics = lambda *arguments: asked.append(arguments) or {}
+    for prefix in (links_to(12), states_of_links_to(12)):
+        node.send(node.engines["cfg"], RequestStatistics(7, prefix))
+    assert asked == [(12, False), (12, True)]
 
 
 def test_the_votes_and_the_operator_s_release_reach_the_ring():
