@@ -11,6 +11,7 @@ from libcmap import Cmap
 
 HELD_COUNT: Final = "stats.totem.quarantined"
 """A statistics key that exists only if the daemon supports quarantine."""
+_ENTRIES: Final = "stats.totem.quarantine."
 UNSTABLE_FAULTS: Final = 2
 _CAUSES: Final = {
     "departed": ("it left without notice (a crash or an outage)", "Check its log, its power and its network."),
@@ -119,9 +120,14 @@ class Quarantine(NamedTuple):
         return f"{remedy} To readmit it now: corosyncctl quarantine release {node}" if self.held else remedy
 
 
+def nodes_with_entries(statistics: Cmap) -> set[int]:
+    """Return the nodes that ``read`` would find. Asking for a missing key would cost the daemon a copy of all statistics."""
+    return {int(entry.key.split(".")[3]) for entry in statistics.iterate(_ENTRIES)}
+
+
 def read(statistics: Cmap, node: int) -> Quarantine | None:
     """Return a node's entry, or None if it has none or the entry expires meanwhile. Raises CorosyncError."""
-    prefix = f"stats.totem.quarantine.{node}."
+    prefix = f"{_ENTRIES}{node}."
     try:
         state, cause = (printable(str(statistics.get(prefix + name))) for name in ("state", "cause"))
         peer, faults, hold, healthy, left, passing = (int(statistics.get(prefix + name)) for name in Quarantine._fields[2:])
