@@ -105,10 +105,11 @@ class DryRun(NamedTuple):
         )
 
 
-def predict(loaded: Outcome, *, try_ports: bool = True) -> DryRun:
+def predict(loaded: Outcome, *, try_ports: bool = True, count_votes: bool = True) -> DryRun:
     """Compare a loaded configuration with the running daemon. Raises CorosyncError.
 
     ``try_ports`` binds the ports of new links for a moment, which could make a concurrent reload fail.
+    Without ``count_votes``, the consequences omit the quorum, which takes a snapshot of the cluster.
     """
     with Cmap() as cmap, Cfg() as cfg:
         current = {
@@ -131,7 +132,7 @@ def predict(loaded: Outcome, *, try_ports: bool = True) -> DryRun:
     return DryRun(
         at_once=(*live, *_key_change(loaded)),
         after_restart=tuple(_compare("", now, then)),
-        consequences=(*_timeouts(current, loaded), *_votes(current, after, nodes, loaded)),
+        consequences=(*_timeouts(current, loaded), *(_votes(current, after, nodes, loaded) if count_votes else ())),
         warnings=(*map(str, warnings), *hazards),
         all_stopped=tuple(needing_all_stopped(changes.after_restart, _texts(wanted))),
     )

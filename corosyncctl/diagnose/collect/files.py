@@ -42,7 +42,7 @@ def files_of(loaded: Outcome, snapshot: Snapshot | None) -> Files | None:
         return Files(errors) if errors else None
     if snapshot is None:
         return Files()
-    plan = predict(loaded, try_ports=False)
+    plan = predict(loaded, try_ports=False, count_votes=False)
     key = all(change.name != KEY for change in plan.at_once) if snapshot.corosyncd and loaded.knet_key else None
     # This warning means that a file in uidgid.d is unreadable.
     unread = any("not readable by this user" in str(each) for each in loaded.warnings)
