@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import struct
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from enum import IntEnum
 from itertools import compress
 from typing import Any, Final, NamedTuple
@@ -72,6 +72,9 @@ class Operation(IntEnum):
     """Another command, which is applied only if the owner's request holds its lock."""
 
 
+_GUARDED: Final = _ESCAPE + bytes([Operation.GUARDED])
+
+
 class Entry(NamedTuple):
     """A key's value, with the revision and the owner of its last write."""
 
@@ -130,6 +133,14 @@ def written_key(command: bytes, result: bytes) -> tuple[str, bool] | None:
     if result != SUCCEEDED and (result or has_revision or expected_length != _ANY):
         return None
     return command[_COMMAND.size : _COMMAND.size + key_length].decode(), has_owner and value_length != _ABSENT
+
+
+def guarding_numbers(command: bytes) -> Iterator[int]:
+    """Yield the numbers of the lock requests that guard a command."""
+    start = 0
+    while command.startswith(_GUARDED, start) and len(command) >= start + len(_ESCAPE) + _EXTENDED.size:
+        yield _EXTENDED.unpack_from(command, start + len(_ESCAPE))[3]
+        start += len(_ESCAPE) + _EXTENDED.size
 
 
 def encode_key(key: str) -> bytes:

@@ -13,7 +13,7 @@ from itertools import count
 from typing import Final
 
 from coroipc.errors import BadHandle, CorosyncError, QueueFull
-from libcpg.replication.dictionary_state import DictionaryState, Operation, extended_command
+from libcpg.replication.dictionary_state import DictionaryState, Operation, extended_command, guarding_numbers
 from libcpg.replication.errors import StateLost
 from libcpg.replication.lease import Lease
 from libcpg.replication.lease_record import LeaseRecord
@@ -144,13 +144,20 @@ class LockRequests:
         for request in requests:
             if request.token or request.ended:
                 self._follow(replica, request)
-        for number in numbers if replica.status.state is State.READY else ():
-            is_wanted = number in self._wanted or number in (self._record.wanted, self._record.in_force)
-            if not is_wanted and number in self._state.locks.requests.get(replica.owner, ()):
-                self._submit(replica, Operation.RELEASE, number)
+        applied, records = self._state.locks.requests.get(replica.owner, ()), (self._record.wanted, self._record.in_force)
+        unwanted = [number for number in numbers if number in applied and number not in self._wanted and number not in records]
+        if unwanted and replica.status.state is State.READY:
+            self._release(replica, unwanted)
         for request in requests:
             if not request.token and not request.ended:
                 self._follow(replica, request)
+
+    def _release(self, replica: LocalReplica, numbers: list[int]) -> None:
+        """A release must not overtake the writes that its lock guards, or they would fail although it was never lost."""
+        queued = enumerate(replica.queued_commands(), 1)
+        last_writes = {number: place for place, command in queued for number in guarding_numbers(command)}
+        for number in numbers:
+            self._submit(replica, Operation.RELEASE, number, behind=last_writes.get(number, 0))
 
     def _follow(self, replica: LocalReplica, request: Request) -> None:
         state = replica.status.state
@@ -227,6 +234,7 @@ class LockRequests:
         number: int,
         name: str = "",
         then: Callable[[bytes], object] | None = None,
+        behind: int = 0,
     ) -> bool:
         def done(outcome: Outcome) -> None:
             self._due.append(number)
@@ -234,9 +242,7 @@ class LockRequests:
                 then(outcome)
 
         command = extended_command(operation, replica.owner, number, self._state.token_epoch(replica.status.epoch), name.encode())
-        # A release must not overtake the writes that its lock guards, or they would fail although it was never lost.
-        guard = extended_command(Operation.GUARDED, replica.owner, number, 0, b"") if operation is Operation.RELEASE else b""
-        return replica.submit((operation, number), command, done, after=guard)
+        return replica.submit((operation, number), command, done, behind)
 
 
 def _notify(request: Request) -> None:

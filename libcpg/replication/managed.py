@@ -41,7 +41,7 @@ class LocalReplica:
             self.leads_since = now if status.is_leader else math.inf
         self.now, self.status, self.history = now, status, history
 
-    def submit(self, key: object, command: bytes, done: Callable[[Outcome], object], after: bytes = b"") -> bool:
+    def submit(self, key: object, command: bytes, done: Callable[[Outcome], object], behind: int = 0) -> bool:
         """Queue a command with ``add_internal``, and return True, unless one with the same ``key`` awaits its outcome."""
 
         def finish(outcome: Outcome) -> None:
@@ -51,8 +51,12 @@ class LocalReplica:
         if key in self._in_flight:
             return False
         self._in_flight.add(key)
-        self._submissions.add_internal(Internal(command, finish, self.now + self.peers.failure_timeout), after)
+        self._submissions.add_internal(Internal(command, finish, self.now + self.peers.failure_timeout), behind)
         return True
+
+    def queued_commands(self) -> Iterator[bytes]:
+        """Yield the application's commands that have not been sent yet."""
+        return self._submissions.ordinary_commands()
 
     def just_confirmed(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield this replica's commands whose results are about to be reported, each with its result."""

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Callable
-from itertools import compress, count
+from collections.abc import Callable, Iterator
+from itertools import compress, count, repeat
 from typing import Final
 
 from coroipc.errors import CorosyncError, InvalidParameter, QueueFull, TooBig
@@ -71,6 +71,8 @@ class Submissions:
         """A lower bound on the deadlines of all submissions."""
         self.finished: deque[tuple[Submission, Outcome]] = deque()
         self._queue: deque[Submission] = deque()
+        self._internal: tuple[int, int] | None = None
+        """The number of queued internal commands, and the index after the last, if nothing has left the queue since."""
         self._queued_bytes = 0
 
     @property
@@ -87,17 +89,25 @@ class Submissions:
         if submission.deadline < self.expiry:
             self.expiry = submission.deadline
 
-    def add_internal(self, submission: Internal, after: bytes = b"") -> None:
-        """Queue an internal command after other internal commands and those that contain ``after``, but ahead of the rest."""
-        earlier = (isinstance(each, Internal) or (after and after in each.command) for each in self._queue)
-        place = max(compress(count(1), earlier), default=0)
+    def ordinary_commands(self) -> Iterator[bytes]:
+        """Yield the queued commands that are not internal."""
+        return (each.command for each in self._queue if not isinstance(each, Internal))
+
+    def add_internal(self, submission: Internal, behind: int = 0) -> None:
+        """Queue an internal command after the others, and after that many ``ordinary_commands``, but ahead of the rest."""
+        if self._internal is None:
+            places = list(compress(count(1), map(isinstance, self._queue, repeat(Internal))))
+            self._internal = len(places), max(places, default=0)
+        internal, end = self._internal
+        place = max(end, internal + behind)
         self._queue.insert(place, submission)
+        self._internal = internal + 1, place + 1
         self._queued_bytes += len(submission.command)
         self.expiry = min(self.expiry, submission.deadline)
 
     def start_batch(self, size_limit: int) -> bool:
         """Move queued commands into a new batch, and return whether there were any."""
-        queue, size = self._queue, 0
+        queue, size, self._internal = self._queue, 0, None
         while queue and (not self.batch or size + len(queue[0].command) <= size_limit):
             submission = queue.popleft()
             self._queued_bytes -= len(submission.command)
@@ -128,7 +138,7 @@ class Submissions:
     def fail_queue(self, error: Callable[[], CorosyncError]) -> None:
         self.finished.extend((submission, error()) for submission in self._queue)
         self._queue.clear()
-        self._queued_bytes = 0
+        self._queued_bytes, self._internal = 0, None
 
     def expire(self, now: float, reason: str) -> None:
         """Fail the submissions whose deadline has passed, and forget cancelled ones."""
@@ -147,6 +157,7 @@ class Submissions:
     def drop_cancelled(self) -> None:
         """Free the places of cancelled submissions. Without a majority, nothing else would if they have no deadline."""
         self._queue = deque(each for each in self._queue if each.done is not None)
+        self._internal = None
         self._queued_bytes = sum(len(submission.command) for submission in self._queue)
 
     def report(self) -> None:

@@ -1,6 +1,5 @@
 """The dictionary's indexes change no result, and keep a call's work from growing with what is stored."""
 
-import sys
 import tracemalloc
 from importlib import import_module
 from random import Random
@@ -12,6 +11,7 @@ from libcpg.replication.dictionary_state import DictionaryState, Operation, exte
 from libcpg.replication.log import COVER_ENTRIES, Log
 from libcpg.replication.wire import ENTRY, pack_list
 from tests.simulation.replication.previous import previous
+from tests.support.work import lines_run
 
 OWNERS = ((1, 1 << 63), (2, 5))
 UPGRADE = extended_command(Operation.UPGRADE, (0, 0), 1, 0, b"")
@@ -88,23 +88,6 @@ def test_ended_watches_leave_nothing_in_the_index():
         Watch(state, str(number))
     kept = Watch(state, "kept")
     assert (state.watches._shortest, len(state.watches._changed), kept.initial) == (["kept"], 0, {})
-
-
-def lines_run(function):
-    """Count the Python lines that a call executes. Unlike a time, that does not depend on the host's load."""
-
-    def trace(frame, event, argument):
-        nonlocal lines
-        lines += event == "line"
-        return trace
-
-    lines, before = 0, sys.gettrace()
-    sys.settrace(trace)
-    try:
-        function()
-    finally:
-        sys.settrace(before)
-    return lines
 
 
 def filled(keys):
