@@ -21,7 +21,7 @@ from corosyncd.config.resolver import is_numeric
 from corosyncd.config.schema import setting_of
 from corosyncd.config.setting import OnReload
 from corosyncd.engines.votequorum import configuration as votes
-from corosyncd.executive.reload_plan import Links, plan, refusals, transport_of
+from corosyncd.executive.reload_plan import Links, compared_keys, plan, refusals, transport_of
 from corosyncd.icmap.runtime_keys import RESOLVED
 from corosyncd.icmap.values import Value, integer_of, text_of
 from corosyncd.totem.config import derive
@@ -37,7 +37,7 @@ SECRET: Final = "totem.key"
 DETECTION_TIME: Final = "a lost host is found"
 """The name of the ``Change`` for the failure detection time. Scripts match it in the JSON output."""
 PREDICT_SECONDS: Final = 30.0
-"""The time limit for reading the whole map, which takes about a thousand requests."""
+"""The time limit for reading the map, which takes about a thousand requests on Corosync."""
 _NODE: Final = "nodelist.node."
 
 
@@ -111,10 +111,11 @@ def predict(loaded: Outcome, *, try_ports: bool = True, count_votes: bool = True
     ``try_ports`` binds the ports of new links for a moment, which could make a concurrent reload fail.
     Without ``count_votes``, the consequences omit the quorum, which takes a snapshot of the cluster.
     """
+    wanted = dict(loaded.keys)
     with Cmap() as cmap, Cfg() as cfg:
         current = {
             key: Value(value.kind, pack_value(value.value, value.kind) + b"\0" * (value.kind == ValueType.STRING))
-            for key, value in cmap.items()
+            for key, value in compared_keys(cmap.items, wanted).items()
             if key != SECRET
         }
         nodes = configured_nodes(cmap)
@@ -123,7 +124,6 @@ def predict(loaded: Outcome, *, try_ports: bool = True, count_votes: bool = True
         if refused := refusals(loaded, current, known, members) or list(_occupied_ports(loaded, known) if try_ports else ()):
             return DryRun(refused=tuple(refused))
         hazards = list(_hazards(cfg, loaded, members))
-    wanted = dict(loaded.keys)
     changes = plan(current, wanted)
     after = changes.applied_to(current)
     now, then = ({key: text for key, text in _texts(keys).items() if key in changes.after_restart} for keys in (current, wanted))

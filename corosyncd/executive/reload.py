@@ -13,7 +13,7 @@ from coroipc.layouts import layout
 from corosyncd.engines.cfg.wire import SERVICE_ID, Function, Reload
 from corosyncd.executive.config_map_owner import ConfigMapOwner
 from corosyncd.executive.engine_state import EngineState, Phase
-from corosyncd.executive.reload_plan import plan
+from corosyncd.executive.reload_plan import compared_keys, plan
 from corosyncd.executive.state import ExecutiveState
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, int32, text
@@ -96,7 +96,8 @@ class Reloads:
 
     def apply(self, wanted: Sequence[tuple[str, Value]]) -> None:
         """Update the map to match the new file."""
-        changes = plan(dict(self._keys.config_map.items()), dict(wanted))
+        keys = dict(wanted)
+        changes = plan(compared_keys(self._keys.config_map.items, keys), keys)
         for name in changes.after_restart:
             self._state.logger.notice("setting_needs_restart", key=name)
         self._state.logger.notice("config_reloaded", changes=changes.summary())

@@ -7,8 +7,8 @@ Source: docs/protocol/configuration.md §15. Unlike upstream, a refused file cha
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping
-from typing import Final, NamedTuple
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from typing import Final, NamedTuple, TypeVar
 
 from corosyncd.config.problems import Outcome
 from corosyncd.config.schema import DEFAULT_PORT, setting_of
@@ -33,6 +33,7 @@ _RESOURCE_DEFAULTS: Final = {
 _ADDRESS: Final = re.compile(r"nodelist\.node\.\d+\.ring(\d)_addr")
 _PORT: Final = re.compile(r"totem\.interface\.(\d)\.mcastport")
 
+V = TypeVar("V")
 Links = Mapping[int, Mapping[int, str]]
 """Numeric addresses by node id and link number."""
 
@@ -64,6 +65,15 @@ class Plan(NamedTuple):
             listed += 1
         more = len(entries) - listed
         return ", ".join([*entries[:listed], *([f"and {more} more"] if more else [])])
+
+
+def compared_keys(items: Callable[[str], Iterable[tuple[str, V]]], wanted: Iterable[str]) -> dict[str, V]:
+    """Read the part of the running map that a reload to the ``wanted`` keys depends on. ``items`` lists a prefix.
+
+    Applications can add tens of thousands of other keys.
+    """
+    sections = {"".join(name.partition(".")[:2]) for name in (*PRUNED, "resources.", "runtime.", *wanted)}
+    return {name: value for section in sorted(sections) for name, value in items(section)}
 
 
 def plan(current: Mapping[str, Value], wanted: Mapping[str, Value]) -> Plan:

@@ -7,8 +7,12 @@ from contextlib import suppress
 import pytest
 
 from coroipc.errors import NotExist
-from corosyncctl.cluster.snapshot import Reader
+from corosyncctl.cluster.reload_preview import DryRun, predict
+from corosyncctl.cluster.snapshot import Reader, take
+from corosyncctl.diagnose.collect.files import host_facts
+from corosyncd.config.load import load
 from corosyncd.icmap.config_map import MAXIMUM_NAME_LENGTH, MAXIMUM_VALUE_LENGTH
+from corosyncd.icmap.runtime_keys import FILE_KEY
 from libcmap import AsyncCmap, Cmap, Map, ValueType
 from libcmap.messages import BATCH_BYTES, ROW
 
@@ -93,6 +97,16 @@ def test_unchanged_keys_are_listed_once_while_another_client_changes_the_rest(no
                 cmap.delete(keys[-2 * len(listed) % len(keys) | 1])
             cmap.set(f"lab.-{len(listed)}", 1)
     assert (listed == sorted(set(listed)), set(keys[::2]) - set(listed), set(listed) - set(keys)) == (True, set(), set())
+
+
+def test_prediction_of_a_reload_skips_the_keys_of_applications(node, cmap, monkeypatch):
+    monkeypatch.setenv("COROSYNC_INSTANCE", node.instance)
+    fill(cmap, [1])
+    listed, items = [], Cmap.items
+    monkeypatch.setattr(Cmap, "items", lambda *arguments: (listed.append(each[0]) or each for each in items(*arguments)))
+    loaded = load(str(cmap.get(FILE_KEY)), hint="1", host=host_facts(take()))
+    assert predict(loaded) == DryRun()
+    assert {key.partition(".")[0] for key in listed} & {"lab", "totem"} == {"totem"}
 
 
 def test_snapshot_asks_for_no_missing_statistic(node, monkeypatch):

@@ -17,7 +17,7 @@ from corosyncd.config.totem_keys import totem_settings
 from corosyncd.daemon.runtime.transports import TransportControl, announce_links, set_socket_options
 from corosyncd.executive.executive import SETTINGS, Executive
 from corosyncd.executive.node_list_change import NodeListChange
-from corosyncd.executive.reload_plan import plan, refusals
+from corosyncd.executive.reload_plan import compared_keys, plan, refusals
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, text, text_of
 from corosyncd.knet.key import erase
@@ -141,7 +141,8 @@ class Reload:
         self.control.set_links(outcome)
         self.node_list.admit(outcome.addresses, now)
         self.outcome = outcome
-        self.apply_settings(list(self.executive.keys.config_map.items()))  # Clients may have overridden the file's values.
+        running = self.executive.keys.config_map  # Clients may have overridden the file's values.
+        self.apply_settings([item for prefix in SETTINGS for item in running.items(prefix)])
 
     def publish(self) -> None:
         """Update ``runtime.config.`` and the members' addresses from the running ring and transport."""
@@ -158,7 +159,7 @@ class Reload:
                 self.log.logger.warning("config_warning", subsystem="CFG", reason="the reload is waiting for name lookups")
                 return None
             try:
-                current = dict(self.executive.keys.config_map.items())
+                current = compared_keys(self.executive.keys.config_map.items, dict(outcome.keys))
                 if problems := refusals(outcome, current, self.outcome.links, self.ring.members):
                     return problems
                 prepared = self._prepare(outcome, current)
