@@ -33,6 +33,7 @@ from corosyncctl.diagnose.collect.observe import thoroughly
 from corosyncctl.diagnose.collect.unit_settings import UnitSetting, first_enabled
 from corosyncctl.diagnose.model.case import Case, Network, Peer
 from corosyncctl.diagnose.model.findings import Finding
+from corosyncctl.diagnose.privacy import MAP_PREFIXES
 from corosyncctl.guard.facts import Dependents
 from corosyncctl.host import dependents
 from corosyncctl.tool import printable
@@ -219,7 +220,7 @@ def _without_file(case: Case, running: Mapping[str, Plain]) -> dict[str, Any]:
 def _from_maps() -> dict[str, Any]:
     with Cmap() as cmap, Cmap(Map.STATS) as statistics:
         return {
-            "running": {key: value.value for key, value in cmap.items()},
+            "running": {key: value.value for prefix in sorted(MAP_PREFIXES) for key, value in cmap.items(prefix)},
             "statistics": {key: value.value for prefix in _COUNTERS for key, value in statistics.items(prefix)},
             "confinement": tuple(confinement(statistics)),
         }
