@@ -1,4 +1,4 @@
-/* calls CALL SECONDS: repeats one client call, and prints how often as JSON.
+/* calls CALL SECONDS: repeats one client call, and prints how often, and its own CPU time, as JSON.
  * calls populate CLIENTS KEYS: sets KEYS keys, and keeps CLIENTS cpg clients, each in its own group, for ten minutes. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -45,14 +45,17 @@ static void await_change(cpg_handle_t handle)
 	}
 }
 
-static void list(cmap_handle_t handle, const char *prefix)
+static void list(cmap_handle_t handle, const char *prefix, int with_values)
 {
 	cmap_iter_handle_t iteration;
-	char key[CMAP_KEYNAME_MAXLEN + 1];
+	char key[CMAP_KEYNAME_MAXLEN + 1], value[256];
 	size_t size;
 	cmap_value_types_t type;
 	CHECKED(cmap_iter_init(handle, prefix, &iteration));
 	while (cmap_iter_next(handle, iteration, key, &size, &type) == CS_OK) {
+		if (with_values && size <= sizeof(value)) {
+			CHECKED(cmap_get(handle, key, value, &size, &type));
+		}
 	}
 	CHECKED(cmap_iter_finalize(handle, iteration));
 }
@@ -76,7 +79,9 @@ static void call(const char *name)
 	} else if (!strcmp(name, "set")) {
 		CHECKED(cmap_set_uint32(map, "bench.changing", ++number));
 	} else if (!strcmp(name, "list")) {
-		list(map, "runtime.config.");
+		list(map, "runtime.config.", 0);
+	} else if (!strcmp(name, "items")) {
+		list(map, "bench.key", 1);
 	} else if (!strcmp(name, "counter")) {
 		read_counter("stats.srp.orf_token_rx");
 	} else if (!strcmp(name, "quorate")) {
@@ -87,6 +92,10 @@ static void call(const char *name)
 	} else if (!strcmp(name, "node-status")) {
 		struct corosync_cfg_node_status_v1 status;
 		CHECKED(corosync_cfg_node_status_get(cfg, 2, CFG_NODE_STATUS_V1, &status));
+	} else if (!strcmp(name, "every-node-status")) {
+		struct corosync_cfg_node_status_v1 status;
+		for (int node = 1; corosync_cfg_node_status_get(cfg, node, CFG_NODE_STATUS_V1, &status) == CS_OK; node++) {
+		}
 	} else if (!strcmp(name, "addresses")) {
 		corosync_cfg_node_address_t addresses[8];
 		CHECKED(corosync_cfg_get_node_addrs(cfg, 1, 8, &count, addresses));
@@ -101,8 +110,6 @@ static void call(const char *name)
 		CHECKED(cpg_join(handle, &own_group));
 		await_change(handle);
 		cpg_finalize(handle);
-	} else if (!strcmp(name, "cfgtool")) {
-		CHECKED(system("/usr/sbin/corosync-cfgtool -s | grep -q 'LINK ID'") ? CS_ERR_LIBRARY : CS_OK);
 	} else {
 		printf("unknown call %s\n", name);
 		exit(2);
@@ -157,10 +164,11 @@ int main(int argc, char **argv)
 	fflush(stdout);
 	getchar();
 	long calls = 0;
+	clock_t began = clock();
 	for (double end = now() + atof(argv[2]); now() < end; calls++) {
 		call(argv[1]);
 	}
-	printf("{\"calls\": %ld}\n", calls);
+	printf("{\"calls\": %ld, \"cpu\": %f}\n", calls, (double)(clock() - began) / CLOCKS_PER_SEC);
 	fflush(stdout);
 	getchar();
 	return 0;

@@ -1,6 +1,6 @@
 """The daemon's CPU time per client call, and how it grows with the cluster: ``python -m bench.calls``.
 
-One node runs, and the others are only configured. A call's answer has the same size in both clusters, except for cfgtool's.
+One node runs, and the others are only configured. A call's answer has the same size in both clusters.
 The daemon's background work during the calls is included.
 """
 
@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import argparse
 import json
-import statistics
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -18,6 +18,7 @@ from typing import Final
 from bench import command_line
 from bench.monitoring import list_absent_nodes
 from bench.programs import BenchError, Client, compile_program
+from bench.sizes.table import medians
 from bench.usage import exact_processor_time
 from corosynclab import DEADLINE, Lab, Node
 from corosynclab.lab import ENCRYPTED_KNET
@@ -40,7 +41,10 @@ CALLS: Final = {
 NODES, CLIENTS, KEYS = 6, 20, 200
 """The small cluster. Each client is in a group of its own."""
 GROWTH: Final = 10
-CFGTOOL_NODES: Final = (8, 16, 32, 64)
+
+
+def compile_calls(folder: Path) -> Path:
+    return compile_program(folder, "calls", "-lcpg", "-lcmap", "-lcfg", "-lquorum", "-lvotequorum")
 
 
 @contextmanager
@@ -53,8 +57,8 @@ def running(program: Path, packages: Path | None, nodes: int, clients: int = 0, 
         yield lab[1]
 
 
-def cost(node: Node, program: Path, call: str, seconds: float) -> float:
-    """Return the daemon's CPU seconds per call. Raises BenchError."""
+def cost(node: Node, program: Path, call: str, seconds: float, *, with_client: bool = False) -> float:
+    """Return the CPU seconds per call of the daemon, and optionally of the client. Raises BenchError."""
     pids = list(node.processes())
     client = node.popen(program, call, str(seconds))
     assert client.stdin is not None
@@ -68,17 +72,12 @@ def cost(node: Node, program: Path, call: str, seconds: float) -> float:
     client.communicate(timeout=DEADLINE)
     if client.returncode:
         raise BenchError(f"{call} on {'Corosync' if node.upstream else 'corosyncd'}: {''.join(lines)}")
-    return used / int(json.loads(lines[1])["calls"])
-
-
-def medians(nodes: Sequence[Node], program: Path, call: str, options: argparse.Namespace) -> list[float]:
-    """Measure the nodes in turn."""
-    runs = [[cost(node, program, call, options.seconds) for node in nodes] for _ in range(options.repeats)]
-    return [statistics.median(each) for each in zip(*runs, strict=True)]
+    report = json.loads(lines[1])
+    return (used + with_client * float(report["cpu"])) / int(report["calls"])
 
 
 def main() -> None:
-    """Print two tables."""
+    """Print a table."""
     parser = argparse.ArgumentParser(prog="bench.calls", description=(__doc__ or "").splitlines()[0])
     command_line.add_comparison_options(parser)
     parser.add_argument("--seconds", type=command_line.seconds, default=0.2, help="of each run (0.2)")
@@ -86,20 +85,16 @@ def main() -> None:
     command_line.require_lab()
     sides = (options.compiled or PACKAGES, None)
     with TemporaryDirectory() as folder:
-        program = compile_program(Path(folder), "calls", "-lcpg", "-lcmap", "-lcfg", "-lquorum", "-lvotequorum")
+        program = compile_calls(Path(folder))
         print(f"| Call | corosyncd, µs | at {GROWTH} times the size | Corosync, µs | at {GROWTH} times the size |")
         print("|---|--:|--:|--:|--:|")
         with ExitStack() as stack:
             sizes = [(NODES * factor, CLIENTS * factor, KEYS * factor) for factor in (1, GROWTH)]
             nodes = [stack.enter_context(running(program, side, *size)) for side in sides for size in sizes]
             for call, label in CALLS.items():
-                cells = " | ".join(f"{each * 1e6:,.0f}" for each in medians(nodes, program, call, options))
+                costs = medians(options.repeats, [partial(cost, node, program, call, options.seconds) for node in nodes])
+                cells = " | ".join(f"{each * 1e6:,.0f}" for each in costs)
                 print(f"| {label} | {cells} |", flush=True)
-        print("\n| `corosync-cfgtool -s`, nodes | corosyncd, ms | Corosync, ms | Ratio |\n|--:|--:|--:|--:|")
-        for count in CFGTOOL_NODES:
-            with running(program, sides[0], count) as ours, running(program, None, count) as theirs:
-                own, upstream = medians([ours, theirs], program, "cfgtool", options)
-            print(f"| {count} | {own * 1000:.1f} | {upstream * 1000:.1f} | {own / upstream:.1f} |", flush=True)
 
 
 if __name__ == "__main__":

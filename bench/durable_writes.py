@@ -8,67 +8,35 @@ the client does not limit it.
 from __future__ import annotations
 
 import argparse
-import json
 import statistics
 import subprocess
-import urllib.request
-from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
 
-from bench import command_line
+from bench import command_line, etcd
 from bench.programs import require_programs
 from bench.replication import NODES, VALUE, WINDOW, measure_dictionary
-from corosynclab import Lab, wait_until
-from corosynclab.loopback import free_port
+from corosynclab import Lab
 from corosynclab.node import PACKAGES
-
-_DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-
-
-def status(url: str) -> dict[str, Any]:
-    """Return a member's status; empty if it does not answer yet."""
-    with suppress(OSError), _DIRECT.open(f"{url}/v3/maintenance/status", b"{}", timeout=5) as reply:
-        return dict(json.load(reply))
-    return {}
 
 
 def load(url: str, folder: Path, window: int, seconds: float) -> list[int]:
     """Keep ``window`` puts in flight. Return the latency of each in microseconds."""
-    key, log = b"key 1", folder / f"requests-{window}"
-    message = b"\x0a%c%b\x12%c%b" % (len(key), key, len(VALUE), VALUE)  # etcdserverpb.PutRequest
-    (folder / "body").write_bytes(b"\0" + len(message).to_bytes(4) + message)
-    before = int(status(url)["header"]["revision"])
-    options = [f"--duration={round(seconds * 1000)}ms", f"--max-concurrent-streams={window}", f"--data={folder}/body"]
-    headers = ["--header=content-type: application/grpc", "--header=te: trailers"]
-    subprocess.run(
-        ["h2load", *options, *headers, f"--log-file={log}", f"{url}/etcdserverpb.KV/Put"], check=True, capture_output=True
-    )
+    log, before = folder / f"requests-{window}", int(etcd.status(url)["header"]["revision"])
+    options = [f"--duration={round(seconds * 1000)}ms", f"--max-concurrent-streams={window}", f"--log-file={log}"]
+    command = etcd.h2load(url, "KV/Put", [etcd.message(b"key 1", VALUE)], folder, *options)
+    subprocess.run(command, check=True, capture_output=True)
     latencies = [int(line.split()[2]) for line in log.read_text().splitlines()]
-    if not latencies or int(status(url)["header"]["revision"]) - before < len(latencies):
+    if not latencies or int(etcd.status(url)["header"]["revision"]) - before < len(latencies):
         raise RuntimeError("etcd has not stored every put")
     return latencies
 
 
 def measure_etcd(at_leader: bool, seconds: float, folder: Path) -> tuple[float, ...]:
     """Return the median latency of a single write in ms, and the writes per second."""
-    port = free_port(["127.0.0.1"])[0]
-    clients, peers = ({node: f"http://127.0.0.1:{port + offset + node}" for node in NODES} for offset in (0, len(NODES)))
-    cluster = ",".join(f"{node}={url}" for node, url in peers.items())
-    with ExitStack() as stack:
-        for node in NODES:
-            command = [
-                *("etcd", f"--name={node}", f"--data-dir={folder}/{node}", f"--initial-cluster={cluster}"),
-                *(f"--listen-client-urls={clients[node]}", f"--advertise-client-urls={clients[node]}"),
-                *(f"--listen-peer-urls={peers[node]}", f"--initial-advertise-peer-urls={peers[node]}"),
-            ]
-            member = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-            stack.callback(member.kill)
-        wait_until(lambda: all(status(url).get("leader") for url in clients.values()), "a leader of etcd")
-        leads = {url: (found := status(url))["leader"] == found["header"]["member_id"] for url in clients.values()}
-        url = next(url for url in leads if leads[url] == at_leader)
+    with etcd.members(len(NODES), folder) as members:
+        url = next(url for url in members if etcd.leads(url) == at_leader)
         return statistics.median(load(url, folder, 1, seconds / 3)) / 1000, len(load(url, folder, WINDOW, seconds)) / seconds
 
 

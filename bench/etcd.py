@@ -1,0 +1,88 @@
+"""Runs etcd on the loopback interface, as a peer for the replicated dictionary.
+
+Loads come from h2load, which speaks gRPC from C. Single requests go through etcd's JSON gateway, which is several times as slow.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import urllib.request
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from corosynclab import wait_until
+from corosynclab.loopback import free_port
+
+_DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+def post(url: str, path: str, request: object, timeout: float = 60) -> dict[str, Any]:
+    """Call the JSON gateway. Raises OSError."""
+    with _DIRECT.open(f"{url}/v3/{path}", json.dumps(request).encode(), timeout) as reply:
+        return dict(json.load(reply))
+
+
+def status(url: str) -> dict[str, Any]:
+    """Return a member's status; empty if it does not answer yet."""
+    with suppress(OSError):
+        return post(url, "maintenance/status", {}, 5)
+    return {}
+
+
+def metric(url: str, name: str) -> float:
+    """Return one of a member's Prometheus metrics, with any labels in ``name``."""
+    with _DIRECT.open(f"{url}/metrics", timeout=60) as reply:
+        return float(reply.read().decode().partition(f"\n{name} ")[2].split()[0])
+
+
+def field(number: int, value: bytes | int) -> bytes:
+    """Encode a field of a protobuf message."""
+    if isinstance(value, int):
+        return _varint(number << 3) + _varint(value)
+    return _varint(number << 3 | 2) + _varint(len(value)) + value
+
+
+def message(*values: bytes | int) -> bytes:
+    """Encode a message whose fields are numbered from 1."""
+    return b"".join(field(number, value) for number, value in enumerate(values, 1))
+
+
+def _varint(number: int) -> bytes:
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + _varint(number >> 7)
+
+
+def leads(url: str) -> bool:
+    found = status(url)
+    return bool(found["leader"] == found["header"]["member_id"])
+
+
+def h2load(url: str, method: str, messages: Iterable[bytes], folder: Path, *options: str) -> list[str]:
+    """Return a command that calls a gRPC method, and sends these messages in each call."""
+    body = folder / "body"
+    body.write_bytes(b"".join(b"\0" + len(each).to_bytes(4) + each for each in messages))
+    headers = ["--header=content-type: application/grpc", "--header=te: trailers"]
+    return ["h2load", *options, f"--data={body}", *headers, f"{url}/etcdserverpb.{method}"]
+
+
+@contextmanager
+def members(count: int, folder: Path, *options: str) -> Iterator[dict[str, int]]:
+    """Run a cluster. Yield each member's URL with its pid, once there is a leader."""
+    port = free_port(["127.0.0.1"])[0]
+    clients, peers = ([f"http://127.0.0.1:{port + offset + node}" for node in range(1, count + 1)] for offset in (0, count))
+    cluster = ",".join(f"{node}={url}" for node, url in enumerate(peers))
+    with ExitStack() as stack:
+        pids = {}
+        for node, (client, peer) in enumerate(zip(clients, peers, strict=True)):
+            command = [
+                *("etcd", f"--name={node}", f"--data-dir={folder}/{node}", f"--initial-cluster={cluster}", *options),
+                *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
+                *(f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"),
+            ]
+            member = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+            stack.callback(member.kill)
+            pids[client] = member.pid
+        wait_until(lambda: all(status(url).get("leader") for url in clients), "a leader of etcd")
+        yield pids
