@@ -81,8 +81,12 @@ def _from(entries: deque[bytes], start: int) -> Iterable[bytes]:
     return list(islice(reversed(entries), count))[::-1] if count < start else islice(entries, start, None)
 
 
-def _with_head(head: bytes, body: BytesIO) -> bytes:
-    """Return ``head`` and then ``body``, which is moved in place. Joining them would need the memory for a second copy."""
+def _snapshot_after(head: bytes, machine: StateMachine) -> bytes:
+    """Return ``head`` and then the machine's snapshot, which is moved in place. Joining them would need a second copy."""
+    if (state := machine.snapshot()) is None:
+        raise TypeError("snapshot() must return bytes, got None")
+    body = BytesIO(state)
+    del state  # BytesIO copies only a buffer that is shared.
     size = body.seek(0, SEEK_END)
     body.write(head)
     with body.getbuffer() as view:
@@ -204,7 +208,7 @@ class Log:
             + self._snapshot_marks(with_window)
             + [_STRICT] * self.is_strict_service
         )
-        return _with_head(_SNAPSHOT.pack(self.full_digests.latest, len(sessions)) + sessions, BytesIO(self._machine.snapshot()))
+        return _snapshot_after(_SNAPSHOT.pack(self.full_digests.latest, len(sessions)) + sessions, self._machine)
 
     def restore(self, index: int, snapshot: bytearray, digests: Sequence[int] = ()) -> None:
         """Replace everything with a snapshot taken at ``index``. Empties ``snapshot``, to halve the peak memory."""

@@ -105,7 +105,9 @@ class SortedItems(Mapping[str, bytes]):
             page.revisions = array("Q", [revision]) * len(page.keys)
 
     def with_prefix(self, prefix: str) -> dict[str, bytes]:
-        """Return a copy of the items whose keys start with ``prefix``."""
+        """Return a copy of the items whose keys start with ``prefix``. Raises TypeError."""
+        if not isinstance(prefix, str):
+            raise TypeError(f"expected a prefix as str, got {type(prefix).__name__}")
         (first, start), _, _ = self.find(prefix)
         found: dict[str, bytes] = {}
         for number in range(first, len(self.pages)):

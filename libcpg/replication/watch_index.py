@@ -85,7 +85,8 @@ class WatchIndex(dict[ref[Any], object]):
             if prefix == level[index - 1]:
                 return level, index - 1
             level = level[index - 1].longer
-        node, end = _Prefix(prefix), end_of_prefix(level, prefix, index)
+        node = _Prefix(str.__str__(prefix))  # An Enum's own __str__ would give its name.
+        end = end_of_prefix(level, prefix, index)
         node.watches, node.longer = {}, level[index:end]
         level[index:end] = [node]
         return level, index

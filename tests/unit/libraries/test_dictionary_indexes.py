@@ -1,8 +1,10 @@
 """The dictionary's indexes change no result, and keep a call's work from growing with what is stored."""
 
 import tracemalloc
+from enum import Enum
 from importlib import import_module
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
@@ -127,6 +129,20 @@ def test_snapshot_needs_little_more_memory_than_its_size():
     finally:
         tracemalloc.stop()
     assert peak < 1.3 * size
+
+
+def test_snapshot_of_none_is_an_error_and_not_an_empty_state():
+    with pytest.raises(TypeError, match="got None"):
+        Log(SimpleNamespace(snapshot=lambda: None)).snapshot()
+
+
+def test_prefix_must_be_text():
+    state = DictionaryState()
+    with pytest.raises(TypeError, match="prefix as str"):
+        Watch(state, b"job/")
+    watch = Watch(state, Enum("Prefix", {"JOBS": "job/"}, type=str).JOBS)
+    state.apply(write_command("job/1", b""))
+    assert watch.next_change(0).key == "job/1"
 
 
 def test_truncated_snapshot_is_refused():
