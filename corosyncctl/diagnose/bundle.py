@@ -109,7 +109,7 @@ def collect(config: str) -> dict[str, str]:
         "map.txt": "".join(
             f"{key} = {privacy.map_value(key, value)}\n"
             for key, value in found.running.items()
-            if key.startswith(privacy.MAP_PREFIXES) and key != "totem.key"
+            if key.startswith(facts.MAP_PREFIXES) and key != "totem.key"
         ),
     }
     files |= {f"system{number}.log": excerpt(part) for number, part in enumerate(system_log.parts, 1)}

@@ -18,8 +18,6 @@ from corosyncd.config.tree import Mapping, Node, Scalar, Sequence
 from libcmap import Plain
 
 _WRITTEN_BY_DAEMON: Final = ("config.", "resources.process.", "resources.system.", "runtime.", "uidgid.")
-MAP_PREFIXES: Final = ("config.", "resources.", "runtime.", "uidgid.", "logging.", "nodelist.", "quorum.", "system.", "totem.")
-"""The prefixes of the daemon's own keys. Application keys are omitted, since they may hold anything."""
 _OF_THE_DEVICE: Final = re.compile(
     r"quorum\.device\.(net\.(host|port|tls|algorithm|tie_breaker|keep_active_partition_tie_breaker|force_ip_version"
     r"|connect_timeout)|heuristics\.(mode|timeout|sync_timeout|interval))"
@@ -28,7 +26,7 @@ _UNPARSED: Final = "# The file is omitted: it has a syntax error, so its private
 
 
 def map_value(key: str, value: Plain) -> str:
-    """Return what a bundle shows for a key under one of MAP_PREFIXES."""
+    """Return what a bundle shows for a key under one of ``facts.MAP_PREFIXES``."""
     is_known = key.startswith(_WRITTEN_BY_DAEMON) or isinstance(value, int | float) or schema.setting_of(key) is not None
     return _value(key, str(value), is_known)
 

@@ -33,7 +33,6 @@ from corosyncctl.diagnose.collect.observe import thoroughly
 from corosyncctl.diagnose.collect.unit_settings import UnitSetting, first_enabled
 from corosyncctl.diagnose.model.case import Case, Network, Peer
 from corosyncctl.diagnose.model.findings import Finding
-from corosyncctl.diagnose.privacy import MAP_PREFIXES
 from corosyncctl.guard.facts import Dependents
 from corosyncctl.host import dependents
 from corosyncctl.tool import printable
@@ -45,6 +44,8 @@ from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import derive
 from libcmap import Cmap, Map, Plain
 
+MAP_PREFIXES: Final = ("config.", "resources.", "runtime.", "uidgid.", "logging.", "nodelist.", "quorum.", "system.", "totem.")
+"""The prefixes of the daemon's own keys. Application keys are omitted, since they may hold anything."""
 _COUNTERS: Final = ("stats.srp.", "stats.totem.", "stats.schedmiss.", "stats.daemon.")
 _TIME_ERROR: Final = 5
 """The return value of adjtimex(2) if the clock is not synchronised."""
