@@ -21,6 +21,8 @@ _SELECTORS: Final[dict[Path, str]] = {NODES: "name", INTERFACES: "linknumber", _
 _DEVICE: Final = "quorum.device."
 _HEURISTICS: Final = "quorum.device.heuristics."
 """The device's only settings that corosync-qdevice reads again at a reload."""
+_TIE_BREAKER: Final = "quorum.device.net.tie_breaker"
+"""qnetd refuses a node whose value differs from a connected node's. It compares only this and the algorithm."""
 _ELSEWHERE: Final = {
     r"totem\.key": "other users can see a command line; use a key file and corosyncctl key rotate",
     r"totem\.config_version": "it is raised automatically; to introduce it, edit the file and run corosyncctl config sync",
@@ -72,10 +74,21 @@ def set_settings(options: argparse.Namespace) -> int:
         rollout.apply()
     device = [each.key for each in assignments if each.key.startswith(_DEVICE) and not each.key.startswith(_HEURISTICS)]
     if rollout.views and not options.dry_run and device:
-        print(printable(f"corosync-qdevice reads {listed(device)} only at startup: run corosyncctl restart --all."))
+        _advise_restart(device)
     subject = f"{listed(host.name for host in hosts)} {'have' if hosts[1:] else 'has'}"
     result = "the new configuration" if rollout.begun else "these settings already"
     return conclude(options, f"{subject} {result}.", changed=rollout.begun)
+
+
+def _advise_restart(keys: list[str]) -> None:
+    """Print how to bring these settings of the quorum device into force."""
+    subject = f"corosync-qdevice reads {listed(keys)} only at startup"
+    if _TIE_BREAKER in keys:
+        print(printable(f"{subject}, and the server refuses a node whose tie_breaker differs from another's."))
+        print("While all nodes are members, stop corosync-qdevice on all of them, and then start it on each.")
+        print("Do that before you restart any node, which would otherwise return without the device's vote.")
+    else:
+        print(printable(f"{subject}: run corosyncctl restart --all."))
 
 
 def parse(text: str) -> Assignment:

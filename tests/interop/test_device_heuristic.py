@@ -130,3 +130,19 @@ def test_doctor_reports_a_missing_or_failing_heuristic_on_the_node_concerned():
             assert [verdict(1), verdict(2)] == ["warn", "pass"]
             run(cluster, "config set quorum.device.heuristics.mode=off")
             assert verdict(1) == "pass"
+
+
+def test_the_advice_of_config_set_changes_the_tie_breaker_without_loss_of_quorum():
+    with running(upstream=[2]) as cluster:
+        add(cluster)
+        nodes = cluster[1], cluster[2]
+        watchers = [node.popen(sys.executable, "-c", QUORUM_WATCH) for node in nodes]
+        assert "stop corosync-qdevice on all of them" in run(cluster, "config set quorum.device.net.tie_breaker=2")
+        for node in nodes:
+            end(node, DEVICE_PID)
+        for node in nodes:
+            node.run("corosync-qdevice")
+        wait_view(cluster, {1: ("Pass", "ACK"), 2: ("Pass", "ACK")})
+        assert [finish(each) for each in watchers] == [0, 0]
+        cluster.lab.separate([1], [2])
+        wait_view(cluster, {1: ("Pass", "NACK"), 2: ("Pass", "ACK")})

@@ -236,6 +236,15 @@ class TestCommands:
         assert run(ADD) == run(f"config set quorum.device.{setting}") == 0
         assert ("restart --all" in capsys.readouterr().out) == restart
 
+    @pytest.mark.parametrize("change", ["tie_breaker=2", "tie_breaker=", "tie_breaker=2 quorum.device.timeout=20000"])
+    def test_a_changed_tie_breaker_needs_the_device_stopped_on_all_nodes(self, hosts, capsys, change):
+        assert run(ADD) == run("config set quorum.device.net.tie_breaker=highest") == 0
+        capsys.readouterr()
+        assert run(f"config set quorum.device.net.{change}") == 0
+        output = capsys.readouterr().out
+        assert "While all nodes are members, stop corosync-qdevice on all of them, and then start it on each" in output
+        assert "restart --all" not in output
+
     def test_removing_the_device_removes_the_heuristic(self, hosts):
         assert run(ADD) == run("device remove") == 0
         assert editor(PATH, hosts.in_force).sections(edits.DEVICE) == heuristics_of(hosts) == []
