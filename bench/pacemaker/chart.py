@@ -12,7 +12,6 @@ from matplotlib.patches import Patch
 from bench import charts, command_line
 from bench.pacemaker import results
 from bench.pacemaker.results import WINDOW, Row, Run
-from bench.pacemaker.scenarios import DAEMONS
 from bench.programs import BenchError
 from bench.report import median_and_range
 
@@ -33,8 +32,7 @@ def draw(runs: Sequence[Run]) -> Figure:
         axes.set_title(group, loc="left", fontsize="medium", fontweight="bold")
         _draw_bars(axes, rows)
     panels[-1].set_xlabel("A bar is the median, and a line the range. † A healthy host was fenced in at least one run.")
-    names = (*DAEMONS[:-1], "Corosync with the settings that corosyncctl writes")
-    keys = [Patch(color=colour, label=name) for colour, name in zip(charts.COLOURS, names, strict=True)]
+    keys = [Patch(color=colour, label=name) for colour, name in zip(charts.COLOURS, results.TITLES, strict=True)]
     figure.legend(handles=keys, loc="outside lower center", ncols=len(keys))
     return figure
 

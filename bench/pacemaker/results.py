@@ -13,6 +13,8 @@ from bench.report import median_and_range
 
 WINDOW: Final = 90.0
 """Seconds after the fault in which the outage is counted."""
+TITLES: Final = (*DAEMONS[:-1], "Corosync with the same settings")
+"""The names of DAEMONS in tables and charts."""
 
 
 class Run(NamedTuple):
@@ -94,7 +96,7 @@ def grouped_rows(runs: Sequence[Run]) -> dict[str, list[Row]]:
 def fenced(runs: Sequence[Run]) -> str:
     """Describe the hosts that were fenced, and in how many runs if not in all."""
     counts = {
-        "struck": sum(run.struck_fenced is not None for run in runs),
+        "faulty": sum(run.struck_fenced is not None for run in runs),
         "**healthy**": sum(run.healthy_fenced == 1 for run in runs),
         "**both healthy**": sum(run.healthy_fenced > 1 for run in runs),
     }
@@ -104,7 +106,7 @@ def fenced(runs: Sequence[Run]) -> str:
 
 def table(runs: Sequence[Run]) -> Iterator[str]:
     """Yield the lines of a Markdown table."""
-    yield _line("Fault", "Runs", *(f"{daemon}, s" for daemon in DAEMONS), *(f"{daemon}: fenced" for daemon in DAEMONS))
+    yield _line("Fault", "Runs", *(f"{title}, s" for title in TITLES), *(f"{title}: fenced" for title in TITLES))
     yield "|---|--:|" + "--:|" * len(DAEMONS) + "---|" * len(DAEMONS)
     for title, rows in grouped_rows(runs).items():
         yield f"| **{title}** | |" + " | |" * len(DAEMONS)

@@ -96,7 +96,7 @@ def test_table_has_the_median_the_range_and_the_fences_of_valid_runs():
     ours = [run("corosyncd", outage, struck=0.0) for outage in (9, 20, 10)]
     theirs = [run("Corosync", 30, struck=12, healthy=1), run("Corosync", 40), run("Corosync", 90, healthy=2, pauses=1)]
     *_, line = results.table([*ours, *theirs])
-    assert line == "| 40 % loss | 3, 2 | 10.0 (9.0–20.0) | 35.0 (30.0–40.0) | | struck | struck in 1, **healthy** in 1 | |"
+    assert line == "| 40 % loss | 3, 2 | 10.0 (9.0–20.0) | 35.0 (30.0–40.0) | | faulty | faulty in 1, **healthy** in 1 | |"
 
 
 @pytest.mark.extensive
