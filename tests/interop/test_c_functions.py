@@ -21,7 +21,7 @@ _DIRECTIVE = re.compile(r"^[ \t]*#(?:[^\n]*\\\n)*[^\n]*$", re.MULTILINE)
 _LINKAGE = re.compile(r'extern\s+"C"\s*\{')
 _BODY = re.compile(r"\{[^{}]*\}")
 _DECLARATION = re.compile(r"^[\w\s*]*?\b(\w+)\s*\(", re.DOTALL)
-_ROW = re.compile(r"^\| `(\w+)` \| (.*?) \| (.*?) ?\|$", re.MULTILINE)
+_ROW = re.compile(r"^\| (`\w+`(?:, `\w+`)*) \| (.*?) \| (.*?) ?\|$", re.MULTILINE)
 _PATH = re.compile(r"`(lib\w+)\.(\w+)(?:\.(\w+))?`")
 
 
@@ -36,14 +36,14 @@ def declared(text: str) -> set[str]:
 
 
 class Row(NamedTuple):
-    """A line of the page."""
+    """A function on the page. Several can share a line."""
 
     function: str
     python: str
     remark: str
 
 
-ROWS = [Row(*match) for match in _ROW.findall(PAGE.read_text())]
+ROWS = [Row(name.strip("`"), *rest) for names, *rest in _ROW.findall(PAGE.read_text()) for name in names.split(", ")]
 
 
 def headers() -> dict[str, set[str]]:
