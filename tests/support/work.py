@@ -1,5 +1,6 @@
 """Measures the work of a call independently of the host's load."""
 
+import gc
 import sys
 
 
@@ -11,10 +12,13 @@ def lines_run(function):
         lines += event == "line"
         return trace
 
-    lines, before = 0, sys.gettrace()
+    lines, before, collects = 0, sys.gettrace(), gc.isenabled()
+    gc.disable()  # The finalizers of earlier garbage would be counted too.
     sys.settrace(trace)
     try:
         function()
     finally:
         sys.settrace(before)
+        if collects:
+            gc.enable()
     return lines

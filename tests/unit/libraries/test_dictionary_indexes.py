@@ -10,6 +10,7 @@ import pytest
 
 from libcpg.replication import Watch, sorted_items
 from libcpg.replication.dictionary_state import DictionaryState, Operation, extended_command, swap_command, write_command
+from libcpg.replication.lock_table import shared_owner
 from libcpg.replication.log import COVER_ENTRIES, Log
 from libcpg.replication.wire import ENTRY, pack_list
 from tests.simulation.replication.previous import previous
@@ -107,6 +108,7 @@ def test_watch_costs_the_same_among_more_keys():
 
 def test_changes_cost_the_same_beside_unrelated_watches():
     def cost(count):
+        shared_owner.cache_clear()  # Only the first call would otherwise run its line.
         state, ahead = filled(0), filled(50)
         watches = [Watch(state, f"job/{number}/{'x' * (number % 50)}") for number in range(count)]
         ephemeral = [extended_command(Operation.WRITE, OWNERS[0], 0, 0, write_command(f"own/{n}", b"")) for n in range(50)]
