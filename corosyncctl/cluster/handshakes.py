@@ -50,9 +50,17 @@ def listen(snapshot: Snapshot) -> Snapshot:
     return latest
 
 
+def is_sparse(link: ObservedLink) -> bool:
+    """Return whether a link that is down has received far fewer packets than it has sent pings."""
+    return 2 * (link.packets_received or 0) < (link.pings_sent or 0)
+
+
 def _is_undecided(snapshot: Snapshot) -> bool:
-    starting = any(link.handshake in IN_PROGRESS for node in snapshot.nodes for link in node.links)
-    return starting or any(node.reachable for node in snapshot.missing)
+    links = [link for node in snapshot.nodes for link in node.links]
+    starting = any(link.handshake in IN_PROGRESS for link in links)
+    # Under heavy loss, a few pings in a row look like a firewall until the next gap.
+    may_pause = any(link.handshake == Handshake.UNANSWERED and is_sparse(link) for link in links)
+    return starting or may_pause or any(node.reachable for node in snapshot.missing)
 
 
 def with_handshakes(samples: Sequence[Snapshot], seconds: float) -> Snapshot:

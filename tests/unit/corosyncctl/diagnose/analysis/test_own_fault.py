@@ -1,7 +1,10 @@
 """A node with a fault of its own does not blame its peers or a firewall, and they do not blame a firewall for it."""
 
+from types import SimpleNamespace
+
 import pytest
 
+from corosyncctl.cluster import handshakes
 from corosyncctl.diagnose.analysis.answer import last_incident
 from corosyncctl.diagnose.analysis.chain import moment
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
@@ -14,16 +17,19 @@ LOST = (200, "token_lost", {"token_ms": 3650, "consensus_ms": 4380})
 RESTARTED = ((60, START), (59, ALONE))
 
 
-def hearing(*received, handshake="unanswered"):
+def hearing(*received, handshake="silent", pongs=0):
     """Return the view of a lone node that has sent 60 pings to each peer."""
     snapshot = view(1 + len(received), (1,))
     for node, count in zip(snapshot.nodes[1:], received, strict=True):
-        link = node.links[0]._replace(packets_received=count, pings_sent=60, handshake=handshake if count else "silent")
+        link = node.links[0]._replace(packets_received=count, pings_sent=60, pongs_received=pongs)
+        link = link._replace(handshake=handshake if count else "silent")
         snapshot = changed(snapshot, node.id, links=(link,))
     return snapshot
 
 
-@pytest.mark.parametrize("snapshot", [hearing(9, 11), hearing(9, 0), hearing(9, 35, handshake="silent"), hearing(9)])
+@pytest.mark.parametrize(
+    "snapshot", [hearing(9, 11), hearing(9, 0), hearing(9, 35), hearing(9), hearing(9, handshake="unanswered", pongs=1)]
+)
 def test_restarted_node_that_hears_few_pings_suspects_its_own_port(snapshot):
     found = diagnose(case(snapshot, *FORMED, LOST, *RESTARTED, network=pings(2, 3))).findings
     assert [each.id for each in found] == ["node-unstable", "no-quorum"]
@@ -34,16 +40,34 @@ def test_restarted_node_that_hears_few_pings_suspects_its_own_port(snapshot):
 @pytest.mark.parametrize(
     ("snapshot", "lines", "expected"),
     [
-        (hearing(60, 59), (*FORMED, LOST, *RESTARTED), "firewall"),
-        (hearing(9), RESTARTED, "firewall"),
-        (hearing(9), (*FORMED, *RESTARTED), "firewall"),
+        (hearing(60, 59, handshake="unanswered"), (*FORMED, LOST, *RESTARTED), "firewall"),
+        (hearing(9, handshake="unanswered"), (*FORMED, LOST, *RESTARTED), "firewall"),
+        (hearing(9), RESTARTED, "node-missing"),
+        (hearing(9), (*FORMED, *RESTARTED), "node-missing"),
+        (hearing(9), (*FORMED, LOST), "node-missing"),
         (hearing(2, handshake="answered"), (*FORMED, LOST, *RESTARTED), "node-joining"),
         (hearing(0, 0), (*FORMED, LOST, *RESTARTED), "node-missing"),
     ],
-    ids=["one-way firewall", "first start, and a later peer", "power failure, and a later peer", "joining", "peers are down"],
+    ids=[
+        "one-way firewall",
+        "a later peer behind a firewall",
+        "first start, and a brief peer",
+        "power failure, and a brief peer",
+        "a peer is off for longer than it ran",
+        "joining",
+        "peers are down",
+    ],
 )
 def test_other_lone_nodes_do_not(snapshot, lines, expected):
     assert ids(case(snapshot, *lines)) == [expected, "no-quorum"]
+
+
+def test_pings_that_may_be_sparse_are_watched_until_they_pause(monkeypatch):
+    later = iter([hearing(10, handshake="unanswered"), hearing(10)])
+    monkeypatch.setattr(handshakes, "take", lambda: next(later))
+    monkeypatch.setattr(handshakes, "time", SimpleNamespace(monotonic=lambda: 0, sleep=lambda _: None))
+    assert handshakes.listen(hearing(60, handshake="unanswered")) == hearing(60, handshake="unanswered")
+    assert handshakes.listen(hearing(9, handshake="unanswered")) == hearing(10)
 
 
 @pytest.mark.parametrize(("unresolved", "expected"), [(True, "network-failed"), (False, "firewall")])
