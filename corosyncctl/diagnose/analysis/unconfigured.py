@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from corosyncctl.cluster.unconfigured import REJOIN
+from corosyncctl.cluster.unconfigured import REJOIN, SET_CIB_ASIDE
 from corosyncctl.diagnose.model.case import Case
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.tool import printable
@@ -24,9 +24,7 @@ def findings(case: Case) -> Iterator[Finding]:
             yield Finding(ID, Severity.FAIL, summary, host.advice(name, addresses), (node,), observer=case.here)
         else:
             summary = f"This host {host.predicate}{', and runs it as a cluster of its own' * host.may_run}."
-            step = (
-                f"{'First run: systemctl stop pacemaker corosync' * host.may_run}\n"
-                f"If it is to join a cluster or replace one of its nodes, {REJOIN}.\n"
-                "To create a new cluster, use corosyncctl setup."
-            )
-            yield Finding(ID, Severity.WARN if host.may_run else Severity.FAIL, summary, step.strip(), observer=node)
+            steps = [f"If it is to join a cluster or replace one of its nodes, {REJOIN}."]
+            steps += [f"Before that, stop Pacemaker and the daemon here, and {SET_CIB_ASIDE}."] * host.may_run
+            steps.append("To create a new cluster, use corosyncctl setup.")
+            yield Finding(ID, Severity.WARN if host.may_run else Severity.FAIL, summary, "\n".join(steps), observer=node)
