@@ -16,6 +16,7 @@ from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.unconfigured import EXAMPLE, REJOIN
 from corosyncctl.cluster.versions import is_too_old
+from corosyncctl.host.pacemaker import manages_single_node
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed, printable_lines
 from corosyncd import OLDEST_RELEASE
@@ -106,5 +107,6 @@ def refuse_unconfigured(states: Mapping[TargetHost, State], hosts: Iterable[Targ
 def refuse_example(states: Mapping[TargetHost, State]) -> None:
     """Raise Failed if this host's file is a package's example, which must be neither started nor given to a cluster's nodes."""
     local = next(state for host, state in states.items() if host.local)
-    if local.has_only_example or any(local.outline.lacks(each.outline) == EXAMPLE for each in states.values()):
+    is_unused = local.has_only_example and not manages_single_node()
+    if is_unused or any(local.outline.lacks(each.outline) == EXAMPLE for each in states.values()):
         raise Failed(f"this host {EXAMPLE}. To join a cluster or replace one of its nodes, {REJOIN}")

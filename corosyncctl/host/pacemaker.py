@@ -77,8 +77,21 @@ def status() -> Pacemaker | None:
 
 def stored_properties() -> dict[str, str] | None:
     """Return the cluster properties in the CIB file; None if it cannot be read."""
+    cib = _stored_cib()
+    return None if cib is None else properties(cib)
+
+
+def manages_single_node() -> bool:
+    """Return whether the CIB file has resources and no second node, so that a cluster of one is intended."""
+    cib = _stored_cib()
+    if cib is None:
+        return False
+    return cib.find("configuration/resources/*") is not None and len(cib.findall("configuration/nodes/node")) <= 1
+
+
+def _stored_cib() -> Element | None:
     try:
-        return properties(ElementTree.parse(PACEMAKER_CIB).getroot()) if has_pacemaker_cluster() else None
+        return ElementTree.parse(PACEMAKER_CIB).getroot() if has_pacemaker_cluster() else None
     except (OSError, ElementTree.ParseError):
         return None
 

@@ -9,6 +9,7 @@ from typing import Final
 from corosyncctl.change.edits import settings_of
 from corosyncctl.change.files import read_text
 from corosyncctl.cluster.unconfigured import EXAMPLE, NO_FILE, Outline, Unconfigured
+from corosyncctl.host.pacemaker import manages_single_node
 from corosyncctl.ssh import Ssh, TargetHost
 from corosyncctl.tool import Failed
 from corosyncd.config import source
@@ -27,7 +28,7 @@ for file; do test ! -e "$file" || { echo "$file"; exec cat "$file"; }; done
 def this_host(config: str, running: Outline | None) -> Unconfigured | None:
     """Return what this host has instead of a configuration. ``running`` describes its daemon, if it has one.
 
-    A named file or instance is always taken as intended.
+    A named file or instance is always taken as intended, and so is an example on which Pacemaker has been given resources.
     """
     if source.specified(config) or os.environ.get("COROSYNC_INSTANCE"):
         return None
@@ -42,7 +43,7 @@ def this_host(config: str, running: Outline | None) -> Unconfigured | None:
         return None if running else Unconfigured(NO_FILE)
     outline = Outline.of_settings(settings_of(path, text))
     if is_packaged_example(path) or (outline.is_example and outline.addresses.isdisjoint(interface_addresses())):
-        return Unconfigured(EXAMPLE, running is not None) if running in (None, outline) else None
+        return Unconfigured(EXAMPLE, running is not None) if running in (None, outline) and not manages_single_node() else None
     return None
 
 

@@ -1,5 +1,6 @@
 """A reinstalled host is no witness, and its file is never distributed. Node 2 is the survivor, since the example has id 1."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -10,6 +11,7 @@ from corosyncctl.cluster.snapshot import ObservedLink
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect import unconfigured
 from corosyncctl.diagnose.collect.remote import with_states
+from corosyncctl.host import pacemaker
 from corosyncctl.ssh import Ssh, TargetHost
 from corosyncctl.tool import Failed
 from corosyncd.config import source
@@ -114,3 +116,18 @@ def test_the_host_recognises_itself_unless_a_file_was_named(default_files, monke
         default_files[0].write_text(text)
     assert bool(unconfigured.this_host("", None)) == found
     assert unconfigured.this_host("other.yaml", None) is None
+
+
+@pytest.mark.parametrize(
+    ("nodes", "resources", "in_use"), [(1, 1, True), (1, 0, False), (2, 1, False)], ids=["in use", "new", "overwritten file"]
+)
+def test_an_example_that_runs_resources_is_a_cluster_of_one(default_files, tmp_path, monkeypatch, nodes, resources, in_use):
+    default_files[1].write_text(EXAMPLE)
+    sections = f"<nodes>{'<node/>' * nodes}</nodes><resources>{'<primitive/>' * resources}</resources>"
+    (tmp_path / "cib.xml").write_text(f"<cib><configuration>{sections}</configuration></cib>")
+    monkeypatch.setattr(pacemaker, "PACEMAKER_CIB", str(tmp_path / "cib.xml"))
+    monkeypatch.setattr(pacemaker, "has_pacemaker_cluster", lambda: True)
+    monkeypatch.setattr(unconfigured, "is_packaged_example", lambda _: True)
+    assert (unconfigured.this_host("", None) is None) == in_use
+    with nullcontext() if in_use else pytest.raises(Failed, match="node add"):
+        refuse_example({FIRST._replace(local=True): REINSTALLED["stopped example"]})
