@@ -33,6 +33,8 @@ class Outage:
     """Its failed actions."""
     bans: Sequence[str] = ()
     """The ids of the location constraints that ban it from a node."""
+    needs_fence_device: bool = False
+    """Whether fencing is enabled without a device, as in a new cluster. Pacemaker then starts nothing."""
 
     @property
     def label(self) -> str:

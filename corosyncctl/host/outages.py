@@ -46,7 +46,13 @@ def find(cib: Element, monitor: Element) -> list[Outage]:
     impossible = _still_down(_released(cleaned, cib, roles), unexplained)
     down = _still_down(cib, [role for role in down if role not in unexplained or role in impossible])
     return [
-        Outage(role.resource, role.promoted, [each.text for each in failures if each.resource == role.resource], _bans(cib, role))
+        Outage(
+            role.resource,
+            role.promoted,
+            [each.text for each in failures if each.resource == role.resource],
+            _bans(cib, role),
+            needs_fence_device=pacemaker.is_fencing_enabled(monitor) and not pacemaker.has_fence_device(cib),
+        )
         for role in down
         if not (role.promoted and any(each.resource == role.resource and not each.promoted for each in down))
     ]

@@ -101,6 +101,18 @@ def properties(cib: Element) -> dict[str, str]:
     return _pairs(cib, "configuration/crm_config/cluster_property_set")
 
 
+def is_fencing_enabled(monitor: Element) -> bool:
+    """Return whether Pacemaker fences the nodes that it loses."""
+    names = ("stonith-enabled", "fencing-enabled")
+    return all(monitor.find(f"summary/cluster_options[@{name}='false']") is None for name in names)
+
+
+def has_fence_device(cib: Element) -> bool:
+    """Return whether a fence device is configured. sbd's watchdog counts as one."""
+    is_configured = cib.find("configuration/resources//*[@class='stonith']") is not None
+    return is_configured or properties(cib).get("have-watchdog") == "true"
+
+
 def parse(cib: Element, monitor: Element, dc: str, idle: bool, cache: str) -> Pacemaker:
     """Combine the CIB, crm_mon's status, and the controller's node cache as ``crm_node --list`` prints it."""
     directories = {each.get("id"): _pairs(each, "instance_attributes").get("directory") for each in cib.iter("primitive")}

@@ -67,7 +67,7 @@ def _examined(monitor: Element, seconds: float) -> Workload:
 
 def _unclean(monitor: Element) -> list[Element]:
     """Return the nodes that await a fence. With fencing off there are none, and a guest node is restarted instead."""
-    if any(monitor.find(f"{_OPTIONS}[@{name}='false']") is not None for name in ("stonith-enabled", "fencing-enabled")):
+    if not pacemaker.is_fencing_enabled(monitor):
         return []
     return [node for node in monitor.iterfind("nodes/node[@unclean='true']") if not node.get("id_as_resource")]
 
@@ -94,7 +94,7 @@ def _with_fences(nodes: list[UncleanNode], monitor: Element, dc: str, seconds: f
         if later is not None:
             pending = {each.get("target") for each in later.iterfind(".//fence_event[@status='pending']")}
             abandoned = {node.get("name", "") for node in _unclean(later)} - pending
-    has_device = cib.find("configuration/resources//*[@class='stonith']") is not None
+    has_device = pacemaker.has_fence_device(cib)
     found = []
     for node in nodes:
         attempts = failed[node.name]

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.interop
 
 CIB = """<cib validate-with="pacemaker-3.5" admin_epoch="0" epoch="1" num_updates="0" have-quorum="1" dc-uuid="1"
 crm_feature_set="3.3.0"><configuration><crm_config><cluster_property_set id="options">
-<nvpair id="fencing" name="stonith-enabled" value="false"/></cluster_property_set></crm_config>
+<nvpair id="fencing" name="stonith-enabled" value="{fencing}"/></cluster_property_set></crm_config>
 <nodes><node id="1" uname="a">{a}</node><node id="2" uname="b">{b}</node></nodes>
 <resources>{resources}</resources><constraints>{constraints}</constraints></configuration><status/></cib>"""
 
@@ -55,10 +55,10 @@ BUNDLE = f'<bundle id="b1"><podman image="i" replicas="2"/><network ip-range-sta
 def down(tmp_path):
     """Return a function that runs a simulated cluster, and returns the labels of its outages."""
 
-    def simulate(resources, constraints="", *, standby="", events=(), transitions=3, age=3600):
+    def simulate(resources, constraints="", *, standby="", events=(), transitions=3, age=3600, fencing="false"):
         file = tmp_path / "cib.xml"
         nodes = {node: pairs("instance", node, standby="on") * (node in standby) for node in "ab"}
-        file.write_text(CIB.format(resources=resources, constraints=constraints, **nodes))
+        file.write_text(CIB.format(resources=resources, constraints=constraints, fencing=fencing, **nodes))
         for each in (["--node-up=a", "--node-up=b"], *[[]] * transitions):
             command = ["crm_simulate", "--quiet", "--in-place", f"--xml-file={file}", *each, *events]
             subprocess.run(command, check=True, capture_output=True)
@@ -68,7 +68,7 @@ def down(tmp_path):
         status = subprocess.check_output(["crm_mon", "--output-as=xml", "--inactive"], env=os.environ | {"CIB_file": str(file)})
         monitor = ElementTree.fromstring(status)
         assert any(not role.nodes for role in pacemaker.roles(monitor)), "there is nothing to decide"
-        return [each.label for each in outages.find(cib, monitor)]
+        return [each.label + " without a device" * each.needs_fence_device for each in outages.find(cib, monitor)]
 
     return simulate
 
@@ -99,6 +99,10 @@ class TestOutages:
     def test_an_attribute_from_an_agent_is_awaited_for_a_while(self, down):
         assert down(WEB, GATEWAY, age=0) == []
         assert down(WEB, GATEWAY) == ["web"]
+
+    def test_a_missing_fence_device_is_named(self, down):
+        assert down(WEB, fencing="true") == ["web without a device"]
+        assert down(WEB + '<primitive id="f" class="stonith" type="fence_x"/>', ban("web"), fencing="true") == ["web"]
 
     def test_a_promotable_clone_without_instances_is_named_once(self, down):
         assert down(REPLICAS, ban("all")) == ["db"]

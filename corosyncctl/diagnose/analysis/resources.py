@@ -76,6 +76,8 @@ def _down(outages: Sequence[Outage]) -> str:
 
 def _to_recover(outages: Sequence[Outage]) -> str:
     steps = []
+    if any(each.needs_fence_device for each in outages):
+        steps.append("Configure a fence device: with fencing enabled, Pacemaker starts nothing without one.")
     if failed := [each.resource for each in outages if each.failures]:
         steps.append(f"Repair the cause of the failure, then run: crm_resource --cleanup --resource {quote(failed[0])}")
     bans = [name for each in outages for name in each.bans]

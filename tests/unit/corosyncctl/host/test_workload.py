@@ -123,5 +123,10 @@ def test_an_outage_names_the_command_for_its_cause():
     ]
 
 
+def test_a_cluster_without_a_fence_device_is_told_to_configure_one():
+    (found,) = diagnose(case(view(), workload=Workload(outages=[Outage("db", needs_fence_device=True)]))).findings
+    assert found.next_step.startswith("Configure a fence device")
+
+
 def test_a_workload_survives_a_reply_or_a_bundle():
     assert encode(decode(Workload, json.loads(json.dumps(encode(BLOCKED))))) == encode(BLOCKED)
