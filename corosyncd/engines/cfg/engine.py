@@ -144,7 +144,7 @@ class CfgEngine(Engine):
         self, connection: CfgConnection, prefix: str, answer: Callable[[Mapping[str, Value]], bytes]
     ) -> bytes | None:
         """Build a reply with ``answer``. With knet, defer it until the statistics that hold the link states arrive."""
-        if not nodes.uses_knet(self.host):
+        if not self._listed().uses_knet:
             return answer({})
         self.host.request_statistics((connection, answer), prefix)
         return None
@@ -157,7 +157,7 @@ class CfgEngine(Engine):
 
     def _ring_status_get(self, connection: CfgConnection, request: messages.RingStatusRequest) -> bytes | None:
         def answer(statistics: Mapping[str, Value]) -> bytes:
-            knet, interfaces = nodes.uses_knet(self.host), []
+            knet, interfaces = self._listed().uses_knet, []
             for link, address in self._listed().addresses(self.host.node_id).items():
                 state = nodes.knet_link_flags(self.host, self._listed(), link, statistics) if knet else "OK"
                 interfaces.append(Interface(f"{link} {address}", state))
@@ -181,14 +181,14 @@ class CfgEngine(Engine):
         return encode(messages.LocalGetResponse(self.host.node_id))
 
     def _node_status_get(self, connection: CfgConnection, request: messages.NodeStatusRequest) -> bytes | None:
-        if nodes.uses_knet(self.host) and request.nodeid not in self._listed().positions:
+        if self._listed().uses_knet and request.nodeid not in self._listed().positions:
             return encode(messages.NodeStatusError(), Status.FAILED_OPERATION)
         if request.version != NODE_STATUS_VERSION:
             return encode(messages.NodeStatusError(), Status.NOT_SUPPORTED)
 
         def answer(statistics: Mapping[str, Value]) -> bytes:
-            if nodes.uses_knet(self.host):
-                return encode(nodes.knet_node_status(self.host, self._listed(), request.nodeid, statistics))
+            if self._listed().uses_knet:
+                return self._listed().knet_reply(request.nodeid, statistics)
             return encode(nodes.udp_node_status(self.host, self._listed(), request.nodeid))
 
         return self._with_link_states(connection, states_of_links_to(request.nodeid), answer)

@@ -11,6 +11,7 @@ import ipaddress
 import re
 from collections.abc import Mapping
 
+from coroipc.layouts import encode
 from corosyncd.engines.engine import Host
 from corosyncd.icmap.link_statistics import links_to
 from corosyncd.icmap.runtime_keys import RESOLVED
@@ -27,12 +28,15 @@ _NO_LINK = LinkStatus()
 
 
 class NodeList:
-    """The nodes and their addresses, as long as no key changes."""
+    """The nodes, their addresses and their last status, as long as no key changes."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
         self.positions = _positions(host)
+        self.uses_knet = text_of(host.key("totem.transport")) not in ("udp", "udpu")
+        """Only knet tracks link state; udp and udpu infer it from the membership."""
         self._addresses: dict[int, Mapping[int, str]] = {}
+        self._replies: dict[int, tuple[Mapping[str, Value], bytes]] = {}
 
     def addresses(self, node_id: int) -> Mapping[int, str]:
         """Return a node's addresses by link number. An unknown node has none."""
@@ -40,6 +44,13 @@ class NodeList:
         if found:
             self._addresses[node_id] = found
         return found
+
+    def knet_reply(self, node_id: int, states: Mapping[str, Value]) -> bytes:
+        """Return a node's encoded status on knet. It is built again only if the ``states`` of its links have changed."""
+        last = self._replies.get(node_id)
+        if last is None or last[0] != states:
+            last = self._replies[node_id] = states, encode(knet_node_status(self._host, self, node_id, states))
+        return last[1]
 
 
 def _positions(host: Host) -> dict[int, int]:
@@ -53,11 +64,6 @@ def _positions(host: Host) -> dict[int, int]:
     if local is not None:
         found.setdefault(host.node_id, integer_of(local, 0))
     return found
-
-
-def uses_knet(host: Host) -> bool:
-    """Return whether the transport is knet. Only knet tracks link state; udp and udpu infer it from the membership."""
-    return text_of(host.key("totem.transport")) not in ("udp", "udpu")
 
 
 def joined(host: Host, node_id: int) -> bool:

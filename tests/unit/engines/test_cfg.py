@@ -10,7 +10,7 @@ from coroipc.errors import Status
 from coroipc.layouts import decode, encode
 from coroipc.messages import status_of
 from corosyncd.engines import wire as ring
-from corosyncd.engines.cfg import wire
+from corosyncd.engines.cfg import nodes, wire
 from corosyncd.engines.cfg.engine import REQUESTS_OPEN, CfgEngine
 from corosyncd.engines.cfg.wire import CryptoPhase, Function, KillNode, Reload
 from corosyncd.engines.engine import Client, KeyChange
@@ -230,6 +230,23 @@ def test_links_of_knet_have_their_own_states() -> None:
     engine.statistics(host.statistics_requests.pop(), statistics)
     (answer,) = host.take_responses(program.client)
     assert decode(RingStatusResponse, answer).interfaces == (Interface("0 10.84.0.1", "n330"), Interface("1 10.84.1.1", "n110"))
+
+
+def test_status_on_knet_is_built_again_only_after_a_change(monkeypatch) -> None:
+    node, built, build = Node(CfgEngine, 1, keys(transport="knet")), [], nodes.knet_node_status
+    monkeypatch.setattr(nodes, "knet_node_status", lambda *arguments: built.append(1) or build(*arguments))
+    program = Program(node)
+
+    def status(connected):
+        program.answers(encode(NodeStatusRequest(2)))
+        node.engine.statistics(node.host.statistics_requests.pop(), {"stats.knet.node2.link0.connected": uint8(connected)})
+        found = decode(NodeStatus, *node.host.take_responses(program.client))
+        return found.reachable, found.links[0].connected, len(built)
+
+    assert [status(1), status(1), status(0)] == [(True, True, 1), (True, True, 1), (True, False, 2)]
+    _, change = node.host.map.set("runtime.members.2.status", text("left"), client=False)
+    node.engine.keys_changed([change])
+    assert status(0) == (False, False, 3)
 
 
 def test_node_addresses_have_the_upstream_layout(program: Program) -> None:
