@@ -39,3 +39,22 @@ async def test_releases_do_not_each_visit_every_queued_write(simulated_cluster):
             assert await cost(shared, 10) < 2 * await cost(shared, 1)
 
     await simulated_cluster(1).spawn(1, main).wait()
+
+
+@pytest.mark.simulation
+@pytest.mark.parametrize("first", [0, 1], ids=["outer", "inner"])
+async def test_release_stays_behind_a_write_that_several_locks_guard(simulated_cluster, first):
+    async def main():
+        async with AsyncReplicatedDictionary("group", [1], create=True, state_directory=None) as shared:
+            locks = AsyncLock(shared, "outer"), AsyncLock(shared, "inner")
+            async with locks[0], locks[1]:
+                backlog = [shared.submit(write_command("other", bytes(100_000))) for _ in range(30)]
+                write = asyncio.create_task(shared.set("key", b"guarded"))
+                await asyncio.sleep(0)
+                for cancelled in backlog[::2]:
+                    cancelled.cancel()
+                locks[first].release()
+                await write
+            assert await shared.get("key") == b"guarded"
+
+    await simulated_cluster(1).spawn(1, main).wait()
