@@ -377,8 +377,8 @@ class Core(Consensus):
                 self._post(Kind.REQUEST, entry)
 
     def _start_batch(self) -> bool:
-        submissions = self._submissions
-        if not submissions.start_batch(self._sizes.batch):
+        submissions, managed = self._submissions, self._managed
+        if not submissions.start_batch(self._sizes.batch, managed.refusal if managed is not None and managed.is_full else None):
             return False
         if self._storage is not None and submissions.only_reads:
             self._reads = ReadIndex(*self._owner, submissions.number, self._quorums.majority)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import builtins
 import os
-import time
 from collections.abc import Callable, Collection
 from functools import partial
 from types import EllipsisType
@@ -12,10 +11,9 @@ from typing import Any, Literal, Protocol
 
 from coroipc.errors import InvalidParameter
 from coroipc.handshake import Daemon
-from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
+from libcpg.replication.async_replica import TIMEOUT, AsyncReplica
 from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.dictionary_state import (
-    KEY_COUNT_LIMIT,
     NOT_HELD,
     SUCCEEDED,
     DictionaryState,
@@ -25,7 +23,7 @@ from libcpg.replication.dictionary_state import (
     swap_command,
     write_command,
 )
-from libcpg.replication.errors import CommandFailed, LockLost
+from libcpg.replication.errors import LockLost
 from libcpg.replication.lock_blocks import guarding_requests
 from libcpg.replication.lock_requests import Request
 from libcpg.replication.managed_state import ManagedState
@@ -112,11 +110,11 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         lock: Guard | Literal[False] | None = None,
     ) -> None:
         """Set a key. An ``ephemeral`` key is deleted when this replica exits or fails, unless it has been overwritten by then."""
-        self._write(_set_command(key, value), key, timeout, ephemeral, lock)
+        self._write(_set_command(key, value), timeout, ephemeral, lock)
 
     def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard | Literal[False] | None = None) -> bool:
         """Delete a key, and return whether it existed."""
-        return self._write(write_command(key, None), None, timeout, False, lock)
+        return self._write(write_command(key, None), timeout, False, lock)
 
     def compare_and_set(
         self,
@@ -132,8 +130,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
 
         In both values, None stands for an absent key.
         """
-        added = key if expected is None and value is not None else None
-        return self._write(swap_command(key, expected, value), added, timeout, ephemeral, lock)
+        return self._write(swap_command(key, expected, value), timeout, ephemeral, lock)
 
     def replace(
         self,
@@ -146,8 +143,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         lock: Guard | Literal[False] | None = None,
     ) -> bool:
         """Like ``compare_and_set``, but compare the key's revision, which is 0 if it is absent."""
-        added = key if revision == 0 and value is not None else None
-        return self._write(write_command(key, value), added, timeout, ephemeral, lock, _checked(revision))
+        return self._write(write_command(key, value), timeout, ephemeral, lock, _checked(revision))
 
     def watch(self, prefix: str = "", *, local: bool = False, timeout: float | None = TIMEOUT) -> Watch:
         """Read the items whose keys start with ``prefix``, and follow their confirmed changes in order.
@@ -170,21 +166,12 @@ class ReplicatedDictionary(Replica[DictionaryState]):
     def _write(
         self,
         command: bytes,
-        added: str | None,
         timeout: float | None,
         ephemeral: bool,
         lock: Guard | Literal[False] | None,
         revision: int | None = None,
     ) -> bool:
-        """``added`` is the command's key, unless the command cannot add it."""
-        command = _extended(self._replica, command, ephemeral, revision, lock)
-        if added is not None and self._state.is_full:
-            deadline, refuses = deadline_for(timeout, time.monotonic()), partial(DictionaryState.refuses, key=added)
-            # The local state may be stale, so only a linearizable read can justify a refusal.
-            if self.read(refuses, local=True, timeout=timeout) and self.read(refuses, timeout=_left(deadline, time.monotonic())):
-                raise _full()
-            timeout = _left(deadline, time.monotonic())
-        return _succeeded(self.submit(command, timeout))
+        return _succeeded(self.submit(_extended(self._replica, command, ephemeral, revision, lock), timeout))
 
 
 class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
@@ -243,11 +230,11 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         lock: Guard | Literal[False] | None = None,
     ) -> None:
         """``ReplicatedDictionary.set`` for asyncio."""
-        await self._write(_set_command(key, value), key, timeout, ephemeral, lock)
+        await self._write(_set_command(key, value), timeout, ephemeral, lock)
 
     async def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard | Literal[False] | None = None) -> bool:
         """``ReplicatedDictionary.delete`` for asyncio."""
-        return await self._write(write_command(key, None), None, timeout, False, lock)
+        return await self._write(write_command(key, None), timeout, False, lock)
 
     async def compare_and_set(
         self,
@@ -260,8 +247,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         lock: Guard | Literal[False] | None = None,
     ) -> bool:
         """``ReplicatedDictionary.compare_and_set`` for asyncio."""
-        added = key if expected is None and value is not None else None
-        return await self._write(swap_command(key, expected, value), added, timeout, ephemeral, lock)
+        return await self._write(swap_command(key, expected, value), timeout, ephemeral, lock)
 
     async def replace(
         self,
@@ -274,8 +260,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         lock: Guard | Literal[False] | None = None,
     ) -> bool:
         """``ReplicatedDictionary.replace`` for asyncio."""
-        added = key if revision == 0 and value is not None else None
-        return await self._write(write_command(key, value), added, timeout, ephemeral, lock, _checked(revision))
+        return await self._write(write_command(key, value), timeout, ephemeral, lock, _checked(revision))
 
     async def watch(self, prefix: str = "", *, local: bool = False, timeout: float | None = TIMEOUT) -> AsyncWatch:
         """``ReplicatedDictionary.watch`` for asyncio."""
@@ -288,19 +273,12 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
     async def _write(
         self,
         command: bytes,
-        added: str | None,
         timeout: float | None,
         ephemeral: bool,
         lock: Guard | Literal[False] | None,
         revision: int | None = None,
     ) -> bool:
-        command = _extended(self, command, ephemeral, revision, lock)
-        if added is not None and self._state.refuses(added):
-            deadline = deadline_for(timeout, self._loop.time())
-            if await self.read(lambda state: state.refuses(added), timeout=timeout):
-                raise _full()
-            timeout = _left(deadline, self._loop.time())
-        return _succeeded(await self.submit(command, timeout))
+        return _succeeded(await self.submit(_extended(self, command, ephemeral, revision, lock), timeout))
 
 
 def _extended(
@@ -323,14 +301,6 @@ def _extended(
             raise LockLost(f"the lock {request.name!r} is not held")
         command = extended_command(Operation.GUARDED, owner, request.number, 0, command)
     return command
-
-
-def _left(deadline: float, now: float) -> float:
-    return max(deadline - now, 0)
-
-
-def _full() -> CommandFailed:
-    return CommandFailed(f"the dictionary has reached its limit of {KEY_COUNT_LIMIT:,} keys", "delete some before adding others")
 
 
 def _succeeded(result: bytes) -> bool:

@@ -18,10 +18,11 @@ from typing import Any, Final, NamedTuple
 
 from coroipc.errors import NameTooLong, NotSupported
 from libcpg.replication.dictionary_snapshot import pack_snapshot, unpack_snapshot
+from libcpg.replication.errors import CommandFailed
 from libcpg.replication.lock_table import LockTable, Owner, shared_owner
 from libcpg.replication.sorted_items import Place, SortedItems
 from libcpg.replication.watch_index import WatchIndex
-from libcpg.replication.wire import NUMBER
+from libcpg.replication.wire import MALFORMED, NUMBER
 
 KEY_LIMIT: Final = 4096
 """The maximum length of a key in UTF-8 bytes."""
@@ -135,6 +136,19 @@ def written_key(command: bytes, result: bytes) -> tuple[str, bool] | None:
     return command[_COMMAND.size : _COMMAND.size + key_length].decode(), has_owner and value_length != _ABSENT
 
 
+def _creatable_key(command: bytes) -> str | None:
+    """Return the key that a command would set if it were absent. Raises MALFORMED."""
+    while command.startswith(_ESCAPE):
+        operation, _, _, has_revision, revision = _EXTENDED.unpack_from(command, len(_ESCAPE))
+        if operation != Operation.GUARDED and (operation != Operation.WRITE or (has_revision and revision)):
+            return None
+        command = command[len(_ESCAPE) + _EXTENDED.size :]
+    key_length, expected_length, value_length = _COMMAND.unpack_from(command)
+    if value_length == _ABSENT or expected_length not in (_ANY, _ABSENT):
+        return None
+    return command[_COMMAND.size : _COMMAND.size + key_length].decode()
+
+
 def guarding_numbers(command: bytes) -> Iterator[int]:
     """Yield the numbers of the lock requests that guard a command."""
     start = 0
@@ -198,14 +212,22 @@ class DictionaryState:
         owner = self.data.owner(place)
         return Entry(self.data[key], revision or self.revision, owner and owner[0])
 
-    def refuses(self, key: str) -> bool:
-        """Return whether setting a key would exceed KEY_COUNT_LIMIT."""
-        return self.is_full and key not in self.data
-
     @property
     def is_full(self) -> bool:
-        """Whether the dictionary has KEY_COUNT_LIMIT keys or more. Any thread may read this."""
+        """Whether the dictionary has KEY_COUNT_LIMIT keys or more."""
         return len(self.data) >= KEY_COUNT_LIMIT
+
+    def refusal(self, command: bytes) -> CommandFailed | None:
+        """Return the error for a command that would add a key to a full dictionary."""
+        try:
+            key = _creatable_key(command)
+        except MALFORMED:  # A read barrier, or a command that ``apply`` will reject.
+            return None
+        if key is None or key in self.data:
+            return None
+        return CommandFailed(
+            f"the dictionary has reached its limit of {KEY_COUNT_LIMIT:,} keys", "delete some before adding others"
+        )
 
     def apply(self, command: bytes) -> bytes:
         """Apply a command, and return its result.

@@ -6,6 +6,7 @@ import math
 from collections.abc import Callable, Iterator
 from typing import Final
 
+from libcpg.replication.errors import CommandFailed
 from libcpg.replication.leases import Leases
 from libcpg.replication.lock_table import Owner
 from libcpg.replication.peers import Peers
@@ -70,6 +71,15 @@ class Managed:
 
     def manage(self, replica: LocalReplica) -> None:
         """Submit any housekeeping commands. Called by every ``advance``, and once more when the replica is closed."""
+
+    @property
+    def is_full(self) -> bool:
+        """Whether this replica's commands must pass ``refusal`` before they are sent."""
+        return False
+
+    def refusal(self, command: bytes) -> CommandFailed | None:
+        """Return the error for a command that a full state has no room for."""
+        return None
 
     def longest_lease(self, node: int) -> float:
         """Return the longest recorded lease of the locks that a node holds or awaits, or 0."""

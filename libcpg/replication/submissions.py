@@ -32,12 +32,14 @@ Outcome = bytes | CorosyncError
 class Submission:
     """A command that awaits confirmation. An empty command is a read barrier."""
 
-    __slots__ = ("command", "deadline", "done")
+    __slots__ = ("command", "deadline", "done", "queued_after")
 
     def __init__(self, command: bytes, done: Callable[[Outcome], object] | None, deadline: float) -> None:
         self.command = command
         self.done = done
         self.deadline = deadline
+        self.queued_after = 0
+        """The number of the latest batch when it was queued."""
 
     def cancel(self) -> None:
         """Report no outcome and stop sending the command. A copy that was already sent may still be applied."""
@@ -84,6 +86,7 @@ class Submissions:
         size = self._queued_bytes + len(submission.command)
         if len(self._queue) >= QUEUED_COMMANDS_LIMIT or size > QUEUED_BYTES_LIMIT:
             raise QueueFull(f"{len(self._queue)} commands of {self._queued_bytes} bytes are waiting")
+        submission.queued_after = self.number
         self._queue.append(submission)
         self._queued_bytes = size
         if submission.deadline < self.expiry:
@@ -105,13 +108,24 @@ class Submissions:
         self._queued_bytes += len(submission.command)
         self.expiry = min(self.expiry, submission.deadline)
 
-    def start_batch(self, size_limit: int) -> bool:
-        """Move queued commands into a new batch, and return whether there were any."""
+    def start_batch(self, size_limit: int, refusal: Callable[[bytes], CorosyncError | None] | None = None) -> bool:
+        """Move queued commands into a new batch, and return whether there were any.
+
+        ``refusal`` judges a command by the local state. Its error counts only once that state reflects the commands ahead, and
+        all that were confirmed elsewhere before the command was queued. Until then the command keeps its place, and ends the
+        batch. If that leaves the batch empty, it gets a read barrier.
+        """
         queue, size, self._internal = self._queue, 0, None
         while queue and (not self.batch or size + len(queue[0].command) <= size_limit):
+            error = refusal and refusal(queue[0].command)
+            if error and (self.batch or queue[0].queued_after == self.number):
+                self.batch = self.batch or [Submission(b"", None, math.inf)]
+                break
             submission = queue.popleft()
             self._queued_bytes -= len(submission.command)
-            if submission.done is not None:
+            if error:
+                self.finished.append((submission, error))
+            elif submission.done is not None:
                 size += len(submission.command) + 4
                 self.batch.append(submission)
         self.number += bool(self.batch)

@@ -4,8 +4,7 @@ import asyncio
 
 import pytest
 
-from libcpg.replication import AsyncReplicatedDictionary, CommandFailed, NotApplied, dictionary_state
-from libcpg.replication.dictionary_state import write_command
+from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, CommandFailed, NotApplied, dictionary_state
 
 pytestmark = pytest.mark.simulation
 
@@ -15,13 +14,15 @@ def two_keys(monkeypatch):
     monkeypatch.setattr(dictionary_state, "KEY_COUNT_LIMIT", 2)
 
 
-async def test_larger_dictionary_opens_and_takes_every_write_that_adds_no_key(simulated_cluster, tmp_path):
+async def test_larger_dictionary_opens_and_takes_every_write_that_adds_no_key(simulated_cluster, tmp_path, monkeypatch):
     async def fill():
+        monkeypatch.setattr(dictionary_state, "KEY_COUNT_LIMIT", 3)  # Version 1.3.0 has none.
         async with AsyncReplicatedDictionary("group", [1], create=True, state_directory=tmp_path) as shared:
             for key in "abc":
-                await shared.submit(write_command(key, b""))  # As version 1.3.0 does.
+                await shared.set(key, b"")
 
     async def use():
+        monkeypatch.setattr(dictionary_state, "KEY_COUNT_LIMIT", 2)
         async with AsyncReplicatedDictionary("group", [1], state_directory=tmp_path) as shared:
             for adding in (shared.set("d", b""), shared.compare_and_set("d", None, b""), shared.replace("d", 0, b"")):
                 with pytest.raises(CommandFailed, match="keys: delete some"):
@@ -38,6 +39,50 @@ async def test_larger_dictionary_opens_and_takes_every_write_that_adds_no_key(si
     cluster = simulated_cluster(1)
     for program in (fill, use):
         await cluster.spawn(1, program).wait()
+
+
+async def in_full_dictionary(cluster, use, directory=None):
+    async def main():
+        async with AsyncReplicatedDictionary("group", [1], create=True, state_directory=directory) as shared:
+            await shared.set("a", b"")
+            await shared.set("z", b"", ephemeral=True)
+            await use(shared)
+
+    await cluster.spawn(1, main).wait()
+
+
+@pytest.mark.parametrize("durable", [False, True])
+async def test_full_dictionary_keeps_the_order_of_calls(simulated_cluster, tmp_path, durable):
+    async def use(shared):
+        calls = shared.set("refused", b""), shared.delete("a"), shared.set("b", b"1"), shared.delete("b"), shared.submit(b"bad")
+        refused, *results, malformed = await asyncio.gather(*calls, return_exceptions=True)
+        assert (type(refused), results, type(malformed)) == (CommandFailed, [True, None, True], CommandFailed)
+        assert await shared.items() == {"z": b""}
+
+    await in_full_dictionary(simulated_cluster(1), use, tmp_path if durable else None)
+
+
+async def test_locks_and_ephemeral_keys_work_in_a_full_dictionary(simulated_cluster):
+    async def use(shared):
+        async with AsyncLock(shared, "job"):
+            await shared.set("z", b"renewed", ephemeral=True)
+            with pytest.raises(CommandFailed, match="keys: delete some"):
+                await shared.set("b", b"", ephemeral=True)
+            writes = asyncio.gather(shared.delete("a"), shared.set("b", b"before the release"))
+            await asyncio.sleep(0)
+        await writes
+        assert await shared.items() == {"b": b"before the release", "z": b"renewed"}
+
+    await in_full_dictionary(simulated_cluster(1), use)
+
+
+async def test_refused_writes_share_a_round_trip(simulated_cluster):
+    async def use(shared):
+        before = shared._core._submissions.number
+        errors = await asyncio.gather(*(shared.set(str(number), b"") for number in range(50)), return_exceptions=True)
+        assert (set(map(type, errors)), shared._core._submissions.number - before) == ({CommandFailed}, 1)
+
+    await in_full_dictionary(simulated_cluster(1), use)
 
 
 async def test_stale_replica_refuses_nothing(simulated_cluster):
