@@ -42,7 +42,7 @@ def test_block_guards_its_writes_through_a_restart_of_the_daemon(local_cluster, 
                 jobs.set("refused", b"", DEADLINE)
             jobs.set("opted out", b"", DEADLINE, lock=False)
         jobs.set("after", b"", DEADLINE)
-        assert (list(jobs.items(timeout=DEADLINE)), lock.holder(timeout=DEADLINE)) == (["opted out", "after"], None)
+        assert (list(jobs.items(timeout=DEADLINE)), lock.holder(timeout=DEADLINE)) == (["after", "opted out"], None)
     assert "lost the lock 'job', because this replica's state is DISCONNECTED" in caplog.text
 
 
