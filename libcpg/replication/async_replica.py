@@ -86,12 +86,10 @@ class AsyncReplica(Generic[M]):
         if (eventlet := sys.modules.get("eventlet.patcher")) and any(map(eventlet.is_monkey_patched, ("thread", "select"))):
             raise NotSupported("a replica would hang under eventlet", "use gevent, or a process that is not monkey-patched")
         if isinstance(state_directory, EllipsisType):
-            if create:
-                raise InvalidParameter(
-                    "create=True needs a state_directory: pass a path to keep the state when all replicas restart, "
-                    "or None for a service that may then forget it"
-                )
-            state_directory = None
+            raise InvalidParameter(
+                "a replica needs a state_directory: pass a path to keep the state when all replicas restart, "
+                "or None for a service that may then forget it"
+            )
         if state_directory == "":
             raise InvalidParameter("state_directory: expected a path or None, got an empty string")
         self._group = group_name(group)

@@ -74,7 +74,7 @@ class Replica(Generic[M]):
         :param failure_timeout: Seconds of silence after which the other replicas consider a replica failed.
         :param on_change: Called with each new Status.
         :param state_directory: Directory for the replica's log. With it, a command is confirmed only once it is on disk.
-            None keeps the state in memory. With ``create``, you must pass one or the other.
+            None keeps the state in memory. You must pass one or the other.
         :param strict_results: Whether to stop with Diverged if the results differ from a majority's, rather than only report
             that in ``Status.differing_results``. The default is on, except in a service that was created with False or by
             version 1.3.0; see ``make_strict``. Use the same value on all replicas.

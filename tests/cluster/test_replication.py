@@ -22,6 +22,7 @@ def start(cluster, request):
     with ExitStack() as stack:
 
         def start(node, *arguments, kind=ReplicatedDictionary, **options):
+            options.setdefault("state_directory", None)
             return stack.enter_context(cluster[node].connect(kind, request.node.name, *arguments, **options))
 
         yield start
@@ -77,7 +78,7 @@ def test_asyncio_replica_works_with_a_blocking_one(cluster, start, request):
     other = start(1, NODES, create=True, state_directory=None)
 
     async def program():
-        async with AsyncReplicatedDictionary(request.node.name, NODES, instance=cluster[2].instance) as replica:
+        async with AsyncReplicatedDictionary(request.node.name, NODES, state_directory=None, instance=cluster[2].instance) as replica:
             changes = await replica.watch(timeout=DEADLINE)
             replica.submit(write_command("cancelled", b"")).cancel()
             await replica.set("key", b"1", DEADLINE)
@@ -98,7 +99,7 @@ def test_misuse_gets_clear_errors(start):
     with pytest.raises(InvalidParameter, match="this is node 1"):
         start(1, [2])
     with pytest.raises(LibraryError):
-        ReplicatedDictionary("group", [1], instance="no such daemon")
+        ReplicatedDictionary("group", [1], state_directory=None, instance="no such daemon")
     replica = start(1, [1], create=True, state_directory=None)
     with pytest.raises(Exist, match="on this node"):
         start(1, [1], create=True, state_directory=None)

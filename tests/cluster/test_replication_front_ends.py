@@ -257,9 +257,9 @@ def test_only_dictionaries_are_strict_by_default(node):
         (Replica, (Journal(),), {"strict_results": True}, True),
         (ReplicatedDictionary, (), {}, True),
     ]:
-        with node.connect(kind, "strict", *arguments, [1], **options) as replica:
+        with node.connect(kind, "strict", *arguments, [1], state_directory=None, **options) as replica:
             assert replica._replica._core._divergence._strict is expected
-    assert AsyncReplicatedDictionary("strict", [1])._make_core((1, 1))._divergence._strict
+    assert AsyncReplicatedDictionary("strict", [1], state_directory=None)._make_core((1, 1))._divergence._strict
 
 
 def test_empty_state_directory_is_refused(node):
@@ -334,16 +334,17 @@ def test_service_in_memory_can_be_made_strict_and_backed_up_with_asyncio(node, t
 
 
 @pytest.mark.parametrize("kind", [ReplicatedDictionary, AsyncReplicatedDictionary, Replica, AsyncReplica])
-def test_create_needs_a_choice_of_where_to_keep_the_state(kind):
+@pytest.mark.parametrize("create", [True, False])
+def test_every_replica_needs_a_choice_of_where_to_keep_the_state(kind, create):
     machine = [Journal()] if kind in (Replica, AsyncReplica) else []
     with pytest.raises(InvalidParameter, match=r"state_directory: pass a path .* or None"):
-        kind("forgetful", *machine, [1], create=True, instance="absent")
+        kind("forgetful", *machine, [1], create=create, instance="absent")
 
 
 def test_eventlet_is_refused_clearly(node, tmp_path, monkeypatch):
     patched = set()
     monkeypatch.setitem(sys.modules, "eventlet.patcher", SimpleNamespace(is_monkey_patched=patched.__contains__))
-    ReplicatedDictionary("green", [1], instance=node.instance).close()
+    ReplicatedDictionary("green", [1], state_directory=None, instance=node.instance).close()
     patched.add("thread")
     with pytest.raises(NotSupported, match="eventlet"):
         ReplicatedDictionary("green", [1], create=True, state_directory=tmp_path, instance=node.instance)

@@ -353,5 +353,5 @@ def test_replicated_state_survives_a_rolling_restart(clients: Clients) -> None:
         for replica in replicas.values():
             replica.wait_ready(DEADLINE)
         replicas[node].close()
-        replicas[node] = clients.open(ReplicatedDictionary, "rolling", NODES, node=node)
+        replicas[node] = clients.open(ReplicatedDictionary, "rolling", NODES, node=node, state_directory=None)
         assert replicas[node].items(timeout=DEADLINE) == items
