@@ -16,7 +16,6 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from bench import command_line
-from bench.monitoring import list_absent_nodes
 from bench.programs import BenchError, Client, compile_program
 from bench.sizes.table import medians
 from bench.usage import exact_processor_time
@@ -45,6 +44,14 @@ GROWTH: Final = 10
 
 def compile_calls(folder: Path) -> Path:
     return compile_program(folder, "calls", "-lcpg", "-lcmap", "-lcfg", "-lquorum", "-lvotequorum")
+
+
+def list_absent_nodes(lab: Lab, nodes: int) -> None:
+    """Extend the nodelist of a one-node lab to this many nodes."""
+    for number in range(2, nodes + 1):
+        addresses = {f"ring{link}_addr": address for link, address in enumerate(lab.network.addresses(number))}
+        lab.nodelist.append({"name": f"node{number}", "nodeid": number, **addresses})
+    lab.configure(lab[1])
 
 
 @contextmanager

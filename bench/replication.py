@@ -1,6 +1,6 @@
-"""Compares the replicated dictionary with PySyncObj's, and measures the time to join with a large state.
+"""Compares the replicated dictionary with PySyncObj's.
 
-``python -m bench.replication`` needs ``pip install pysyncobj``, and takes about a minute and a half. In both systems a write is
+``python -m bench.replication`` needs ``pip install pysyncobj``, and takes about a minute. In both systems a write is
 confirmed once a majority of three processes has it in memory. PySyncObj runs with and without batching, at its leader.
 """
 
@@ -34,8 +34,6 @@ NODES: Final = (1, 2, 3)
 WINDOW: Final = 64
 VALUE: Final = bytes(64)
 KEYS: Final = [f"key {number}" for number in range(1000)]
-STATE_VALUE: Final = 1000
-"""Size in bytes of each value in the large state."""
 PYSYNCOBJ: Final[dict[str, dict[str, Any]]] = {
     "no batching": {"appendEntriesUseBatch": False},
     "1 ms batches": {"appendEntriesPeriod": 0.001, "autoTickPeriod": 0.001},
@@ -115,29 +113,10 @@ def measure_dictionary(lab: Lab, node: int, seconds: float, folder: Path | None 
     raise RuntimeError("node 1 did not become the leader")
 
 
-def measure_join(lab: Lab, megabytes: int) -> float:
-    """Return the seconds from a restarted replica's constructor until its first linearizable read."""
-    keys = megabytes * 10**6 // STATE_VALUE
-    group = os.urandom(8).hex()
-    with dictionary(lab, group, 1) as (replica, others):
-        for first in range(0, keys, 10_000):
-            numbers = range(first, min(first + 10_000, keys))
-            for future in [replica.submit_nowait(write_command(str(each), os.urandom(STATE_VALUE)), 120) for each in numbers]:
-                future.result()
-        others[3].kill()
-        others[3].wait()
-        joiner = lab[3].popen(*MODULE, "--replica", group)
-        seconds, size = read_line(joiner).split()
-        joiner.kill()
-        assert int(size) == keys
-        return float(seconds)
-
-
 def run_replica(group: str, directory: str | None) -> None:
-    start = time.perf_counter()
     with ReplicatedDictionary(group, NODES, state_directory=directory) as replica:
         size = replica.read(lambda state: len(state.data), timeout=120)
-        print(time.perf_counter() - start, size, flush=True)
+        print(size, flush=True)
         sys.stdin.read()
 
 
@@ -192,8 +171,6 @@ def compare(options: argparse.Namespace) -> None:
         for name, samples in zip(systems, zip(*rounds, strict=True), strict=True):
             latency, rate, cpu = map(statistics.median, zip(*samples, strict=True))
             print(f"| {name} | {latency:.2f} ms | {rate:,.0f} | {cpu:.0f} µs |", flush=True)
-        joins = [measure_join(lab, options.megabytes) for _ in range(options.repeats)]
-        print(f"\nJoining with {options.megabytes} MB of state: {statistics.median(joins):.2f} s")
 
 
 def main() -> None:
@@ -202,7 +179,6 @@ def main() -> None:
     parser.add_argument("--transport", choices=("udpu", "knet"), default="udpu", help="unencrypted, like PySyncObj (udpu)")
     parser.add_argument("--seconds", type=float, default=2.0, help="of each load (2)")
     parser.add_argument("--repeats", type=int, default=3, help="report the medians of this many runs (3)")
-    parser.add_argument("--megabytes", type=int, default=100, help="of state to join with (100)")
     parser.add_argument("--replica", help=argparse.SUPPRESS)
     parser.add_argument("--directory", help=argparse.SUPPRESS)
     parser.add_argument("--follower", nargs=1 + len(NODES), help=argparse.SUPPRESS)

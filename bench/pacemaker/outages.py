@@ -19,7 +19,7 @@ from typing import Final
 from bench import command_line, conditions
 from bench.pacemaker import results
 from bench.pacemaker.cluster import missing_packages
-from bench.pacemaker.scenarios import DAEMONS, SCENARIOS, select
+from bench.pacemaker.scenarios import DAEMONS, PUBLISHED, SCENARIOS, select
 from bench.pacemaker.trial import measure
 from bench.programs import BenchError
 from corosynclab.node import PACKAGES
@@ -55,12 +55,8 @@ def main() -> None:
     """Print a table."""
     parser = argparse.ArgumentParser(prog="bench.pacemaker.outages", description=(__doc__ or "").splitlines()[0])
     command_line.add_comparison_options(parser)
-    text = f"the rows, by name or shell pattern (all): {' '.join(SCENARIOS)}"
-    parser.add_argument("--faults", nargs="+", default=["*"], metavar="ROW", help=text)
-    nodes = sorted({scenario.group.struck for scenario in SCENARIOS.values()})
-    parser.add_argument(
-        "--struck", nargs="+", type=int, choices=nodes, default=nodes, help="only the rows that strike these nodes"
-    )
+    text = f"the rows, by name or shell pattern (those in the manual): {' '.join(SCENARIOS)}"
+    parser.add_argument("--faults", nargs="+", default=PUBLISHED, metavar="ROW", help=text)
     parser.add_argument("--daemons", nargs="+", choices=DAEMONS, default=DAEMONS, help="(all)")
     parser.add_argument("--jobs", type=command_line.count, default=1, help="clusters that run at the same time (1)")
     parser.add_argument(
@@ -71,7 +67,7 @@ def main() -> None:
     )
     parser.add_argument("--logs", type=Path, metavar="FOLDER", help="keep each run's logs in this directory")
     options = parser.parse_args()
-    rows = select(options.faults, options.struck)
+    rows = select(options.faults)
     needs_crmsh = any(SCENARIOS[row].group.options.recipe for row in rows) and not shutil.which("crm")
     command_line.require_lab(*missing_packages(), *["the package crmsh"] * needs_crmsh)
     facts = conditions.of_machine()

@@ -1,6 +1,6 @@
 """The rows of the outage benchmark. A row is one of FAULTS in one of GROUPS, which give the cluster and the struck node."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from fnmatch import fnmatchcase
 from functools import partial
 from typing import Final, NamedTuple
@@ -150,12 +150,17 @@ GROUPS: Final = (
     ),
 )
 SCENARIOS: Final = {group.prefix + name: Scenario(group, FAULTS[name]) for group in GROUPS for name in group.faults}
+PUBLISHED: Final = (
+    *("lost-host", "loss-10", "loss-40", "flapping", "outage", "ping-loss-10"),
+    *("device-node1-*", "device-node2-flapping", "device-node2-cut"),
+    *("delay-node1-flapping", "delay-node2-loss-40", "delay-node2-flapping"),
+)
+"""The rows that the manual shows."""
 
 
-def select(patterns: Sequence[str], struck: Collection[int]) -> list[str]:
-    """Return the rows that match a shell pattern and strike one of these nodes. Raises BenchError if a pattern has none."""
-    rows = [name for name, scenario in SCENARIOS.items() if scenario.group.struck in struck]
+def select(patterns: Sequence[str]) -> list[str]:
+    """Return the rows that match a shell pattern. Raises BenchError if a pattern has none."""
     for pattern in patterns:
-        if not any(fnmatchcase(name, pattern) for name in rows):
-            raise BenchError(f"no row matches {pattern!r}; expected one of {' '.join(rows)}")
-    return [name for name in rows if any(fnmatchcase(name, pattern) for pattern in patterns)]
+        if not any(fnmatchcase(name, pattern) for name in SCENARIOS):
+            raise BenchError(f"no row matches {pattern!r}; expected one of {' '.join(SCENARIOS)}")
+    return [name for name in SCENARIOS if any(fnmatchcase(name, pattern) for pattern in patterns)]

@@ -19,11 +19,10 @@ from queue import SimpleQueue
 from typing import Final
 
 from bench import etcd
-from bench.compaction import peak_mebibytes
 from bench.programs import BenchError
 from bench.replication import MODULE, NODES, WINDOW, dictionary, read_line
 from bench.sizes.table import medians, print_head, print_row
-from bench.usage import exact_processor_time
+from bench.usage import exact_processor_time, peak_mebibytes
 from corosynclab import Lab, wait_until
 from libcpg.replication import ReplicatedDictionary
 from libcpg.replication.dictionary_state import Operation, extended_command, write_command

@@ -7,8 +7,9 @@ from bench.charts import COLOURS, curves
 from bench.pacemaker import chart, results
 from bench.pacemaker.client import Request, read_log
 from bench.pacemaker.results import Run, seconds_without_service
-from bench.pacemaker.scenarios import FAULTS, SCENARIOS, select
+from bench.pacemaker.scenarios import FAULTS, PUBLISHED, SCENARIOS, select
 from bench.programs import BenchError
+from tests.support.checkout import ROOT
 
 
 def requests(*outages, until=200):
@@ -76,15 +77,21 @@ def test_corosync_also_runs_with_our_settings_where_they_differ():
     assert results.missing([], ["loss-40"], 1, ["Corosync"]) == [("loss-40", "Corosync")]
 
 
-def test_rows_are_selected_by_pattern_and_struck_node():
-    assert select(["device-*-lost-host", "crash"], [1, 2]) == ["crash", "device-node1-lost-host", "device-node2-lost-host"]
-    assert select(["*-flapping"], [1]) == ["device-node1-flapping", "delay-node1-flapping"]
-    with pytest.raises(BenchError, match="no row matches 'crash'"):
-        select(["crash"], [1])
+def test_rows_are_selected_by_pattern():
+    assert select(["device-*-lost-host", "crash"]) == ["crash", "device-node1-lost-host", "device-node2-lost-host"]
+    with pytest.raises(BenchError, match="no row matches 'fire'"):
+        select(["crash", "fire"])
+
+
+def test_manual_shows_its_rows_from_at_least_three_runs_of_each_daemon():
+    runs = results.read(ROOT / "docs/images/outages.jsonl")
+    assert results.missing(runs, select(PUBLISHED), 3) == []
+    assert {each.scenario for each in runs} == set(select(PUBLISHED))
+    assert "\n".join(results.table(runs)) in (ROOT / "docs/reference/performance.md").read_text()
 
 
 def test_cut_is_measured_on_two_nodes_with_the_service_on_each():
-    groups = {name: SCENARIOS[name].group for name in select(["*cut"], [1, 2, 3])}
+    groups = {name: SCENARIOS[name].group for name in select(["*cut"])}
     assert {name: (group.members, group.options.victim) for name, group in groups.items()} == {
         "device-node1-cut": ((1, 2), 1),
         "device-node2-cut": ((1, 2), 2),
