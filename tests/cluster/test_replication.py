@@ -78,7 +78,9 @@ def test_asyncio_replica_works_with_a_blocking_one(cluster, start, request):
     other = start(1, NODES, create=True, state_directory=None)
 
     async def program():
-        async with AsyncReplicatedDictionary(request.node.name, NODES, state_directory=None, instance=cluster[2].instance) as replica:
+        async with AsyncReplicatedDictionary(
+            request.node.name, NODES, state_directory=None, instance=cluster[2].instance
+        ) as replica:
             changes = await replica.watch(timeout=DEADLINE)
             replica.submit(write_command("cancelled", b"")).cancel()
             await replica.set("key", b"1", DEADLINE)

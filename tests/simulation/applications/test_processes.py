@@ -292,7 +292,10 @@ REFUSED = {
     "asyncio subprocess": (lambda: asyncio.create_subprocess_exec("true"), "subprocess"),
     "system": (lambda: os.system("true"), "subprocess"),
     "blocking client": (lambda: libcpg.Cpg(instance="absent"), "blocking cpg client"),
-    "blocking replica": (lambda: ReplicatedDictionary("group", [1], state_directory=None, instance="absent"), "blocking ReplicatedDictionary"),
+    "blocking replica": (
+        lambda: ReplicatedDictionary("group", [1], state_directory=None, instance="absent"),
+        "blocking ReplicatedDictionary",
+    ),
 }
 
 
@@ -340,7 +343,10 @@ def test_nothing_is_refused_or_changed_outside_a_simulation():
         (lambda make: make(1).run(1), "await asyncio.sleep"),
         (lambda make: (make(1), make(1)), "one cluster"),
         (lambda make: libcpg.AsyncCpg().connect(), "runs on no node"),
-        (lambda make: libcpg.replication.AsyncReplicatedDictionary("group", [1], state_directory=None).connect(), "runs on no node"),
+        (
+            lambda make: libcpg.replication.AsyncReplicatedDictionary("group", [1], state_directory=None).connect(),
+            "runs on no node",
+        ),
         (lambda make: simulate(forever), "inside a running event loop"),
         (lambda make: make(1).spawn(2, forever), r"expected one of \[1\]"),
         (lambda make: make(1).random_faults(1, ["flood"]), "expected a collection of 'partition'"),
