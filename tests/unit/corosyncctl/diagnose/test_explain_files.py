@@ -341,3 +341,11 @@ def test_bundle_of_1_1_0_is_explained_with_its_system_logs(explain):
     assert (answer["records"], answer["quorate"], answer["notes"]) == ([1, 2, 3], True, [])
     assert (found["name"], found["cause"], found["confidence"]) == ("node3", "daemon failed", "certain")
     assert "status=9/KILL" in found["evidence"][-1]["text"]
+
+
+def test_bundle_of_2_0_0_is_explained_with_its_resources(explain):
+    """``report --ssh`` wrote it on node1, after node2 had lost power and its fence had failed."""
+    answer = json.loads(explain({}, "--json", str(ROOT / "tests/data/stored/bundle-2.0.0.tar.gz")).out)
+    blocked, silent = answer["diagnosis"]
+    assert (blocked["id"], silent["id"], answer["quorate"]) == ("failover-blocked", "node-silent", True)
+    assert "will not start service on another node" in blocked["summary"]
