@@ -25,13 +25,13 @@ def spread(samples: Sequence[Sequence[float]]) -> tuple[list[float], list[list[f
     return medians, [[abs(end(each) - median) for each, median in zip(samples, medians, strict=True)] for end in (min, max)]
 
 
-def curves(title: str, x_label: str, panels: Mapping[str, Curves], *, one_scale: bool = False) -> Figure:
-    """Return a chart in which lines join the medians, and bars span the runs."""
+def curves(title: str, x_label: str, panels: Mapping[str, Curves]) -> Figure:
+    """Return a chart in which lines join the medians, and bars span the runs. The panels share one scale."""
     rows = math.ceil(len(panels) / COLUMNS)
     figure = Figure((WIDTH_INCHES, 0.5 + 3 * rows), layout="constrained")
     figure.suptitle(title)
     for place, (label, points) in enumerate(panels.items(), 1):
-        axes = figure.add_subplot(rows, COLUMNS, place, sharey=figure.axes[0] if one_scale and figure.axes else None)
+        axes = figure.add_subplot(rows, COLUMNS, place, sharey=figure.axes[0] if figure.axes else None)
         for side, name in enumerate(SIDES):
             medians, ranges = spread([each[side] for each in points.values()])
             axes.errorbar(list(points), medians, ranges, color=COLOURS[side], marker=".", label=name)

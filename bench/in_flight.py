@@ -65,7 +65,7 @@ def main() -> None:
                 print(f"| **{title}** | | | |")
                 panels[title] = measure(rings, programs, options.seconds, options.repeats)
     if options.chart:
-        charts.save(charts.curves(TITLE, "Messages in flight", panels, one_scale=True), options.chart)
+        charts.save(charts.curves(TITLE, "Messages in flight", panels), options.chart)
 
 
 if __name__ == "__main__":

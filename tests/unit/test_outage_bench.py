@@ -116,7 +116,7 @@ def test_bars_are_the_medians_in_each_daemons_colour():
 @pytest.mark.extensive
 def test_curves_join_the_medians_and_one_scale_fits_the_highest_sample():
     panels = {"slow": {"1": [[1, 2, 9], [4]], "any": [[5], [6]]}, "fast": {"1": [[1], [1]], "any": [[10, 20, 700], [1]]}}
-    slow, fast = curves("title", "x", panels, one_scale=True).axes
+    slow, fast = curves("title", "x", panels).axes
     assert [list(each.lines[0].get_ydata()) for each in slow.containers] == [[2, 5], [4, 6]]
     assert slow.get_ylim() == fast.get_ylim() == (0, pytest.approx(700, rel=0.1))
 
