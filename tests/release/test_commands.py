@@ -124,15 +124,16 @@ class TestThreeWithSbd(Commands):
 
     def test_device_add_and_remove(self, cluster, admin):
         cluster.boot("arbiter")
+        add = "corosyncctl device add arbiter=10.0.0.9 --algorithm lms"
         advice = r"stonith-watchdog-timeout to (\d+), then SBD_WATCHDOG_TIMEOUT to (\d+) .* corosyncctl restart --all"
-        stonith, watchdog = map(int, admin.is_refused("corosyncctl device add arbiter=10.0.0.9", advice).groups())
+        stonith, watchdog = map(int, admin.is_refused(add, advice).groups())
         assert (watchdog, stonith) == LAYOUTS["two-sbd"].sbd
         for name in ("stonith-timeout", "stonith-watchdog-timeout"):
             admin.does(f"crm_attribute --name {name} --update {stonith}")
         cluster.enable_sbd(watchdog)
-        admin.is_refused("corosyncctl device add arbiter=10.0.0.9", "corosyncctl restart --all")
+        admin.is_refused(add, "corosyncctl restart --all")
         admin.does("corosyncctl restart --all")
-        admin.does("corosyncctl device add arbiter=10.0.0.9")
+        admin.does(add)
         admin.is_refused("corosyncctl config set quorum.device.sync_timeout=60000", "sbd would reset")
         admin.does("corosyncctl device remove")
 
