@@ -135,8 +135,13 @@ def _refuse_unsuitable(rollout: Rollout, host: TargetHost) -> None:
             raise Failed(f"{host.name} is the node {name_of(node)}; a quorum device must not fail together with a node")
     for each in (state.file() for state in rollout.states.values() if state.files):
         model, address = each.get(DEVICE, "model"), each.get(NET, "host")
-        if model not in (None, "net") or address not in (None, host.address):
-            raise Failed(f"the cluster already has the quorum device {address or model}; run corosyncctl device remove first")
+        if model not in (None, "net"):
+            raise Failed(f"the cluster already has a quorum device of the model {model}; run corosyncctl device remove first")
+        if address not in (None, host.address):
+            raise Failed(
+                f"the cluster already has the quorum device {address}. If {host.name} is that server, run corosyncctl device add "
+                f"{host.name}={address}. To replace the server, run corosyncctl device remove first"
+            )
     in_force = {feature for view in rollout.views.values() if view.votes for feature in view.votes.features}
     if conflicts := [option for option in settings.INCOMPATIBLE if option in in_force or is_on(file, option)]:
         raise Failed(
