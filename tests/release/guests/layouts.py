@@ -53,7 +53,10 @@ class Layout(NamedTuple):
     def write(self, folder):
         """Write corosync.conf, authkey and cib.xml."""
         file, nodes = folder / "corosync.conf", [f"{node}=10.0.0.{HOSTS[node]}" for node in self.nodes]
-        execute(sys.executable, "-m", "corosyncctl", "config", "new", "--output", file, "--key-file", folder / "authkey", *nodes)
+        options = ["--output", file, "--key-file", folder / "authkey"]
+        if len(nodes) == 2 and not self.has_device:
+            options.append("--two-node")
+        execute(sys.executable, "-m", "corosyncctl", "config", "new", *options, *nodes)
         text = re.sub(r".*keyfile:.*\n", "", file.read_text()).replace("to_stderr: no", LOG_FILE)
         file.write_text(with_device(text) if self.has_device else text)
         if self.has_sbd_disk:
