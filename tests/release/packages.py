@@ -2,8 +2,11 @@
 
 from tests.interop.packaged import DEBIAN
 from tests.release.cache import CHECKOUT, OLDEST_COMMIT, build, debian, oldest_release, source_files
+from tests.release.ledger import git
 
 RELEASE = "bookworm"
+PRODUCT = (":!tests", ":!docs", ":!bench")
+"""The pathspecs of the files whose change rebuilds a package."""
 PURE = """
 ln -sf /bin/true /usr/bin/dh_strip_nondeterminism  # It only normalises timestamps, and takes a third of the time.
 rm -rf dist
@@ -65,12 +68,16 @@ def portable_tool():
 
 
 def current_dist(release):
-    """Return the output of ``make deb`` for the working tree, with lintian's report."""
-    return build("package", release, COMPILED, CHECKOUT, _product())
+    """Return the output of ``make deb`` for the working tree, with lintian's report.
+
+    As in a release, the version has the commit's time. Debian 13's packages are thus an upgrade of 12's, whichever was built first.
+    """
+    time = git(CHECKOUT, "log", "-1", "--format=%ct", "--", *PRODUCT).strip()
+    return build("package", release, f"export SOURCE_DATE_EPOCH={time}{COMPILED}", CHECKOUT, _product())
 
 
 def _product():
-    return {name: (CHECKOUT / name).read_bytes() for name in source_files(":!tests", ":!docs", ":!bench")}
+    return {name: (CHECKOUT / name).read_bytes() for name in source_files(*PRODUCT)}
 
 
 def corosync_archive(release=RELEASE):
