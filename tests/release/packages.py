@@ -70,7 +70,8 @@ def portable_tool():
 def current_dist(release):
     """Return the output of ``make deb`` for the working tree, with lintian's report.
 
-    As in a release, the version has the commit's time. Debian 13's packages are thus an upgrade of 12's, whichever was built first.
+    As in a release, the version has the commit's time. Debian 13's packages are thus an upgrade of Debian 12's, whichever were
+    built first.
     """
     time = git(CHECKOUT, "log", "-1", "--format=%ct", "--", *PRODUCT).strip()
     return build("package", release, f"export SOURCE_DATE_EPOCH={time}{COMPILED}", CHECKOUT, _product())
