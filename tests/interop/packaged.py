@@ -37,7 +37,10 @@ def migrate(machine: Machine, *packages: str) -> None:
 
 
 def wait_online(node: Machine) -> None:
-    """Until Pacemaker has the node."""
+    """Wait until Pacemaker has the node.
+
+    Do so before stopping it after a boot: a pacemakerd that is stopped as it forks its children waits for them indefinitely.
+    """
     wait_until(
         lambda: f"* Online: [ {NAME} ]" in node.run("crm_mon", "-1", check=False).stdout,
         "Pacemaker online",

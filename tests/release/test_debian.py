@@ -241,6 +241,7 @@ def test_an_older_release_is_refused_before_anything_changes(on_oldest, ageing, 
     state = "dpkg-query --show --showformat='${Status} ${Version}\\n' corosyncd corosyncd-compiled; dpkg-divert --list"
     with Machine(on_oldest.root) as node:
         node.boot()
+        wait_online(node)
         shell(node, ageing)
         wait_online(node)
         before = running(node), shell(node, state)
@@ -255,6 +256,7 @@ def test_the_portable_tool_accepts_an_encrypted_cluster_on_a_host_without_our_li
     with stocked(release, dist) as node:
         shutil.copy(dist / "corosyncctl", node.root / "root")
         node.boot()
+        wait_online(node)
         assert node.run("python3", "-c", "import cryptography", check=False).returncode == 1
         encrypt = "s/crypto_cipher: none/crypto_cipher: aes256/; s/crypto_hash: none/crypto_hash: sha256/"
         node.run("sh", "-ec", f"corosync-keygen; sed -i '{encrypt}' /etc/corosync/corosync.conf; systemctl restart corosync")
@@ -284,6 +286,7 @@ def test_corosync_3_1_9_in_a_mixed_ring_survives_reloads_of_cipher_and_compressi
     with stocked(release, dist) as node:
         node.prepare(unpack, CHECKOUT)
         node.boot()
+        wait_online(node)
         node.run("systemctl", "stop", *SERVICES)
         node.run("hostname", "lab")  # Otherwise every node would take itself for node1.
         assert "'3.1.9'" in node.run("corosync", "-v").stdout
