@@ -19,6 +19,15 @@ settings.load_profile("corosyncd")
 settings.register_profile("quick", settings.get_profile("corosyncd"), max_examples=20)
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    """Let tests fork in an xdist worker, which always has a second thread for its connection to the controller.
+
+    Python still warns in a run without workers, and tests/cluster/test_forks.py checks the daemon itself.
+    """
+    if hasattr(config, "workerinput"):
+        config.addinivalue_line("filterwarnings", "ignore:This process .* is multi-threaded:DeprecationWarning")
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
     """Keep the garbage collector from repeatedly scanning the modules and tests, which live until the run ends."""

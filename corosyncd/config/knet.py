@@ -19,7 +19,6 @@ NODE_ID_LIMIT: Final = 1 << 16
 ENCRYPTION_KEYS: Final = frozenset(("totem.crypto_cipher", "totem.crypto_hash", "totem.secauth"))
 """If none of these is set, a corosync.conf is unencrypted and a YAML file is rejected."""
 _SPELLINGS: Final = {"aes-128-cbc": "aes128", "aes-192-cbc": "aes192", "aes-256-cbc": "aes256"}
-_LIBRARIES: Final = {"lz4": "lz4", "lz4hc": "lz4", "zstd": "zstandard"}
 _OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 
 
@@ -68,8 +67,8 @@ def check_libraries(document: Document) -> None:
     elif digest != "none":
         _try_encryption(document, cipher, digest)
     model = document.text("totem.knet_compression_model", "none")
-    if model in _LIBRARIES and find_spec(_LIBRARIES[model]) is None:
-        message = f"{model} needs the Python package {_LIBRARIES[model]}; {how_to_install('compression')}"
+    if (package := compression.PACKAGES.get(model)) and find_spec(package) is None:
+        message = f"{model} needs the Python package {package}; {how_to_install('compression')}"
         document.error("totem.knet_compression_model", message, "zlib, lzma, bzip2")
     elif model != "lzo2" and (reason := compression.why_unusable(model)):
         message = f"{model} does not work on this host ({reason}); choose another model"

@@ -5,13 +5,16 @@ lzo2 is unsupported, as it has no common Python library. Libraries are imported 
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from importlib import import_module
-from typing import Any, Final
+from typing import Final
 
 from corosyncd.knet.packets import HEADER_SIZE, LARGEST_MESSAGE
 
 NUMBERS: Final = {"none": 0, "zlib": 1, "lz4": 2, "lz4hc": 3, "lzma": 5, "bzip2": 6, "zstd": 7}
+PACKAGES: Final = {"lz4": "lz4", "lz4hc": "lz4", **({"zstd": "zstandard"} if sys.version_info < (3, 14) else {})}
+"""The packages of the models that are not in the standard library."""
 DEFAULT_THRESHOLD: Final = 100
 """Size in bytes up to which messages are sent uncompressed."""
 LIMIT: Final = LARGEST_MESSAGE + HEADER_SIZE
@@ -86,10 +89,16 @@ def _packer(model: str, level: int) -> Callable[[bytes], bytes]:
         pack: Callable[..., bytes] = lz4.block.compress
         return lambda message: pack(message, store_size=False, **options)
     if model == "zstd":
-        import zstandard
+        if sys.version_info >= (3, 14):
+            from compression import zstd
 
-        compressor: Any = zstandard.ZstdCompressor(level=level or 3, write_content_size=True)
-        return lambda message: compressor.compress(message)
+            compressor = zstd.ZstdCompressor(level or 3)
+            return lambda message: compressor.compress(message, compressor.FLUSH_FRAME)
+        else:
+            import zstandard
+
+            compress: Callable[[bytes], bytes] = zstandard.ZstdCompressor(level=level or 3, write_content_size=True).compress
+            return compress
     return lambda message: message
 
 
@@ -118,13 +127,19 @@ def _unpack_lz4(packed: bytes) -> bytes:
 
 
 def _unpack_zstd(packed: bytes) -> bytes | None:
-    import zstandard
+    """The frame must state its size, since the library otherwise allocates whatever window the sender has asked for."""
+    if sys.version_info >= (3, 14):
+        from compression import zstd
 
-    size = zstandard.frame_content_size(packed)
-    if not 0 <= size <= LIMIT:
-        return None
-    message: bytes = zstandard.ZstdDecompressor().decompress(packed, max_output_size=LIMIT)
-    return message
+        size = zstd.get_frame_info(packed).decompressed_size
+        return _bounded("compression.zstd", "ZstdDecompressor", packed) if size is not None and size <= LIMIT else None
+    else:
+        import zstandard
+
+        if not 0 <= zstandard.frame_content_size(packed) <= LIMIT:
+            return None
+        message: bytes = zstandard.ZstdDecompressor().decompress(packed, max_output_size=LIMIT)
+        return message
 
 
 _UNPACK: Final[dict[int, Callable[[bytes], bytes | None]]] = {

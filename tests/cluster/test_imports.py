@@ -56,7 +56,7 @@ def test_daemon_imports_only_at_the_start_and_without_duplicating_work(customize
 
 @pytest.mark.parametrize(
     ("totem", "unused"),
-    [({"transport": "udpu"}, "corosyncd.knet.knet"), ({"transport": "knet", "crypto_cipher": "none"}, "zstandard")],
+    [({"transport": "udpu"}, "corosyncd.knet.knet"), ({"transport": "knet", "crypto_cipher": "none"}, "lz4")],
 )
 def test_unencrypted_node_does_not_import_cryptography(customize, totem, unused):
     customize(TRACE)

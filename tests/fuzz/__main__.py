@@ -1,7 +1,7 @@
 """Runs the fuzzers: ``make fuzz INPUTS=10000000``, or ``python -m tests.fuzz --help``.
 
-Inputs come from seeded, reproducible mutation. On the pure build, half are coverage-guided instead if atheris is installed.
-Exit status: 0 if every claim held, 1 if one was violated, 2 for an invalid command line or the wrong build.
+Inputs come from seeded, reproducible mutation. On the pure build, half are coverage-guided instead, which needs atheris.
+Exit status: 0 if every claim held, 1 if one was violated, 2 for an invalid command line, the wrong build or no atheris.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--inputs", type=int, default=200_000, help="in all, shared among the targets (200,000)")
     parser.add_argument("--seed", type=int, default=1, help="equal seeds draw equal inputs (1)")
     parser.add_argument("--target", choices=list(TARGETS), help="one target alone")
-    parser.add_argument("--unguided", action="store_true", help="mutation alone, also where atheris is installed")
+    parser.add_argument("--unguided", action="store_true", help="mutation alone, which does not need atheris")
     parser.add_argument("--replay", type=Path, metavar="FILE", help="run one kept input of --target again")
     parser.add_argument("--results", type=Path, default=Path("fuzz-results"), help="folder for inputs that break a claim")
     parser.add_argument("--compiled", type=Path, metavar="BUILD", help="fail unless PYTHONPATH selects this compiled build")
@@ -65,15 +65,15 @@ def _options() -> argparse.Namespace:
         parser.error("--inputs must be at least 1, and --replay needs --target")
     if options.compiled and not (build.COMPILED and options.compiled.resolve() == build.ROOT):
         parser.error(f"expected a compiled build for this Python in {options.compiled}, but imported {build.DESCRIPTION}")
+    if options.replay is None and not _why_unguided(options) and not importlib.util.find_spec("atheris"):
+        parser.error("coverage guidance needs atheris; run make fuzz, which installs it, or pass --unguided")
     return options
 
 
 def _why_unguided(options: argparse.Namespace) -> str:
     if options.unguided:
         return "as asked"
-    if build.COMPILED:
-        return "atheris cannot instrument compiled modules"
-    return "" if importlib.util.find_spec("atheris") else "atheris is not installed (pip install '.[fuzz]'; Python 3.11 to 3.13)"
+    return "atheris cannot instrument compiled modules" if build.COMPILED else ""
 
 
 def _mutated(name: str, inputs: int, seed: int, results: Path) -> bool:

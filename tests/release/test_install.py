@@ -52,8 +52,8 @@ def test_compiled_wheel_from_the_sdist_installs_without_a_compiler(dist, tmp_pat
 def test_the_sdist_builds_the_manual_and_the_wheels(dist, tmp_path):
     """``make deb`` builds from the source distribution in any case."""
     script = 'tar --extract --strip-components 1 --file "$DIST"/*.tar.gz; make docs wheel'
-    shell(script, cwd=tmp_path, DIST=dist, PATH="/usr/bin:/bin", HOME=tmp_path)
-    assert sorted(wheel.name.endswith("-any.whl") for wheel in tmp_path.glob("dist/*.whl")) == [False, True]
+    shell(script, cwd=tmp_path, DIST=dist, PATH=f"{conda_forge(NEWEST).parent}:/usr/bin:/bin", HOME=tmp_path)
+    assert sorted(wheel.name.endswith("-any.whl") for wheel in tmp_path.glob("dist/*.whl")) == [False, False, True]
 
 
 def test_readme_commands_give_a_compiled_cluster_that_starts_at_boot(tmp_path):

@@ -37,7 +37,7 @@ def test_conda_forge_python_replays_a_seed_alike(tmp_path):
     def history(python):
         return shell('"$PYTHON" tests/simulation/applications/history.py 3', PYTHON=python)
 
-    python = environment(conda_forge(NEWEST), tmp_path)
+    python = environment(conda_forge(OLDEST), tmp_path)
     install(python, tmp_path, "./source[daemon]")
     assert history(python) == history(sys.executable)
 

@@ -22,8 +22,9 @@ setpriv --reuid=nobody --regid=nogroup --clear-groups sh -exc "$COMMANDS"
 def test_the_first_commands_work_without_root(readable, version, compiler):
     commands = re.findall(r"^ {4}(make \w+)", (CHECKOUT / "README.md").read_text(), re.MULTILINE)
     assert commands == ["make demo", "make test"]
-    commands.append("make docs")
+    if version == NEWEST:
+        commands.append("make docs")
     path = f"{conda_forge(version).parent}:/usr/bin:/bin"
     output = shell(AS_NOBODY, cwd=readable, CHECKOUT=CHECKOUT, COMMANDS="\n".join(commands), PATH=path, CC=compiler)
     assert output.splitlines()[-1].startswith(f"Python {version}.")
-    assert (readable / "clone/build/docs/html/index.html").exists()
+    assert (readable / "clone/build/docs/html/index.html").exists() == (version == NEWEST)

@@ -52,7 +52,7 @@ KNET: Final[Templates] = {
     ),
     "decompression_failed": (
         "a message from node {node} cannot be decompressed (algorithm {algorithm}): compare knet_compression_model on both "
-        "nodes. lzo2 is not supported; lz4 and zstd need the extra 'compression'"
+        "nodes. lzo2 is not supported; lz4, and zstd before Python 3.14, need the extra 'compression'"
     ),
     "sender_mismatch": (
         "packets from {address} claim to be from node {node}, which the node list does not have at that address: compare "

@@ -74,7 +74,8 @@ def test_every_test_is_in_a_gate_and_at_most_once_in_ci(gates, tmp_path):
     assert {test.split("/")[1] for test in tests} >= {"unit", "simulation", "cluster", "fuzz", "interop", "release"}
     runs = [arguments for module, *arguments in gates if module == "pytest"]
     assert [test for test, marks in tests.items() if not any(selects(arguments, test, marks) for arguments in runs)] == []
-    runs = [arguments for module, *arguments in python_commands((ROOT / ".ci/run").read_text()) if module == "pytest"]
+    on_one_python = (ROOT / ".ci/run").read_text().replace("make test-debian", "")
+    runs = [arguments for module, *arguments in python_commands(on_one_python) if module == "pytest"]
     assert [test for test, marks in tests.items() if sum(selects(arguments, test, marks) for arguments in runs) > 1] == []
 
 

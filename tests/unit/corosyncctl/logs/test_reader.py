@@ -5,12 +5,12 @@ import gzip
 import json
 import lzma
 import os
+import sys
 import time
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-import zstandard
 
 from corosyncctl.__main__ import main
 from corosyncctl.commands import events as command
@@ -21,6 +21,11 @@ from corosyncctl.logs.reader import Reader, read_file
 from corosyncctl.logs.skipped import Reason
 from corosyncctl.tool import Failed
 from tests.support.checkout import ROOT
+
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    import zstandard as zstd
 
 DATA = ROOT / "tests/data"
 RING = "A new membership (1.d) was formed. Members left: 3"
@@ -108,7 +113,7 @@ CONTAINERS = {
     "gzip": gzip.compress(LINE[:30]) + gzip.compress(LINE[30:]),
     "gzip twice": gzip.compress(gzip.compress(LINE)),
     "xz": lzma.compress(LINE, preset=0),
-    "zstd": zstandard.compress(LINE[:30]) + zstandard.compress(LINE[30:]),
+    "zstd": zstd.compress(LINE[:30]) + zstd.compress(LINE[30:]),
     "bzip2": bz2.compress(LINE),
     "CRLF and BOM": b"\xef\xbb\xbf" + LINE.replace(b"\n", b"\r\n"),
     "CR": b"\r" + LINE.replace(b"\n", b"\r"),
