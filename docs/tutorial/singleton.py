@@ -12,5 +12,5 @@ with ReplicatedDictionary("singleton", replicas=[1, 2, 3], create=True, state_di
         with lock as token, suppress(LockLost, NotApplied, OutcomeUnknown):
             while lock.held:
                 print("working with token", token, flush=True)
-                jobs.set("last run", b"%d" % token)
+                jobs.set("last run", b"%d" % token, lock=token)
                 lock.wait_lost(timeout=1)

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import decimal
 import logging
 import math
 import os
 import sys
 from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager, nullcontext, suppress
+from contextvars import Context, copy_context
 from functools import partial
 from pathlib import Path
 from types import EllipsisType
@@ -22,7 +24,7 @@ from libcpg.replication.core import FAILURE_TIMEOUT, Core
 from libcpg.replication.daemon_monitor import DaemonMonitor
 from libcpg.replication.errors import NotApplied
 from libcpg.replication.host import Disk, current_host
-from libcpg.replication.lock_blocks import outside_blocks
+from libcpg.replication.lock_blocks import forget_blocks
 from libcpg.replication.log import StateMachine, logger
 from libcpg.replication.peers import check_settings
 from libcpg.replication.status import State, Status
@@ -56,6 +58,14 @@ class _CallbackCpg(AsyncCpg):
     def pending_events(self) -> list[Event]:
         return [event for event in map(self._event, self._caller.pending_events()) if event is not None]
 
+    def is_alive(self) -> bool:
+        """Poll the socket, and return whether it is still connected. Any thread may call this."""
+        try:
+            self._caller._open_channel().check_alive()
+        except CorosyncError:
+            return False
+        return True
+
     def send(self, messages: Collection[bytes]) -> int:
         return self._caller.send_many(self._session.mcast_many(messages), MCAST_FLOW_LIMIT)
 
@@ -63,7 +73,8 @@ class _CallbackCpg(AsyncCpg):
 class AsyncReplica(Generic[M]):
     """The asyncio variant of ``Replica``. Use it with ``async with``, or call ``connect`` and ``aclose``.
 
-    The state machine and ``on_change`` run in the event loop. A loop that is blocked for ``failure_timeout`` counts as failed.
+    The state machine and the callbacks run in the event loop, with a copy of the context variables of ``connect``. A loop that
+    is blocked for ``failure_timeout`` counts as failed.
     """
 
     def __init__(
@@ -116,6 +127,7 @@ class AsyncReplica(Generic[M]):
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due = math.inf
         self._turn_due = False
+        self._context = Context()
         self._failure: BaseException | None = None
         self._pid = os.getpid()
 
@@ -130,12 +142,20 @@ class AsyncReplica(Generic[M]):
     def _is_inherited(self) -> bool:
         return os.getpid() != self._pid
 
+    def _is_connected(self) -> bool:
+        connection = self._connection
+        return connection is not None and connection.is_alive()
+
+    def _isolated(self, function: Callable[..., R], *arguments: object) -> R:
+        """Call a function that runs the state machine or callbacks, which must not see the context variables of any caller."""
+        return self._context.copy().run(function, *arguments)
+
     async def connect(self) -> None:
         """Join the group. Call this only once. Raises the same errors as the constructor of ``Replica``."""
         if self._claim is not None:
             raise BadHandle("the replica is already connected or closed")
         self._loop, self._schedule = asyncio.get_running_loop(), current_host.get().scheduler()
-        self._pid = os.getpid()
+        self._pid, self._context = os.getpid(), _replica_context()
         self._claim = current_host.get().claim(self._group, self._daemon)
         try:
             await self._join()
@@ -184,14 +204,14 @@ class AsyncReplica(Generic[M]):
         target = Path(path).absolute()
         if self._directory is not None and target.parent.resolve() == Path(self._directory).resolve():
             raise InvalidParameter(f"backup: expected a file outside the state directory, got {target}")
-        if (record := self._open_core()._final_record()) is None:
+        if (record := self._isolated(self._open_core()._final_record)) is None:
             raise NotApplied("the replica has no state to back up")
         return partial(write_backup, target, record, self._replicas)
 
     async def aclose(self) -> None:
         """``Replica.close`` for asyncio."""
         if not self._is_inherited and self._core is not None:
-            outside_blocks(self._stop, "the replica was closed")
+            self._isolated(self._stop, "the replica was closed")
             if self._task is not None:
                 await asyncio.shield(self._task)
 
@@ -231,7 +251,7 @@ class AsyncReplica(Generic[M]):
             await connection.connect()
             node = await connection.local_nodeid()
             if self._core is None:
-                self._core, self._node = self._open(node), node
+                self._core, self._node = self._isolated(self._open, node), node
             elif node != self._node:
                 raise InvalidParameter(f"the daemon's node id has changed from {self._node} to {node}")
             if self._core._managed is not None:
@@ -289,7 +309,7 @@ class AsyncReplica(Generic[M]):
             self._schedule(self._turn)
 
     def _turn(self) -> None:
-        outside_blocks(self._run_protocol)
+        self._isolated(self._run_protocol)
 
     def _run_protocol(self) -> None:
         self._turn_due = False
@@ -396,6 +416,14 @@ class _Confirmation(asyncio.Future[bytes]):
         if not self.done():
             self.submission.cancel()
         return super().cancel(msg)
+
+
+def _replica_context() -> Context:
+    """Return a copy of the current context, which has the application's settings, but is in no lock's block."""
+    context = copy_context()
+    context.run(forget_blocks)
+    context.run(decimal.setcontext, context.run(decimal.getcontext).copy())  # Other tasks can modify the original in place.
+    return context
 
 
 def _log_unsaved(error: Exception | None) -> None:

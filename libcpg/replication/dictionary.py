@@ -7,7 +7,6 @@ import os
 from collections.abc import Callable, Collection
 from functools import partial
 from types import EllipsisType
-from typing import Any, Literal, Protocol
 
 from coroipc.errors import InvalidParameter
 from coroipc.handshake import Daemon
@@ -24,19 +23,12 @@ from libcpg.replication.dictionary_state import (
     write_command,
 )
 from libcpg.replication.errors import LockLost
-from libcpg.replication.lock_blocks import guarding_requests
-from libcpg.replication.lock_requests import Request
+from libcpg.replication.lock_guards import Guard, guarding_requests
 from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.replica import Replica
 from libcpg.replication.status import State, Status
 from libcpg.replication.watch import AsyncWatch, Watch, close_watches
 from libcpg.session import Group
-
-
-class Guard(Protocol):
-    """A ``Lock`` or an ``AsyncLock``."""
-
-    def _guarding_request(self, replica: AsyncReplica[Any]) -> Request: ...
 
 
 class DictionaryOptions(Daemon, total=False):
@@ -50,8 +42,9 @@ class DictionaryOptions(Daemon, total=False):
 class ReplicatedDictionary(Replica[DictionaryState]):
     """A linearizable map from text to bytes. Writes raise as ``Replica.submit`` does, and reads as ``Replica.read`` does.
 
-    A write with ``lock`` is applied only if that lock is still held when the write's turn comes, and otherwise raises LockLost.
-    Inside ``with lock:``, the default is every enclosing lock of this dictionary, and ``lock=False`` writes regardless.
+    A write with ``lock=token`` is applied only while that acquisition holds its lock, and otherwise raises LockLost. A tuple
+    needs all of its tokens, and ``lock=False`` needs none. Inside ``with lock:``, and in the tasks that it starts, the default
+    is the tokens of the enclosing blocks. Anywhere else, a write without ``lock`` raises BadOperation if this object has a lock.
     """
 
     def __init__(
@@ -107,12 +100,12 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard | Literal[False] | None = None,
+        lock: Guard = None,
     ) -> None:
         """Set a key. An ``ephemeral`` key is deleted when this replica exits or fails, unless it has been overwritten by then."""
         self._write(_set_command(key, value), timeout, ephemeral, lock)
 
-    def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard | Literal[False] | None = None) -> bool:
+    def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard = None) -> bool:
         """Delete a key, and return whether it existed."""
         return self._write(write_command(key, None), timeout, False, lock)
 
@@ -124,7 +117,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard | Literal[False] | None = None,
+        lock: Guard = None,
     ) -> bool:
         """Set a key if it has the expected value, and return whether it was set.
 
@@ -140,7 +133,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard | Literal[False] | None = None,
+        lock: Guard = None,
     ) -> bool:
         """Like ``compare_and_set``, but compare the key's revision, which is 0 if it is absent."""
         return self._write(write_command(key, value), timeout, ephemeral, lock, _checked(revision))
@@ -168,7 +161,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         command: bytes,
         timeout: float | None,
         ephemeral: bool,
-        lock: Guard | Literal[False] | None,
+        lock: Guard,
         revision: int | None = None,
     ) -> bool:
         return _succeeded(self.submit(_extended(self._replica, command, ephemeral, revision, lock), timeout))
@@ -227,12 +220,12 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard | Literal[False] | None = None,
+        lock: Guard = None,
     ) -> None:
         """``ReplicatedDictionary.set`` for asyncio."""
         await self._write(_set_command(key, value), timeout, ephemeral, lock)
 
-    async def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard | Literal[False] | None = None) -> bool:
+    async def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard = None) -> bool:
         """``ReplicatedDictionary.delete`` for asyncio."""
         return await self._write(write_command(key, None), timeout, False, lock)
 
@@ -244,7 +237,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard | Literal[False] | None = None,
+        lock: Guard = None,
     ) -> bool:
         """``ReplicatedDictionary.compare_and_set`` for asyncio."""
         return await self._write(swap_command(key, expected, value), timeout, ephemeral, lock)
@@ -257,7 +250,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard | Literal[False] | None = None,
+        lock: Guard = None,
     ) -> bool:
         """``ReplicatedDictionary.replace`` for asyncio."""
         return await self._write(write_command(key, value), timeout, ephemeral, lock, _checked(revision))
@@ -275,7 +268,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         command: bytes,
         timeout: float | None,
         ephemeral: bool,
-        lock: Guard | Literal[False] | None,
+        lock: Guard,
         revision: int | None = None,
     ) -> bool:
         return _succeeded(await self.submit(_extended(self, command, ephemeral, revision, lock), timeout))
@@ -286,20 +279,13 @@ def _extended(
     command: bytes,
     ephemeral: bool,
     revision: int | None,
-    lock: Guard | Literal[False] | None,
+    lock: Guard,
 ) -> bytes:
     if ephemeral or revision is not None:
         owner = replica._open_core()._owner if ephemeral else (0, 0)
         command = extended_command(Operation.WRITE, owner, revision is not None, revision or 0, command)
-    if lock is False:
-        return command
-    if lock is not None and not hasattr(lock, "_guarding_request"):
-        raise TypeError(f"lock: expected a Lock, an AsyncLock or False, got {type(lock).__name__}")
-    for request in guarding_requests(replica) if lock is None else [lock._guarding_request(replica)]:
-        owner = replica._open_core()._owner
-        if not request.is_held(replica._loop.time()):
-            raise LockLost(f"the lock {request.name!r} is not held")
-        command = extended_command(Operation.GUARDED, owner, request.number, 0, command)
+    for request in guarding_requests(replica, lock):
+        command = extended_command(Operation.GUARDED, replica._open_core()._owner, request.number, 0, command)
     return command
 
 

@@ -33,7 +33,7 @@ class CommandFailed(FailedOperation):
 class LockLost(FailedOperation):
     """A write was guarded by a lock that was not held when its turn came. The write was not applied."""
 
-    advice = "acquire the lock again, and reread the state before writing"
+    advice = "acquire the lock again, reread the state, and write with the new token"
 
 
 class Diverged(FailedOperation):

@@ -15,12 +15,12 @@ from coroipc.errors import BadOperation, InvalidParameter
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
 from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedDictionary
 from libcpg.replication.dictionary_state import DictionaryState, encode_key
-from libcpg.replication.errors import LockLost, NotApplied
+from libcpg.replication.errors import NotApplied
 from libcpg.replication.lock_blocks import Block
-from libcpg.replication.lock_requests import Request
+from libcpg.replication.lock_guards import is_held
+from libcpg.replication.lock_requests import LockRequests, Request
 from libcpg.replication.lock_table import DEFAULT_LEASE, Holder
 from libcpg.replication.log import logger
-from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.status import State
 
 
@@ -33,33 +33,39 @@ class _Lock:
             raise InvalidParameter(f"name: {name!r} is reserved")
         if grace is not None and not grace >= replica._failure_timeout / 2:
             raise InvalidParameter(f"grace: expected at least half the failure timeout, got {grace!r}")
+        self._requests: LockRequests = replica._machine.requests
+        self._requests.declare(has_locks=True)
         self._replica, self._name, self._on_lost = replica, name, on_lost
         self._grace = grace
-        self._block: Block | None = None
+        self._blocks: list[Block] = []
+        """The open blocks. There can be several, since another task may enter one after the lock has been lost."""
         self._request: Request | None = None
         self._beginning = threading.Lock()
 
     @property
     def token(self) -> int | None:
-        """The fencing token while the lock is held, else None."""
+        """The fencing token while the lock is held, else None.
+
+        This is the token of the latest acquisition. For a write, pass the one that the job was started with instead.
+        """
         request = self._request
-        if request is None or self._replica._is_inherited or not request.is_held(self._replica._loop.time()):
-            return None
-        return request.token
+        return request.token if request is not None and is_held(self._replica, request) else None
 
     @property
     def held(self) -> bool:
         """Whether this process still holds the lock, as far as it knows.
 
-        Once False, it stays False until the lock is acquired again.
+        It is False as soon as the lease has run out or the connection to the daemon has closed, even in a blocked event loop.
+        It then stays False until the lock is acquired again.
         """
         return self.token is not None
 
     def release(self) -> None:
         """Give up the lock without waiting for a confirmation. It does nothing if the lock is not held."""
-        if self._request is not None and not self._request.ended and not self._replica._is_inherited:
-            self._request.released = self.held
-            self._request.ended = True
+        request = self._request
+        if request is not None and not request.ended and not self._replica._is_inherited:
+            if not request.token or is_held(self._replica, request):  # The replica ends a lost lock, and reports the loss.
+                request.ended = True
             self._wake()
 
     def _wake(self) -> None:
@@ -78,25 +84,24 @@ class _Lock:
                 raise in_use
             self.release()
             self._replica._warn_without_directory()
-            state: ManagedState = self._replica._machine
-            request = self._request = state.requests.add(self._name, self._grace, self._changed, waits=waits)
-            if self._block is not None:
-                self._block.request = request
+            request = self._request = self._requests.add(self._name, self._grace, self._changed, waits=waits)
         finally:
             self._beginning.release()
         self._wake()
         return request
 
     def _enter(self, token: int) -> int:
-        assert self._request is not None
-        self._block = Block(self._replica, self._request)
+        self._blocks.append(Block(self._replica, self._name, token))
         return token
 
     def _exit(self) -> None:
-        block, self._block = self._block, None
-        self.release()
-        if block is not None:
+        """Close the caller's block, or else the oldest, and release the lock unless it is now another block's."""
+        if blocks := self._blocks[:]:
+            block = next((each for each in reversed(blocks) if each.was_entered_here()), blocks[0])
+            self._blocks.remove(block)
             block.close()
+        if self._request is None or all(each.token != self._request.token for each in self._blocks[:]):
+            self.release()
 
     def _find_holder(self, state: DictionaryState) -> Holder | None:
         return state.locks.holder(self._name)
@@ -127,14 +132,6 @@ class _Lock:
         if request.claiming and self._replica.status.state is State.READY:
             yield is_decided, self._replica._failure_timeout
 
-    def _guarding_request(self, replica: AsyncReplica[Any]) -> Request:
-        """Return the request that guards a write with ``lock=``. Raises LockLost, InvalidParameter."""
-        if replica is not self._replica:
-            raise InvalidParameter(f"lock: expected a lock of this dictionary, got {self._name!r} of another")
-        if self._request is None:
-            raise LockLost(f"the lock {self._name!r} is not held")
-        return self._request
-
     def _outcome(self, request: Request, wait: bool) -> int | None:
         if request.token:
             return request.token
@@ -148,7 +145,8 @@ class _Lock:
 class Lock(_Lock):
     """A fair lock that is released when its holder exits. As a context manager, it yields the fencing token.
 
-    Inside that block, and in the tasks that it starts, writes to the lock's dictionary raise LockLost once the lock is lost.
+    Inside that block, and in the tasks that it starts, writes to the lock's dictionary raise LockLost once the lock is lost or
+    released. Every other write to that dictionary must pass ``lock=token`` or ``lock=False``.
 
     A paused holder may act before it learns of the loss. Send the token with every request to the protected
     resource, which must reject tokens lower than the highest it has seen. Tokens only increase, but **without a state_directory
@@ -163,7 +161,9 @@ class Lock(_Lock):
         grace: float | None = None,
         on_lost: Callable[[], object] | None = None,
     ) -> None:
-        """Create a lock without acquiring it. Raises InvalidParameter, NameTooLong.
+        """Create a lock without acquiring it.
+
+        Raises InvalidParameter, NameTooLong, and BadOperation if an earlier write had neither a token nor ``lock=False``.
 
         :param dictionary: The dictionary that stores the lock.
         :param name: Locks of the same name exclude each other, even within a process. Lock names are separate from keys.

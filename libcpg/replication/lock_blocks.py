@@ -1,62 +1,52 @@
-"""Tracks the ``with lock:`` blocks that a thread or task is in, so that a dictionary can guard its writes."""
+"""Tracks the ``with lock:`` blocks that a thread or task is in, whose tokens are the default for its writes."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Final, ParamSpec
+from typing import Final
 
-if TYPE_CHECKING:
-    from libcpg.replication.lock_requests import Request
-
-P = ParamSpec("P")
+_blocks: Final[ContextVar[tuple[Block, ...]]] = ContextVar("lock_blocks", default=())
+_probe: Final[ContextVar[None]] = ContextVar("lock_blocks_probe")
 
 
 class Block:
-    """One execution of a block. The tasks that it starts inherit it, and may outlive it."""
+    """One execution of a block. The tasks that it starts inherit it, and keep it after it has ended."""
 
-    def __init__(self, replica: object, request: Request) -> None:
-        self.replica = replica
-        self.request = request
-        """The block's latest acquisition of the lock."""
+    def __init__(self, replica: object, name: str, token: int) -> None:
+        self.replica, self.name, self.token = replica, name, token
         self.is_open = True
-        self._ended_elsewhere = False
-        self._entry = _blocks.set((*(each for each in _blocks.get() if not self._replaces(each)), self))
+        self._entry = _probe.set(None)
+        _blocks.set((*enclosing_blocks(), self))
 
-    def _replaces(self, other: Block) -> bool:
-        """Return whether an earlier block is over. One whose lock was lost is over only for a task that has that lock again."""
-        is_same_lock = other.replica is self.replica and other.request.name == self.request.name
-        return not other.is_open and (is_same_lock or not other.guards)
-
-    @property
-    def guards(self) -> bool:
-        """A release ends the guard, but a loss does not: a task that is left over would overwrite the successor's work."""
-        return not self.request.released and not self._ended_elsewhere
+    def was_entered_here(self) -> bool:
+        """Return whether the current context entered the block, rather than inherited it. Only that one can reset a variable."""
+        try:
+            _probe.reset(self._entry)
+        except (ValueError, RuntimeError):  # RuntimeError: the entering thread is between this reset and the next set.
+            return False
+        self._entry = _probe.set(None)
+        return True
 
     def close(self) -> None:
-        """Another task or thread cannot take the block from the one that entered it, so it ends the guard for all."""
         self.is_open = False
-        others = tuple(each for each in _blocks.get() if each is not self)
-        try:
-            _blocks.reset(self._entry)
-        except ValueError:
-            self._ended_elsewhere = True
-        del self._entry  # It refers to earlier blocks.
-        _blocks.set(others)
+        _blocks.set(enclosing_blocks())
 
 
-_blocks: Final[ContextVar[tuple[Block, ...]]] = ContextVar("lock_blocks", default=())
+def enclosing_blocks() -> tuple[Block, ...]:
+    """Return the blocks that the current context is in or has inherited, outermost first.
+
+    A task leaves its own block even if another closes it, as asyncio does for an abandoned generator. One inherited block that
+    has ended refuses all writes to its replica, so further ones are dropped. A chain of tasks would otherwise collect them.
+    """
+    found: dict[object, Block] = {}
+    for block in _blocks.get():
+        if block.is_open:
+            found[block] = block
+        elif not block.was_entered_here():
+            found.setdefault(block.replica, block)
+    return tuple(found.values())
 
 
-def guarding_requests(replica: object) -> Iterator[Request]:
-    """Yield the locks that a write to this replica needs."""
-    return (each.request for each in _blocks.get() if each.replica is replica and each.guards)
-
-
-def outside_blocks(function: Callable[P, object], *args: P.args, **kwargs: P.kwargs) -> None:
-    """Call a function that runs an application's callbacks, which belong to no block, whichever task has woken the replica."""
-    token = _blocks.set(())
-    try:
-        function(*args, **kwargs)
-    finally:
-        _blocks.reset(token)
+def forget_blocks() -> None:
+    """Take the current context out of all blocks."""
+    _blocks.set(())

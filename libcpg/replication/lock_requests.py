@@ -11,8 +11,9 @@ from collections.abc import Callable, Collection
 from functools import partial
 from itertools import count
 from typing import Final
+from weakref import WeakValueDictionary
 
-from coroipc.errors import BadHandle, CorosyncError, QueueFull
+from coroipc.errors import BadHandle, BadOperation, CorosyncError, QueueFull
 from libcpg.replication.dictionary_state import DictionaryState, Operation, extended_command, guarding_numbers
 from libcpg.replication.errors import StateLost
 from libcpg.replication.lease import Lease
@@ -43,8 +44,6 @@ class Request:
         """Whether the lock was found to be taken. Unless the request ``waits``, it is not in the queue."""
         self.claiming = False
         """Whether the request has reached the head of the queue, and only its token is outstanding."""
-        self.released = False
-        """Whether the holder gave the lock up while it still had it."""
         self.lost = ""
         """The reason, if the lock was lost."""
         self.error: CorosyncError | None = None
@@ -78,6 +77,10 @@ class LockRequests:
     def __init__(self, state: DictionaryState) -> None:
         self._state = state
         self._wanted: dict[int, Request] = {}
+        self.granted: WeakValueDictionary[int, Request] = WeakValueDictionary()
+        """The requests by their tokens. Some may have ended."""
+        self._declared: dict[str, bool] = {}
+        """What ``declare`` was told first. ``setdefault`` is atomic, and unlike a mutex it is safe in a signal handler."""
         self._serials = count(1)
         self._record = LeaseRecord(self._serials)
         self._due: deque[int] = deque()
@@ -85,6 +88,16 @@ class LockRequests:
         self._situation: object = None
         """What every request depends on. When it changes, all are visited."""
         self._warned_of_tokens = False
+
+    def declare(self, *, has_locks: bool) -> None:
+        """Note a new lock, or a write that has neither a token nor ``lock=False``. Raises BadOperation if there are both."""
+        if self._declared.setdefault("has locks", has_locks) != has_locks:
+            raise BadOperation(
+                "cannot create a lock, because an earlier write to this dictionary had no token"
+                if has_locks
+                else "this write has no token, but its dictionary has a lock",
+                "outside 'with lock:', pass lock=token to each write that needs a lock, and lock=False to each that does not",
+            )
 
     def add(self, name: str, grace: float | None, notify: Callable[[Request], object], *, waits: bool = True) -> Request:
         """Request a lock. Any thread may call this; the replica acts on the request when it next runs. Raises QueueFull.
@@ -209,6 +222,7 @@ class LockRequests:
         if not token:
             request.queued = True
         elif is_valid and self._state.locks.is_first(request.name, replica.owner, request.number):
+            self.granted[token] = request
             request.history, request.token = history, token
             self._warn_if_inexact(token)
         _notify(request)

@@ -12,6 +12,7 @@ from collections import deque
 from collections.abc import Callable, Collection
 from concurrent.futures import Future
 from contextlib import suppress
+from contextvars import Context
 from functools import partial
 from queue import Empty, SimpleQueue
 from types import EllipsisType
@@ -43,8 +44,8 @@ _write.argtypes = [ctypes.c_int, ctypes.c_char_p, ctypes.c_size_t]
 class Replica(Generic[M]):
     """One replica of a state machine. Thread-safe; use it as a context manager.
 
-    The state machine and ``on_change`` run in the replica's own thread. They must not block. If they, or the query of a
-    read, try to wait for this replica, they get BadOperation.
+    The state machine and the callbacks run in the replica's own thread, without any caller's context variables. They must not
+    block. If they, or the query of a read, try to wait for this replica, they get BadOperation.
     """
 
     def __init__(
@@ -111,10 +112,10 @@ class Replica(Generic[M]):
         for descriptor in (self._wake_reader, self._wake_writer):
             # Close the pipe at garbage collection rather than in close(), when another thread may be about to write to it.
             weakref.finalize(self, os.close, descriptor).atexit = False
-        self._loop.add_reader(self._wake_reader, self._drain)
         self._closing = self._loop.create_future()
         connected: Future[None] = Future()
-        self._thread = threading.Thread(target=self._run, args=(connected,), name="libcpg-replica", daemon=True)
+        # On some builds of Python, a thread inherits its creator's context variables.
+        self._thread = threading.Thread(target=Context().run, args=(self._run, connected), name="libcpg-replica", daemon=True)
         self._thread.start()
         try:
             connected.result()
@@ -282,10 +283,11 @@ class Replica(Generic[M]):
     def _reject(self) -> None:
         with suppress(IndexError):
             while True:
-                call_back(self._inbox.popleft()[1], NotApplied("the replica was closed"))
+                self._replica._isolated(call_back, self._inbox.popleft()[1], NotApplied("the replica was closed"))
 
     def _run(self, connected: Future[None]) -> None:
         try:
+            self._loop.add_reader(self._wake_reader, self._drain)
             self._loop.run_until_complete(self._replica.connect())
             connected.set_result(None)
             self._loop.run_until_complete(asyncio.wait([self._closing]))

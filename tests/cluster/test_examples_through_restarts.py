@@ -4,7 +4,8 @@ import re
 import sys
 import textwrap
 import threading
-from contextlib import suppress
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
 from importlib import import_module
 from pathlib import Path
 
@@ -12,7 +13,7 @@ import pytest
 
 from corosynclab import DEADLINE, wait_until
 from libcpg import BadHandle
-from libcpg.replication import ReplicatedDictionary
+from libcpg.replication import Lock, ReplicatedDictionary
 
 pytestmark = pytest.mark.extensive
 ROOT = Path(__file__).parents[2]
@@ -62,6 +63,23 @@ simple.main()
     expendable[3].stop()
     expendable.start(3)
     assert program.communicate("", DEADLINE)[0] == "survived\n"
+
+
+def test_guarded_writes_of_the_guide_work_through_a_rolling_restart(expendable):
+    (example,) = [each for each in blocks("docs/howto/replication.md") if "lock=token" in each]
+    with ExitStack() as stack, ThreadPoolExecutor(1) as pool:
+        replicas = [
+            stack.enter_context(node.connect(ReplicatedDictionary, "jobs", [1, 2, 3], create=True, state_directory=None))
+            for node in expendable
+        ]
+        for node in expendable:
+            node.stop()
+            expendable.start(node.number)
+            for jobs in replicas:
+                jobs.wait_ready(DEADLINE)
+                jobs.delete("report/state", DEADLINE, lock=False)
+                exec(example, {"jobs": jobs, "pool": pool, "Lock": Lock})
+                assert jobs.items(timeout=DEADLINE) == {"last seen": b"node 1", "report/state": b"done"}
 
 
 def test_registration_of_the_guide_comes_back(expendable):

@@ -1,17 +1,19 @@
 """Locks of real processes through a reload, a crash of the cmap engine, and a rolling upgrade from the library of 1.3.0."""
 
+import asyncio
 import os
 import shutil
 import signal
 import subprocess
 import sys
+import threading
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
 from corosynclab import DEADLINE, wait_until
-from libcpg.replication import Holder, Lock, LockLost, ReplicatedDictionary
+from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, Holder, Lock, LockLost, ReplicatedDictionary
 from tests.simulation.replication.previous import ARCHIVE
 from tests.support.leases import outlast_a_bystander_after_a_reload
 
@@ -41,9 +43,42 @@ def test_block_guards_its_writes_through_a_restart_of_the_daemon(local_cluster, 
             with pytest.raises(LockLost):
                 jobs.set("refused", b"", DEADLINE)
             jobs.set("opted out", b"", DEADLINE, lock=False)
-        jobs.set("after", b"", DEADLINE)
+        jobs.set("after", b"", DEADLINE, lock=False)
         assert (list(jobs.items(timeout=DEADLINE)), lock.holder(timeout=DEADLINE)) == (["after", "opted out"], None)
     assert "lost the lock 'job', because this replica's state is DISCONNECTED" in caplog.text
+
+
+@pytest.mark.parametrize("ending", ["stop", "kill"])
+def test_blocked_event_loop_knows_that_its_daemon_is_gone(local_cluster, ending):
+    async def holder():
+        async with AsyncReplicatedDictionary("a", [1], create=True, state_directory=None, instance=node.instance) as jobs:
+            lost = asyncio.Event()
+            async with (lock := AsyncLock(jobs, "job", grace=600, on_lost=lost.set)) as token:
+                getattr(node, ending)()
+                wait_until(lambda: not lock.held, "the loss")  # This blocks the loop.
+                assert (lock.token, await lock.wait_lost(0), lost.is_set()) == (None, True, False)
+                for options in ({}, {"lock": token}):
+                    with pytest.raises(LockLost):
+                        await jobs.set("key", b"", DEADLINE, **options)
+            await asyncio.wait_for(lost.wait(), DEADLINE)  # The release has not hidden the loss.
+
+    node = local_cluster(1)[1]
+    asyncio.run(holder())
+
+
+def test_holder_knows_that_its_daemon_is_gone_while_the_replica_is_blocked(local_cluster):
+    node, lost = local_cluster(1)[1], threading.Event()
+    with node.connect(ReplicatedDictionary, "a", [1], create=True, state_directory=None) as jobs:
+
+        def query(_):
+            node.stop()
+            assert (lock.held, lock.token, lock.wait_lost(0), lost.is_set()) == (False, None, True, False)
+            lock.release()
+
+        lock = Lock(jobs, "job", grace=600, on_lost=lost.set)
+        lock.acquire(DEADLINE)
+        jobs.read(query, timeout=DEADLINE)
+        assert lost.wait(DEADLINE)
 
 
 def test_crash_of_the_cmap_engine_costs_no_lock(local_cluster, monkeypatch):
@@ -54,10 +89,10 @@ def test_crash_of_the_cmap_engine_costs_no_lock(local_cluster, monkeypatch):
             stack.enter_context(node.connect(ReplicatedDictionary, "a", [1, 2, 3], create=True, state_directory=None))
             for node in lab
         )
-        token, engine = (lock := Lock(first, "job")).acquire(DEADLINE), lab[1].pid_of("cmap")
+        token, engine = Lock(first, "job").acquire(DEADLINE), lab[1].pid_of("cmap")
         os.kill(engine, signal.SIGKILL)
         wait_until(lambda: lab[1].pid_of("cmap") != engine, "a new engine")
-        first.set("key", b"", DEADLINE, lock=lock)
+        first.set("key", b"", DEADLINE, lock=token)
         assert Lock(second, "job").holder(timeout=DEADLINE) == Holder(1, token)
 
 
@@ -84,7 +119,8 @@ def test_rolling_upgrade_and_rollback_under_a_held_lock_with_a_cut_at_each_step(
     for node, old, successor in [(1, False, 1), (2, False, 3), (1, False, 2), (3, False, 3), (1, True, 1)]:
         start(node, old=old)
         assert (ask(node, f"lock.try_acquire({DEADLINE})"), ask(holder, "lock.held")) == ("None", "True")
-        assert ask(holder, f"jobs.set('token', b'{tokens[-1]}', {DEADLINE}, lock=lock)") == "None"
+        guard = f"lock if sys.argv[2:] else {tokens[-1]}"  # The earlier version takes the lock itself.
+        assert ask(holder, f"jobs.set('token', b'{tokens[-1]}', {DEADLINE}, lock={guard})") == "None"
         with lab.cut(holder):
             token, granted_at = ask(successor, f"lock.acquire({DEADLINE}), time.monotonic()").strip("()").split(",")
             assert float(ask(holder, "losses.pop()")) < float(granted_at)

@@ -7,6 +7,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar
 from functools import partial
 from types import SimpleNamespace
 
@@ -105,8 +106,8 @@ def test_lock_holder_is_notified_on_close(data):
 
 def test_state_and_tokens_outlast_the_service(node, tmp_path):
     with node.connect(ReplicatedDictionary, "a/b", [1], create=True, state_directory=tmp_path) as data:
-        assert data.replace("kept", 0, b"1", DEADLINE)
-        data.set("ephemeral", b"", DEADLINE, ephemeral=True)
+        assert data.replace("kept", 0, b"1", DEADLINE, lock=False)
+        data.set("ephemeral", b"", DEADLINE, ephemeral=True, lock=False)
         assert data.entry("ephemeral", timeout=DEADLINE) == Entry(b"", 2, 1)
         token = Lock(data, "job").acquire(DEADLINE)
     with node.connect(ReplicatedDictionary, "a/b", [1], state_directory=tmp_path) as data:
@@ -139,22 +140,53 @@ def test_free_lock_is_acquired_without_waiting(data):
 def test_guarded_writes_need_their_lock(node, data):
     lock = Lock(data, "job")
     writes = (
-        lambda: data.set("key", b"a", DEADLINE, lock=lock, ephemeral=True),
-        lambda: data.compare_and_set("key", b"a", b"b", DEADLINE, lock=lock),
-        lambda: data.replace("key", 2, b"c", DEADLINE, lock=lock),
-        lambda: data.delete("key", DEADLINE, lock=lock),
+        lambda: data.set("key", b"a", DEADLINE, lock=token, ephemeral=True),
+        lambda: data.compare_and_set("key", b"a", b"b", DEADLINE, lock=token),
+        lambda: data.replace("key", 2, b"c", DEADLINE, lock=token),
+        lambda: data.delete("key", DEADLINE, lock=token),
     )
-    with lock:
+    with lock as token:
         assert [write() for write in writes] == [None, True, True, True]
         with (
             node.connect(ReplicatedDictionary, "another", [1], create=True, state_directory=None) as another,
-            pytest.raises(InvalidParameter),
+            pytest.raises(LockLost),
         ):
-            another.set("key", b"", lock=lock)
+            another.set("key", b"", lock=token)
     for write in writes:
         with pytest.raises(LockLost):
             write()
     assert data.items(timeout=DEADLINE) == {}
+
+
+def test_thread_inside_a_block_must_pass_the_token(data):
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(int).result()  # Its thread starts outside the block.
+        with (lock := Lock(data, "job")) as token:
+            data.set("block", b"", DEADLINE)
+            with pytest.raises(BadOperation, match=r"lock=token.*lock=False"):
+                pool.submit(data.set, "refused", b"", DEADLINE).result()
+            with pytest.raises(TypeError, match="pass lock=token"):
+                data.set("refused", b"", DEADLINE, lock=lock)
+            pool.submit(data.set, "thread", b"", DEADLINE, lock=token).result()
+    assert list(data.items(timeout=DEADLINE)) == ["block", "thread"]
+
+
+def test_state_machine_and_callbacks_see_no_context_of_a_caller(node, request):
+    variable, seen = ContextVar("variable", default=None), set()
+
+    def note(call):
+        return lambda *_: seen.add((call, variable.get())) or b""
+
+    variable.set("caller")
+    machine = SimpleNamespace(apply=note("apply"), snapshot=note("snapshot"), restore=note("restore"))
+    with node.connect(
+        Replica, request.node.name, machine, [1], create=True, state_directory=None, on_change=note("on_change")
+    ) as replica:
+        replica.wait_ready(DEADLINE)
+        replica.submit_with_callback(b"first", note("done"), DEADLINE)
+        replica.submit(b"second", DEADLINE)
+    assert seen >= {("apply", None), ("done", None), ("on_change", None)}
+    assert {value for _, value in seen} == {None}
 
 
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
@@ -172,7 +204,7 @@ def test_asyncio_lock_and_imminent_timeouts(node, request, run):
                 waiters[0].cancel()
             assert await waiters[1] > token
             for _ in range(20):
-                await asyncio.gather(data.set("key", b"", 0.0004), return_exceptions=True)
+                await asyncio.gather(data.set("key", b"", 0.0004, lock=False), return_exceptions=True)
         assert await last.wait_lost(DEADLINE)
         return errors
 
@@ -182,7 +214,7 @@ def test_asyncio_lock_and_imminent_timeouts(node, request, run):
 def test_reentrant_query_raises(data):
     changes = data.watch(timeout=DEADLINE)
     for call in (
-        lambda: data.set("key", b"", None),
+        lambda: data.set("key", b"", None, lock=False),
         lambda: data.submit_nowait(write_command("key", b""), None).result(),
         lambda: Lock(data, "job").acquire(),
         lambda: list(changes),
@@ -290,16 +322,16 @@ def test_backup_works_repeatedly_and_during_writes(node, tmp_path):
     folder = tmp_path / "state"
     with node.connect(ReplicatedDictionary, "backup", [1], create=True, state_directory=folder) as data:
         for value in (b"first night", b"kept"):
-            data.set("before", value, DEADLINE)
+            data.set("before", value, DEADLINE, lock=False)
             with ThreadPoolExecutor() as pool:
                 backup = pool.submit(data.backup, tmp_path / "copy", DEADLINE)
-                wait_until(lambda: data.set("during", b"", DEADLINE) or backup.done(), "the backup")  # noqa: B023
+                wait_until(lambda: data.set("during", b"", DEADLINE, lock=False) or backup.done(), "the backup")  # noqa: B023
                 backup.result()
         with pytest.raises(InvalidParameter, match="outside the state directory"):
             data.backup(folder / "backup.1.db", DEADLINE)
         with pytest.raises(IsADirectoryError):
             data.backup(folder, DEADLINE)
-        data.set("before", b"changed", DEADLINE)
+        data.set("before", b"changed", DEADLINE, lock=False)
         token = Lock(data, "job").acquire(DEADLINE)
     shutil.rmtree(folder)
     assert [(each.name, each.stat().st_mode & 0o777) for each in tmp_path.iterdir()] == [("copy", 0o600)]

@@ -69,14 +69,26 @@ def test_ticket_dispenser(local_cluster: MakeLab, tmp_path: Path, monkeypatch: p
 def test_singleton_job_fails_over(local_cluster: MakeLab, tmp_path: Path) -> None:
     lab = local_cluster(3)
     outputs = {node: tmp_path / f"output{node}" for node in (1, 2, 3)}
+    programs, command = [], (sys.executable, "-m", "docs.tutorial.singleton", tmp_path)
     for node, output in outputs.items():
         with output.open("w") as file:
-            lab[node].popen(sys.executable, "-m", "docs.tutorial.singleton", tmp_path, stdout=file, stderr=subprocess.DEVNULL)
+            programs.append(lab[node].popen(*command, stdout=file, stderr=subprocess.DEVNULL))
 
     def working() -> dict[int, int]:
         last = {node: re.search(r"token (\d+)\n\Z", output.read_text()) for node, output in outputs.items()}
         return {node: int(match[1]) for node, match in last.items() if match}
 
     holder, token = wait_until(working, "the job to start").popitem()
+
+    def successor(holder: int, token: int) -> tuple[int, int]:
+        return wait_until(
+            lambda: holder not in (now := working()) and max(now.values(), default=0) > token and now, "the job to move"
+        ).popitem()
+
+    for _ in outputs:  # A rolling restart that follows the job.
+        lab[stopped := holder].stop()
+        holder, token = successor(holder, token)
+        lab.start(stopped)
     lab[holder].kill()
-    wait_until(lambda: holder not in (now := working()) and any(each > token for each in now.values()), "the job to move")
+    successor(holder, token)
+    assert [each.poll() for each in programs] == [None] * 3

@@ -67,6 +67,17 @@ def test_one_worker_schedules_and_caches_follow_writes(expendable, tmp_path, mon
     check_caches(b"fourth")
     assert schedulers(3)
 
+    for other in lab:  # The rest of a rolling restart.
+        if other is not node:
+            other.stop()
+            lab.start(other.number)
+            check_caches(b"after %d" % other.number)
+    wait_until(
+        lambda: len(said("schedules with")) - len(said("stops scheduling")) == 2, "one job besides the killed one", lab.logs
+    )
+    assert len(said("schedules with")) > 3
+    assert not said("restarting the scheduler")
+
     lab.cut(3)
     lab[1].wait_members([1, 2])
     assert request(sockets[1], "PUT", b"fifth") == b"fifth"

@@ -43,9 +43,11 @@ def call(dictionary, kind, key, timeout):
         if kind == "get":
             result = (found := dictionary.get(key, timeout=timeout)) and found.decode()
         elif kind == "cas":
-            result = dictionary.compare_and_set(key, expected, value, timeout)
+            result = dictionary.compare_and_set(key, expected, value, timeout, lock=False)
         else:
-            result = dictionary.set(key, value, timeout) if kind == "set" else dictionary.delete(key, timeout)
+            result = (
+                dictionary.set(key, value, timeout, lock=False) if kind == "set" else dictionary.delete(key, timeout, lock=False)
+            )
     except (NotApplied, OutcomeUnknown, BadHandle) as error:
         record(call=name, error=type(error).__name__)
     else:

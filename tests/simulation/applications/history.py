@@ -27,7 +27,7 @@ async def application():
             with suppress(TimeoutError, LockLost, NotApplied, OutcomeUnknown):
                 try:
                     token = await asyncio.wait_for(lock.acquire(), 3)
-                    await asyncio.gather(*(shared.set(key, b"%d" % token, lock=lock, ephemeral=True) for key in "ab"))
+                    await asyncio.gather(*(shared.set(key, b"%d" % token, lock=token, ephemeral=True) for key in "ab"))
                     await asyncio.sleep(random.random())
                 finally:
                     lock.release()

@@ -110,8 +110,9 @@ class Service:
                 del self._working[node, name]
 
     async def _register(self, node, shared):
+        unguarded = {"lock": False} if isinstance(shared, replication.AsyncReplicatedDictionary) else {}
         while True:
-            await shared.set(f"service/{node}", b"", None, ephemeral=True)
+            await shared.set(f"service/{node}", b"", None, ephemeral=True, **unguarded)
             assert await shared.wait_keys_lost() == {f"service/{node}"}
             assert f"service/{node}" not in shared._machine.ephemeral.get(shared._core._owner, ()), "a false alarm"
             self.lost_keys.append((node, now()))
@@ -128,6 +129,7 @@ class Service:
             assert sum(self._is_working(node, name) for node in self.replicas) <= 1, f"two holders of {name}"
 
     def _is_working(self, node, name):
+        """A paused process counts too. It stands for a blocked event loop, in which the holder still tests ``held``."""
         process = self.processes[node]
-        is_inside = process.running and not process.paused and self._working.get((node, name)) == process.pid
+        is_inside = process.running and self._working.get((node, name)) == process.pid
         return is_inside and self.locks[node, name].held

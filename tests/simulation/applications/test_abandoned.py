@@ -66,7 +66,7 @@ async def test_cancelled_calls_and_waiters_leave_nothing(simulated_cluster, repl
     async def main(shared):
         await visit(
             *(AsyncLock(shared, "job").acquire() for _ in range(10)),
-            *(shared.set("key", b"", None) for _ in range(10)),
+            *(shared.set("key", b"", None, lock=False) for _ in range(10)),
             *(shared.watch(timeout=None) for _ in range(10)),
             shared.wait_keys_lost(),
         )

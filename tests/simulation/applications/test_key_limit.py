@@ -44,8 +44,8 @@ async def test_larger_dictionary_opens_and_takes_every_write_that_adds_no_key(si
 async def in_full_dictionary(cluster, use, directory=None):
     async def main():
         async with AsyncReplicatedDictionary("group", [1], create=True, state_directory=directory) as shared:
-            await shared.set("a", b"")
-            await shared.set("z", b"", ephemeral=True)
+            await shared.set("a", b"", lock=False)
+            await shared.set("z", b"", ephemeral=True, lock=False)
             await use(shared)
 
     await cluster.spawn(1, main).wait()

@@ -1,12 +1,14 @@
-"""Inside ``async with lock:``, writes to the lock's dictionary need the lock. Anybody can ask who holds it."""
+"""A write needs the locks whose tokens it has, from ``lock=`` or from its blocks. Anybody can ask who holds it."""
 
 import asyncio
 
 import pytest
 
-from libcpg import InvalidParameter
+from libcpg import BadOperation, InvalidParameter
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, Holder, LockLost
 from libcpg.replication.dictionary_state import Operation, extended_command
+from libcpg.replication.lock_blocks import enclosing_blocks
+from libcpg.replication.lock_guards import GUARDS_LIMIT
 from libcpg.replication.lock_table import DEFAULT_LEASE
 
 pytestmark = pytest.mark.simulation
@@ -47,13 +49,89 @@ async def test_write_in_the_block_needs_the_lock_unless_it_opts_out(simulated_cl
             assert await shared.get("key") == b"old"
             await WRITES[write](shared, lock=False)
             assert await shared.get("key") != b"old"
-        await shared.set("after", b"")
 
     await run(simulated_cluster, main)
 
 
-@pytest.mark.parametrize("end", ["released", "lost", "overdue"])
-async def test_task_that_outlives_its_block_is_refused_only_after_a_loss(simulated_cluster, end):
+@pytest.mark.parametrize("write", WRITES)
+async def test_token_stands_for_one_acquisition(simulated_cluster, write):
+    async def main(shared):
+        lock = AsyncLock(shared, "job")
+        async with lock as earlier:
+            await shared.set("key", b"old")
+        async with lock as token:
+            for stale in (earlier, (token, earlier), (earlier, token), token + 1, 0):
+                with pytest.raises(LockLost):
+                    await WRITES[write](shared, lock=stale)
+            assert await shared.get("key") == b"old"
+            await WRITES[write](shared, lock=int(str(token)))
+            assert await shared.get("key") != b"old"
+
+    await run(simulated_cluster, main)
+
+
+@pytest.mark.parametrize("options", [{}, {"lock": None}], ids=["omitted", "None"])
+@pytest.mark.parametrize("first", ["lock", "write"])
+@pytest.mark.parametrize("write", WRITES)
+async def test_lock_and_write_without_a_token_exclude_each_other(simulated_cluster, write, first, options):
+    async def main(shared):
+        async def lock():
+            AsyncLock(shared, "job")
+
+        steps = [lock, lambda: WRITES[write](shared, **options)][:: 1 if first == "lock" else -1]
+        await shared.set("key", b"old", lock=False)
+        await steps[0]()
+        before = await shared.entry("key")
+        with pytest.raises(BadOperation, match=r"lock=token.*lock=False"):
+            await steps[1]()
+        assert await shared.entry("key") == before
+        await steps[0]()
+
+    await run(simulated_cluster, main)
+
+
+async def test_anything_but_tokens_or_false_is_refused(simulated_cluster):
+    async def main(shared):
+        async with (lock := AsyncLock(shared, "job")) as token:
+            for wrong in (lock, True, [token], str(token), float(token), (token, None), (token, False), (0, lock), ((token,),)):
+                with pytest.raises(TypeError, match="pass lock=token"):
+                    await shared.set("key", b"", lock=wrong)
+            for wrong in ((), tuple(range(GUARDS_LIMIT + 1))):
+                with pytest.raises(InvalidParameter, match="lock: expected at"):
+                    await shared.set("key", b"", lock=wrong)
+            assert await shared.items() == {}
+            await shared.set("key", b"", lock=(token,) * 2000)
+
+    await run(simulated_cluster, main)
+
+
+@pytest.mark.extensive
+async def test_write_can_need_as_many_locks_as_the_limit(simulated_cluster):
+    async def main(shared):
+        tokens = await asyncio.gather(*(AsyncLock(shared, str(each)).acquire() for each in range(GUARDS_LIMIT)))
+        await shared.set("key", b"", lock=tuple(tokens))
+        assert await shared.get("key") == b""
+
+    await run(simulated_cluster, main)
+
+
+async def test_token_of_another_dictionary_or_of_an_earlier_object_is_refused(simulated_cluster):
+    async def process():
+        tokens = []
+        for group in ("group", "other", "group"):
+            async with AsyncReplicatedDictionary(group, [1], create=True, state_directory="/state") as shared:
+                own = await AsyncLock(shared, "job").acquire()
+                for token in tokens:
+                    with pytest.raises(LockLost, match="through this dictionary object"):
+                        await shared.set("key", b"", lock=token)
+                tokens.append(own)
+        return tokens
+
+    assert len(await simulated_cluster(1).spawn(1, process).wait()) == 3
+
+
+@pytest.mark.parametrize("end", ["released", "lost"])
+async def test_task_that_outlives_its_block_is_refused(simulated_cluster, end):
     async def main(shared):
         async def write():
             await asyncio.sleep(1)
@@ -63,10 +141,9 @@ async def test_task_that_outlives_its_block_is_refused_only_after_a_loss(simulat
             task = asyncio.create_task(write())
             if end == "lost":
                 await take_away(shared, lock)
-            lock._request.overdue = end == "overdue"  # The holder has noticed, but its replica has not run since.
         async with lock:  # A later acquisition does not cover the task.
             await asyncio.wait([task])
-        assert (isinstance(task.exception(), LockLost), await shared.get("key") is None) == (end != "released",) * 2
+        assert (type(task.exception()), await shared.get("key")) == (LockLost, None)
 
     await run(simulated_cluster, main)
 
@@ -75,28 +152,66 @@ async def test_task_that_outlives_its_block_is_refused_only_after_a_loss(simulat
 async def test_nested_blocks_need_every_lock_and_an_explicit_one_only_itself(simulated_cluster, lost):
     async def main(shared):
         locks = AsyncLock(shared, "outer"), AsyncLock(shared, "inner")
-        async with locks[0], locks[1]:
+        async with locks[0] as outer, locks[1] as inner:
             await shared.set("both", b"")
             _ = take_away(shared, locks[lost])
-            with pytest.raises(LockLost):
-                await shared.set("refused", b"")
-            await shared.set("one", b"", lock=locks[1 - lost])
+            for outcome in await asyncio.gather(
+                shared.set("refused", b""), shared.set("refused", b"", lock=(outer, inner)), return_exceptions=True
+            ):
+                assert "lost before the write" in str(outcome)
+            await shared.set("one", b"", lock=(outer, inner)[1 - lost])
         assert list(await shared.items()) == ["both", "one"]
 
     await run(simulated_cluster, main)
 
 
-async def test_guard_follows_a_release_and_an_acquisition_inside_the_block(simulated_cluster):
+async def test_release_or_acquisition_inside_the_block_does_not_change_its_token(simulated_cluster):
     async def main(shared):
         async with (lock := AsyncLock(shared, "job")):
             lock.release()
-            await shared.set("released", b"")
-            await lock.acquire()
-            await take_away(shared, lock)
             with pytest.raises(LockLost):
-                await shared.set("refused", b"")
-            await lock.acquire()
-            await shared.set("held again", b"")
+                await shared.set("released", b"")
+            token = await lock.acquire()
+            with pytest.raises(LockLost):
+                await shared.set("held again", b"")
+            await shared.set("new token", b"", lock=token)
+        assert (list(await shared.items()), await lock.holder()) == (["new token"], None)
+
+    await run(simulated_cluster, main)
+
+
+async def test_blocks_may_end_in_any_order(simulated_cluster):
+    async def main(shared):
+        first, second = AsyncLock(shared, "first"), AsyncLock(shared, "second")
+        await first.__aenter__()
+        async with second:
+            await first.__aexit__()
+            await shared.set("key", b"")
+        with pytest.raises(BadOperation):
+            await shared.set("key", b"")
+
+    await run(simulated_cluster, main)
+
+
+async def test_end_of_a_lost_block_leaves_the_next_user_of_the_object_alone(simulated_cluster):
+    async def main(shared):
+        async def second():
+            await lost.wait()
+            async with lock:
+                entered.set()
+                await asyncio.sleep(1)
+                await shared.set("second", b"")
+
+        lock, lost, entered = AsyncLock(shared, "job"), asyncio.Event(), asyncio.Event()
+        task = asyncio.create_task(second())
+        async with lock:
+            await take_away(shared, lock)
+            lost.set()
+            await entered.wait()
+        await task
+        async with lock:
+            await shared.set("first", b"")
+        assert list(await shared.items()) == ["first", "second"]
 
     await run(simulated_cluster, main)
 
@@ -125,43 +240,57 @@ async def test_block_that_another_task_ends_leaves_no_guard_behind(simulated_clu
         await anext(generator)
         await take_away(shared, lock)
         await asyncio.ensure_future(generator.aclose())
-        await shared.set("after", b"")
-        await asyncio.create_task(shared.set("later task", b""))
+        with pytest.raises(BadOperation):
+            await shared.set("refused", b"")
+        async with lock:
+            await shared.set("after", b"")
+            await asyncio.create_task(shared.set("later task", b""))
         assert list(await shared.items()) == ["after", "later task"]
 
     await run(simulated_cluster, main)
 
 
 @pytest.mark.parametrize("name", ["job", "other"])
-async def test_task_left_over_from_a_loss_writes_again_only_under_that_lock(simulated_cluster, name):
+async def test_block_of_its_own_does_not_end_the_guard_of_a_task_that_is_left_over(simulated_cluster, name):
     async def main(shared):
         async def write():
             await asyncio.sleep(1)
-            async with AsyncLock(shared, name):
-                await shared.set("key", b"")
+            async with AsyncLock(shared, name) as token:
+                with pytest.raises(LockLost, match="'job' is not held by the block"):
+                    await shared.set("refused", b"")
+                await shared.set("key", b"", lock=token)
 
-        async with (lock := AsyncLock(shared, "job")):
+        async with AsyncLock(shared, "job"):
             task = asyncio.create_task(write())
-            await take_away(shared, lock)
-        await asyncio.wait([task])
-        assert (isinstance(task.exception(), LockLost), await shared.get("key") is None) == (name == "other",) * 2
+        await task
+        assert list(await shared.items()) == ["key"]
 
     await run(simulated_cluster, main)
 
 
-async def test_callbacks_other_tasks_and_another_dictionary_are_not_guarded(simulated_cluster):
+async def test_chain_of_tasks_does_not_collect_blocks(simulated_cluster):
     async def main(shared):
-        async def earlier():
-            await asyncio.sleep(1)
-            await shared.set("earlier task", b"")
+        async def link(left):
+            async with AsyncLock(shared, "job"):
+                if not left:
+                    return len(enclosing_blocks())
+                task = asyncio.create_task(link(left - 1))
+            return await task
 
-        tasks = [asyncio.create_task(earlier())]
+        assert await link(5) == 2
+
+    await run(simulated_cluster, main)
+
+
+async def test_block_does_not_extend_to_callbacks_or_another_dictionary(simulated_cluster):
+    async def main(shared):
+        tasks = []
         lock = AsyncLock(shared, "job", on_lost=lambda: tasks.append(asyncio.create_task(shared.set("callback", b""))))
         async with AsyncReplicatedDictionary("other", [1], create=True, state_directory=None) as other, lock:
             await take_away(shared, lock)
             await other.set("key", b"")
-            await asyncio.gather(*tasks)
-            assert list(await shared.items()) == ["callback", "earlier task"]
+            with pytest.raises(BadOperation):
+                await tasks[0]
 
     await run(simulated_cluster, main)
 
