@@ -40,6 +40,9 @@ WITH_A_VALUE = {
 }
 OF_A_PAIR = {"one way": faults.ONE_WAY, "pair": faults.NOT_TRANSITIVE}
 KINDS = (*OF_THE_CLUSTER, *WITH_A_VALUE, *OF_A_PAIR, "pause", "slow disk", "traffic")
+TARGETS = {"guest pause": {"process", "host"}, "host down": {"process", "host"}, "slow disk": {"disk"}}
+TARGETS |= {kind: {"process"} for kind in ("pause", "restart", "other version")}
+"""What a fault occupies on its node, if that is not just the host. Faults with different targets can overlap."""
 
 
 async def send_traffic(seconds):
@@ -83,31 +86,39 @@ async def strike(service, kind, node, seconds):
         process.pause()
     await asyncio.sleep(min(seconds, 1) if kind in ("restart", "other version") else seconds)
     injector.heal()
-    service.sync_seconds[node] = 0
-    process.resume()
+    if kind == "slow disk":
+        service.sync_seconds[node] = 0
+    if kind in ("pause", "guest pause"):
+        process.resume()
     if not process.running and cluster.nodes[node].host_up:
         process.restart()
 
 
 async def any_faults(make, kinds=None):
-    """Overlapping faults, half of them on a holder. Each process has two locks, and draws the ``grace`` of each at its start."""
+    """Overlapping faults, half of them on a holder, and often two on one node.
+
+    Each process has two locks, and draws the ``grace`` of each at its start.
+    """
     cluster = make(random.choice((3, 3, 3, 3, 5)), token=random.choice((STANDARD, STANDARD, STANDARD, 1.0)), delay=DELAY)
     nodes = list(cluster.nodes)
     # With two replicas of 1.3.0, a majority could consist of those that know no explicit grace.
     may_be_old = random.choice(nodes) if not kinds and random.random() < 0.25 else None
     graces = dict.fromkeys(("job", "other"), lambda node: random.choice((None, None, 2, 6, 20)))
     service = await Service(cluster, graces=graces, hold=random.choice((None, None, 4))).start(*random.sample(nodes, len(nodes)))
-    kinds, busy, end = [*(kinds or random.sample(KINDS, random.randint(1, 4))), "restart"], set(), now() + FAULTY_SECONDS
+    kinds = [*(kinds or [*random.sample(KINDS, random.randint(1, 4)), "pause"]), "restart"]
+    busy, end = set(), now() + FAULTY_SECONDS
 
     async def lane(aims):
         while now() + (quiet := random.uniform(0, 3)) < end:
             await asyncio.sleep(quiet)
-            node = (aims and service.holder()) or random.choice(nodes)
-            if node not in busy and cluster.nodes[node].host_up:
-                kind = "other version" if node == may_be_old and random.random() < 0.5 else random.choice(kinds)
-                busy.add(node)
+            struck = [node for node, _ in sorted(busy)] if random.random() < 0.5 else []
+            node = (aims and service.holder()) or random.choice(struck or nodes)
+            kind = "other version" if node == may_be_old and random.random() < 0.5 else random.choice(kinds)
+            targets = {(node, each) for each in TARGETS.get(kind, {"host"})}
+            if busy.isdisjoint(targets) and cluster.nodes[node].host_up:
+                busy.update(targets)
                 await strike(service, kind, node, min(10 ** random.uniform(-0.3, 1.5), end + 5 - now()))
-                busy.remove(node)
+                busy.difference_update(targets)
 
     async def watch():
         while now() < end + 5:

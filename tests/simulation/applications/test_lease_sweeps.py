@@ -5,6 +5,7 @@ from functools import partial
 import pytest
 
 from corosyncsim import simulate
+from libcpg.replication import AsyncReplica
 from libcpg.replication.core import Core
 from libcpg.replication.leases import Leases
 from libcpg.replication.lock_table import LockTable
@@ -15,7 +16,7 @@ SEEDS = series(range(1, 31), 0, in_ci=5)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_no_two_running_holders_overlap(seed):
+def test_no_two_holders_overlap(seed):
     assert simulate(any_faults, seed=seed).grants
 
 
@@ -34,10 +35,16 @@ def ignores_grace(self, owner, leases=LockTable.leases):
     ("defect", "sweep", "finding"),
     [
         ((LockTable, "leases", ignores_grace), partial(any_faults, kinds=["daemon pause"]), "two holders"),
+        ((AsyncReplica, "_is_connected", lambda _: True), partial(any_faults, kinds=["pause", "daemon restart"]), "two holders"),
         ((Leases, "has_lapsed", lambda *_: True), within_the_lease, "a lock was lost"),
         ((Core, "_renew_separately", lambda *_: None), within_the_lease, "a lock was lost"),
     ],
-    ids=["grace is not waited for", "a silent holder is expired", "a renewal waits for the disk"],
+    ids=[
+        "grace is not waited for",
+        "held ignores a closed connection",
+        "a silent holder is expired",
+        "a renewal waits for the disk",
+    ],
 )
 def test_sweeps_find_planted_defects(monkeypatch, defect, sweep, finding):
     def failure(seed):

@@ -87,6 +87,15 @@ async def test_nobody_waits_for_a_holder_whose_connection_has_closed(simulated_c
     assert await service.handover() < seconds
 
 
+@pytest.mark.parametrize("ending", ["daemon crash", "daemon restart"])
+async def test_blocked_holder_knows_that_its_connection_has_closed(cluster_of_three, ending):
+    service = await Service(cluster_of_three(), grace=30).start(2, 3)
+    pause(service)
+    ENDINGS[ending][0](service)
+    assert await service.handover() < 2
+    assert (service.locks[2, "job"].held, service.locks[2, "job"].token) == (False, None)
+
+
 def pause(service):
     service.processes[2].pause()
 
@@ -146,7 +155,6 @@ async def test_holder_whose_disk_hangs_is_replaced(cluster_of_three):
     assert await service.handover() < 2 * LEASE + MARGIN
 
 
-@extensive
 async def test_each_lock_of_a_process_has_its_own_lease_and_keys_have_the_longest(cluster_of_three):
     graces = {"short": lambda node: 4, "job": lambda node: None, "long": lambda node: 30}
     service = await Service(cluster_of_three(), graces=graces).start(2, 3)
@@ -177,9 +185,10 @@ async def test_holder_outlasts_a_restart_of_both_other_replicas(cluster_of_three
     assert (service.holder(), service.losses) == (2, [])
 
 
-@extensive
-@pytest.mark.parametrize("tokens", [(1, 10, 1), (10, 1, 10), (1, 1, 1)], ids=str)
-@pytest.mark.parametrize("delay", [0, 2])
+@pytest.mark.parametrize(
+    "tokens", [(1, 10, 1), *(pytest.param(each, marks=extensive) for each in [(10, 1, 10), (1, 1, 1)])], ids=str
+)
+@pytest.mark.parametrize("delay", [0, pytest.param(2, marks=extensive)])
 async def test_lease_follows_the_timers_of_its_holder(cluster_of_three, tokens, delay, monkeypatch):
     """As when a reload reaches the nodes around the time at which the holder falls silent."""
     service, set_timers = await Service(cluster_of_three()).start(2, 3), Leases.set_timers
@@ -187,7 +196,7 @@ async def test_lease_follows_the_timers_of_its_holder(cluster_of_three, tokens, 
     for node, token in enumerate(tokens, 1):
         set_timers(service.shared[node]._core._leases, token, 1.2 * token)
     await asyncio.sleep(delay)
-    hold_back_messages(service)
+    hang_engine(service)  # A holder that still receives would learn of an early release, and hide it.
     lease = 2.2 * tokens[1] + 2.5 if delay else LEASE
     assert lease - 0.5 < await service.handover() < lease + MARGIN
 
