@@ -20,6 +20,7 @@ from coroipc.errors import BadHandle, CorosyncError, InheritedConnection, Invali
 from coroipc.handshake import Daemon
 from coroipc.system import current_system
 from libcpg.async_api import AsyncCpg
+from libcpg.replication.backup import write_backup
 from libcpg.replication.core import FAILURE_TIMEOUT, Core
 from libcpg.replication.daemon_monitor import DaemonMonitor
 from libcpg.replication.errors import NotApplied
@@ -28,7 +29,6 @@ from libcpg.replication.lock_blocks import forget_blocks
 from libcpg.replication.log import StateMachine, logger
 from libcpg.replication.peers import check_settings
 from libcpg.replication.status import State, Status
-from libcpg.replication.storage import write_backup
 from libcpg.replication.submissions import Outcome, Submission
 from libcpg.session import MCAST_FLOW_LIMIT, Event, Group, group_name
 
@@ -201,12 +201,10 @@ class AsyncReplica(Generic[M]):
 
     def _prepare_backup(self, path: str | os.PathLike[str]) -> Callable[[], None]:
         """Take a snapshot, and return the function that writes it."""
-        target = Path(path).absolute()
-        if self._directory is not None and target.parent.resolve() == Path(self._directory).resolve():
-            raise InvalidParameter(f"backup: expected a file outside the state directory, got {target}")
         if (record := self._isolated(self._open_core()._final_record)) is None:
             raise NotApplied("the replica has no state to back up")
-        return partial(write_backup, target, record, self._replicas)
+        write = partial(write_backup, Path(path).absolute(), record, state_directory=self._directory)
+        return partial(write, group=self._group, node=self._node, replicas=self._replicas)
 
     async def aclose(self) -> None:
         """``Replica.close`` for asyncio."""

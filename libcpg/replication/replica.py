@@ -194,8 +194,8 @@ class Replica(Generic[M]):
     def backup(self, path: str | os.PathLike[str], timeout: float | None = TIMEOUT) -> None:
         """Write the state to a file, with every command confirmed before the call. The service keeps running.
 
-        An existing file is replaced only once the new one is complete. Raises OSError, InvalidParameter for a path in the state
-        directory, and otherwise as ``read`` does.
+        An existing file, or the target of a symbolic link, is replaced only once the new one is complete. Raises OSError,
+        InvalidParameter for a pipe, a device or a path in the state directory, and otherwise as ``read`` does.
         """
         self.read(lambda _: self._replica._prepare_backup(path), timeout=timeout)()
 

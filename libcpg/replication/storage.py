@@ -1,38 +1,22 @@
-"""A replica's state directory: its last promise, a snapshot, and the log entries since.
-
-Each row of the database is a ``Record`` without its snapshot. Its entries replace those of earlier rows from ``first`` on.
-"""
+"""A replica's state directory: its last promise, a snapshot, and the log entries since."""
 
 from __future__ import annotations
 
 import os
-import struct
 from collections.abc import Collection
-from contextlib import closing, suppress
-from hashlib import sha256
 from pathlib import Path
-from tempfile import TemporaryDirectory
-from typing import Final, NamedTuple
-from urllib.parse import quote
+from typing import Final
 
 from coroipc.errors import BadOperation
+from libcpg.replication.file_names import has_own_files, service_name, set_aside, traces
 from libcpg.replication.journal import Record, Vote
 from libcpg.replication.log import Log, logger
+from libcpg.replication.rows import STRICT_VERSION, VERSION, VERSIONS, Row
 from libcpg.replication.storage_v1 import EarlierFiles, sync_directory
-from libcpg.replication.wire import pack_list, unpack_list
+from libcpg.replication.volumes import check_mounted
+from libcpg.replication.write_ahead_log import is_stray, stored_stamp
 from libcpg.session import Group, group_name
 
-VERSION: Final = 4
-"""Differs from version 3 only in that the log and the snapshot may have ``log.CHAIN_ENTRIES`` and entry digests."""
-STRICT_VERSION: Final = 5
-"""Version 4, for a service that is marked as strict. Only such a service uses it, so that any other can return to 1.3.0."""
-_VERSIONS: Final = range(VERSION, STRICT_VERSION + 1)
-_ROW: Final = struct.Struct("<5Q?")
-"""The first item of a row: the Vote, the commit index, the index of the first entry, and ``used``.
-
-The record's digests fill the rest of that item; a row of version 2 has none, and is otherwise the same. The two replica lists of
-``_Row`` are the next items, and the entries follow.
-"""
 _REPLAY_DIFFERS: Final = (
     "replaying the log has not given the recorded results. The log is kept until other replicas supply the state. If they cannot "
     "and apply() is unchanged, call force_recovery() on one replica while all are running: that keeps every confirmed command. "
@@ -40,44 +24,9 @@ _REPLAY_DIFFERS: Final = (
 )
 
 
-class _Row(NamedTuple):
-    record: Record
-    used: bool
-    voted_with: tuple[int, ...]
-    """The replica list under which the promise was made."""
-    logged_with: tuple[int, ...]
-    """The replica list under which the log was written."""
-
-    def encode(self) -> bytes:
-        record = self.record
-        digests, *lists = (struct.pack(f"<{len(each)}I", *each) for each in (record.digests, self.voted_with, self.logged_with))
-        return pack_list([_ROW.pack(*record.vote, record.commit, record.first, self.used) + digests, *lists, *record.entries])
-
-    @classmethod
-    def decode(cls, data: bytes) -> _Row:
-        head, voted, logged, *entries = unpack_list(data)
-        *vote, commit, first, used = _ROW.unpack_from(head)
-        digests, *lists = (struct.unpack(f"<{len(each) // 4}I", each) for each in (head[_ROW.size :], voted, logged))
-        return cls(Record(Vote(*vote), commit, first, entries, digests=digests), used, *lists)
-
-
 def _successor(record: Record) -> Record:
     """Return a record that changes nothing if it follows this one."""
     return Record(record.vote, record.commit, record.first + len(record.entries), [], digests=record.digests[-1:])
-
-
-def write_backup(path: Path, record: Record, replicas: Collection[int]) -> None:
-    """Write a database with a record's snapshot. It takes the place of ``path`` only once it is complete. Raises OSError."""
-    from libcpg.replication.database import Database
-
-    nodes = tuple(sorted(replicas))
-    with TemporaryDirectory(prefix=f".{path.name}.", dir=path.parent) as folder:
-        with closing(Database(Path(folder, "copy"), _VERSIONS)) as database:
-            database.raise_version(STRICT_VERSION if record.is_strict_service else VERSION)
-            database.replace(record.snapshot or b"", _Row(record, True, nodes, nodes).encode())
-            database.merge_log()
-        os.replace(Path(folder, "copy"), path)
-    sync_directory(path.parent)
 
 
 class StateDirectory:
@@ -85,9 +34,8 @@ class StateDirectory:
 
     def __init__(self, directory: str | os.PathLike[str], group: Group, node: int, replicas: Collection[int]) -> None:
         """Open or create the files, and upgrade those of an earlier format. Raises NotSupported for a later one."""
-        name = quote(group_name(group), safe="")
-        stem = f"{name if len(name) <= 200 else sha256(name.encode()).hexdigest()}.{node}"
-        folder = Path(directory).absolute()
+        service, folder = service_name(group_name(group)), Path(directory).absolute()
+        check_mounted(folder)
         for created in reversed([each for each in (folder, *folder.parents) if not each.exists()]):
             created.mkdir(0o700 if created == folder else 0o777, exist_ok=True)
             sync_directory(created.parent)
@@ -96,18 +44,14 @@ class StateDirectory:
         """The replica list that the state belongs to, if the list has changed and the state is complete."""
         self.replay_differs = False
         """Whether ``load`` has computed other results than the recorded ones, and no snapshot has replaced them since."""
-        earlier = EarlierFiles(folder, stem, VERSION)
-        self._snapshot, self._rows = self._open(folder / f"{stem}.db")
-        if earlier.version == 1 or not self._rows:
-            self._begin(earlier)
-        elif self._database.lost_writes:
-            self._mark_stale("has lost its last writes")
-        elif not earlier.exists and self._rows[-1].record.vote.history:  # The ledger is synced before the first vote.
-            self._mark_stale("is a backup")
+        earlier = EarlierFiles(folder, f"{service}.{node}", VERSION)
+        self._open(folder, service, node, earlier)
         self._earlier: EarlierFiles | None = earlier
         last = self._rows[-1]
-        self.used = last.used
-        """Whether the replica has taken part in the service before."""
+        self.traces = [] if last.record.vote.log_epoch else traces(folder, service, node)
+        """If the replica starts without state, the files that seem to have its service's."""
+        self.used = last.used or bool(self.traces)
+        """Whether anything shows that the service has run before."""
         self._stored = _successor(last.record)
         self._vote = self._under_this_list(last)
         if not self.former_replicas:
@@ -123,27 +67,43 @@ class StateDirectory:
         """Before ``load``: the size of the snapshot, and that of the rows after it."""
         return len(self._snapshot), sum(row.record.size for row in self._rows)
 
-    def _open(self, path: Path) -> tuple[bytearray, list[_Row]]:
-        from libcpg.replication.database import SUFFIXES, Damaged, Database  # Only replicas with a directory need SQLite.
+    def _open(self, folder: Path, service: str, node: int, earlier: EarlierFiles) -> None:
+        """Open or create the database. One that may lack something which the replica has acknowledged is marked as stale."""
+        from libcpg.replication.database import SUFFIXES, Damaged, Database, Owner  # Only a directory needs SQLite.
 
-        try:
-            self._database, snapshot, rows = Database.load(path, _VERSIONS)
-        except Damaged as error:
-            logger.error("this replica has lost its state and its epoch, and keeps the file as %s.damaged: %s", path.name, error)
-            for suffix in SUFFIXES:
-                with suppress(FileNotFoundError):
-                    os.replace(f"{path}{suffix}", f"{path}.damaged{suffix}")
-            self._database = Database(path, _VERSIONS)
-            return bytearray(), []
-        return snapshot, list(map(_Row.decode, rows))
-
-    def _begin(self, earlier: EarlierFiles) -> None:
-        """Start the database, from the files of version 1 if there are any."""
-        record = earlier.read(self._replicas)
-        used = record is not None or (earlier.exists and earlier.version != 1)
-        row = _Row(record or Record(Vote(0, 0, 0), 0, 1, []), used, self._replicas, self._replicas)
-        self._database.replace(row.record.snapshot or b"", row.encode())
-        self._snapshot, self._rows = bytearray(row.record.snapshot or b""), [row]
+        path, owner = folder / f"{service}.{node}.db", Owner(service, node)
+        has_files, stamp = has_own_files(folder, path.stem), stored_stamp(path)
+        if has_stray_log := is_stray(Path(f"{path}-wal"), stamp):
+            name = set_aside(path, "stray", ["-wal"])
+            logger.error("%s-wal was written for another copy of that database, and is kept as %s-wal", path, name)
+        self._rows: list[Row] = []
+        if path.name in os.listdir(folder):
+            try:
+                self._database, self._snapshot, rows = Database.load(path, VERSIONS)
+                self._rows = list(map(Row.decode, rows))
+            except Damaged as error:
+                name = set_aside(path, "damaged", SUFFIXES)
+                logger.error("this replica has lost its state and its epoch, and keeps the file as %s: %s", name, error)
+        elif has_files and earlier.version != 1:
+            logger.error("this replica has lost its state and its epoch, since %s is missing", path)
+        is_loaded = bool(self._rows)
+        if earlier.version == 1 or not is_loaded:
+            record = earlier.read(self._replicas)
+            used = record is not None or (has_files and earlier.version != 1)
+            row = Row(record or Record(Vote(0, 0, 0), 0, 1, []), used, self._replicas, self._replicas)
+            self._snapshot, self._rows = bytearray(row.record.snapshot or b""), [row]
+            if is_loaded:
+                self._database.replace(row.record.snapshot or b"", row.encode())
+            else:
+                self._database = Database.create(path, VERSIONS, row.record.snapshot or b"", row.encode())
+        # The ledger is synced before the first vote, and only a backup has no stamp.
+        elif (stamp is None or not earlier.exists) and self._rows[-1].record.vote.history:
+            self._mark_stale("is a backup")
+        elif has_stray_log or self._database.owner not in (owner, None):
+            self._mark_stale("has been replaced by another")
+        elif self._database.lost_writes:
+            self._mark_stale("may have lost its last writes, according to the -serial file")
+        self._database.take_over(owner)
 
     def _mark_stale(self, reason: str) -> None:
         logger.error(
@@ -154,7 +114,7 @@ class StateDirectory:
         self._rows.append(last._replace(record=record, used=True))
         self._database.append(self._rows[-1].encode())
 
-    def _under_this_list(self, last: _Row) -> Vote:
+    def _under_this_list(self, last: Row) -> Vote:
         """Return the vote with which the replica starts. Its history is 0 unless it has followed it with the present list."""
         vote = last.record.vote
         if last.logged_with == last.voted_with == self._replicas:
@@ -202,7 +162,7 @@ class StateDirectory:
         if former:  # The state remains complete as of the former list, until the new list's leader replaces it.
             record = record._replace(vote=record.vote._replace(history=self._stored.vote.history))
         used = self.used or bool(record.vote.log_epoch)
-        row = _Row(record, used, self._replicas, former or self._replicas)
+        row = Row(record, used, self._replicas, former or self._replicas)
         if record.snapshot is not None:
             self._database.replace(record.snapshot, row.encode())
             self.replay_differs = False
@@ -213,6 +173,8 @@ class StateDirectory:
             self._database.append(row.encode())
         else:
             self._database.append_unsynced(row.encode())
+        if record.vote.log_epoch and not self._stored.vote.log_epoch:  # Or a copy without the write-ahead log would look new.
+            self._database.checkpoint()
         self._stored = _successor(record)
         self.used, self.former_replicas = used, former
 

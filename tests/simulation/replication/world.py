@@ -43,7 +43,7 @@ class Process:
             machine = previous().managed_state.ManagedState if world.is_dictionary else machine
         self.state = world.observed(machine)()
         self._unsynced = None
-        self.storage = directory(world.directory, "group", node, world.nodes) if world.directory else None
+        self.storage = directory(world.directory, world.group, node, world.nodes) if world.directory else None
         self.core = core_class(
             self.state,
             (node, self.pid),
@@ -137,6 +137,9 @@ class Process:
 
 
 class World:
+    group = "group"
+    """The name of the service in its files."""
+
     def __init__(
         self,
         replicas=3,

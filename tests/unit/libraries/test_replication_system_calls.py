@@ -17,9 +17,10 @@ from typing import Any
 import pytest
 
 from libcpg.replication import StateDirectory
+from libcpg.replication.backup import write_backup
 from libcpg.replication.database import Database
 from libcpg.replication.log import Log
-from libcpg.replication.storage import VERSION
+from libcpg.replication.rows import VERSIONS
 from tests.simulation.replication.steps import Journal, formed, submit
 
 LIBC = ctypes.CDLL(None, use_errno=True)
@@ -106,7 +107,7 @@ def test_dropping_a_large_snapshot_opens_no_file_elsewhere(tmp_path: Path, drop:
 
     large, small = memoryview(bytes(100 << 20)), memoryview(b"small")
     with system_call(OPEN(note), b"open"):
-        database = Database(tmp_path / "group.1.db", range(VERSION, VERSION + 1))
+        database = Database.create(tmp_path / "group.1.db", VERSIONS, b"", b"row")
         database.append_with_part(b"row", large, b"first", is_last=drop == "finish")
         if drop == "replace":
             database.replace(b"small", b"first")
@@ -115,6 +116,13 @@ def test_dropping_a_large_snapshot_opens_no_file_elsewhere(tmp_path: Path, drop:
         assert database.read() == (b"small", [b"first"])
         database.close()
     assert opened == {tmp_path.resolve()}
+
+
+def test_backup_needs_neither_locks_nor_mappings(tmp_path: Path) -> None:
+    record, unsupported = formed(1)[1].core._final_record(), ctypes.CFUNCTYPE(ctypes.c_ssize_t)(lambda: -1)
+    with system_call(unsupported, b"fcntl"), system_call(unsupported, b"mmap"):
+        write_backup(tmp_path / "group.1.db", record, group=b"group", node=1, replicas=[1], state_directory=None)
+    assert load(tmp_path)[0] == (1, 0, 1)
 
 
 @pytest.mark.extensive

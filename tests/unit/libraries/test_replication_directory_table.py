@@ -1,0 +1,206 @@
+"""Whatever an operator leaves in the state directories, the service has the confirmed state or a backup's, or stops and says why.
+
+A service stores ``old``, restarts, and stores ``confirmed`` on nodes 1 and 2. Each row then changes the files of the first one,
+two or three nodes. Node 3 never had the last write, so it is lost if node 1 or 2 counts as intact when it is not.
+"""
+
+import gzip
+import logging
+import os
+import shutil
+import sqlite3
+from functools import partial
+from itertools import product
+from typing import NamedTuple
+
+import pytest
+
+from corosyncsim.applications.host import _connect_without_syncs
+from libcpg import BadOperation
+from libcpg.replication import State
+from libcpg.replication.backup import write_backup
+from tests.simulation.replication.steps import Journal, submit
+from tests.simulation.replication.world import World
+
+pytestmark = pytest.mark.extensive
+
+NODES = (1, 2, 3)
+OLD, CONFIRMED, BACKUP, OTHER = [b"old"], [b"old", b"confirmed"], [b"old", b"backup"], [b"other"] * 30
+CONDITIONS = ("present", "absent", "empty", "cut", "old", "other")
+BACKUPS = ("backup", "cut backup", "compressed backup", "misnamed backup")
+
+
+class Row(NamedTuple):
+    db: str = "present"
+    wal: str = "present"
+    serial: str = "present"
+    epoch: str = "present"
+
+
+ENDINGS = Row("db", "db-wal", "db-serial", "epoch")
+ONE_CHANGE = [Row(**{file: condition}) for file in Row._fields for condition in CONDITIONS[1:]] + [Row(db) for db in BACKUPS]
+ONE_FILE = [Row(*["absent"] * 4)._replace(**{file: "present"}) for file in Row._fields[1:]]
+ONE_FILE += [Row(db, "absent", "absent", "absent") for db in (*CONDITIONS, *BACKUPS)]
+
+
+class Hosts(World):
+    """Each node has a directory of its own."""
+
+    def __init__(self, root, group="group", seed=1):
+        self.root = root
+        self.group = group
+        super().__init__(3, seed, machine=Journal, create=False)
+
+    def start(self, node, *, create=False):
+        self.directory = self.root / str(node)
+        super().start(node, create=create)
+
+    def end(self, ending):
+        """Stop the running replicas, and return each node's files. Closing a database merges its log, which a crash does not."""
+        self.run(1)
+        crashed = {node: self.files(node) for node in self.processes}
+        for node in crashed:
+            self.stop(node)
+        for node in crashed if ending == "crashed" else ():
+            self.lay_out(node, crashed[node])
+        return {node: self.files(node) for node in NODES}
+
+    def files(self, node):
+        return {file.name.split(".", 2)[-1]: file.read_bytes() for file in (self.root / str(node)).iterdir()}
+
+    def lay_out(self, node, files):
+        shutil.rmtree(folder := self.root / str(node))
+        folder.mkdir()
+        for ending, data in files.items():
+            (folder / ("saved" if ending == "misnamed" else f"{self.group}.{node}.{ending}")).write_bytes(data)
+
+    def serve(self, nodes, commands):
+        for node in nodes:
+            self.start(node, create=True)
+        assert [submit(self, 1, command) for command in commands][-1].isdigit()
+
+    def states(self):
+        """Return the states that ready replicas have."""
+        self.run(2)
+        return [each.state.data for each in self.processes.values() if each.core.status.state is State.READY]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def without_syncs():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "fsync", lambda descriptor: None)
+        patch.setattr(sqlite3, "connect", partial(_connect_without_syncs, sqlite3.connect))
+        yield
+
+
+@pytest.fixture(scope="module", params=["closed", "crashed"])
+def sources(request, tmp_path_factory):
+    """Each node's files by condition, and a backup."""
+    ending, root = request.param, tmp_path_factory.mktemp("sources")
+    world, other = Hosts(root / "ours"), Hosts(root / "other", "other", seed=2)
+    world.serve(NODES, OLD)
+    old = world.end(ending)
+    world.serve((1, 2), CONFIRMED[-1:])
+    present = world.end(ending)
+    for node in NODES:
+        world.lay_out(node, old[node])
+    world.serve(NODES, BACKUP[-1:])
+    write_backup(root / "backup", world[1].core._final_record(), group=b"group", node=1, replicas=NODES, state_directory=None)
+    world.end(ending)
+    other.serve(NODES, OTHER)
+    return {"present": present, "old": old, "other": other.end(ending), "backup": (root / "backup").read_bytes()}
+
+
+def files_of(row, node, sources):
+    files, backup = dict(sources["present"][node]), sources["backup"]
+    for ending, condition in zip(ENDINGS, row, strict=True):
+        own = files.pop(ending, None)
+        choices = {"present": own, "absent": None, "empty": b"", "cut": own and own[: len(own) // 2]}
+        choices |= {name: sources[name][node].get(ending) for name in ("old", "other")}
+        choices |= {"backup": backup, "cut backup": backup[: len(backup) // 2], "compressed backup": gzip.compress(backup)}
+        if condition == "misnamed backup":
+            files["misnamed"] = backup
+        elif choices[condition] is not None:
+            files[ending] = choices[condition]
+    if row.db != "present":
+        files.pop("db-shm", None)
+    return files
+
+
+def looks_healthy(row, sources):
+    """Return whether the files are those of an earlier moment, with nothing left that tells of a later one."""
+    has_lost_writes = row.db == "old" or (row.db == "present" and row.wal != "present" and "db-wal" in sources["present"][1])
+    return has_lost_writes and row.serial == "old" and row.epoch != "absent"
+
+
+def check(row, count, create, sources, root, caplog):
+    case = f"{row} on {count}, create={create}"
+    world = Hosts(root, seed=3)
+    for node in NODES:
+        world.kill(node)
+        world.lay_out(node, files_of(row if node <= count else Row(), node, sources))
+    files = world.files(1)
+    is_empty = not files
+    caplog.clear()
+    try:
+        for nodes in ((1, 3), (2,)):
+            for node in nodes:
+                world.start(node, create=create)
+            states = world.states()
+            if count == 3 and is_empty:
+                assert states == ([[]] * 3 if create and nodes == (2,) else []), case
+                continue
+            if looks_healthy(row, sources) and OLD in states:
+                return
+            assert all(state == CONFIRMED for state in states), case
+        if states or is_empty:
+            assert len(states) == 3 or count > 1, case
+            return
+        assert count > 1, case
+        assert {each.core.status.state for each in world.processes.values()} == {State.LOST}, case
+        # LOST says that too few replicas have state. The log must add why, if a replica has lost some or none has any.
+        if count == 3 or set(files) != {"saved"}:
+            assert any(record.levelno == logging.ERROR and "this replica" in record.message for record in caplog.records), case
+        if count == 3:
+            assert recover(world) in recoverable(row), case
+    finally:
+        for node in list(world.processes):
+            world.kill(node)
+
+
+def recover(world):
+    try:
+        world[1].core.force_recovery()
+    except BadOperation:
+        return "refused"
+    states = world.states()
+    assert states == [states[0]] * 3
+    return states[0]
+
+
+def recoverable(row):
+    """Return what a forced recovery may give. A database without its log has the state of its last checkpoint."""
+    by_database = {
+        "present": [CONFIRMED] if row.wal == "present" else [CONFIRMED, OLD],
+        "absent": [[], "refused"],
+        "old": [OLD] if row.wal == "old" else [OLD, []],
+        "other": [OTHER[:length] for length in range(len(OTHER) + 1)],
+        "backup": [BACKUP],
+    }
+    return by_database.get(row.db, ["refused"])
+
+
+@pytest.mark.parametrize("create", [False, True])
+@pytest.mark.parametrize("count", NODES)
+def test_one_changed_file_or_one_remaining_file(sources, tmp_path, caplog, count, create):
+    for row in ONE_CHANGE + ONE_FILE:
+        check(row, count, create, sources, tmp_path, caplog)
+
+
+@pytest.mark.exhaustive
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("db", CONDITIONS + BACKUPS)
+def test_every_combination(sources, tmp_path, caplog, db):
+    """A ledger counts by its presence alone, which the test above shows."""
+    for *others, count in product(CONDITIONS, CONDITIONS, ("present", "absent"), (1, 3)):
+        check(Row(db, *others), count, True, sources, tmp_path, caplog)
