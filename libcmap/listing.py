@@ -1,7 +1,7 @@
 """Reads an iteration in batches, without I/O.
 
-corosyncd replies to ``cmap_iter_next`` with many keys and their values if the request asks for that. Corosync and corosyncd 1.3.0
-reply with one key, as does corosyncd for a value that is larger than a batch. The value then needs a request of its own.
+corosyncd replies to ``cmap_iter_next`` with many keys and their values if the request asks for that. Corosync
+replies with one key, as does corosyncd for a value that is larger than a batch. The value then needs a request of its own.
 
 If the connection changes the map during a listing, the rest of the batch is read again, key by key. A loop that deletes or
 overwrites later keys thus sees its own changes.

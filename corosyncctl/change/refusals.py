@@ -23,16 +23,11 @@ from corosyncd import OLDEST_RELEASE
 
 
 def refuse_old_release(state: State, name: str) -> None:
-    """Raise Failed if a host's daemon, package or agent predates OLDEST_RELEASE.
-
-    The inspection must have asked for ``installed`` and for the dependents, without which the guard would overlook sbd.
-    """
+    """Raise Failed if a host's daemon or package predates OLDEST_RELEASE. The inspection must have asked for ``installed``."""
     if state.snapshot and is_too_old(state.version):
         found = f"runs {state.version}"
     elif is_too_old(installed := state.installed or state.version):
         found = f"has {installed} installed"
-    elif state.dependents is None:
-        found = "has an old corosyncctl"
     else:
         return
     raise Failed(f"{name} {found}; first upgrade it to {OLDEST_RELEASE}, and restart it with the corosyncctl of that release")

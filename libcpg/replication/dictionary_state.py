@@ -31,7 +31,7 @@ DICTIONARY_LIMIT: Final = 512 << 20
 KEY_COUNT_LIMIT: Final = 2_000_000
 """The number of keys from which new ones are refused. It keeps a snapshot shorter than the default ``failure_timeout``.
 
-The submitter checks it, and ``apply`` must not: version 1.3.0 has no such limit, so its results would differ.
+The submitter checks it, and ``apply`` must not, since a stored log may have exceeded it.
 """
 DELETIONS_LIMIT: Final = 1 << 20
 """The size limit for the remembered revisions of deleted keys. Each counts 64 plus the key's length."""

@@ -2,7 +2,8 @@
 
 The length of a lease is stored as part of a request's number, which every version since the first keeps in its log and snapshots.
 A length of 0 stands for the owner's default, which can change while a lock is held. The owner records that as a request of its
-own for the reserved name DEFAULT_LEASE, before it asks for any lock. An owner without such a record runs 1.3.0.
+own for the reserved name DEFAULT_LEASE, before it asks for any lock.
+Stored locks of version 1.3.0 have no such record.
 """
 
 from __future__ import annotations

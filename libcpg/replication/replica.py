@@ -184,7 +184,7 @@ class Replica(Generic[M]):
         self._wake()
 
     def make_strict(self, timeout: float | None = TIMEOUT) -> None:
-        """Make an existing service strict, as a new one is. Call it once, on any replica. Version 1.3.0 then cannot run it.
+        """Make an existing service strict, as a new one is. Call it once, on any replica.
 
         This cannot be undone. Raises BadOperation unless all replicas are running and their results agree, or if ``apply`` has
         returned a pickle in this process, and otherwise as ``submit`` does.

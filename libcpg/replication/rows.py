@@ -14,7 +14,7 @@ from libcpg.replication.wire import pack_list, unpack_list
 VERSION: Final = 4
 """Differs from version 3 only in that the log and the snapshot may have ``log.CHAIN_ENTRIES`` and entry digests."""
 STRICT_VERSION: Final = 5
-"""Version 4, for a service that is marked as strict. Only such a service uses it, so that any other can return to 1.3.0."""
+"""Version 4, for a service that is marked as strict."""
 VERSIONS: Final = range(VERSION, STRICT_VERSION + 1)
 _ROW: Final = struct.Struct("<5Q?")
 """The first item of a row: the Vote, the commit index, the index of the first entry, and ``used``.

@@ -1,8 +1,8 @@
-"""Rolling upgrades from the real code of 1.3.0, rollbacks to it, and the refusal of anything older."""
+"""Rolling upgrades from the real code of 2.0.0, rollbacks to it, and the refusal of anything older."""
 
 import pytest
 
-from libcpg.replication import Entry, Holder, State, wire
+from libcpg.replication import Entry, State, wire
 from libcpg.replication.dictionary_state import write_command
 from libcpg.replication.managed_state import ManagedState
 from tests.simulation.replication.steps import Journal, ask, read, states, submit, write
@@ -31,22 +31,11 @@ def test_upgrade_and_rollback_keep_keys_and_tokens(end, order, tmp_path, caplog)
 def test_replicas_know_each_other_by_their_protocol_versions():
     world = World(3, machine=Journal, old=[3])
     assert world.run(5, world.ready)
-    assert {node: each.version for node, each in world[1].core._peers.published.items()} == {2: wire.VERSION, 3: 1}
+    assert {node: each.version for node, each in world[1].core._peers.published.items()} == {2: wire.VERSION, 3: 2}
 
 
-def test_holder_from_a_snapshot_of_the_previous_version_has_no_known_token():
-    world = World(3, machine=ManagedState, old=(1, 2, 3))
-    assert ask(world, 2).token
-    world.old.remove(3)
-    world.run(6)  # Until the leader has dropped its earlier snapshot.
-    world.start(3)
-    assert read(world, 3) == b""
-    assert world[3].state.locks.holder("lock") == Holder(2, None)
-
-
-@pytest.mark.parametrize(
-    ("machine", "body"), [(ManagedState, wire.REPORT_PREFIX), (Journal, b"")], ids=["without leases", "without digests"]
-)
+@pytest.mark.parametrize("machine", [ManagedState, Journal])
+@pytest.mark.parametrize("body", [wire.REPORT_PREFIX, b""], ids=["without a version", "without digests"])
 def test_older_replica_is_refused_once(machine, body, caplog):
     world = World(3, machine=machine)
     assert world.run(5, world.ready)
@@ -55,7 +44,7 @@ def test_older_replica_is_refused_once(machine, body, caplog):
     world[3].core._divergence.report_body, world[3].core._report_trailer = lambda: body, bytes
     assert states(world)[:2] == [State.READY] * 2
     assert not world[3].core.has_state
-    assert caplog.text.count("on node 3, whose library is older than 1.3.0") == 2
+    assert caplog.text.count("on node 3, whose library is older than 2.0.0") == 2
     world.old.clear()
     world.start(3)
     assert states(world) == [State.READY] * 3

@@ -18,7 +18,7 @@ def now():
 
 
 class Service:
-    """``old`` has the nodes whose next process runs 1.3.0. A holder keeps a lock for ``hold`` seconds, or until it is lost.
+    """``old`` has the nodes whose next process runs 2.0.0. A holder keeps a lock for ``hold`` seconds, or until it is lost.
 
     ``grace`` is that of the lock "job". Or ``graces`` maps the name of each lock to a function from a node to its grace.
     """

@@ -1,6 +1,7 @@
 """Two seeded checks of the locks on the simulated ring: python -m tests.simulation.applications.lease_sweeps --seeds 500
 
 ``any_faults`` looks for two holders. ``within_the_lease`` looks for a lock that was lost without need.
+In some seeds of both, replicas run the previous release.
 """
 
 import argparse
@@ -101,8 +102,7 @@ async def any_faults(make, kinds=None):
     """
     cluster = make(random.choice((3, 3, 3, 3, 5)), token=random.choice((STANDARD, STANDARD, STANDARD, 1.0)), delay=DELAY)
     nodes = list(cluster.nodes)
-    # With two replicas of 1.3.0, a majority could consist of those that know no explicit grace.
-    may_be_old = random.choice(nodes) if not kinds and random.random() < 0.25 else None
+    may_be_old = random.sample(nodes, random.randint(1, len(nodes))) if not kinds and random.random() < 0.25 else ()
     graces = dict.fromkeys(("job", "other"), lambda node: random.choice((None, None, 2, 6, 20)))
     service = await Service(cluster, graces=graces, hold=random.choice((None, None, 4))).start(*random.sample(nodes, len(nodes)))
     kinds = [*(kinds or [*random.sample(KINDS, random.randint(1, 4)), "pause"]), "restart"]
@@ -113,7 +113,7 @@ async def any_faults(make, kinds=None):
             await asyncio.sleep(quiet)
             struck = [node for node, _ in sorted(busy)] if random.random() < 0.5 else []
             node = (aims and service.holder()) or random.choice(struck or nodes)
-            kind = "other version" if node == may_be_old and random.random() < 0.5 else random.choice(kinds)
+            kind = "other version" if node in may_be_old and random.random() < 0.5 else random.choice(kinds)
             targets = {(node, each) for each in TARGETS.get(kind, {"host"})}
             if busy.isdisjoint(targets) and cluster.nodes[node].host_up:
                 busy.update(targets)
@@ -139,7 +139,8 @@ async def within_the_lease(make):
     cluster = make(3, token=STANDARD, delay=DELAY)
     grace = random.choice((None, None, 20))
     holder, waiter, third = random.sample([1, 2, 3], 3)
-    service, longest = await Service(cluster, grace=grace).start(holder, waiter), (grace or LEASE) - 1.5
+    old = random.sample([1, 2, 3], random.choice((0, 0, 1, 2)))
+    service, longest = await Service(cluster, grace=grace, old=old).start(holder, waiter), (grace or LEASE) - 1.5
     for kind in random.sample(("pause", "guest pause", "slow disk", "traffic"), 2):
         node = random.choice((holder, holder, waiter, third))
         if kind == "slow disk":  # The restart causes an election, in which every replica waits for its disk.

@@ -16,7 +16,7 @@ def two_keys(monkeypatch):
 
 async def test_larger_dictionary_opens_and_takes_every_write_that_adds_no_key(simulated_cluster, tmp_path, monkeypatch):
     async def fill():
-        monkeypatch.setattr(dictionary_state, "KEY_COUNT_LIMIT", 3)  # Version 1.3.0 has none.
+        monkeypatch.setattr(dictionary_state, "KEY_COUNT_LIMIT", 3)
         async with AsyncReplicatedDictionary("group", [1], create=True, state_directory=tmp_path) as shared:
             for key in "abc":
                 await shared.set(key, b"")

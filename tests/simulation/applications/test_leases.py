@@ -215,7 +215,7 @@ async def test_without_the_timers_the_lease_is_the_failure_timeout(cluster_of_th
     assert caplog.text.count("cannot read the ring's timers") == 3
 
 
-# Beside 1.3.0
+# Beside 2.0.0
 
 
 @extensive
@@ -225,7 +225,7 @@ async def test_without_the_timers_the_lease_is_the_failure_timeout(cluster_of_th
 async def test_beside_the_previous_version_a_silent_holder_stops_first(cluster_of_three, old, leader, silence):
     service = await Service(cluster_of_three(), old=old).start(2, 3, leader=leader)
     silence(service)
-    assert await service.handover() < LEASE + 3 + MARGIN
+    assert await service.handover() < LEASE + MARGIN
     assert service.losses[0][1] < service.grants[1][1]
 
 
@@ -237,22 +237,3 @@ async def test_rollback_while_the_holder_is_silent_cannot_cut_its_lease_short(cl
     service.processes[1].restart()
     assert await service.handover() > 29
     assert service.shared[3].status.leader == 1
-
-
-async def test_leader_that_is_rolled_back_cannot_expire_a_holder_that_has_not_heard_of_it(cluster_of_three):
-    """That version expires a silent member without asking the others."""
-    service = await Service(cluster_of_three(), grace=30).start(2, 3, leader=2)
-    service.shared[2]._core._deliver = lambda message, now: None
-    service.old.add(1)
-    service.processes[1].restart()
-    await asyncio.sleep(1)
-    hold_back_messages(service)
-    assert await service.handover() > 29
-    assert service.shared[3].status.leader == 1
-
-
-async def test_leader_of_the_previous_version_is_not_held_up_by_a_holder_that_knows_of_it(cluster_of_three):
-    service = await Service(cluster_of_three(), old=[1], grace=30).start(2, 3, leader=1)
-    hang_engine(service)
-    assert await service.handover() < 3 + MARGIN
-    assert service.losses[0][1] < service.grants[1][1]

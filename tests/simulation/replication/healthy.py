@@ -34,7 +34,7 @@ class Healthy:
         """Run the simulation and return its violations."""
         random = self.random
         replicas, upgrades = random.choice((3, 3, 3, 5, 4, 2, 1)), random.choice((False, False, True, True))
-        is_strict = not upgrades and self._program in (*STABLE, SortedSnapshot)
+        is_strict = random.random() < 0.5 and self._program in (*STABLE, SortedSnapshot)
         self._is_stable = is_strict or self._program in STABLE
         with TemporaryDirectory(dir=MEMORY, prefix="replication-") as directory:
             self.world = world = World(
@@ -45,7 +45,7 @@ class Healthy:
                 sizes=random.choice((TINY._replace(chunk=4000, window=12000, part=400), Sizes())),
                 directory=directory,
                 old=range(1, replicas + 1) if upgrades else (),
-                strict=DEFAULT if is_strict or upgrades else False,
+                strict=DEFAULT if is_strict else False,
             )
             world.observe, world.on_failure = self._observe, self._stopped
             try:

@@ -1,6 +1,6 @@
-"""The library of 1.3.0, the oldest release that today's replicas run beside.
+"""The library of 2.0.0, the oldest release that today's replicas run beside.
 
-The archive is ``git archive 767f1723:libcpg/replication``, so that the tests need no git history.
+The archive is ``git archive 74a79465:libcpg/replication``, so that the tests need no git history.
 """
 
 import sys
@@ -10,8 +10,8 @@ from importlib import import_module
 from importlib.machinery import ModuleSpec
 from pathlib import Path
 
-ARCHIVE = Path(__file__).parents[2] / "data/replication-1.3.0.tar.gz"
-PACKAGE = "libcpg.replication_1_3_0"
+ARCHIVE = Path(__file__).parents[2] / "data/replication-2.0.0.tar.gz"
+PACKAGE = "libcpg.replication_2_0_0"
 """Within libcpg it gets the real pid in a simulation, as today's library does for its fork check."""
 SHARED = ("status", "errors", "host")
 """These modules are today's, so that both versions report with the same classes, and run on the same simulated host."""
@@ -39,5 +39,4 @@ def previous():
     """Return the package."""
     sys.meta_path.insert(0, Importer())
     sys.modules.update({f"{PACKAGE}.{name}": import_module(f"libcpg.replication.{name}") for name in SHARED})
-    import_module(f"{PACKAGE}.journal").Record.is_strict_service = False  # A simulated host has today's StateDirectory.
     return import_module(PACKAGE)

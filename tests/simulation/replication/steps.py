@@ -3,7 +3,7 @@
 import math
 
 from libcpg.replication.dictionary_state import Operation, extended_command, write_command
-from libcpg.replication.wire import HEADER
+from libcpg.replication.wire import HEADER, MAGIC
 from tests.simulation.replication.world import FAILURE_TIMEOUT, World
 
 
@@ -57,7 +57,7 @@ def states(world):
 
 
 def kind_of(data):
-    return HEADER.unpack_from(data)[2]
+    return HEADER.unpack_from(data)[2] if data.startswith(MAGIC) else None
 
 
 def raising(error):

@@ -57,8 +57,6 @@ class Process:
             clock=lambda: BEGINNING + world.now,
             **{} if world.strict is DEFAULT else {"strict_results": world.strict},
         )
-        if self.old:
-            self.core._leases.set_timers(0.1, 0.1)  # Without them, that version makes no promises.
         self.queued = 0
         self.inbox = deque()
         self.connected = True
@@ -71,7 +69,7 @@ class Process:
         return max(self.paused_until, self.congested_until, self.disconnected_until, self.disk_full_until)
 
     def request_lock(self, *arguments, **options):
-        return (self.state.request if self.old else self.state.requests.add)(*arguments, **options)
+        return self.state.requests.add(*arguments, **options)
 
     def _write(self, record, done):
         self._unsynced = record
@@ -157,7 +155,7 @@ class World:
     ):
         self.directory, self.failure_timeout = directory, failure_timeout
         self.old = set(old)
-        """The nodes that start 1.3.0."""
+        """The nodes that start 2.0.0."""
         self.random = Random(seed)
         self.nodes = tuple(range(1, replicas + 1))
         self.core_class, self.machine, self.sizes = core_class, machine, sizes

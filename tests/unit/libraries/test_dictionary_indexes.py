@@ -44,7 +44,7 @@ def entries(state):
     return {key: tuple(state.entry(key)) for key in state.data}
 
 
-def test_results_digests_and_snapshots_match_those_of_1_3_0(small_pages):
+def test_results_digests_and_snapshots_match_those_of_the_previous_release(small_pages):
     package = previous().__name__
     for seed in range(5):
         random = Random(seed)

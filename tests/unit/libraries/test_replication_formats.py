@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from libcpg import NotSupported
-from libcpg.replication import Diverged, Entry, State
+from libcpg.replication import Diverged, Entry, Holder, State
 from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.transfer import Sizes
 from tests.simulation.replication.steps import Journal, ask, data, formed, read, restart, states, watch_stops
@@ -55,6 +55,7 @@ def test_keys_and_locks_open_whole_and_the_service_resumes(tmp_path, version):
         token, requests = process.state.locks.as_json()
         assert {key: process.state.entry(key) for key in process.state.data} == ENTRIES
         assert (token, [(name, node) for name, node, *_ in requests]) == (TOKENS[version], LOCKS)
+        assert process.state.locks.holder("job") == Holder(2, None)
     assert read(world, 2) == b""
     request = ask(world, 1, "job")
     assert world.run(5, lambda: request.token > TOKENS[version])

@@ -83,7 +83,7 @@ class Network:
                         heapq.heappush(self._in_transit, (self.now + delay, next(self._order), sender, receiver, items))
         while self._in_transit and self._in_transit[0][0] <= self.now:
             _, _, sender, receiver, items = heapq.heappop(self._in_transit)
-            self.leases[receiver].receive(sender, wire.VERSION, items, self.now)
+            self.leases[receiver].receive(sender, items, self.now)
 
     def _hold(self):
         lease = self.leases[HOLDER].own

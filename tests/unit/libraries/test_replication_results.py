@@ -18,11 +18,11 @@ class Service(World):
     def __init__(self, program, directory=None, replicas=3, **options):
         processes = count()
         super().__init__(replicas, machine=lambda: program(next(processes)), directory=directory, sizes=Sizes(), **options)
-        if self.strict and not self.old:  # Only in a service that 1.3.0 has created does strict_results compare bytes.
-            self.old = set(self.nodes)
+        if self.strict:  # Only in a service that was created without it does strict_results compare bytes.
+            self.strict = False
             restart(self, self.nodes, create=True)
             assert self.run(5, self.ready)
-            self.old = set()
+            self.strict = True
             restart(self, self.nodes)
         self.jobs = []
         self.add_job(1)

@@ -1,4 +1,4 @@
-"""A new service is strict, no healthy one stops because of that, and one that 1.3.0 created runs as it did."""
+"""A new service is strict, no healthy one stops because of that, and one that was created lenient runs as it did."""
 
 import json
 import pickle
@@ -12,7 +12,7 @@ from random import Random
 
 import pytest
 
-from libcpg import BadOperation, NotSupported
+from libcpg import BadOperation
 from libcpg.replication import CommandFailed, Diverged, State
 from libcpg.replication.results import comparable, is_pickle
 from libcpg.replication.transfer import Sizes
@@ -28,6 +28,13 @@ def service(program, directory=None, **options):
     options = {"directory": directory, "sizes": Sizes(), "strict": DEFAULT, **options}
     world = World(3, machine=lambda: program(next(processes)), **options)
     assert world.run(5, world.ready)
+    return world
+
+
+def lenient_service(program, directory, **options):
+    """A service that is not strict, like any that 1.3.0 created. Its replicas restart with the default settings."""
+    world = service(program, directory, strict=False, **options)
+    world.strict = DEFAULT
     return world
 
 
@@ -157,8 +164,8 @@ def test_healthy_program_survives_restarts_and_restores_without_a_warning(progra
 
 @pytest.mark.extensive
 @pytest.mark.parametrize("program", STABLE + VARYING)
-def test_service_of_1_3_0_runs_as_it_did_and_can_return(program, tmp_path, caplog):
-    world = service(program, tmp_path, old=(1, 2, 3))
+def test_lenient_service_runs_as_it_did_and_can_return(program, tmp_path, caplog):
+    world = lenient_service(program, tmp_path, old=(1, 2, 3))
     write_everywhere(world)
     caplog.clear()
     redeploy(world)
@@ -168,19 +175,16 @@ def test_service_of_1_3_0_runs_as_it_did_and_can_return(program, tmp_path, caplo
     assert program in VARYING or not caplog.messages
 
 
-@pytest.mark.extensive
-def test_service_that_is_created_beside_1_3_0_is_not_strict(tmp_path):
-    for node in (1, 2, 3):
-        world = service(SortedSnapshot, tmp_path / str(node), old=[node])
-        write_everywhere(world)
-        assert formats(world) == [4] * 3
-        with pytest.raises(BadOperation, match=r"version 2\.0"):
-            make_strict(world, node % 3 + 1)
+def test_make_strict_needs_every_replica(tmp_path):
+    world = lenient_service(PlainJson, tmp_path)
+    world.kill(3)
+    with pytest.raises(BadOperation, match="all replicas must be running"):
+        make_strict(world)
 
 
 @pytest.mark.extensive
-def test_make_strict_converts_a_service_of_1_3_0(tmp_path, caplog):
-    world = service(SortedSnapshot, tmp_path, old=(1, 2, 3))
+def test_make_strict_converts_a_lenient_service(tmp_path, caplog):
+    world = lenient_service(SortedSnapshot, tmp_path)
     redeploy(world)
     with pytest.raises(BadOperation, match="differ"):
         make_strict(world)
@@ -204,19 +208,6 @@ def test_make_strict_refuses_a_service_that_returns_pickles(tmp_path):
     with pytest.raises(BadOperation, match="pickle"):
         make_strict(world)
     assert isinstance(submit(world, 1, b"job"), bytes)
-
-
-@pytest.mark.extensive
-def test_strict_service_refuses_1_3_0(tmp_path, caplog):
-    world = service(PlainJson, tmp_path)
-    world.stop(3)
-    world.old.add(3)
-    with pytest.raises(NotSupported, match="format version 5"):
-        world.start(3)
-    world.erase(3)
-    world.start(3)
-    assert [state is State.READY for state in states(world)] == [True, True, False]
-    assert "this service is strict, so upgrade that replica" in caplog.text
 
 
 def test_sample_of_version_5_opens_whole_and_is_strict(tmp_path, caplog):

@@ -1,6 +1,6 @@
 """The agent's messages: compatibility with the oldest supported release, and validation.
 
-That release encoded the recorded exchanges. They omit secrets, and the ``votes`` of ``check``, which it never read.
+That release encoded the recorded exchanges. They omit secrets.
 """
 
 import io
@@ -56,7 +56,7 @@ def test_check_omits_consequences_without_a_daemon():
         ("stand-alone", {"on": 1}, "on: expected a boolean, got an integer"),
         ("device-inspect", {"host": "a", "port": True}, "port: expected an integer, got a boolean"),
         ("write", {"files": {}, "lock": {"token": "a"}}, "expected a request from another corosyncctl"),
-        ("write", {"files": {}}, "does not hold the cluster lock; use corosyncctl 1.3.0 or later"),
+        ("write", {"files": {}}, "does not hold the cluster lock"),
         ("inspect", {"protocol": 2}, "incompatible version"),
     ],
 )
