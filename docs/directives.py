@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import inspect
 import re
+import sys
 from importlib import import_module
 from typing import Any, Final, get_type_hints
 
@@ -159,7 +160,16 @@ def _flatten_arguments(_app: Sphinx, document: nodes.document) -> None:
             section.parent.replace(section, [child for child in section.children[1:] if child.children])
 
 
+def _restore_modules(package: str) -> None:
+    """Let a package's public classes name the modules that define them, where autodoc finds their attributes' docstrings."""
+    public = import_module(package)
+    for name in [each for each in sys.modules if each.startswith(f"{package}.")]:
+        for defined in set(re.findall(r"^class (\w+)", inspect.getsource(sys.modules[name]), re.MULTILINE)) & {*public.__all__}:
+            getattr(public, defined).__module__ = name
+
+
 def setup(app: Sphinx) -> None:
+    _restore_modules("libcpg.replication")
     app.add_directive("settings", Settings)
     app.add_directive("members", Members)
     app.add_directive("errors", Errors)

@@ -24,9 +24,9 @@ from corosyncsim.applications.clocks import BEGINNING
 from corosyncsim.applications.loop import current
 from corosyncsim.applications.sandbox import Discarded
 from corosyncsim.kernel import Kernel
+from libcpg.replication.disk.storage import StateDirectory
 from libcpg.replication.host import ReplicaEnvironment, already_claimed
-from libcpg.replication.journal import Done, Record
-from libcpg.replication.storage import StateDirectory
+from libcpg.replication.protocol.journal import Done, Record
 
 SYNC_SECONDS: Final = (0.001, 0.01)
 

@@ -10,14 +10,14 @@ Example::
 from libcpg.replication.async_replica import AsyncReplica
 from libcpg.replication.core import Core
 from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedDictionary
-from libcpg.replication.dictionary_state import Change, Entry
+from libcpg.replication.disk.storage import StateDirectory
 from libcpg.replication.errors import CommandFailed, Diverged, LockLost, NotApplied, OutcomeUnknown, StateLost
 from libcpg.replication.lock import AsyncLock, Lock
-from libcpg.replication.lock_table import Holder
-from libcpg.replication.log import StateMachine
+from libcpg.replication.protocol.log import StateMachine
 from libcpg.replication.replica import Replica
+from libcpg.replication.state.dictionary import Change, Entry
+from libcpg.replication.state.lock_table import Holder
 from libcpg.replication.status import State, Status
-from libcpg.replication.storage import StateDirectory
 from libcpg.replication.watch import AsyncWatch, Watch
 
 __all__ = [
@@ -44,3 +44,6 @@ __all__ = [
     "Status",
     "Watch",
 ]
+
+for _name in __all__:  # Tracebacks and pickles then name a path that is stable.
+    globals()[_name].__module__ = __name__

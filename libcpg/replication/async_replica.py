@@ -20,16 +20,16 @@ from coroipc.errors import BadHandle, CorosyncError, InheritedConnection, Invali
 from coroipc.handshake import Daemon
 from coroipc.system import current_system
 from libcpg.async_api import AsyncCpg
-from libcpg.replication.backup import write_backup
 from libcpg.replication.core import FAILURE_TIMEOUT, Core
 from libcpg.replication.daemon_monitor import DaemonMonitor
+from libcpg.replication.disk.backup import write_backup
 from libcpg.replication.errors import NotApplied
 from libcpg.replication.host import Disk, current_host
 from libcpg.replication.lock_blocks import forget_blocks
-from libcpg.replication.log import StateMachine, logger
-from libcpg.replication.peers import check_settings
+from libcpg.replication.protocol.log import StateMachine, logger
+from libcpg.replication.protocol.peers import check_settings
+from libcpg.replication.protocol.submissions import Outcome, Submission
 from libcpg.replication.status import State, Status
-from libcpg.replication.submissions import Outcome, Submission
 from libcpg.session import MCAST_FLOW_LIMIT, Event, Group, group_name
 
 M = TypeVar("M", bound=StateMachine)

@@ -12,8 +12,8 @@ from typing import Final
 from coroipc.errors import CorosyncError
 from coroipc.handshake import Daemon
 from libcmap.async_api import AsyncCmap
-from libcpg.replication.leases import Leases
-from libcpg.replication.log import logger
+from libcpg.replication.leases.exchange import Leases
+from libcpg.replication.protocol.log import logger
 
 POLL_SECONDS: Final = 2.0
 _PREFIX: Final = "runtime.config.totem."

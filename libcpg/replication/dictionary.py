@@ -12,7 +12,10 @@ from coroipc.errors import InvalidParameter
 from coroipc.handshake import Daemon
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica
 from libcpg.replication.core import FAILURE_TIMEOUT
-from libcpg.replication.dictionary_state import (
+from libcpg.replication.errors import LockLost
+from libcpg.replication.lock_guards import Guard, guarding_requests
+from libcpg.replication.replica import Replica
+from libcpg.replication.state.dictionary import (
     NOT_HELD,
     SUCCEEDED,
     DictionaryState,
@@ -22,11 +25,8 @@ from libcpg.replication.dictionary_state import (
     swap_command,
     write_command,
 )
-from libcpg.replication.errors import LockLost
-from libcpg.replication.lock_guards import Guard, guarding_requests
-from libcpg.replication.managed_state import ManagedState
-from libcpg.replication.replica import Replica
 from libcpg.replication.status import State, Status
+from libcpg.replication.upkeep.managed_state import ManagedState
 from libcpg.replication.watch import AsyncWatch, Watch, close_watches
 from libcpg.session import Group
 

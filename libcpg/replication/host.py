@@ -19,9 +19,9 @@ from typing import Final, Protocol
 from coroipc.errors import Exist
 from coroipc.forking import detach_in_child, detach_socket, no_fork
 from coroipc.handshake import Daemon, locate
-from libcpg.replication.disk_thread import DiskThread
-from libcpg.replication.journal import Done, Record
-from libcpg.replication.storage import StateDirectory
+from libcpg.replication.disk.storage import StateDirectory
+from libcpg.replication.disk.thread import DiskThread
+from libcpg.replication.protocol.journal import Done, Record
 
 
 class Disk(Protocol):

@@ -14,14 +14,14 @@ from coroipc.caller import deadline_after, remaining
 from coroipc.errors import BadOperation, InvalidParameter
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
 from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedDictionary
-from libcpg.replication.dictionary_state import DictionaryState, encode_key
 from libcpg.replication.errors import NotApplied
 from libcpg.replication.lock_blocks import Block
 from libcpg.replication.lock_guards import is_held
-from libcpg.replication.lock_requests import LockRequests, Request
-from libcpg.replication.lock_table import DEFAULT_LEASE, Holder
-from libcpg.replication.log import logger
+from libcpg.replication.protocol.log import logger
+from libcpg.replication.state.dictionary import DictionaryState, encode_key
+from libcpg.replication.state.lock_table import DEFAULT_LEASE, Holder
 from libcpg.replication.status import State
+from libcpg.replication.upkeep.lock_requests import LockRequests, Request
 
 
 class _Lock:

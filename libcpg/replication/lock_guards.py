@@ -12,7 +12,7 @@ from coroipc.errors import InvalidParameter
 from libcpg.replication.async_replica import AsyncReplica
 from libcpg.replication.errors import LockLost
 from libcpg.replication.lock_blocks import enclosing_blocks
-from libcpg.replication.lock_requests import LockRequests, Request
+from libcpg.replication.upkeep.lock_requests import LockRequests, Request
 
 GUARDS_LIMIT: Final = 512
 """The maximum number of locks that one write can need. ``apply`` recurses for each, and must not exhaust any replica's stack."""

@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from libcpg.replication.errors import CommandFailed
-from libcpg.replication.leases import Leases
-from libcpg.replication.lock_table import Owner
-from libcpg.replication.peers import Peers
+from libcpg.replication.leases.exchange import Leases
+from libcpg.replication.protocol.peers import Peers
+from libcpg.replication.protocol.submissions import Internal, Outcome, Submissions
+from libcpg.replication.state.lock_table import Owner
 from libcpg.replication.status import State, Status
-from libcpg.replication.submissions import Internal, Outcome, Submissions
 
 
 class LocalReplica:

@@ -14,7 +14,7 @@ from weakref import ref
 
 from coroipc.caller import deadline_after, remaining
 from coroipc.errors import BadHandle, InheritedConnection, QueueFull
-from libcpg.replication.dictionary_state import Change, DictionaryState
+from libcpg.replication.state.dictionary import Change, DictionaryState
 
 WATCH_LIMIT: Final = 64 << 20
 """The size limit for a watch's unread changes in bytes. Each change counts 200 bytes plus its key and values."""

@@ -12,7 +12,7 @@ import pytest
 from corosynclab import DEADLINE, wait_until
 from libcpg import BadHandle, BadOperation, Cpg, Exist, InheritedConnection, InvalidParameter, LibraryError
 from libcpg.replication import AsyncReplicatedDictionary, Change, NotApplied, OutcomeUnknown, Replica, ReplicatedDictionary, State
-from libcpg.replication.dictionary_state import DictionaryState, write_command
+from libcpg.replication.state.dictionary import DictionaryState, write_command
 
 NODES = [1, 2]
 

@@ -29,9 +29,9 @@ from libcpg.replication import (
     Replica,
     ReplicatedDictionary,
     State,
-    dictionary_state,
 )
-from libcpg.replication.dictionary_state import write_command
+from libcpg.replication.state import dictionary as dictionary_state
+from libcpg.replication.state.dictionary import write_command
 from tests.simulation.replication.steps import Journal
 
 FORKING = """import os, libcpg

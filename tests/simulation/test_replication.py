@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from libcpg.replication import Core
-from libcpg.replication.dictionary_state import write_command
+from libcpg.replication.state.dictionary import write_command
 from tests.simulation.replication.budgets import Budgets
 from tests.simulation.replication.defects import DEFECTS
 from tests.simulation.replication.deployments import Deployments

@@ -5,8 +5,8 @@ import math
 import pytest
 
 from libcpg.replication import Core, State
-from libcpg.replication.dictionary_state import write_command
-from libcpg.replication.managed_state import ManagedState
+from libcpg.replication.state.dictionary import write_command
+from libcpg.replication.upkeep.managed_state import ManagedState
 from tests.simulation.replication.simulation import RESUME_SECONDS
 
 STEP = 0.05

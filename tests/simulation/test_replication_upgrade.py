@@ -2,9 +2,10 @@
 
 import pytest
 
-from libcpg.replication import Entry, State, wire
-from libcpg.replication.dictionary_state import write_command
-from libcpg.replication.managed_state import ManagedState
+from libcpg.replication import Entry, State
+from libcpg.replication.protocol import wire
+from libcpg.replication.state.dictionary import write_command
+from libcpg.replication.upkeep.managed_state import ManagedState
 from tests.simulation.replication.steps import Journal, ask, read, states, submit, write
 from tests.simulation.replication.world import World
 

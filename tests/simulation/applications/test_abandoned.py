@@ -6,7 +6,7 @@ import gc
 import pytest
 
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, Watch
-from libcpg.replication.dictionary_state import DictionaryState, write_command
+from libcpg.replication.state.dictionary import DictionaryState, write_command
 
 
 async def visit(*calls):

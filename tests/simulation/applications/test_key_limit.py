@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, CommandFailed, NotApplied, dictionary_state
+from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, CommandFailed, NotApplied
+from libcpg.replication.state import dictionary as dictionary_state
 
 pytestmark = pytest.mark.simulation
 

@@ -7,8 +7,8 @@ import pytest
 from corosyncsim import simulate
 from libcpg.replication import AsyncReplica
 from libcpg.replication.core import Core
-from libcpg.replication.leases import Leases
-from libcpg.replication.lock_table import LockTable
+from libcpg.replication.leases.exchange import Leases
+from libcpg.replication.state.lock_table import LockTable
 from tests.simulation.applications.lease_sweeps import any_faults, within_the_lease
 from tests.support.series import series
 

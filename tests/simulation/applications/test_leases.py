@@ -9,7 +9,7 @@ from corosyncsim.impairments import LossyPort
 from libcmap import AsyncCmap
 from libcpg import AccessDenied
 from libcpg.replication import daemon_monitor
-from libcpg.replication.leases import Leases
+from libcpg.replication.leases.exchange import Leases
 from tests.simulation.applications.holders import LEASE, STANDARD, Service, now
 from tests.simulation.applications.lease_sweeps import DELAY, strike
 

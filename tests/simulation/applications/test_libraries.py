@@ -12,7 +12,7 @@ import libvotequorum
 from coroipc.errors import Exist, LibraryError, NotSupported, TimedOut
 from libcpg.replication import AsyncReplica, AsyncReplicatedDictionary
 from libcpg.replication.host import current_host
-from libcpg.replication.journal import Record, Vote
+from libcpg.replication.protocol.journal import Record, Vote
 
 pytestmark = pytest.mark.simulation
 

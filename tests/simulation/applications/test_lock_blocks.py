@@ -6,10 +6,10 @@ import pytest
 
 from libcpg import BadOperation, InvalidParameter
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, Holder, LockLost
-from libcpg.replication.dictionary_state import Operation, extended_command
 from libcpg.replication.lock_blocks import enclosing_blocks
 from libcpg.replication.lock_guards import GUARDS_LIMIT
-from libcpg.replication.lock_table import DEFAULT_LEASE
+from libcpg.replication.state.dictionary import Operation, extended_command
+from libcpg.replication.state.lock_table import DEFAULT_LEASE
 
 pytestmark = pytest.mark.simulation
 

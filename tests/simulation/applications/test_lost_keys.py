@@ -7,8 +7,8 @@ import pytest
 
 from libcpg import BadHandle
 from libcpg.replication import AsyncReplicatedDictionary
-from libcpg.replication.managed_state import ManagedState
-from libcpg.replication.transfer import Sizes
+from libcpg.replication.protocol.transfer import Sizes
+from libcpg.replication.upkeep.managed_state import ManagedState
 
 pytestmark = pytest.mark.simulation
 SHORT_LOG = Sizes()._replace(log=100)

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary
-from libcpg.replication.dictionary_state import write_command
-from libcpg.replication.submissions import Internal, Submission, Submissions
+from libcpg.replication.protocol.submissions import Internal, Submission, Submissions
+from libcpg.replication.state.dictionary import write_command
 from tests.support.work import lines_run
 
 

@@ -15,8 +15,8 @@ from corosyncsim import simulate
 from corosyncsim.applications.faults import KINDS
 from corosyncsim.applications.host import SimulatedDisk
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, NotApplied, OutcomeUnknown
-from libcpg.replication.lease import Lease, Term
-from libcpg.replication.lock_table import LockTable
+from libcpg.replication.leases.holder import Lease, Term
+from libcpg.replication.state.lock_table import LockTable
 
 SEEDS = [1, *(pytest.param(seed, marks=pytest.mark.extensive) for seed in range(2, 7))]
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from corosyncsim import simulate
-from libcpg.replication.leases import Leases
-from libcpg.replication.lost_keys import LostKeys
+from libcpg.replication.leases.exchange import Leases
+from libcpg.replication.upkeep.lost_keys import LostKeys
 from tests.simulation.applications.holders import STANDARD, Service
 
 pytestmark = pytest.mark.extensive

@@ -5,9 +5,9 @@ from collections import Counter
 
 from libcpg.replication import Core
 from libcpg.replication.core import FAILURE_TIMEOUT
-from libcpg.replication.dictionary_state import write_command
-from libcpg.replication.transfer import Sizes
-from libcpg.replication.wire import ENTRY, HEADER, NUMBER, Kind, unpack_list
+from libcpg.replication.protocol.transfer import Sizes
+from libcpg.replication.protocol.wire import ENTRY, HEADER, NUMBER, Kind, unpack_list
+from libcpg.replication.state.dictionary import write_command
 from tests.simulation.replication.simulation import RESUME_SECONDS
 from tests.simulation.replication.world import World
 

@@ -1,7 +1,7 @@
 """Deliberate protocol defects, each of which must make some seed fail."""
 
 from libcpg.replication import Core
-from libcpg.replication.election import Quorums
+from libcpg.replication.protocol.election import Quorums
 
 
 class PeersAreNotCompared(Core):

@@ -17,7 +17,7 @@ from random import Random
 from tempfile import TemporaryDirectory
 
 from libcpg.replication import Core, Diverged, State
-from libcpg.replication.transfer import Sizes
+from libcpg.replication.protocol.transfer import Sizes
 from tests.simulation.replication.simulation import MEMORY
 from tests.simulation.replication.world import FAILURE_TIMEOUT, TINY, World
 

@@ -14,7 +14,7 @@ from random import Random
 from tempfile import TemporaryDirectory
 
 from libcpg.replication import CommandFailed, Core, Diverged, State
-from libcpg.replication.transfer import Sizes
+from libcpg.replication.protocol.transfer import Sizes
 from tests.simulation.replication.programs import PROGRAMS, STABLE, SortedSnapshot
 from tests.simulation.replication.simulation import MEMORY, RESUME_SECONDS
 from tests.simulation.replication.world import DEFAULT, FAILURE_TIMEOUT, TINY, World

@@ -16,8 +16,8 @@ from functools import cache
 from itertools import combinations
 from typing import NamedTuple
 
-from libcpg.replication.election import Ballot, Quorums
-from libcpg.replication.wire import Report
+from libcpg.replication.protocol.election import Ballot, Quorums
+from libcpg.replication.protocol.wire import Report
 
 HISTORY = 1
 LIVES = 10

@@ -4,9 +4,9 @@ import math
 from dataclasses import dataclass
 from itertools import count
 
-from libcpg.replication.dictionary_state import Operation, extended_command, write_command
-from libcpg.replication.lock_table import DEFAULT_LEASE
-from libcpg.replication.wire import NUMBER
+from libcpg.replication.protocol.wire import NUMBER
+from libcpg.replication.state.dictionary import Operation, extended_command, write_command
+from libcpg.replication.state.lock_table import DEFAULT_LEASE
 from tests.simulation.replication.linearizability import Grant
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from libcpg.replication import Core, NotApplied, OutcomeUnknown, State, StateLost
-from libcpg.replication.dictionary_state import SUCCEEDED, swap_command, write_command
-from libcpg.replication.managed_state import ManagedState
+from libcpg.replication.state.dictionary import SUCCEEDED, swap_command, write_command
+from libcpg.replication.upkeep.managed_state import ManagedState
 from tests.simulation.replication.linearizability import Operation, token_violations, violations
 from tests.simulation.replication.owners import Owners
 from tests.simulation.replication.world import FAILURE_TIMEOUT, World

@@ -2,8 +2,8 @@
 
 import math
 
-from libcpg.replication.dictionary_state import Operation, extended_command, write_command
-from libcpg.replication.wire import HEADER, MAGIC
+from libcpg.replication.protocol.wire import HEADER, MAGIC
+from libcpg.replication.state.dictionary import Operation, extended_command, write_command
 from tests.simulation.replication.world import FAILURE_TIMEOUT, World
 
 

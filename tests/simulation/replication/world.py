@@ -15,9 +15,9 @@ from random import Random
 from coroipc.errors import TryAgain
 from libcpg import Address, ConfigurationChange, Deliver, TotemConfiguration
 from libcpg.replication import Core, State, StateDirectory
-from libcpg.replication.dictionary_state import DictionaryState
-from libcpg.replication.journal import write_now
-from libcpg.replication.transfer import Sizes
+from libcpg.replication.protocol.journal import write_now
+from libcpg.replication.protocol.transfer import Sizes
+from libcpg.replication.state.dictionary import DictionaryState
 from tests.simulation.replication.previous import previous
 
 FAILURE_TIMEOUT = 0.6

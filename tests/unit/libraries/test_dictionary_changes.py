@@ -4,9 +4,9 @@ from random import Random
 
 import pytest
 
-from libcpg.replication import dictionary_state
-from libcpg.replication.dictionary_state import write_command
-from libcpg.replication.managed_state import ManagedState
+from libcpg.replication.state import dictionary as dictionary_state
+from libcpg.replication.state.dictionary import write_command
+from libcpg.replication.upkeep.managed_state import ManagedState
 
 
 def catch_up(seed, forced=False):

@@ -8,11 +8,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from libcpg.replication import Watch, sorted_items
-from libcpg.replication.dictionary_state import DictionaryState, Operation, extended_command, swap_command, write_command
-from libcpg.replication.lock_table import shared_owner
-from libcpg.replication.log import COVER_ENTRIES, Log
-from libcpg.replication.wire import ENTRY, pack_list
+from libcpg.replication import Watch
+from libcpg.replication.protocol.log import COVER_ENTRIES, Log
+from libcpg.replication.protocol.wire import ENTRY, pack_list
+from libcpg.replication.state import sorted_items
+from libcpg.replication.state.dictionary import DictionaryState, Operation, extended_command, swap_command, write_command
+from libcpg.replication.state.lock_table import shared_owner
 from tests.simulation.replication.previous import previous
 from tests.support.work import lines_run
 

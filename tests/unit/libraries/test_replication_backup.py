@@ -10,10 +10,10 @@ import pytest
 
 from libcpg import InvalidParameter
 from libcpg.replication import State
-from libcpg.replication.backup import write_backup
-from libcpg.replication.database import peek
-from libcpg.replication.dictionary_state import write_command
-from libcpg.replication.managed_state import ManagedState
+from libcpg.replication.disk.backup import write_backup
+from libcpg.replication.disk.database import peek
+from libcpg.replication.state.dictionary import write_command
+from libcpg.replication.upkeep.managed_state import ManagedState
 from tests.simulation.replication.steps import ask, data, formed, restart, states, submit
 from tests.simulation.replication.world import World
 
@@ -116,7 +116,7 @@ def test_backups_can_overlap(tmp_path, back_up, monkeypatch):
 @pytest.mark.extensive
 def test_failed_backup_keeps_the_previous_one(tmp_path, back_up, monkeypatch):
     (target := tmp_path / "backup.db").write_bytes(b"previous")
-    monkeypatch.setattr("libcpg.replication.database._SCHEMA", "PRAGMA max_page_count = 1; CREATE TABLE journal (id);")
+    monkeypatch.setattr("libcpg.replication.disk.database._SCHEMA", "PRAGMA max_page_count = 1; CREATE TABLE journal (id);")
     with pytest.raises(OSError, match="full"):
         back_up(target)
     assert (os.listdir(tmp_path), target.read_bytes()) == (["backup.db"], b"previous")

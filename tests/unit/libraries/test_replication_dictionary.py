@@ -3,8 +3,9 @@
 import pytest
 
 from coroipc.errors import NameTooLong, QueueFull
-from libcpg.replication import Change, Watch, dictionary_state, watch
-from libcpg.replication.dictionary_state import (
+from libcpg.replication import Change, Watch, watch
+from libcpg.replication.state import dictionary as dictionary_state
+from libcpg.replication.state.dictionary import (
     KEY_LIMIT,
     SUCCEEDED,
     DictionaryState,

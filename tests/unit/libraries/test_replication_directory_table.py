@@ -18,7 +18,7 @@ import pytest
 from corosyncsim.applications.host import _connect_without_syncs
 from libcpg import BadOperation
 from libcpg.replication import State
-from libcpg.replication.backup import write_backup
+from libcpg.replication.disk.backup import write_backup
 from tests.simulation.replication.steps import Journal, submit
 from tests.simulation.replication.world import World
 

@@ -10,8 +10,9 @@ from itertools import count, product
 import pytest
 
 from libcpg import BadOperation
-from libcpg.replication import State, StateDirectory, volumes
-from libcpg.replication.backup import write_backup
+from libcpg.replication import State, StateDirectory
+from libcpg.replication.disk import volumes
+from libcpg.replication.disk.backup import write_backup
 from tests.simulation.replication.steps import Journal, formed, states, submit
 from tests.simulation.replication.world import World
 

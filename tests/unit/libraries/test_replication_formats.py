@@ -11,8 +11,8 @@ import pytest
 
 from libcpg import NotSupported
 from libcpg.replication import Diverged, Entry, Holder, State
-from libcpg.replication.managed_state import ManagedState
-from libcpg.replication.transfer import Sizes
+from libcpg.replication.protocol.transfer import Sizes
+from libcpg.replication.upkeep.managed_state import ManagedState
 from tests.simulation.replication.steps import Journal, ask, data, formed, read, restart, states, watch_stops
 from tests.simulation.replication.world import World
 

@@ -12,11 +12,11 @@ import pytest
 
 from libcpg import Address, ConfigurationChange, Deliver
 from libcpg.messages import Reason
-from libcpg.replication import wire
-from libcpg.replication.lease import Lease, _Sent
-from libcpg.replication.leases import Leases
-from libcpg.replication.peers import Peers
-from libcpg.replication.promises import Promises, Witnesses
+from libcpg.replication.leases.exchange import Leases
+from libcpg.replication.leases.holder import Lease, _Sent
+from libcpg.replication.leases.promises import Promises, Witnesses
+from libcpg.replication.protocol import wire
+from libcpg.replication.protocol.peers import Peers
 from tests.support.series import series
 
 TIMEOUT, INTERVAL, STEP = 3.0, 0.5, 0.25

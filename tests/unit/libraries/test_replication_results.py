@@ -5,8 +5,8 @@ from itertools import count
 import pytest
 
 from libcpg.replication import CommandFailed, State, Status
-from libcpg.replication.transfer import Sizes
-from libcpg.replication.wire import Kind
+from libcpg.replication.protocol.transfer import Sizes
+from libcpg.replication.protocol.wire import Kind
 from tests.simulation.replication.programs import PROGRAMS, STABLE, VARYING, PickledNumber, PickledRecords, PlainJson
 from tests.simulation.replication.steps import data, formed, kind_of, raising, read, restart, states, submit, watch_stops
 from tests.simulation.replication.world import FAILURE_TIMEOUT, World

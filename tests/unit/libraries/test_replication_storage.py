@@ -9,12 +9,12 @@ import pytest
 
 from libcpg import Address, BadOperation, ConfigurationChange
 from libcpg.replication import Core, State, StateDirectory
-from libcpg.replication.dictionary_state import write_command
-from libcpg.replication.journal import DiskJournal, Vote
-from libcpg.replication.log import Log
-from libcpg.replication.managed_state import ManagedState
-from libcpg.replication.transfer import Sizes
-from libcpg.replication.wire import ENTRY, pack_list
+from libcpg.replication.protocol.journal import DiskJournal, Vote
+from libcpg.replication.protocol.log import Log
+from libcpg.replication.protocol.transfer import Sizes
+from libcpg.replication.protocol.wire import ENTRY, pack_list
+from libcpg.replication.state.dictionary import write_command
+from libcpg.replication.upkeep.managed_state import ManagedState
 from tests.simulation.replication.steps import Journal, ask, begin, data, formed, read, restart, states, submit
 from tests.simulation.replication.world import World
 

@@ -6,8 +6,9 @@ from contextlib import closing
 
 import pytest
 
-from libcpg.replication import State, database
-from libcpg.replication.write_ahead_log import is_stray, stored_stamp
+from libcpg.replication import State
+from libcpg.replication.disk import database
+from libcpg.replication.disk.write_ahead_log import is_stray, stored_stamp
 from tests.simulation.replication.steps import Journal, data, formed, states, submit
 from tests.simulation.replication.world import World
 

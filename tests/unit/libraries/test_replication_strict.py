@@ -14,8 +14,8 @@ import pytest
 
 from libcpg import BadOperation
 from libcpg.replication import CommandFailed, Diverged, State
-from libcpg.replication.results import comparable, is_pickle
-from libcpg.replication.transfer import Sizes
+from libcpg.replication.protocol.results import comparable, is_pickle
+from libcpg.replication.protocol.transfer import Sizes
 from tests.simulation.replication.programs import STABLE, VARYING, PickledRecords, PlainJson, SortedSnapshot
 from tests.simulation.replication.steps import data, read, restart, states, submit, watch_stops
 from tests.simulation.replication.world import DEFAULT, World

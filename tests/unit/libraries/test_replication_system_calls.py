@@ -17,10 +17,10 @@ from typing import Any
 import pytest
 
 from libcpg.replication import StateDirectory
-from libcpg.replication.backup import write_backup
-from libcpg.replication.database import Database
-from libcpg.replication.log import Log
-from libcpg.replication.rows import VERSIONS
+from libcpg.replication.disk.backup import write_backup
+from libcpg.replication.disk.database import Database
+from libcpg.replication.disk.rows import VERSIONS
+from libcpg.replication.protocol.log import Log
 from tests.simulation.replication.steps import Journal, formed, submit
 
 LIBC = ctypes.CDLL(None, use_errno=True)

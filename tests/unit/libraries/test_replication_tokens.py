@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from libcpg.replication import State
-from libcpg.replication.managed_state import ManagedState
+from libcpg.replication.upkeep.managed_state import ManagedState
 from tests.simulation.replication.steps import ask, release, restart
 from tests.simulation.replication.world import World
 

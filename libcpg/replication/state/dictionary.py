@@ -1,0 +1,404 @@
+"""The state machine of the replicated dictionary, and the encoding of its commands.
+
+A *plain* command sets or deletes one key, optionally only if the key has an expected value. An *extended* command adds locks,
+ephemeral keys and conditions on a key's revision (see ``Operation``). The first stored formats lack some or all of these, so they
+are refused until an UPGRADE command enables them, and a stored log replays as it was first applied.
+
+An *owner* is one incarnation of a replica. Its locks and ephemeral keys are removed when it expires.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections import OrderedDict
+from collections.abc import Callable, Iterator
+from enum import IntEnum
+from itertools import compress
+from typing import Any, Final, NamedTuple
+
+from coroipc.errors import NameTooLong, NotSupported
+from libcpg.replication.errors import CommandFailed
+from libcpg.replication.protocol.wire import MALFORMED, NUMBER
+from libcpg.replication.state.lock_table import LockTable, Owner, shared_owner
+from libcpg.replication.state.snapshot import pack_snapshot, unpack_snapshot
+from libcpg.replication.state.sorted_items import Place, SortedItems
+from libcpg.replication.state.watch_index import WatchIndex
+
+KEY_LIMIT: Final = 4096
+"""The maximum length of a key in UTF-8 bytes."""
+DICTIONARY_LIMIT: Final = 512 << 20
+"""The size limit for all keys and values, plus 8 bytes per key. It ensures that the snapshot can be transferred."""
+KEY_COUNT_LIMIT: Final = 2_000_000
+"""The number of keys from which new ones are refused. It keeps a snapshot shorter than the default ``failure_timeout``.
+
+The submitter checks it, and ``apply`` must not, since a stored log may have exceeded it.
+"""
+DELETIONS_LIMIT: Final = 1 << 20
+"""The size limit for the remembered revisions of deleted keys. Each counts 64 plus the key's length."""
+_DELETION_OVERHEAD: Final = 64
+
+SUCCEEDED: Final = b"\1"
+NOT_HELD: Final = b"\2"
+"""The result of a guarded write whose lock was not held."""
+_COMMAND: Final = struct.Struct("<Hii")
+"""Lengths of the key, the expected value and the new value, which follow."""
+_ABSENT: Final = -1
+"""In place of a length: the key is expected to be absent, or is to be deleted."""
+_ANY: Final = -2
+"""In place of the expected value's length: the write does not depend on the current value."""
+_ESCAPE: Final = _COMMAND.pack(1, _ANY, _ABSENT) + b"\xff"
+"""The prefix of an extended command. As a plain command, it would have a key that is not UTF-8."""
+_EXTENDED: Final = struct.Struct("<BIQQQ")
+"""The header of an extended command: the operation, an owner, a request number, and an epoch or revision.
+
+A lock's name or a plain command follows.
+"""
+_TOKENS_PER_MICROSECOND: Final = 1024
+"""The factor from the time of day to a lock token, in a service that was created by a version up to 1.0.0rc9."""
+_LOCKS: Final = ("locks", "guarding locks")
+
+
+class Operation(IntEnum):
+    """The operations of extended commands."""
+
+    UPGRADE = 0
+    """Enables the operations up to EXPIRE, and with request number 1 also the later ones."""
+    WRITE = 1
+    """A write. An owner makes the key ephemeral, and request number 1 makes the write conditional on the key's revision."""
+    ACQUIRE = 2
+    RELEASE = 3
+    EXPIRE = 4
+    TRY = 5
+    GUARDED = 6
+    """Another command, which is applied only if the owner's request holds its lock."""
+
+
+_GUARDED: Final = _ESCAPE + bytes([Operation.GUARDED])
+
+
+class Entry(NamedTuple):
+    """A key's value, with the revision and the owner of its last write."""
+
+    value: bytes
+    revision: int
+    """The revision of the last write. Keys from the first stored format share one revision."""
+    owner: int | None
+    """The node id of the replica that owns an ephemeral key; None for an ordinary key."""
+
+
+class Change(NamedTuple):
+    """A key was set or deleted."""
+
+    key: str
+    value: bytes | None
+    """The new value; None if the key was deleted."""
+    previous: bytes | None
+    """The previous value; None if the key is new."""
+    revision: int
+    """Counts the dictionary's changes, and is the same on all replicas. A forced recovery makes it skip ahead."""
+
+
+def write_command(key: str, value: bytes | None) -> bytes:
+    """Encode setting a key, or deleting it if ``value`` is None. The result is SUCCEEDED if the key existed."""
+    return _command(key, _ANY, b"", value)
+
+
+def swap_command(key: str, expected: bytes | None, value: bytes | None) -> bytes:
+    """Encode a compare-and-set, in which None means absent. The result is SUCCEEDED if the key had the expected value."""
+    return _command(key, _length(expected), expected or b"", value)
+
+
+def extended_command(operation: Operation, owner: Owner, number: int, counter: int, rest: bytes) -> bytes:
+    """Encode an extended command.
+
+    ``number`` is the owner's request number, or a flag for UPGRADE and WRITE. ``counter`` is an epoch for a lock, or the
+    expected revision for WRITE. ``rest`` is the name of the lock, or the command to wrap.
+    """
+    return _ESCAPE + _EXTENDED.pack(operation, *owner, number, counter) + rest
+
+
+def written_key(command: bytes, result: bytes) -> tuple[str, bool] | None:
+    """Return the key that an applied command has set or deleted, and whether it has made that key ephemeral.
+
+    ``result`` is what ``apply`` returned. Return None if the command is not a write, or if its condition failed.
+    """
+    has_owner = has_revision = False
+    while command.startswith(_ESCAPE):
+        operation, node, _, number, _ = _EXTENDED.unpack_from(command, len(_ESCAPE))
+        if operation == Operation.WRITE:
+            has_owner, has_revision = bool(node), bool(number)
+        elif operation != Operation.GUARDED:
+            return None
+        command = command[len(_ESCAPE) + _EXTENDED.size :]
+    key_length, expected_length, value_length = _COMMAND.unpack_from(command)
+    if result != SUCCEEDED and (result or has_revision or expected_length != _ANY):
+        return None
+    return command[_COMMAND.size : _COMMAND.size + key_length].decode(), has_owner and value_length != _ABSENT
+
+
+def _creatable_key(command: bytes) -> str | None:
+    """Return the key that a command would set if it were absent. Raises MALFORMED."""
+    while command.startswith(_ESCAPE):
+        operation, _, _, has_revision, revision = _EXTENDED.unpack_from(command, len(_ESCAPE))
+        if operation != Operation.GUARDED and (operation != Operation.WRITE or (has_revision and revision)):
+            return None
+        command = command[len(_ESCAPE) + _EXTENDED.size :]
+    key_length, expected_length, value_length = _COMMAND.unpack_from(command)
+    if value_length == _ABSENT or expected_length not in (_ANY, _ABSENT):
+        return None
+    return command[_COMMAND.size : _COMMAND.size + key_length].decode()
+
+
+def guarding_numbers(command: bytes) -> Iterator[int]:
+    """Yield the numbers of the lock requests that guard a command."""
+    start = 0
+    while command.startswith(_GUARDED, start) and len(command) >= start + len(_ESCAPE) + _EXTENDED.size:
+        yield _EXTENDED.unpack_from(command, start + len(_ESCAPE))[3]
+        start += len(_ESCAPE) + _EXTENDED.size
+
+
+def encode_key(key: str) -> bytes:
+    """Encode a key. Raises TypeError, NameTooLong."""
+    if not isinstance(key, str):
+        raise TypeError(f"expected a key as str, got {type(key).__name__}")
+    name = key.encode()
+    if len(name) > KEY_LIMIT:
+        raise NameTooLong(f"a key of {len(name)} bytes, expected at most {KEY_LIMIT}")
+    return name
+
+
+def _length(value: bytes | None) -> int:
+    """Return a value's length for a command's header, or ``_ABSENT`` for None. Raises TypeError."""
+    if value is not None and not isinstance(value, bytes):
+        raise TypeError(f"expected a value as bytes, got {type(value).__name__}")
+    return _ABSENT if value is None else len(value)
+
+
+def _command(key: str, expected_length: int, expected: bytes, value: bytes | None) -> bytes:
+    name = encode_key(key)
+    return b"".join([_COMMAND.pack(len(name), expected_length, _length(value)), name, expected, value or b""])
+
+
+class DictionaryState:
+    """A map from text keys to byte values. Every Change is passed to the ``observers``, and to its key's ``watches``."""
+
+    def __init__(self) -> None:
+        self.data = SortedItems()
+        """The items. Their revisions are 0 until the upgrade."""
+        self.revision = 0
+        self.observers: tuple[Callable[[Change], object], ...] = ()
+        self.watches = WatchIndex()
+        self.upgraded = False
+        """Whether extended commands are enabled. Until then, snapshots have the first format."""
+        self.has_guards = False
+        """Whether TRY and GUARDED are enabled."""
+        self.exact_tokens = False
+        """Whether the locks' tokens have never been scaled by ``_TOKENS_PER_MICROSECOND``.
+
+        Such tokens only skip ahead to the time of day in microseconds, so a double represents them exactly.
+        ``apply`` must not depend on it, since versions up to 1.0.0rc9 drop it from their snapshots.
+        """
+        self.locks = LockTable()
+        self.ephemeral: dict[Owner, set[str]] = {}
+        self._deletions: OrderedDict[str, int] = OrderedDict()
+        """The revisions of the latest deletions, oldest first. Only watches need them, so replicas may know different ones."""
+        self._size = self._deletions_size = 0
+
+    def entry(self, key: str) -> Entry | None:
+        """Return a key's Entry, or None if it is absent."""
+        if key not in self.data:
+            return None
+        place, _, revision = self.data.find(key)
+        owner = self.data.owner(place)
+        return Entry(self.data[key], revision or self.revision, owner and owner[0])
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the dictionary has KEY_COUNT_LIMIT keys or more."""
+        return len(self.data) >= KEY_COUNT_LIMIT
+
+    def refusal(self, command: bytes) -> CommandFailed | None:
+        """Return the error for a command that would add a key to a full dictionary."""
+        try:
+            key = _creatable_key(command)
+        except MALFORMED:  # A read barrier, or a command that ``apply`` will reject.
+            return None
+        if key is None or key in self.data:
+            return None
+        return CommandFailed(
+            f"the dictionary has reached its limit of {KEY_COUNT_LIMIT:,} keys", "delete some before adding others"
+        )
+
+    def apply(self, command: bytes) -> bytes:
+        """Apply a command, and return its result.
+
+        A write returns SUCCEEDED or an empty result, and a lock request returns a packed number. A guarded command returns
+        NOT_HELD if its lock is not held. Raises NotSupported for an operation that no UPGRADE has enabled yet.
+        """
+        if not command.startswith(_ESCAPE):
+            return self._write(command, None)
+        operation, node, incarnation, number, counter = _EXTENDED.unpack_from(command, len(_ESCAPE))
+        owner, rest = shared_owner(node, incarnation), command[len(_ESCAPE) + _EXTENDED.size :]
+        if not (self.has_guards if operation >= Operation.TRY else self.upgraded or operation == Operation.UPGRADE):
+            raise NotSupported(f"operation {operation} needs an upgraded dictionary")
+        match Operation(operation):
+            case Operation.UPGRADE:
+                if not self.upgraded:
+                    self.data.set_revisions(self.revision)
+                if number and not self.has_guards:
+                    self._raise_tokens(self.revision)
+                self.upgraded, self.has_guards = True, self.has_guards or bool(number)
+            case Operation.GUARDED:
+                return DictionaryState.apply(self, rest) if self.locks.holds(owner, number) else NOT_HELD
+            case Operation.TRY:
+                return NUMBER.pack(self.locks.try_acquire(rest.decode(), owner, number, counter))
+            case Operation.WRITE:
+                return self._write(rest, owner if node else None, counter if number else None)
+            case Operation.ACQUIRE:
+                return NUMBER.pack(self.locks.acquire(rest.decode(), owner, number, counter))
+            case Operation.RELEASE:
+                self.locks.release(owner, number)
+            case Operation.EXPIRE:
+                self._expire(owner)
+        return b""
+
+    def token_epoch(self, epoch: int) -> int:
+        """Return the epoch to put into a lock's command.
+
+        A high one would raise exact tokens above the clock, so that they fell after a restore, and then above EXACT_LIMIT.
+        """
+        return 0 if self.exact_tokens else epoch
+
+    def _expire(self, owner: Owner) -> None:
+        """Release all of an owner's lock requests, and delete its ephemeral keys."""
+        for number in list(self.locks.requests.get(owner, ())):
+            self.locks.release(owner, number)
+        for key in sorted(self.ephemeral.get(owner, ())):
+            place, previous, _ = self.data.find(key)
+            self._change(key, len(key.encode()), place, previous, None, None)
+
+    def _raise_tokens(self, microseconds: int) -> None:
+        """Raise the locks' token counter to at least ``microseconds`` times ``_TOKENS_PER_MICROSECOND``.
+
+        This keeps new tokens above those that were issued before a forced recovery. Such a recovery sets the revision to the
+        time of day in microseconds, so callers may pass the revision.
+        """
+        self.locks.token = max(self.locks.token, microseconds * _TOKENS_PER_MICROSECOND)
+
+    def _write(self, command: bytes, owner: Owner | None, revision: int | None = None) -> bytes:
+        """Apply a plain command, and notify the observers if it sets a key or deletes an existing one.
+
+        An ``owner`` makes the key ephemeral. With a ``revision``, the key must have that revision, where 0 means absent. A
+        conditional write returns SUCCEEDED if its condition held, and an unconditional one if the key existed. Raises
+        ValueError if the dictionary would exceed DICTIONARY_LIMIT.
+        """
+        key_length, expected_length, value_length = _COMMAND.unpack_from(command)
+        start = _COMMAND.size + key_length
+        key = command[_COMMAND.size : start].decode()
+        place, previous, last_revision = self.data.find(key)
+        if revision is not None and revision != last_revision:
+            return b""
+        if expected_length != _ANY:
+            if previous != (None if expected_length == _ABSENT else command[start : start + expected_length]):
+                return b""
+            start += max(expected_length, 0)
+        value = None if value_length == _ABSENT else command[start:]
+        if value is not None or previous is not None:
+            self._change(key, key_length, place, previous, value, None if value is None else owner)
+        return b"" if expected_length == _ANY and previous is None and revision is None else SUCCEEDED
+
+    def _change(
+        self, key: str, key_length: int, place: Place, previous: bytes | None, value: bytes | None, owner: Owner | None
+    ) -> None:
+        size = self._size + (0 if value is None else 8 + key_length + len(value))
+        size -= 0 if previous is None else 8 + key_length + len(previous)
+        if size > DICTIONARY_LIMIT:
+            raise ValueError(f"the dictionary would exceed {DICTIONARY_LIMIT} bytes")
+        self._size = size
+        revision = self.revision = self.revision + 1
+        former = None if previous is None else self.data.owner(place)
+        if former != owner:
+            self._reassign(key, former, owner)
+        if value is None:
+            self.data.delete(place)
+            self._note_deletion(key, revision)
+        elif previous is None:
+            self.data.insert(place, key, value, revision if self.upgraded else 0, owner)
+        else:
+            self.data.overwrite(place, value, revision if self.upgraded else 0, owner)
+        if self.observers or self.watches:
+            self._notify(key, value, previous, revision)
+
+    def _note_deletion(self, key: str, revision: int) -> None:
+        if self._deletions.pop(key, None) is None:
+            self._deletions_size += _DELETION_OVERHEAD + len(key)
+        self._deletions[key] = revision
+        while self._deletions_size > DELETIONS_LIMIT:
+            self._deletions_size -= _DELETION_OVERHEAD + len(self._deletions.popitem(last=False)[0])
+
+    def _reassign(self, key: str, former: Owner | None, owner: Owner | None) -> None:
+        """Move a key between the sets in ``ephemeral``. None stands for an ordinary or absent key."""
+        if former:
+            self.ephemeral[former].remove(key)
+            if not self.ephemeral[former]:
+                del self.ephemeral[former]
+        if owner:
+            self.ephemeral.setdefault(owner, set()).add(key)
+
+    def snapshot(self) -> bytes:
+        """Serialise the state. The JSON key of the locks shows whether TRY and GUARDED are enabled."""
+        if not self.upgraded:
+            return pack_snapshot(self.revision, self.data, None)
+        rest = {_LOCKS[self.has_guards]: self.locks.as_json(), "exact": self.exact_tokens}
+        rest["tokens"], rest["deletions"] = self.locks.tokens, list(self._deletions.items())
+        return pack_snapshot(self.revision, self.data, rest)
+
+    def restore(self, snapshot: bytes) -> None:
+        """Replace the state with a snapshot's. Observers get the last Change of each key, which is all that a snapshot has."""
+        revision, before = self.revision, self.data
+        self.revision, items, extensions, self._size = unpack_snapshot(snapshot)
+        self.data = SortedItems(items)
+        self.ephemeral = {}
+        for key, owner in compress(zip(items.keys, items.owners, strict=True), items.owners):
+            self._reassign(key, None, owner)
+        self._restore_extensions(extensions)
+        if self.observers or self.watches:
+            for change in self._changes_since(revision, before):
+                self._notify(*change)
+
+    def _changes_since(self, revision: int, before: SortedItems) -> list[Change]:
+        """Return the changes that lead from an earlier state to this one, in the order of their revisions.
+
+        A change whose revision is unknown gets one that no other uses: a forgotten deletion, or a write that a forced recovery
+        has undone. A consumer that skips the revisions that it has seen thus misses nothing.
+        """
+        changes = []
+        for key, (previous, earlier), (value, latest) in before.differences(self.data):
+            latest = self._deletions.get(key, 0) if value is None else latest
+            if previous != value or (earlier and revision < latest):
+                changes.append(Change(key, value, previous, latest if latest > revision else 0))
+        used = {change.revision for change in changes}
+        unused = (each for each in range(revision + 1, self.revision + 1) if each not in used)
+        changes = [change if change.revision else Change(*change[:3], next(unused, self.revision)) for change in changes]
+        return sorted(changes, key=lambda change: change.revision)
+
+    def _restore_extensions(self, rest: dict[str, Any] | None) -> None:
+        """Restore the latest deletions and the locks. ``rest`` is None before the upgrade."""
+        self.upgraded, self.has_guards, self.locks = rest is not None, False, LockTable()
+        self.exact_tokens, self._deletions, self._deletions_size = False, OrderedDict(), 0
+        if rest is not None:
+            self.has_guards = _LOCKS[True] in rest
+            self.exact_tokens = rest.get("exact", False)
+            self.locks = LockTable.from_json(rest[_LOCKS[self.has_guards]], rest.get("tokens"))
+            for key, revision in rest.get("deletions", ()):
+                self._note_deletion(key, revision)
+
+    def _notify(self, key: str, value: bytes | None, previous: bytes | None, revision: int) -> None:
+        watches = self.watches.of_key(key)
+        if watches or self.observers:
+            change = Change(key, value, previous, revision)
+            for observer in self.observers:
+                observer(change)
+            for reference in watches:
+                if (watch := reference()) is not None:
+                    watch(change)
