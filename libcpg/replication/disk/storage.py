@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -48,9 +49,9 @@ class StateDirectory:
         self._open(folder, service, node, earlier)
         self._earlier: EarlierFiles | None = earlier
         last = self._rows[-1]
-        self.traces = [] if last.record.vote.log_epoch else traces(folder, service, node)
-        """If the replica starts without state, the files that seem to have its service's."""
-        self.used = last.used or bool(self.traces)
+        self.find_traces = partial(traces, folder, service, node)
+        """Returns the files that seem to have the service's state, although this replica cannot use them."""
+        self.used = last.used or bool(self.find_traces())
         """Whether anything shows that the service has run before."""
         self._stored = _successor(last.record)
         self._vote = self._under_this_list(last)
