@@ -13,12 +13,12 @@ from typing import Final
 
 from bench import conditions
 from bench.real_world import play
-from corosyncsim.parallel import parallel_map
-from corosyncsim.scenarios.comparison import world_of
-from corosyncsim.scenarios.scenario import command
-from corosyncsim.search.impact import Impact
-from corosyncsim.search.trial import BASELINE, DEFAULTS, NO_EXTENSIONS, run_trial
-from corosyncsim.search.worlds import World
+from devtools.simulator.parallel import parallel_map
+from devtools.simulator.scenarios.comparison import world_of
+from devtools.simulator.scenarios.scenario import command
+from devtools.simulator.search.impact import Impact
+from devtools.simulator.search.trial import BASELINE, DEFAULTS, NO_EXTENSIONS, run_trial
+from devtools.simulator.search.worlds import World
 
 WORLDS: Final = {
     "loss-25": ("links=1", "loss 3 percent=25", ""),

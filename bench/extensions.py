@@ -13,12 +13,12 @@ from typing import Final, NamedTuple
 from corosyncd.totem.ring import Ring
 from corosyncd.totem.wire import encode_memb_join, memb_join
 from corosyncsim.cluster import Cluster
-from corosyncsim.formed import FormedCluster
 from corosyncsim.model.bare import Bare
 from corosyncsim.network import Bottleneck, Conditions
 from corosyncsim.plan.faults import Load, Plan
 from corosyncsim.plan.listing import OWN_ID, Listing, Mistake
 from corosyncsim.plan.options import KnetOptions
+from devtools.simulator.formed import FormedCluster
 
 LIMIT: Final = 60.0
 """Seconds for which a scenario is observed."""

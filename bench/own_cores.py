@@ -10,8 +10,8 @@ from bench.programs import MissingRequirement
 from corosyncd.daemon.system.process import set_realtime
 from corosynclab import Lab, Node
 from corosynclab.namespaces import Namespaces
-from corosynclab.shaping import DELAY_LINE, Cable, compile_program, shape
 from corosynclab.waiting import execute
+from devtools.lab.shaping import DELAY_LINE, Cable, compile_program, shape
 
 
 def nodes() -> tuple[int, ...]:

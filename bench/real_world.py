@@ -18,15 +18,15 @@ from corosynclab import DEADLINE, Lab, Node
 from corosynclab.faults import ActiveFault
 from corosynclab.namespaces import Namespaces
 from corosynclab.overrides import NO_REAL_TIME
-from corosynclab.shaping import DELAY_LINE, Cable, compile_program, shape
 from corosyncsim.checkers.quorum import Belief
-from corosyncsim.formed import LINKS_SETTLED
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Fault
-from corosyncsim.search.impact import Impact, Observed, Span, healthy_nodes, impact_of
-from corosyncsim.search.probed import Probes
-from corosyncsim.search.trial import RETURN_ROUNDS
-from corosyncsim.search.worlds import World
+from devtools.lab.shaping import DELAY_LINE, Cable, compile_program, shape
+from devtools.simulator.formed import LINKS_SETTLED
+from devtools.simulator.search.impact import Impact, Observed, Span, healthy_nodes, impact_of
+from devtools.simulator.search.probed import Probes
+from devtools.simulator.search.trial import RETURN_ROUNDS
+from devtools.simulator.search.worlds import World
 from libcpg import Cpg, Deliver
 from libquorum import QuorumNotification
 

@@ -1,4 +1,4 @@
-"""Sphinx extension that generates the reference for ``--json`` from ``corosyncctl.json_outputs``."""
+"""Sphinx extension that generates the reference for ``--json`` from ``devtools.json_outputs``."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from sphinx.application import Sphinx
 from sphinx.pycode import ModuleAnalyzer
 from sphinx.util.docutils import SphinxDirective
 
-from corosyncctl import json_outputs
-from corosyncctl.json_outputs import cluster, configuration, diagnosis
+from devtools import json_outputs
+from devtools.json_outputs import cluster, configuration, diagnosis
 
 _MODULES: Final = (cluster, configuration, diagnosis)
 """Modules that define base classes come first."""

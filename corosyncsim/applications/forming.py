@@ -12,7 +12,7 @@ from corosyncsim.network import Conditions
 from corosyncsim.plan.faults import IDLE, Plan
 from corosyncsim.plan.options import Options
 from corosyncsim.record.payload import NODES_LIMIT
-from corosyncsim.scenarios.scenario import CONSENSUS_FACTOR
+from corosyncsim.timing import CONSENSUS_FACTOR
 
 SHORTEST_TOKEN: Final = 0.13
 """In seconds. The daemon refuses a token timeout that leaves less than 30 ms for each retransmission."""

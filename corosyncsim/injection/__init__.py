@@ -1,1 +1,1 @@
-"""Fault injection, and deliberate defects that test the checkers."""
+"""Fault injection."""

@@ -3,7 +3,7 @@
 A view begins with a new ring, or with a change of the group's membership. A client may receive a message while lacking an earlier
 one from the same ring only in a transitional configuration, which cpg does not announce. Its events from such a hole up to the
 next ring are omitted, and it is then treated as a new process, as after a failure. A hole in a ring that the client never
-leaves is not excused. ``corosyncsim.checkers.group_deliveries`` checks the omitted events.
+leaves is not excused. ``devtools.lab.group_deliveries`` checks the omitted events.
 """
 
 from __future__ import annotations

@@ -60,13 +60,12 @@ BY_STATE = {
     "corosync-quorumtool -l": "10001",
 }
 OFFLINE = {
-    **{f"{command} -h": 0 for command in (*COMMANDS, *TOOLS, "corosync-blackbox", "corosyncsim")},
-    **{f"{command} --unknown": 2 for command in (*COMMANDS, "corosyncsim", "corosynclab")},
+    **{f"{command} -h": 0 for command in (*COMMANDS, *TOOLS, "corosync-blackbox")},
+    **{f"{command} --unknown": 2 for command in (*COMMANDS, "corosynclab")},
     **{f"{command} --unknown": 1 for command in (*TOOLS, "corosyncd")},
     "corosyncd -h": 1,
     "corosyncd -v": 0,
     "corosyncd -t -c missing": 8,
-    "corosyncsim replay missing": 2,
     "corosync-keygen -k first": 0,
     "corosync-keygen -k first -s 1": 1,
     "key generate -k second": 0,

@@ -7,7 +7,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from corosynclab import programs, runner, wait_until
+from corosynclab import programs, wait_until
+from devtools.lab import runner
 
 LIMIT = 300_000
 LINES = 200_000

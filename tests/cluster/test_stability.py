@@ -6,7 +6,6 @@ from typing import is_typeddict
 
 import pytest
 
-from corosyncctl import json_outputs
 from corosyncctl.cluster.in_force import in_force
 from corosyncctl.diagnose.checks.catalog import RULES
 from corosyncctl.diagnose.model.findings import IDS
@@ -15,6 +14,7 @@ from corosyncctl.monitor.server import metrics_route, page_routes
 from corosyncd.config import schema
 from corosyncd.config.load import load
 from corosynclab import Lab
+from devtools import json_outputs
 from libcmap import Cmap, Map, ValueType
 from tests.support import pinned
 from tests.support.log_calls import calls

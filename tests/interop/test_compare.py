@@ -14,7 +14,7 @@ import pytest
 
 from corosynclab import DEADLINE, Lab, wait_until
 from corosynclab.node import PACKAGES
-from corosynclab.shaping import DELAY_LINE, Cable, compile_program, shape
+from devtools.lab.shaping import DELAY_LINE, Cable, compile_program, shape
 from tests.campaigns.compare.build import Build
 from tests.campaigns.compare.campaign import decide, play_rings
 from tests.campaigns.compare.metrics import Metric

@@ -14,7 +14,7 @@ from coroipc.caller import BlockingCaller
 from coroipc.errors import LibraryError, NotExist
 from coroipc.messages import RESPONSE_HEADER, request
 from corosynclab import Lab, Node
-from corosynclab.shaping import compile_program
+from devtools.lab.shaping import compile_program
 
 pytestmark = pytest.mark.interop
 

@@ -11,7 +11,7 @@ import pytest
 from coroipc.errors import BadHandle, Exist, Interrupted, InvalidParameter, LibraryError, NoSections, NotExist, TooBig, TryAgain
 from coroipc.library import Dispatch, call
 from corosynclab import DEADLINE, Lab, wait_until
-from corosynclab.shaping import compile_program
+from devtools.lab.shaping import compile_program
 from libcpg import (
     ATOMIC_MESSAGE_LIMIT,
     Address,

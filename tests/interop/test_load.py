@@ -18,7 +18,7 @@ from typing import NamedTuple
 import pytest
 
 from corosynclab import Lab, Node, wait_until
-from corosynclab.shaping import compile_program
+from devtools.lab.shaping import compile_program
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from corosynclab import DEADLINE, Node, wait_until
-from corosynclab.shaping import compile_program
+from devtools.lab.shaping import compile_program
 
 MESSAGE, MEMBERS, LOST = "message ", "members", "lost "
 _counter = itertools.count()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from corosynclab.runner import part_slice
+from devtools.lab.runner import part_slice
 
 
 def pytest_addoption(parser):

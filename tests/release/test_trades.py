@@ -15,8 +15,8 @@ def harms(text):
 
 def test_the_search_confirms_only_the_listed_harms():
     shell("make build/compiled")  # It takes half as long as the pure build.
-    search = [sys.executable, "-P", "-m", "corosyncsim", "search", f"--seeds=1-{WORLDS}", "--jobs=2", "--no-shrink"]
-    environment = os.environ | {"PYTHONPATH": str(CHECKOUT / "build/compiled")}
+    search = [sys.executable, "-P", "-m", "devtools.simulator", "search", f"--seeds=1-{WORLDS}", "--jobs=2", "--no-shrink"]
+    environment = os.environ | {"PYTHONPATH": f"{CHECKOUT}/build/compiled:{CHECKOUT}"}
     report = subprocess.run(search, env=environment, stdout=subprocess.PIPE, text=True, check=False).stdout
     assert f"\n{WORLDS} worlds, " in report
     assert harms(report) == harms((CHECKOUT / "tests/data/trades.txt").read_text())

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from corosyncd.totem.events import RingId
-from corosyncsim.checkers import check_history, group_changes, group_deliveries
+from corosyncsim.checkers import check_history, group_changes
 from corosyncsim.record import groups
 from corosyncsim.record.group_views import Address, Changed, DeliveredMessage, Program, RingChange
 from corosyncsim.record.history import Quiet
+from devtools.lab import group_deliveries
 
 R1, R2, R3 = RingId(1, 8), RingId(1, 12), RingId(3, 12)
 QUIET = Quiet(0.0, 10.0, 1.0, 10.0, 2.0, (), ())

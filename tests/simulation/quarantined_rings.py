@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from corosyncsim.formed import FormedCluster
-from corosyncsim.injection.directed_plans import SHORT_TIMERS
-from corosyncsim.injection.sick_plans import (
+from devtools.simulator.formed import FormedCluster
+from devtools.simulator.plans.directed_plans import SHORT_TIMERS
+from devtools.simulator.plans.sick_plans import (
     OUTAGE,
 )
 

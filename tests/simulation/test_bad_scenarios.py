@@ -2,8 +2,8 @@
 
 import pytest
 
-from corosyncsim.scenarios.scenario import BadScenario
-from corosyncsim.scenarios.scenario_runner import perform
+from devtools.simulator.scenarios.scenario import BadScenario
+from devtools.simulator.scenarios.scenario_runner import perform
 
 
 @pytest.mark.parametrize(

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from corosyncsim.formed import FormedCluster
-from corosyncsim.injection.sick_plans import BLACKHOLE
 from corosyncsim.network import Bottleneck
 from corosyncsim.run import violations_of
+from devtools.simulator.formed import FormedCluster
+from devtools.simulator.plans.sick_plans import BLACKHOLE
 
 pytestmark = pytest.mark.extensive
 

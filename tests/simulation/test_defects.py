@@ -17,12 +17,12 @@ from pathlib import Path
 import pytest
 
 from corosyncsim.checkers import ABOVE_THE_RING, PROPERTIES, link_loss, node_lists
-from corosyncsim.injection.defects import DEFECTS, Defect
-from corosyncsim.injection.mutations import NAMES
 from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Fault, Load, Plan
 from corosyncsim.run import execute
+from devtools.simulator.defects.mutations import NAMES
+from devtools.simulator.defects.ring import DEFECTS, Defect
 from tests.simulation.failover_scenarios import LIGHT, SHORT_TIMEOUTS, found, suspecting
 from tests.simulation.replication.defects import DEFECTS as REPLICATION_DEFECTS
 from tests.support.series import series

@@ -4,9 +4,9 @@ import pytest
 
 from corosyncd.totem.guards.guards import Guards
 from corosyncd.totem.guards.quarantine.decisions import Quarantine
-from corosyncsim.__main__ import CAMPAIGN, _parser, _plan
-from corosyncsim.injection.sick_plans import OUTAGE
 from corosyncsim.run import execute
+from devtools.simulator.__main__ import CAMPAIGN, _parser, _plan
+from devtools.simulator.plans.sick_plans import OUTAGE
 from tests.simulation.quarantined_rings import ROUND, held, holding, inject, members
 
 pytestmark = pytest.mark.extensive

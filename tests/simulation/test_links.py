@@ -6,13 +6,13 @@ import pytest
 
 from corosyncd.totem.config import DEFAULTS
 from corosyncsim.checkers import link_loss
-from corosyncsim.injection.link_defects import installer
 from corosyncsim.injection.link_faults import SETTLED, draw_with_links
 from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Fault, Plan
 from corosyncsim.plan.options import KnetOptions
 from corosyncsim.run import execute
+from devtools.simulator.defects.links import installer
 from tests.simulation.failover_scenarios import LIGHT, found
 from tests.support.series import series
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from corosyncsim.injection.directed_plans import GRAPHS as PROMISED
-from corosyncsim.injection.directed_plans import broken_pairs
 from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Fault, Plan
 from corosyncsim.run import execute
+from devtools.simulator.plans.directed_plans import GRAPHS as PROMISED
+from devtools.simulator.plans.directed_plans import broken_pairs
 from tests.simulation.failover_scenarios import LIGHT, SHORT_TIMEOUTS
 from tests.support.series import series
 
@@ -54,7 +54,7 @@ def test_one_ring_stands_and_the_pair_is_named(graph: str, cut_at: float) -> Non
 
 @pytest.mark.parametrize("number", series(SOME, 0, in_ci=2), ids=lambda number: f"{number} {PROMISED[number - 1][1]}")
 def test_some_of_the_promised_graphs_settle(number: int) -> None:
-    """All of them: ``corosyncsim run --plans broken-pairs --seeds 1-617``."""
+    """All of them: ``python -m devtools.simulator run --plans broken-pairs --seeds 1-617``."""
     report, _ = execute(broken_pairs(number))
     assert report.violations == ()
 

@@ -13,15 +13,15 @@ from corosyncd.totem.guards.view import Cause, Regather
 from corosyncd.totem.srp.gather import regather
 from corosyncd.totem.wire import Reason, encode_memb_join, memb_join
 from corosyncsim.checkers.spare_node import evictions, harmed, split
-from corosyncsim.injection.sick_plans import HEAVY_LOSS, OUTAGE, PAUSE
 from corosyncsim.plan.faults import RATE_LIMIT
 from corosyncsim.plan.options import Options
 from corosyncsim.run import violations_of
-from corosyncsim.scenarios.comparison import world_of
-from corosyncsim.scenarios.scenario import command
-from corosyncsim.search.impact import impact_of
-from corosyncsim.search.probed import ProbedCluster
-from corosyncsim.search.trial import BASELINE, DEFAULTS, run_trial
+from devtools.simulator.plans.sick_plans import HEAVY_LOSS, OUTAGE, PAUSE
+from devtools.simulator.scenarios.comparison import world_of
+from devtools.simulator.scenarios.scenario import command
+from devtools.simulator.search.impact import impact_of
+from devtools.simulator.search.probed import ProbedCluster
+from devtools.simulator.search.trial import BASELINE, DEFAULTS, run_trial
 from tests.support.series import series
 
 pytestmark = pytest.mark.extensive

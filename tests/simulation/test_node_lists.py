@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from corosyncsim.checkers import node_lists
-from corosyncsim.injection.node_lists import with_mistakes
 from corosyncsim.plan.faults import draw
 from corosyncsim.record.history import Delivered
 from corosyncsim.run import execute
+from devtools.simulator.plans.node_lists import with_mistakes
 from tests.support.series import series
 
 pytestmark = pytest.mark.extensive

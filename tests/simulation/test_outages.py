@@ -6,10 +6,10 @@ import pytest
 
 from corosyncctl.cluster.timers import CLOUD, FAST, LINK_TIMERS, STANDARD
 from corosyncd.knet.config import LinkConfig
-from corosyncsim.formed import FormedCluster
-from corosyncsim.injection.sick_plans import HEAVY_LOSS
 from corosyncsim.network import Conditions
 from corosyncsim.plan.options import KnetOptions
+from devtools.simulator.formed import FormedCluster
+from devtools.simulator.plans.sick_plans import HEAVY_LOSS
 from tests.simulation.failover_scenarios import BUSY, IDLE, configurations, formed, plan
 from tests.support.series import series
 

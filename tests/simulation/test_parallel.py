@@ -8,7 +8,7 @@ from itertools import islice
 
 import pytest
 
-from corosyncsim.parallel import parallel_map
+from devtools.simulator.parallel import parallel_map
 
 
 def squared(number: int) -> int:

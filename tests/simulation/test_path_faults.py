@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from corosyncsim.__main__ import CAMPAIGN, _parser, _plan, main
 from corosyncsim.cluster import Cluster
 from corosyncsim.injection.injector import Injector
-from corosyncsim.injection.sick_plans import KINDS
 from corosyncsim.network import Network
-from corosyncsim.scenarios.scenario import BadScenario, command, fault_command, fault_of, plan_of
-from corosyncsim.scenarios.shrink import Script
+from devtools.simulator.__main__ import CAMPAIGN, _parser, _plan, main
+from devtools.simulator.plans.sick_plans import KINDS
+from devtools.simulator.scenarios.scenario import BadScenario, command, fault_command, fault_of, plan_of
+from devtools.simulator.scenarios.shrink import Script
 
 NODES = (1, 2, 3, 4)
 ALL = {(one, other) for one in NODES for other in NODES if one != other}

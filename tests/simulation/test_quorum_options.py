@@ -2,14 +2,14 @@
 
 import pytest
 
-from corosyncsim.__main__ import CAMPAIGN, _parser, _plan
-from corosyncsim.injection.service_defects import DEFECTS
 from corosyncsim.plan.faults import DEVICE_CUT, LEAVE, PARTITION, PAUSE
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import execute
-from corosyncsim.scenarios.scenario import BadScenario, Command, cluster_of, command, plan_of
-from corosyncsim.scenarios.scenario_runner import perform
-from corosyncsim.scenarios.shrink import Script
+from devtools.simulator.__main__ import CAMPAIGN, _parser, _plan
+from devtools.simulator.defects.services import DEFECTS
+from devtools.simulator.scenarios.scenario import BadScenario, Command, cluster_of, command, plan_of
+from devtools.simulator.scenarios.scenario_runner import perform
+from devtools.simulator.scenarios.shrink import Script
 from tests.simulation.quorum_scenarios import outage, plan, quorate_nodes
 from tests.support.series import series
 

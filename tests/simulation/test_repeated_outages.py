@@ -2,9 +2,9 @@
 
 import pytest
 
-from corosyncsim.scenarios.comparison import world_of
-from corosyncsim.scenarios.scenario import command
-from corosyncsim.search.trial import DEFAULTS, run_trial
+from devtools.simulator.scenarios.comparison import world_of
+from devtools.simulator.scenarios.scenario import command
+from devtools.simulator.search.trial import DEFAULTS, run_trial
 from tests.support.series import series
 
 pytestmark = pytest.mark.extensive

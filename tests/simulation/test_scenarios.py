@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from corosyncsim.__main__ import main
-from corosyncsim.scenarios.scenario import KIND_OF_VERB, BadScenario, command, duration, seconds
-from corosyncsim.scenarios.scenario_runner import perform
+from devtools.simulator.__main__ import main
+from devtools.simulator.scenarios.scenario import KIND_OF_VERB, BadScenario, command, duration, seconds
+from devtools.simulator.scenarios.scenario_runner import perform
 from tests.support.series import series
 
 FILES = sorted((Path(__file__).parent / "scenarios").glob("*.txt"))

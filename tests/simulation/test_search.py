@@ -9,23 +9,23 @@ from corosyncd.totem.events import GatherReason
 from corosyncd.totem.guards.quarantine.detectors import loss as loss_detector
 from corosyncd.totem.guards.view import Regather
 from corosyncd.totem.srp.gather import regather
-from corosyncsim import search_command
-from corosyncsim.__main__ import main
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.checkers.spare_node import BYSTANDERS, ONE_EVICTION
 from corosyncsim.checkers.violation import Violation
-from corosyncsim.injection.sick_plans import KINDS
 from corosyncsim.plan import faults
-from corosyncsim.scenarios.comparison import commands_of, world_of
-from corosyncsim.scenarios.scenario import BadScenario, blocks, command
-from corosyncsim.scenarios.scenario_runner import perform
-from corosyncsim.search import verdict
-from corosyncsim.search.false_evictions import LIGHT_LOSS, LONGER_TOKEN, check_light_loss
-from corosyncsim.search.impact import Impact, Observed, healthy_nodes, impact_of
-from corosyncsim.search.silence import BACKING_OFF
-from corosyncsim.search.trial import BASELINE, DEFAULTS, NO_EXTENSIONS, Trial, cluster_for, measure, run_trial
-from corosyncsim.search.verdict import Comparison, worse
-from corosyncsim.search.worlds import HOST_FAULTS, draw_world
+from devtools.simulator import search_command
+from devtools.simulator.__main__ import main
+from devtools.simulator.plans.sick_plans import KINDS
+from devtools.simulator.scenarios.comparison import commands_of, world_of
+from devtools.simulator.scenarios.scenario import BadScenario, blocks, command
+from devtools.simulator.scenarios.scenario_runner import perform
+from devtools.simulator.search import verdict
+from devtools.simulator.search.false_evictions import LIGHT_LOSS, LONGER_TOKEN, check_light_loss
+from devtools.simulator.search.impact import Impact, Observed, healthy_nodes, impact_of
+from devtools.simulator.search.silence import BACKING_OFF
+from devtools.simulator.search.trial import BASELINE, DEFAULTS, NO_EXTENSIONS, Trial, cluster_for, measure, run_trial
+from devtools.simulator.search.verdict import Comparison, worse
+from devtools.simulator.search.worlds import HOST_FAULTS, draw_world
 
 TIMEOUTS = 8.0
 

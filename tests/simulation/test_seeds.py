@@ -11,11 +11,11 @@ import pytest
 
 from corosyncd.totem.traffic import pacing
 from corosyncd.totem.traffic.control import Traffic
-from corosyncsim.__main__ import EXIT_READER_GONE, main
 from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Fault, Load, Plan, draw
 from corosyncsim.run import execute
+from devtools.simulator.__main__ import EXIT_READER_GONE, main
 from tests.support.series import series
 
 pytestmark = pytest.mark.extensive
@@ -41,7 +41,7 @@ def test_core_without_extensions(seed):
 
 
 def trace(seed: int, hash_seed: str) -> bytes:
-    command = [sys.executable, "-m", "corosyncsim", "replay", str(seed), "--minutes", "0.1", "--frames"]
+    command = [sys.executable, "-m", "devtools.simulator", "replay", str(seed), "--minutes", "0.1", "--frames"]
     done = subprocess.run(command, env={**os.environ, "PYTHONHASHSEED": hash_seed}, capture_output=True, check=True, timeout=60)
     return done.stdout
 
@@ -67,7 +67,7 @@ def test_a_trace_shows_frames_only_where_asked_and_its_digest_covers_them(capsys
 
 
 def test_a_reader_who_goes_away_is_no_violation() -> None:
-    command = f"{sys.executable} -m corosyncsim replay 4 --minutes 0.1 --frames | head -1"
+    command = f"{sys.executable} -m devtools.simulator replay 4 --minutes 0.1 --frames | head -1"
     done = subprocess.run(["bash", "-o", "pipefail", "-c", command], capture_output=True, text=True, timeout=60)
     assert (done.returncode, done.stderr) == (EXIT_READER_GONE, "")
 

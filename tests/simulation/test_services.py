@@ -15,12 +15,12 @@ from corosyncsim.plan.faults import Load, Plan, draw
 from corosyncsim.plan.options import Options
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import execute
-from corosyncsim.scenarios.scenario_runner import perform
 from corosyncsim.services import population
 from corosyncsim.services.member import Member
 from corosyncsim.services.population import Population
 from corosyncsim.services.service_faults import with_services
 from corosyncsim.services.stack import Stack
+from devtools.simulator.scenarios.scenario_runner import perform
 from libcpg import TotemConfiguration
 from tests.simulation.failover_scenarios import SHORT_TIMEOUTS
 from tests.support.series import series
@@ -172,7 +172,18 @@ def test_no_seed_violates_a_property(first: int) -> None:
 @pytest.mark.extensive
 def test_a_seed_means_one_trace_under_every_hash_seed() -> None:
     def trace(hash_seed: str) -> bytes:
-        command = [sys.executable, "-m", "corosyncsim", "replay", "3", "--level", "cluster", "--minutes", "0.1", "--frames"]
+        command = [
+            sys.executable,
+            "-m",
+            "devtools.simulator",
+            "replay",
+            "3",
+            "--level",
+            "cluster",
+            "--minutes",
+            "0.1",
+            "--frames",
+        ]
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
         return subprocess.run(command, env=environment, capture_output=True, check=True, timeout=60).stdout
 

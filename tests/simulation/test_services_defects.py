@@ -7,12 +7,12 @@ from dataclasses import replace
 
 import pytest
 
-from corosyncsim.__main__ import main
 from corosyncsim.checkers import ABOVE_THE_RING, PROPERTIES
-from corosyncsim.injection.service_defects import DEFECTS
 from corosyncsim.plan.faults import CRASH, DEVICE_CUT, MACHINE_PAUSE, NOT_TRANSITIVE, PARTITION, STALL, Fault, Plan, draw
 from corosyncsim.run import execute
 from corosyncsim.services.service_faults import NAMES, with_services
+from devtools.simulator.__main__ import main
+from devtools.simulator.defects.services import DEFECTS
 from tests.simulation import quorum_scenarios
 from tests.simulation.failover_scenarios import found
 from tests.simulation.quorum_scenarios import outage

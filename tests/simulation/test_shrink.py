@@ -6,18 +6,18 @@ from dataclasses import replace
 
 import pytest
 
-from corosyncsim.__main__ import main
-from corosyncsim.injection.defects import DEFECTS
 from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Fault, Load, Plan, draw
 from corosyncsim.plan.options import Options
 from corosyncsim.run import execute
-from corosyncsim.scenarios.scenario import blocks
-from corosyncsim.scenarios.scenario_programs import steps_of, without_orphans
-from corosyncsim.scenarios.scenario_runner import perform
-from corosyncsim.scenarios.shrink import shrink
 from corosyncsim.services.service_faults import with_services
+from devtools.simulator.__main__ import main
+from devtools.simulator.defects.ring import DEFECTS
+from devtools.simulator.scenarios.scenario import blocks
+from devtools.simulator.scenarios.scenario_programs import steps_of, without_orphans
+from devtools.simulator.scenarios.scenario_runner import perform
+from devtools.simulator.scenarios.shrink import shrink
 from tests.simulation.failover_scenarios import SHORT_TIMEOUTS, found
 from tests.support.series import series
 

@@ -6,11 +6,11 @@ import pytest
 
 from corosyncd.ping_loss import REPORTED_SHARE
 from corosyncsim.cluster import Cluster
-from corosyncsim.formed import FormedCluster
-from corosyncsim.injection.directed_plans import LAN
-from corosyncsim.injection.sick_plans import CLEAN_RESTART, CRASH, HEAVY_LOSS, OUTAGE, PAUSE
 from corosyncsim.plan.faults import IDLE, Plan
 from corosyncsim.plan.options import KnetOptions, Options
+from devtools.simulator.formed import FormedCluster
+from devtools.simulator.plans.directed_plans import LAN
+from devtools.simulator.plans.sick_plans import CLEAN_RESTART, CRASH, HEAVY_LOSS, OUTAGE, PAUSE
 
 pytestmark = pytest.mark.extensive
 

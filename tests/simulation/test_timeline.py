@@ -10,9 +10,6 @@ from typing import Any
 
 import pytest
 
-from corosyncsim import timeline
-from corosyncsim.__main__ import main
-from corosyncsim.injection.defects import DEFECTS
 from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Fault, Load, Plan
@@ -21,6 +18,9 @@ from corosyncsim.record.history import History, Installed
 from corosyncsim.record.process import Process
 from corosyncsim.run import execute
 from corosyncsim.services import service_faults
+from devtools.simulator import timeline
+from devtools.simulator.__main__ import main
+from devtools.simulator.defects.ring import DEFECTS
 from tests.simulation.failover_scenarios import SHORT_TIMEOUTS
 
 PLAN = Plan(

@@ -69,7 +69,6 @@ def getopt_lines(command, short, long):
 
 def command_lines():
     commands = tomllib.loads(Path("pyproject.toml").read_text())["project"]["scripts"]
-    del commands["corosyncsim"]  # It is a tool for developers of corosyncd.
     commands["corosynclab"] = "corosynclab.__main__:main"
     for command, target in commands.items():
         yield command

@@ -3,7 +3,7 @@
 import json
 from typing import Literal, NotRequired, get_args, get_origin, get_type_hints, is_typeddict
 
-from corosyncctl.json_outputs import OUTPUTS, Event
+from devtools.json_outputs import OUTPUTS, Event
 
 
 def deviations(value, kind, path="$"):

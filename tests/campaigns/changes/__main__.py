@@ -6,7 +6,7 @@ import time
 from collections import Counter
 from functools import partial
 
-from corosynclab import runner
+from devtools.lab import runner
 from tests.campaigns.changes.run import run
 
 STEPS_PER_LAB = 10

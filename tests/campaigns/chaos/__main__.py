@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from corosynclab import runner
+from devtools.lab import runner
 from tests.campaigns.chaos.trial import TOTEM, Outcome, Plan, Trial
 
 NODES_LIMIT = 16

@@ -6,12 +6,13 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from corosyncd.totem.events import ConfigurationKind
-from corosyncsim.checkers import check_history, group_changes, group_deliveries, identity, inclusion, quorum
+from corosyncsim.checkers import check_history, group_changes, identity, inclusion, quorum
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.checkers.violation import Violation
 from corosyncsim.record import groups
 from corosyncsim.record.history import History, Installed, Message, Quiet, Ring
 from corosyncsim.record.process import Process
+from devtools.lab import group_deliveries
 from tests.campaigns.chaos.workload import Member
 
 STALE_REPLY_SECONDS: Final = 1.0

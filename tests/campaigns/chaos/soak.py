@@ -14,7 +14,8 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from corosynclab import Lab, Node, runner
+from corosynclab import Lab, Node
+from devtools.lab import runner
 from tests.campaigns.chaos import memory
 from tests.campaigns.chaos.__main__ import play
 from tests.campaigns.chaos.trial import ROUND_SECONDS, SMALL_NETMTU, TOTEM, WARM_UP_SECONDS, Plan, Round, Trial

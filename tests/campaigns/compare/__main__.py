@@ -9,7 +9,7 @@ from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from corosynclab import runner
+from devtools.lab import runner
 from tests.campaigns.compare import single_faults
 from tests.campaigns.compare.build import Build
 from tests.campaigns.compare.campaign import decide, play_rings

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from corosynclab import runner
-from corosynclab.workers import in_parallel
+from devtools.lab import runner
+from devtools.lab.workers import in_parallel
 from tests.campaigns.compare import archive, ring, verdict
 from tests.campaigns.compare.accepted import Evidence, accepted
 from tests.campaigns.compare.build import Build

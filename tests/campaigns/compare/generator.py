@@ -11,7 +11,7 @@ from dataclasses import replace
 from random import Random
 from typing import Final, TypeVar
 
-from corosynclab.shaping import Cable
+from devtools.lab.shaping import Cable
 from tests.campaigns.chaos.plan import ENGINES
 from tests.campaigns.compare import ordeals
 from tests.campaigns.compare.scenario import (

@@ -15,7 +15,7 @@ from corosynclab import DEADLINE, Lab, LabError
 from corosynclab.lab import merged
 from corosynclab.namespaces import Namespaces
 from corosynclab.overrides import FEW_IDLE_ROTATIONS, NO_REAL_TIME
-from corosynclab.shaping import shape
+from devtools.lab.shaping import shape
 from tests.campaigns.compare import deliveries
 from tests.campaigns.compare.build import Build
 from tests.campaigns.compare.host import OWN_SESSION, Host

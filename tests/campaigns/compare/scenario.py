@@ -8,7 +8,7 @@ from enum import StrEnum
 from itertools import permutations
 from typing import Any, Final
 
-from corosynclab.shaping import Cable
+from devtools.lab.shaping import Cable
 from tests.campaigns.plan import Fault, Kind
 
 PROMISED_SECONDS: Final = 2.5

@@ -7,8 +7,8 @@ from dataclasses import replace
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from corosynclab.shaping import Cable
 from corosyncsim.plan import listing
+from devtools.lab.shaping import Cable
 from tests.campaigns.compare.generator import DEVICE_SECONDS
 from tests.campaigns.compare.ordeals import SYNC_TIMEOUT_SECONDS
 from tests.campaigns.compare.scenario import Cluster, Load, Network, Quorum, Scenario

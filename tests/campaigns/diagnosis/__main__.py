@@ -19,8 +19,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple
 
-from corosynclab import Lab, LabError, runner
+from corosynclab import Lab, LabError
 from corosynclab.node import PACKAGES
+from devtools.lab import runner
 from tests.campaigns.compare.build import Build
 from tests.campaigns.diagnosis import advice, incidents, views
 from tests.campaigns.diagnosis.incidents import Incident

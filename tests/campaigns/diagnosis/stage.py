@@ -22,7 +22,7 @@ from corosynclab import DEADLINE, Lab, LabError, Node
 from corosynclab.faults import ActiveFault
 from corosynclab.lab import corosync_conf, merged
 from corosynclab.overrides import FEW_IDLE_ROTATIONS, NO_REAL_TIME
-from corosynclab.shaping import shape
+from devtools.lab.shaping import shape
 from libquorum import Quorum, QuorumNotification, Track
 from libvotequorum import Info, InfoFlag, Votequorum
 from tests.campaigns.compare.build import Build

@@ -18,7 +18,8 @@ from corosyncctl.cluster.in_force import quorum_contradiction
 from corosyncd.config import schema
 from corosyncd.config.kinds import RANGES, Dscp, Whole
 from corosyncd.config.knet_settings import COMPRESSION_LEVELS
-from corosynclab import Lab, runner, wait_until
+from corosynclab import Lab, wait_until
+from devtools.lab import runner
 from libcfg import Cfg
 from libcpg import Cpg, Deliver
 from tests.support.config_files import load_text

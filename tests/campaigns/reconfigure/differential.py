@@ -12,7 +12,7 @@ from contextlib import ExitStack, suppress
 from random import Random
 
 from coroipc.errors import CorosyncError
-from corosynclab import runner
+from devtools.lab import runner
 from tests.campaigns.reconfigure import edits
 from tests.campaigns.reconfigure.ring import Split, started
 

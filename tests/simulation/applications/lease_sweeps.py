@@ -12,11 +12,11 @@ import sys
 from collections import Counter
 from contextlib import suppress
 
-from corosynclab.runner import positive
 from corosyncsim import simulate
 from corosyncsim.injection.injector import Injector
 from corosyncsim.plan import faults
 from corosyncsim.services.service_faults import NAMES
+from devtools.lab.runner import positive
 from libcpg import AsyncCpg, CorosyncError
 from tests.simulation.applications.holders import LEASE, STANDARD, Service, now
 

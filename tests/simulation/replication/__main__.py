@@ -6,7 +6,7 @@ import re
 import sys
 from collections import Counter
 
-from corosynclab.runner import positive
+from devtools.lab.runner import positive
 from libcpg.replication import Core
 from tests.simulation.replication.budgets import Budgets
 from tests.simulation.replication.defects import DEFECTS

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from corosynclab.shaping import Cable
+from devtools.lab.shaping import Cable
 from tests.campaigns.compare import generator, ordeals
 from tests.campaigns.compare.__main__ import summarise
 from tests.campaigns.compare.campaign import Result

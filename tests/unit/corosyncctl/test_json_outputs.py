@@ -5,7 +5,7 @@ import argparse
 import pytest
 
 from corosyncctl.commands.arguments import parser
-from corosyncctl.json_outputs import OUTPUTS, Groups
+from devtools.json_outputs import OUTPUTS, Groups
 from tests.support.json_shapes import deviations
 
 

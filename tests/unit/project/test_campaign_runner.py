@@ -5,9 +5,10 @@ import signal
 
 import pytest
 
-from corosynclab import runner, wait_until
-from corosynclab.runner import Case, Result
-from corosynclab.workers import in_parallel
+from corosynclab import wait_until
+from devtools.lab import runner
+from devtools.lab.runner import Case, Result
+from devtools.lab.workers import in_parallel
 
 pytestmark = pytest.mark.extensive
 
@@ -67,7 +68,7 @@ def test_interruption_waits_for_the_cleanup(campaign, tmp_path, monkeypatch):
         finally:
             (folder / "cleaned").touch()
 
-    monkeypatch.setattr("corosyncsim.process_pool.wait", lambda _: signal.default_int_handler(len(os.read(reader, 1)), None))
+    monkeypatch.setattr("devtools.process_pool.wait", lambda _: signal.default_int_handler(len(os.read(reader, 1)), None))
     with open(reader), open(writer, "w"):
         assert campaign(a=blocks) == 130
     assert (tmp_path / "a/cleaned").exists()

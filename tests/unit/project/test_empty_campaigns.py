@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from corosyncsim import __main__ as simulator
 from corosyncsim.plan.faults import draw
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import execute
+from devtools.simulator import __main__ as simulator
 from tests.campaigns.changes import __main__ as changes
 from tests.campaigns.diagnosis import __main__ as diagnosis
 

@@ -7,7 +7,7 @@ import pytest
 
 PROGRAM = """
 import signal, sys
-from corosynclab.workers import interrupt_once
+from devtools.lab.workers import interrupt_once
 
 class Interrupted:
     def __del__(self):

@@ -1,4 +1,4 @@
-"""Scenarios that compare corosyncd with the baseline of ``corosyncsim.search``.
+"""Scenarios that compare corosyncd with the baseline of ``devtools.simulator.search``.
 
 Such a scenario is one block: a ``cluster`` with ``services=yes``, its faults, and ``compare``. The ring forms first, and the
 faults' times count from then::
@@ -18,7 +18,7 @@ from dataclasses import replace
 from math import inf
 from typing import Final
 
-from corosyncsim.scenarios.scenario import (
+from devtools.simulator.scenarios.scenario import (
     KIND_OF_VERB,
     BadScenario,
     Command,
@@ -29,9 +29,9 @@ from corosyncsim.scenarios.scenario import (
     plan_of,
     seconds,
 )
-from corosyncsim.search.probed import Probes
-from corosyncsim.search.verdict import SAMPLE, Comparison
-from corosyncsim.search.worlds import World
+from devtools.simulator.search.probed import Probes
+from devtools.simulator.search.verdict import SAMPLE, Comparison
+from devtools.simulator.search.worlds import World
 
 COMPARE: Final = "compare"
 NO_HARM: Final = "no harm"

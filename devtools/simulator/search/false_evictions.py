@@ -12,7 +12,7 @@ from typing import Final
 from corosyncsim.checkers.violation import Property, Violation
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Plan
-from corosyncsim.search.worlds import World
+from devtools.simulator.search.worlds import World
 
 LIGHT_LOSS = Property(35, "light loss")
 LONGER_TOKEN = Property(36, "longer token")

@@ -9,13 +9,13 @@ from typing import Final
 from corosyncd.totem.events import Queue
 from corosyncd.totem.ring import Ring
 from corosyncsim.cluster import Cluster
-from corosyncsim.injection.directed_plans import LAN, SHORT_TIMERS
 from corosyncsim.injection.injector import Injector, Undo
 from corosyncsim.model.bare import Bare
 from corosyncsim.model.node import MakeCore
 from corosyncsim.plan.faults import IDLE, Fault, Plan
 from corosyncsim.plan.options import KnetOptions
 from corosyncsim.record.payload import NODES_LIMIT
+from devtools.simulator.plans.directed_plans import LAN, SHORT_TIMERS
 
 LINKS_SETTLED: Final = 12.0
 """Seconds after which knet no longer extends a new link's ping timeout."""

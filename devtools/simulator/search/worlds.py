@@ -7,13 +7,13 @@ from random import Random
 from typing import Final, NamedTuple
 
 from corosyncd.totem.config import derive
-from corosyncsim.injection.directed_plans import LAN
-from corosyncsim.injection.sick_plans import KINDS, paced, sickness
 from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import IDLE, Fault, Plan
 from corosyncsim.plan.options import KnetOptions, Options
-from corosyncsim.search.probed import Probes
+from devtools.simulator.plans.directed_plans import LAN
+from devtools.simulator.plans.sick_plans import KINDS, paced, sickness
+from devtools.simulator.search.probed import Probes
 
 SIZES: Final = (2, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 5, 5, 6)
 TRANSPORTS: Final = (*("knet",) * 8, "udp", "udpu")

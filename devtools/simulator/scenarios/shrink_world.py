@@ -7,15 +7,15 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from corosyncsim.injection.directed_plans import LAN
 from corosyncsim.plan.faults import BOTH, LOSS
 from corosyncsim.plan.options import KnetOptions, Options
-from corosyncsim.scenarios.comparison import NO_HARM, commands_of, world_of
-from corosyncsim.scenarios.scenario import Block, text_of
-from corosyncsim.scenarios.shrink import Script
-from corosyncsim.search.probed import Probes
-from corosyncsim.search.verdict import SAMPLE, Comparison
-from corosyncsim.search.worlds import World
+from devtools.simulator.plans.directed_plans import LAN
+from devtools.simulator.scenarios.comparison import NO_HARM, commands_of, world_of
+from devtools.simulator.scenarios.scenario import Block, text_of
+from devtools.simulator.scenarios.shrink import Script
+from devtools.simulator.search.probed import Probes
+from devtools.simulator.search.verdict import SAMPLE, Comparison
+from devtools.simulator.search.worlds import World
 
 FEWEST_NODES: Final = 3
 """Fewer nodes need other quorum options, and so are another world."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Literal, NotRequired, TypedDict
 
-from corosyncctl.json_outputs.cluster import Snapshot, Versioned
+from devtools.json_outputs.cluster import Snapshot, Versioned
 
 
 class LinkId(TypedDict):

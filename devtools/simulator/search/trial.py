@@ -9,11 +9,11 @@ from typing import Final, NamedTuple
 
 from corosyncsim.checkers import Violation, spare_node
 from corosyncsim.cluster import Cluster
-from corosyncsim.search.false_evictions import check_light_loss
-from corosyncsim.search.impact import Impact, healthy_nodes, impact_of
-from corosyncsim.search.probed import ProbedCluster
-from corosyncsim.search.silence import SilenceWatch
-from corosyncsim.search.worlds import World
+from devtools.simulator.search.false_evictions import check_light_loss
+from devtools.simulator.search.impact import Impact, healthy_nodes, impact_of
+from devtools.simulator.search.probed import ProbedCluster
+from devtools.simulator.search.silence import SilenceWatch
+from devtools.simulator.search.worlds import World
 
 RETURN_ROUNDS: Final = 4
 """How long to wait for one ring after the repair, as a multiple of ``token`` plus ``consensus``."""

@@ -17,32 +17,30 @@ from pathlib import Path
 from time import perf_counter
 
 from corosyncd.escaping import printable
-from corosyncd.extras import needs
+from corosyncsim.injection.link_faults import draw_with_links
+from corosyncsim.model.knet import LINKS_LIMIT
+from corosyncsim.plan.faults import DISTANCES, Plan, draw
+from corosyncsim.record.history import History
+from corosyncsim.record.mechanisms import Mechanism
+from corosyncsim.run import Report, execute
+from corosyncsim.services.service_faults import with_services
+from devtools.simulator import timeline
+from devtools.simulator.defects.mutations import NAMES, Mutant, changes, needs_links, needs_services
+from devtools.simulator.parallel import TaskResult, parallel_map
+from devtools.simulator.plans.directed_plans import GRAPHS, broken_pairs, sick_nodes
+from devtools.simulator.plans.node_lists import with_mistakes
+from devtools.simulator.plans.quorum_plans import with_quorum
+from devtools.simulator.plans.sick_plans import with_sickness
+from devtools.simulator.plans.traffic import with_traffic
+from devtools.simulator.sampled_run import execute_sampled
+from devtools.simulator.scenarios.comparison import COMPARE
+from devtools.simulator.scenarios.scenario import BadScenario, blocks
+from devtools.simulator.scenarios.scenario_runner import format_violations, perform
+from devtools.simulator.scenarios.shrink import shrink
+from devtools.simulator.search_command import search
+from devtools.simulator.summary import Spent, summary, unreached
 
-with needs("daemon"):
-    from corosyncsim import timeline
-    from corosyncsim.injection.directed_plans import GRAPHS, broken_pairs, sick_nodes
-    from corosyncsim.injection.link_faults import draw_with_links
-    from corosyncsim.injection.mutations import NAMES, Mutant, changes, needs_links, needs_services
-    from corosyncsim.injection.node_lists import with_mistakes
-    from corosyncsim.injection.quorum_plans import with_quorum
-    from corosyncsim.injection.sick_plans import with_sickness
-    from corosyncsim.injection.traffic import with_traffic
-    from corosyncsim.model.knet import LINKS_LIMIT
-    from corosyncsim.parallel import TaskResult, parallel_map
-    from corosyncsim.plan.faults import DISTANCES, Plan, draw
-    from corosyncsim.record.history import History
-    from corosyncsim.record.mechanisms import Mechanism
-    from corosyncsim.run import Report, execute
-    from corosyncsim.sampled_run import execute_sampled
-    from corosyncsim.scenarios.comparison import COMPARE
-    from corosyncsim.scenarios.scenario import BadScenario, blocks
-    from corosyncsim.scenarios.scenario_runner import format_violations, perform
-    from corosyncsim.scenarios.shrink import shrink
-    from corosyncsim.search_command import search
-    from corosyncsim.services.service_faults import with_services
-    from corosyncsim.summary import Spent, summary, unreached
-
+PROGRAM = "python -m devtools.simulator"
 SEEDS_LIMIT = 1_000_000
 NODES_LIMIT = 16
 JOBS_LIMIT = 256
@@ -92,7 +90,7 @@ def _check_plan_options(parser: argparse.ArgumentParser, options: argparse.Names
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="corosyncsim", description="The real protocol core under simulated faults.")
+    parser = argparse.ArgumentParser(prog=PROGRAM, description="The real protocol core under simulated faults.")
     commands = parser.add_subparsers(dest="command", required=True)
     run = commands.add_parser("run", help="run seeds and check their properties")
     campaign = commands.add_parser("campaign", help=f"run {' '.join(CAMPAIGN)}, and fail if any mechanism is never exercised")
@@ -235,7 +233,7 @@ def _run(options: argparse.Namespace) -> int:
         print(f"NOT REACHED: {', '.join(mechanism.value for mechanism in missed)}")
     violated = [report.seed for report in reports if report.violations]
     if campaign and violated:
-        print(f"to replay the first failure: corosyncsim replay {violated[0]} {' '.join(CAMPAIGN)}")
+        print(f"to replay the first failure: {PROGRAM} replay {violated[0]} {' '.join(CAMPAIGN)}")
     return 1 if failed or missed or violated else 0
 
 

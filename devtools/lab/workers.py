@@ -14,7 +14,7 @@ from collections.abc import Callable, Generator, Mapping
 from functools import partial
 from typing import Final, TypeVar
 
-from corosyncsim import process_pool
+from devtools import process_pool
 
 K = TypeVar("K")
 R = TypeVar("R")

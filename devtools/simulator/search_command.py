@@ -1,4 +1,4 @@
-"""``corosyncsim search``: judges many worlds, and shrinks one of each kind that has a confirmed harm."""
+"""``python -m devtools.simulator search``: judges many worlds, and shrinks one of each kind that has a confirmed harm."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from contextlib import closing
 from typing import Final
 
-from corosyncsim.parallel import TaskResult, parallel_map
-from corosyncsim.scenarios.comparison import commands_of
-from corosyncsim.scenarios.shrink_world import shrink_world
-from corosyncsim.search.verdict import HARMS, Comparison, Verdict
-from corosyncsim.search.worlds import draw_world
+from devtools.simulator.parallel import TaskResult, parallel_map
+from devtools.simulator.scenarios.comparison import commands_of
+from devtools.simulator.scenarios.shrink_world import shrink_world
+from devtools.simulator.search.verdict import HARMS, Comparison, Verdict
+from devtools.simulator.search.worlds import draw_world
 
 SHRUNK_LIMIT: Final = 12
 """Maximum number of worlds that one search shrinks. Each takes about a minute."""

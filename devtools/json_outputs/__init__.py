@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from corosyncctl.json_outputs.cluster import Groups, MapChange, Quarantines, Scalar
-from corosyncctl.json_outputs.configuration import ConfigCheck, ConfigDiff, ConfigShow, DryRun, Reload
-from corosyncctl.json_outputs.diagnosis import Doctor, Event, Explain, Quorum, Status, StatusWithoutDaemon
+from devtools.json_outputs.cluster import Groups, MapChange, Quarantines, Scalar
+from devtools.json_outputs.configuration import ConfigCheck, ConfigDiff, ConfigShow, DryRun, Reload
+from devtools.json_outputs.diagnosis import Doctor, Event, Explain, Quorum, Status, StatusWithoutDaemon
 
 OUTPUTS: Final[dict[str, object]] = {
     "status": Status | StatusWithoutDaemon,

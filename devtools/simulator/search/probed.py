@@ -8,13 +8,13 @@ from typing import NamedTuple
 
 from corosyncsim.checkers.quorum import beliefs_of
 from corosyncsim.cluster import Cluster
-from corosyncsim.formed import LINKS_SETTLED, RETURN_LIMIT, FormedCluster
-from corosyncsim.injection.directed_plans import LAN
 from corosyncsim.model.node import Power
 from corosyncsim.plan.faults import IDLE, Plan
 from corosyncsim.plan.options import KnetOptions, Options
-from corosyncsim.search.impact import Observed, Span
 from corosyncsim.services.member import Member
+from devtools.simulator.formed import LINKS_SETTLED, RETURN_LIMIT, FormedCluster
+from devtools.simulator.plans.directed_plans import LAN
+from devtools.simulator.search.impact import Observed, Span
 from libcpg.messages import Deliver
 from libcpg.session import Event
 

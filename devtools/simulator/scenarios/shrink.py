@@ -15,16 +15,25 @@ from typing import Final
 
 from corosyncsim.cluster import Cluster
 from corosyncsim.injection.injector import Injector
-from corosyncsim.injection.mutations import Mutant, changes
 from corosyncsim.model.load import Programs
 from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Plan
 from corosyncsim.plan.options import Options
 from corosyncsim.run import starts
-from corosyncsim.scenarios.scenario import KIND_OF_VERB, Block, Command, cluster_of, duration, fault_command, seconds, text_of
-from corosyncsim.scenarios.scenario_programs import steps_of, without_orphans
-from corosyncsim.scenarios.scenario_runner import USUAL_SIZE, ScenarioRunner
+from devtools.simulator.defects.mutations import Mutant, changes
+from devtools.simulator.scenarios.scenario import (
+    KIND_OF_VERB,
+    Block,
+    Command,
+    cluster_of,
+    duration,
+    fault_command,
+    seconds,
+    text_of,
+)
+from devtools.simulator.scenarios.scenario_programs import steps_of, without_orphans
+from devtools.simulator.scenarios.scenario_runner import USUAL_SIZE, ScenarioRunner
 
 RUNS_LIMIT: Final = 400
 """Maximum number of candidates to try."""

@@ -5,7 +5,7 @@ expected output. A command is a verb followed by words and ``option=value`` pair
 clock to that time. Times need a unit, ``ms`` or ``s``.
 
 Every fault kind in ``corosyncsim.plan.faults`` is a verb, with hyphens for spaces. It takes the affected nodes, a duration
-``for=`` (default: until ``heal``) and options specific to the kind. ``corosyncsim.scenarios.scenario_runner`` defines the other
+``for=`` (default: until ``heal``) and options specific to the kind. ``scenario_runner`` defines the other
 verbs. ``every=`` repeats a fault until ``heal``. For example:
 
 | command | fault |
@@ -43,6 +43,7 @@ from corosyncsim.plan import faults
 from corosyncsim.plan.faults import IDLE, TYPE_NAMES, Fault, Load, Plan
 from corosyncsim.plan.options import KnetOptions, Options
 from corosyncsim.services import service_faults
+from corosyncsim.timing import CONSENSUS_FACTOR
 
 SEPARATOR: Final = "----"
 KIND_OF_VERB: Final[Mapping[str, str]] = {
@@ -85,7 +86,6 @@ _FIXED_CONDITIONS: Final = frozenset(("rate", "queue", "backpressure", "far", "d
 _USUAL: Final = {"token": 1.0, "join": 0.05, "merge": 0.2}
 _SHORTEST_CYCLE: Final = 0.001
 """The shortest ``every`` and ``burst``, in seconds. Each cycle costs the simulator a step."""
-CONSENSUS_FACTOR: Final = 1.2
 LARGEST_NUMBER: Final = 2**32 - 1
 
 

@@ -1,4 +1,4 @@
-"""Two series of plans for a bare ring, each aimed at one of its guards. ``corosyncsim run --plans`` runs them."""
+"""Two series of plans for a bare ring, each aimed at one of its guards. The command's ``--plans`` runs them."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from itertools import combinations
 from random import Random
 from typing import Final
 
-from corosyncsim.injection import sick_plans
 from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import IDLE, Fault, Load, Plan
+from devtools.simulator.plans import sick_plans
 
 Pairs = tuple[tuple[int, int], ...]
 

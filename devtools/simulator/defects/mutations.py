@@ -6,10 +6,8 @@ from collections.abc import Callable
 from typing import Final
 
 from corosyncsim.cluster import Cluster
-from corosyncsim.injection import defects as ring
-from corosyncsim.injection import link_defects as links
-from corosyncsim.injection import service_defects as services
 from corosyncsim.model.node import MakeCore
+from devtools.simulator.defects import links, ring, services
 
 NAMES: Final = (*ring.DEFECTS, *links.DEFECTS, *services.DEFECTS)
 Mutant = tuple[str, int]

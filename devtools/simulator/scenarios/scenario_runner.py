@@ -16,9 +16,9 @@ about correctness.
 | ``settle`` | advances time until the running nodes share one configuration, or the bound of property 14 expires |
 | ``heal`` | reverts all faults |
 | ``check`` | heals, waits for the cluster to merge and drain, and checks every property |
-| ``compare`` | runs the block's cluster and faults beside the model of Corosync; see ``corosyncsim.scenarios.comparison`` |
+| ``compare`` | runs the block's cluster and faults beside the model of Corosync; see ``comparison`` |
 
-``corosyncsim.scenarios.scenario_programs`` defines the client commands, which need a cluster with ``services=yes``.
+``devtools.simulator.scenarios.scenario_programs`` defines the client commands, which need a cluster with ``services=yes``.
 """
 
 from __future__ import annotations
@@ -30,17 +30,17 @@ from dataclasses import replace
 from corosyncd.totem.messages.packing import QueueFull
 from corosyncsim.checkers.violation import Violation
 from corosyncsim.cluster import Cluster
-from corosyncsim.formed import RETURN_LIMIT
 from corosyncsim.injection.injector import Injector
-from corosyncsim.injection.mutations import NAMES, changes, needs_links, needs_services
 from corosyncsim.model.load import FRAGMENTED_LARGEST, Programs
 from corosyncsim.plan.faults import BLACK_HOLE, CLOCK, REJECT, Fault, Load, Plan
 from corosyncsim.record.history import Delivered, Event, Failed, Installed, Message
 from corosyncsim.record.payload import LARGEST, NODES_LIMIT, SMALLEST
 from corosyncsim.record.process import Process
 from corosyncsim.run import Report, evaluate, merge_bound, quiet_phase, raised_by
-from corosyncsim.scenarios.comparison import COMPARE, NO_HARM, compare, world_of
-from corosyncsim.scenarios.scenario import (
+from devtools.simulator.defects.mutations import NAMES, changes, needs_links, needs_services
+from devtools.simulator.formed import RETURN_LIMIT
+from devtools.simulator.scenarios.comparison import COMPARE, NO_HARM, compare, world_of
+from devtools.simulator.scenarios.scenario import (
     KIND_OF_VERB,
     BadScenario,
     Block,
@@ -52,9 +52,9 @@ from corosyncsim.scenarios.scenario import (
     plan_of,
     text_of,
 )
-from corosyncsim.scenarios.scenario_programs import NamedPrograms
-from corosyncsim.search.trial import DEFAULTS, cluster_for, measure
-from corosyncsim.search.verdict import Comparison
+from devtools.simulator.scenarios.scenario_programs import NamedPrograms
+from devtools.simulator.search.trial import DEFAULTS, cluster_for, measure
+from devtools.simulator.search.verdict import Comparison
 
 NOTHING = "nothing"
 USUAL_SIZE = 16

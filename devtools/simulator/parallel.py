@@ -10,7 +10,7 @@ from functools import partial
 from time import process_time
 from typing import Generic, TypeVar
 
-from corosyncsim.process_pool import as_completed
+from devtools.process_pool import as_completed
 
 A = TypeVar("A")
 R = TypeVar("R")

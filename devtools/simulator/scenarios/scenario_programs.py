@@ -18,8 +18,8 @@ from typing import Final
 from coroipc.errors import CorosyncError
 from corosyncsim.cluster import Cluster
 from corosyncsim.record.journal import ClientJournal
-from corosyncsim.scenarios.scenario import BadScenario, Command
 from corosyncsim.services.member import Member
+from devtools.simulator.scenarios.scenario import BadScenario, Command
 from libcpg.messages import Address, ConfigurationChange, Deliver, Guarantee
 from libcpg.session import Event, group_name
 

@@ -8,11 +8,17 @@ from typing import Final, NamedTuple
 
 from corosyncd.totem.config import EXTENSIONS
 from corosyncsim.checkers import spare_node
-from corosyncsim.search.false_evictions import LIGHT_LOSS, LONGER_TOKEN, check_longer_token, is_token_sample, with_shorter_token
-from corosyncsim.search.impact import Impact
-from corosyncsim.search.silence import BACKING_OFF
-from corosyncsim.search.trial import BASELINE, DEFAULTS, Trial, Variant, run_trial
-from corosyncsim.search.worlds import World
+from devtools.simulator.search.false_evictions import (
+    LIGHT_LOSS,
+    LONGER_TOKEN,
+    check_longer_token,
+    is_token_sample,
+    with_shorter_token,
+)
+from devtools.simulator.search.impact import Impact
+from devtools.simulator.search.silence import BACKING_OFF
+from devtools.simulator.search.trial import BASELINE, DEFAULTS, Trial, Variant, run_trial
+from devtools.simulator.search.worlds import World
 
 HARMS: Final = (
     "harmed",

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 from corosynclab import LabError
 from corosynclab.namespaces import missing_requirements
 from corosynclab.node import PACKAGES
-from corosynclab.workers import in_parallel, interrupt_once
+from devtools.lab.workers import in_parallel, interrupt_once
 
 CHECKOUT: Final = Path(__file__).parents[1]
 FAILED, CANNOT_START, INTERRUPTED = 1, 2, 130

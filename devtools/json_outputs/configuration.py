@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Literal, TypedDict
 
-from corosyncctl.json_outputs.cluster import Versioned
+from devtools.json_outputs.cluster import Versioned
 
 
 class ReloadedNode(TypedDict):

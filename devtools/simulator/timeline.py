@@ -41,7 +41,7 @@ def draw(title: str, facts: str, history: History, violations: Sequence[Violatio
     }
     # A "<" inside a script element could end it.
     packed = json.dumps(data, separators=(",", ":")).replace("<", "\\u003c")
-    return files("corosyncsim").joinpath("timeline.html").read_text("utf-8").replace(_PLACE, packed)
+    return files("devtools.simulator").joinpath("timeline.html").read_text("utf-8").replace(_PLACE, packed)
 
 
 def _fault(fault: InjectedFault, end: float) -> Json:

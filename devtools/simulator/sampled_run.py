@@ -10,12 +10,12 @@ from corosyncd.totem.events import Queue
 from corosyncd.totem.ring import Ring, State
 from corosyncsim.checkers import quarantine
 from corosyncsim.cluster import Cluster
-from corosyncsim.formed import FormedCluster
 from corosyncsim.model.node import Power
 from corosyncsim.plan.faults import Plan
 from corosyncsim.record.history import History
 from corosyncsim.record.standings import Hold, Sample, Standing, Standings
 from corosyncsim.run import Report, evaluate
+from devtools.simulator.formed import FormedCluster
 
 SAMPLE: Final = 0.25
 """Seconds between two samples."""

@@ -1,0 +1,1 @@
+"""Tools that our tests, benchmarks and manual share. They are not installed."""

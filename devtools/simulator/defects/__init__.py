@@ -1,0 +1,1 @@
+"""Deliberate defects, which test the checkers."""

@@ -1,0 +1,1 @@
+"""Draws the faults and the traffic of a seeded run."""
