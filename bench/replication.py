@@ -28,7 +28,7 @@ from corosynclab import Lab, wait_until
 from corosynclab.loopback import free_port
 from corosynclab.node import PACKAGES
 from libcpg.replication import ReplicatedDictionary
-from libcpg.replication.state.dictionary import write_command
+from libcpg.replication.state.commands import write_command
 
 NODES: Final = (1, 2, 3)
 WINDOW: Final = 64

@@ -25,7 +25,7 @@ from bench.sizes.table import medians, print_head, print_row
 from bench.usage import exact_processor_time, peak_mebibytes
 from corosynclab import Lab, wait_until
 from libcpg.replication import ReplicatedDictionary
-from libcpg.replication.state.dictionary import Operation, extended_command, write_command
+from libcpg.replication.state.commands import Operation, extended_command, write_command
 
 KEYS, MANY_KEYS, WATCHES = (10_000, 100_000), (100_000, 1_000_000), (0, 10_000)
 CALLS: Final = 300

@@ -1,30 +1,31 @@
-"""A replicated dictionary with compare-and-set and watches."""
+"""A replicated dictionary with compare-and-set, atomic updates and watches."""
 
 from __future__ import annotations
 
 import builtins
 import os
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from types import EllipsisType
 
-from coroipc.errors import InvalidParameter
 from coroipc.handshake import Daemon
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica
 from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.errors import LockLost
 from libcpg.replication.lock_guards import Guard, guarding_requests
+from libcpg.replication.protocol.wire import Version3Command
 from libcpg.replication.replica import Replica
-from libcpg.replication.state.dictionary import (
+from libcpg.replication.state.commands import (
     NOT_HELD,
     SUCCEEDED,
-    DictionaryState,
-    Entry,
     Operation,
+    checked_revision,
     extended_command,
     swap_command,
+    update_command,
     write_command,
 )
+from libcpg.replication.state.dictionary import DictionaryState, Entry
 from libcpg.replication.status import State, Status
 from libcpg.replication.upkeep.managed_state import ManagedState
 from libcpg.replication.watch import AsyncWatch, Watch, close_watches
@@ -85,9 +86,20 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         """Return a key's value, or None if it is absent."""
         return self.read(lambda state: state.data.get(key), local=local, timeout=timeout)
 
-    def items(self, prefix: str = "", *, local: bool = False, timeout: float | None = TIMEOUT) -> dict[str, bytes]:
-        """Return a consistent copy of the items whose keys start with ``prefix``, sorted by key."""
-        return self.read(lambda state: state.data.with_prefix(prefix), local=local, timeout=timeout)
+    def items(
+        self,
+        prefix: str = "",
+        *,
+        limit: int | None = None,
+        after: str | None = None,
+        local: bool = False,
+        timeout: float | None = TIMEOUT,
+    ) -> dict[str, bytes]:
+        """Return a consistent copy of the items whose keys start with ``prefix``, sorted by key.
+
+        To read a page, pass ``limit``, and as ``after`` the last key of the previous page. Each page is a read of its own.
+        """
+        return self.read(lambda state: state.data.with_prefix(prefix, limit, after), local=local, timeout=timeout)
 
     def entry(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> Entry | None:
         """Return a key's value with its revision, or None if it is absent."""
@@ -136,7 +148,23 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         lock: Guard = None,
     ) -> bool:
         """Like ``compare_and_set``, but compare the key's revision, which is 0 if it is absent."""
-        return self._write(write_command(key, value), timeout, ephemeral, lock, _checked(revision))
+        return self._write(write_command(key, value), timeout, ephemeral, lock, checked_revision(revision))
+
+    def update(
+        self,
+        writes: Mapping[str, bytes | None],
+        timeout: float | None = TIMEOUT,
+        *,
+        expected: Mapping[str, bytes | int | None] | None = None,
+        ephemeral: bool = False,
+        lock: Guard = None,
+    ) -> bool:
+        """Apply all ``writes`` in one step if the ``expected`` conditions hold, and return whether they did.
+
+        A value of None deletes its key. A condition is a value, None for an absent key, or a revision as in ``replace``.
+        Raises NotSupported while a replica of version 2.0.0 is running.
+        """
+        return _succeeded(self.submit(_update(self._replica, writes, expected, ephemeral, lock), timeout))
 
     def watch(self, prefix: str = "", *, local: bool = False, timeout: float | None = TIMEOUT) -> Watch:
         """Read the items whose keys start with ``prefix``, and follow their confirmed changes in order.
@@ -205,9 +233,17 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         """``ReplicatedDictionary.get`` for asyncio."""
         return await self.read(lambda state: state.data.get(key), local=local, timeout=timeout)
 
-    async def items(self, prefix: str = "", *, local: bool = False, timeout: float | None = TIMEOUT) -> dict[str, bytes]:
+    async def items(
+        self,
+        prefix: str = "",
+        *,
+        limit: int | None = None,
+        after: str | None = None,
+        local: bool = False,
+        timeout: float | None = TIMEOUT,
+    ) -> dict[str, bytes]:
         """``ReplicatedDictionary.items`` for asyncio."""
-        return await self.read(lambda state: state.data.with_prefix(prefix), local=local, timeout=timeout)
+        return await self.read(lambda state: state.data.with_prefix(prefix, limit, after), local=local, timeout=timeout)
 
     async def entry(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> Entry | None:
         """``ReplicatedDictionary.entry`` for asyncio."""
@@ -253,7 +289,19 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         lock: Guard = None,
     ) -> bool:
         """``ReplicatedDictionary.replace`` for asyncio."""
-        return await self._write(write_command(key, value), timeout, ephemeral, lock, _checked(revision))
+        return await self._write(write_command(key, value), timeout, ephemeral, lock, checked_revision(revision))
+
+    async def update(
+        self,
+        writes: Mapping[str, bytes | None],
+        timeout: float | None = TIMEOUT,
+        *,
+        expected: Mapping[str, bytes | int | None] | None = None,
+        ephemeral: bool = False,
+        lock: Guard = None,
+    ) -> bool:
+        """``ReplicatedDictionary.update`` for asyncio."""
+        return _succeeded(await self.submit(_update(self, writes, expected, ephemeral, lock), timeout))
 
     async def watch(self, prefix: str = "", *, local: bool = False, timeout: float | None = TIMEOUT) -> AsyncWatch:
         """``ReplicatedDictionary.watch`` for asyncio."""
@@ -284,6 +332,25 @@ def _extended(
     if ephemeral or revision is not None:
         owner = replica._open_core()._owner if ephemeral else (0, 0)
         command = extended_command(Operation.WRITE, owner, revision is not None, revision or 0, command)
+    return _guarded(replica, command, lock)
+
+
+def _update(
+    replica: AsyncReplica[DictionaryState],
+    writes: Mapping[str, bytes | None],
+    expected: Mapping[str, bytes | int | None] | None,
+    ephemeral: bool,
+    lock: Guard,
+) -> bytes:
+    expected = {} if expected is None else expected
+    for name, mapping in (("writes", writes), ("expected", expected)):
+        if not isinstance(mapping, Mapping):
+            raise TypeError(f"{name}: expected a mapping of keys, got {type(mapping).__name__}")
+    owner = replica._open_core()._owner if ephemeral else (0, 0)
+    return Version3Command(_guarded(replica, update_command(writes, expected, owner), lock))
+
+
+def _guarded(replica: AsyncReplica[DictionaryState], command: bytes, lock: Guard) -> bytes:
     for request in guarding_requests(replica, lock):
         command = extended_command(Operation.GUARDED, replica._open_core()._owner, request.number, 0, command)
     return command
@@ -293,12 +360,6 @@ def _succeeded(result: bytes) -> bool:
     if result == NOT_HELD:
         raise LockLost("the lock was lost before the write could be applied")
     return result == SUCCEEDED
-
-
-def _checked(revision: int) -> int:
-    if not isinstance(revision, int) or not 0 <= revision < 1 << 64:
-        raise InvalidParameter(f"revision: expected that of an Entry, or 0, got {revision!r}")
-    return revision
 
 
 def _set_command(key: str, value: bytes) -> bytes:

@@ -18,7 +18,8 @@ from libcpg.replication.errors import NotApplied
 from libcpg.replication.lock_blocks import Block
 from libcpg.replication.lock_guards import is_held
 from libcpg.replication.protocol.log import logger
-from libcpg.replication.state.dictionary import DictionaryState, encode_key
+from libcpg.replication.state.commands import encode_key
+from libcpg.replication.state.dictionary import DictionaryState
 from libcpg.replication.state.lock_table import DEFAULT_LEASE, Holder
 from libcpg.replication.status import State
 from libcpg.replication.upkeep.lock_requests import LockRequests, Request

@@ -73,7 +73,7 @@ class Managed:
         """Submit any housekeeping commands. Called by every ``advance``, and once more when the replica is closed."""
 
     @property
-    def is_full(self) -> bool:
+    def is_nearly_full(self) -> bool:
         """Whether this replica's commands must pass ``refusal`` before they are sent."""
         return False
 

@@ -44,16 +44,16 @@ class Subscription:
         self._reference = ref(self, lambda reference: watches.discard(reference, prefix))
         watches.add(self._reference, prefix, wake)
 
-    def __call__(self, change: Change) -> None:
+    def __call__(self, changes: list[Change]) -> None:
         if self._closed:
             return
-        self._written += _size(change)
+        self._written += sum(map(_size, changes))
         if self._written - self._read > WATCH_LIMIT:
             self._overflowed = True
             self.close()
             return
-        self._changes.append(change)
-        if len(self._changes) == 1:
+        self._changes.extend(changes)  # This is atomic, so the queue always ends with a whole command.
+        if len(self._changes) <= len(changes):
             self._wake()
 
     def close(self) -> None:
@@ -68,19 +68,19 @@ class Subscription:
     def __exit__(self, *unused: object) -> None:
         self.close()
 
-    def _poll(self) -> Change | None:
+    def _poll(self, *, only_one: bool) -> list[Change]:
         if os.getpid() != self._pid:
             raise InheritedConnection(f"process {self._pid} runs this watch")
         closed = self._closed  # Read the flag before the queue: a change may arrive just before the watch is closed.
-        if self._changes:
-            change = self._changes.popleft()
-            self._read += _size(change)
-            return change
+        if waiting := len(self._changes):
+            changes = [self._changes.popleft() for _ in range(1 if only_one else waiting)]
+            self._read += sum(map(_size, changes))
+            return changes
         if closed and self._overflowed:
             raise QueueFull("this watch fell too far behind and has ended", "start a new one")
         if closed:
             raise BadHandle("the watch is closed")
-        return None
+        return []
 
 
 class Watch(Subscription):
@@ -94,15 +94,25 @@ class Watch(Subscription):
 
     def next_change(self, timeout: float | None = None) -> Change | None:
         """Return the next change, or None after ``timeout`` seconds. Raises QueueFull (overflow), BadHandle (closed)."""
+        return next(iter(self._wait(timeout, only_one=True)), None)
+
+    def next_changes(self, timeout: float | None = None) -> list[Change]:
+        """Like ``next_change``, but return all waiting changes, or none after ``timeout`` seconds.
+
+        They never end within an ``update``, so a cache that applies them together shows only states that the dictionary has had.
+        """
+        return self._wait(timeout, only_one=False)
+
+    def _wait(self, timeout: float | None, *, only_one: bool) -> list[Change]:
         deadline = deadline_after(timeout)
-        while (change := self._poll()) is None:
+        while not (changes := self._poll(only_one=only_one)):
             if timeout != 0:
                 self._check_may_wait()
             try:
                 self._signals.get(timeout=remaining(deadline))
             except Empty:
-                return None
-        return change
+                break
+        return changes
 
     def __iter__(self) -> Iterator[Change]:
         with suppress(BadHandle):
@@ -119,14 +129,21 @@ class AsyncWatch(Subscription):
 
     async def next_change(self, timeout: float | None = None) -> Change | None:
         """``Watch.next_change`` for asyncio."""
+        return next(iter(await self._wait(timeout, only_one=True)), None)
+
+    async def next_changes(self, timeout: float | None = None) -> list[Change]:
+        """``Watch.next_changes`` for asyncio."""
+        return await self._wait(timeout, only_one=False)
+
+    async def _wait(self, timeout: float | None, *, only_one: bool) -> list[Change]:
         await asyncio.sleep(0)  # A backlog must not starve the replica, which runs in the same loop.
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout):
-                while (change := self._poll()) is None:
+                while not (changes := self._poll(only_one=only_one)):
                     self._signal.clear()
                     await self._signal.wait()
-                return change
-        return None
+                return changes
+        return []
 
     async def __aenter__(self) -> Self:
         return self

@@ -12,7 +12,8 @@ import pytest
 from corosynclab import DEADLINE, wait_until
 from libcpg import BadHandle, BadOperation, Cpg, Exist, InheritedConnection, InvalidParameter, LibraryError
 from libcpg.replication import AsyncReplicatedDictionary, Change, NotApplied, OutcomeUnknown, Replica, ReplicatedDictionary, State
-from libcpg.replication.state.dictionary import DictionaryState, write_command
+from libcpg.replication.state.commands import write_command
+from libcpg.replication.state.dictionary import DictionaryState
 
 NODES = [1, 2]
 

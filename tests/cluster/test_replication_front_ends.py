@@ -31,7 +31,7 @@ from libcpg.replication import (
     State,
 )
 from libcpg.replication.state import dictionary as dictionary_state
-from libcpg.replication.state.dictionary import write_command
+from libcpg.replication.state.commands import write_command
 from tests.simulation.replication.steps import Journal
 
 FORKING = """import os, libcpg

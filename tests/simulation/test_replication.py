@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from libcpg.replication import Core
-from libcpg.replication.state.dictionary import write_command
+from libcpg.replication.state.commands import write_command
 from tests.simulation.replication.budgets import Budgets
 from tests.simulation.replication.defects import DEFECTS
 from tests.simulation.replication.deployments import Deployments
@@ -16,6 +16,7 @@ from tests.simulation.replication.healthy import Healthy
 from tests.simulation.replication.linearizability import Grant, Operation, is_linearizable, step, token_violations
 from tests.simulation.replication.simulation import DurableSimulation, Simulation
 from tests.simulation.replication.steps import begin, submit
+from tests.simulation.replication.updates import Updates
 from tests.simulation.replication.world import World
 from tests.support.series import series
 
@@ -105,6 +106,19 @@ def test_no_confirmed_write_is_lost_in_power_failures(seed):
     simulation = DurableSimulation(seed)
     assert simulation.run() == []
     assert simulation.counts["confirmed"] > 10
+
+
+@pytest.mark.parametrize("seed", series(range(1, 15), 0, in_ci=5))
+def test_updates_are_linearizable(seed):
+    simulation = Updates(seed)
+    assert simulation.run() == []
+    assert simulation.counts["confirmed update"] + simulation.counts["NotSupported"] > 3
+
+
+@pytest.mark.extensive
+@pytest.mark.pure
+def test_half_applied_update_makes_the_history_non_linearizable():
+    assert "not linearizable" in str(Updates(1, DEFECTS["UpdateIsHalfApplied"]).run())
 
 
 @pytest.mark.parametrize("seed", series(range(1, 30), 0, in_ci=3))

@@ -5,7 +5,7 @@ import math
 import pytest
 
 from libcpg.replication import Core, State
-from libcpg.replication.state.dictionary import write_command
+from libcpg.replication.state.commands import write_command
 from libcpg.replication.upkeep.managed_state import ManagedState
 from tests.simulation.replication.simulation import RESUME_SECONDS
 

@@ -4,9 +4,9 @@ import pytest
 
 from libcpg.replication import Entry, State
 from libcpg.replication.protocol import wire
-from libcpg.replication.state.dictionary import write_command
+from libcpg.replication.state.commands import update_command, write_command
 from libcpg.replication.upkeep.managed_state import ManagedState
-from tests.simulation.replication.steps import Journal, ask, read, states, submit, write
+from tests.simulation.replication.steps import Journal, ask, begin, data, read, states, submit, write
 from tests.simulation.replication.world import World
 
 
@@ -49,3 +49,25 @@ def test_older_replica_is_refused_once(machine, body, caplog):
     world.old.clear()
     world.start(3)
     assert states(world) == [State.READY] * 3
+
+
+def test_replica_that_needs_a_later_version_is_refused(caplog):
+    world = World(3, machine=Journal)
+    world[3].core._report_trailer = lambda: wire.ANNOUNCEMENT[:-4] + (wire.VERSION + 1).to_bytes(4, "little")
+    assert State.READY not in states(world)
+    assert caplog.text.count("on node 3, whose library is too new") == 2
+
+
+def test_previous_release_neither_acknowledges_nor_applies_an_update_that_reaches_it():
+    """That happens if it joins between the submitter's check and the leader's message."""
+    world = World(3, machine=ManagedState, old=[3])
+    assert world.run(5, world.ready)
+    assert read(world, 3) == b""
+    world[1].core._refusal, last = lambda command: None, world[3].core._log.last
+    world.blocked = lambda sender, receiver, data: receiver == 2
+    outcomes = begin(world, 1, wire.Version3Command(update_command({"a": b"1", "b": b"2"}, {}, (0, 0))))
+    world.run(0.3)
+    assert (outcomes, world[3].core._log.last) == ([], last)
+    world.blocked = lambda sender, receiver, data: False
+    assert (read(world, 3), states(world)) == (b"", [State.READY] * 3)
+    assert data(world) == [{"a": b"1", "b": b"2"}] * 3

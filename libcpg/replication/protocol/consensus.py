@@ -202,11 +202,14 @@ class Consensus:
         published = Published.decode(sender, body)
         if known is not None and published.version != known.version:
             raise ValueError("its protocol version has changed")
-        if published.version:
-            self._publish(message.nodeid, published, now)
+        if published.version < wire.OLDEST_VERSION:
+            self._peers.refuse(message, "older than 2.0.0: upgrade all replicas to 2.0.0 before any goes to this version")
+        elif published.oldest_version > wire.VERSION:
+            self._peers.refuse(message, "too new to work beside this one: upgrade this replica")
         else:
-            self._peers.refuse(message)
-        return bool(published.version)
+            self._publish(message.nodeid, published, now)
+            return True
+        return False
 
     def _publish(self, node: int, published: Published, now: float) -> None:
         self._peers.published[node] = published
@@ -221,14 +224,14 @@ class Consensus:
             return
         elif self._leads():
             if kind == Kind.REQUEST:
-                wire.list_bounds(data, HEADER.size + ENTRY.size)
+                wire.command_bounds(data, HEADER.size + ENTRY.size)
                 self._append(data[HEADER.size :])
             elif kind == Kind.FETCH:
                 self._serve(message.nodeid, *wire.FETCH.unpack_from(data, HEADER.size), now=now)
         elif kind == Kind.APPEND:
             entries = wire.unpack_list(data, HEADER.size + NUMBER.size)
             for entry in entries:
-                wire.list_bounds(entry, ENTRY.size)
+                wire.command_bounds(entry, ENTRY.size)
             self._accept(NUMBER.unpack_from(data, HEADER.size)[0], entries)
         elif kind == Kind.CHUNK and self._transfer is not None and self._transfer.epoch == self._promised:
             recipient, identifier, index, size, offset = wire.CHUNK.unpack_from(data, HEADER.size)
@@ -332,6 +335,8 @@ class Consensus:
             self._append(CHAIN_ENTRIES)
 
     def _serve(self, node: int, last: int, identifier: int, offset: int, *, now: float) -> None:
+        if last < self._log.last_of_version_3 and node in self._peers.of_version_2:
+            self._snapshots.drop_log(self._log.last_of_version_3)  # It can get past that entry only with a snapshot.
         if last >= self._log.base:
             self._snapshots.keep_log(now)
             self._post(Kind.APPEND, NUMBER.pack(last + 1), wire.pack_list(self._log.after(last, self._sizes.catch_up)))

@@ -8,13 +8,13 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from io import SEEK_END, BytesIO
-from itertools import islice
+from itertools import islice, pairwise
 from typing import Final, NamedTuple, Protocol
 from zlib import crc32
 
 from libcpg.replication.protocol.digests import Digests
 from libcpg.replication.protocol.results import PICKLE_REFUSED, comparable, is_pickle
-from libcpg.replication.protocol.wire import ENTRY, pack_list, unpack_list
+from libcpg.replication.protocol.wire import ENTRY, command_bounds, pack_list, unpack_list
 
 logger: Final = logging.getLogger("libcpg.replication")
 
@@ -107,6 +107,8 @@ class Log:
         self.has_returned_pickle = False
         """Whether ``apply`` has returned a pickle in this process, while the service was not strict."""
         self.base = self.commit = self.last = 0
+        self.last_of_version_3 = 0
+        """The index of the last applied entry that a replica of protocol version 2 would reject, or 0."""
         self.full_digests = Digests()
         """The checksums of the entries and their results, up to ``commit``."""
         self.entry_digests = Digests()
@@ -178,7 +180,10 @@ class Log:
             node, incarnation, number = ENTRY.unpack_from(entry)
             self._host_faults, self._makes_strict = 0, False
             # An empty command is a read barrier, or has been withdrawn.
-            results = [self._apply(command) if command else b"" for command in unpack_list(entry, ENTRY.size)]
+            bounds = command_bounds(entry, ENTRY.size)
+            results = [self._apply(entry[start:end]) if start < end else b"" for start, end in pairwise(bounds)]
+            if bounds[-1] < len(entry):
+                self.last_of_version_3 = self.commit + 1
             self.sessions[node] = Session(incarnation, number, results)
             if entry == CHAIN_ENTRIES:
                 self.chains_entries = True
@@ -220,7 +225,7 @@ class Log:
         self._restore_sessions(index, sessions)
         self._applied.clear()
         self._pending.clear()
-        self.applied_bytes = 0
+        self.applied_bytes = self.last_of_version_3 = 0
         self.base = self.commit = self.last = index
         self._machine.restore(state)
 

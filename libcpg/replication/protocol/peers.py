@@ -83,6 +83,11 @@ class Peers:
         """Whether a majority of the replicas is in the group, even if some are silent."""
         return len(self.reports) >= len(self.replicas) // 2
 
+    @property
+    def of_version_2(self) -> list[int]:
+        """The nodes in the group whose replicas have protocol version 2, even if they are silent."""
+        return [node for node, each in self.published.items() if each.version == 2]
+
     def is_replica(self, node: int, pid: int) -> bool:
         """Return whether this member sent its node's latest report."""
         return node in self._heard and self._heard[node][0] == pid
@@ -156,16 +161,11 @@ class Peers:
         self._heard[message.nodeid], self.reported_at[message.nodeid] = (message.pid, now), now
         return kind, report
 
-    def refuse(self, message: Deliver) -> None:
-        """Ignore a replica for as long as it is in the group, because its protocol version is too old."""
+    def refuse(self, message: Deliver, reason: str) -> None:
+        """Ignore a replica for as long as it is in the group, because of its protocol version."""
         self._refused.add((message.nodeid, message.pid))
         self.forget(message.nodeid)
-        logger.error(
-            "refusing the replica in process %d on node %d, whose library is older than 2.0.0: "
-            "upgrade all replicas to 2.0.0 before any goes to this version",
-            message.pid,
-            message.nodeid,
-        )
+        logger.error("refusing the replica in process %d on node %d, whose library is %s", message.pid, message.nodeid, reason)
 
     def warn(self, message: Deliver, reason: str) -> None:
         """Warn about an ignored message, at most once per group member."""

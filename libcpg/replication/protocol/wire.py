@@ -10,11 +10,10 @@ from typing import Final, NamedTuple
 
 MAGIC: Final = b"RSM1"
 """Identifies the protocol."""
-VERSION: Final = 2
-"""The protocol version, which every REPORT announces. Raise it for a change that needs the cooperation of other replicas.
-
-A replica that announces none is refused.
-"""
+VERSION: Final = 3
+"""The protocol version, which every REPORT announces. Raise it for a change that needs the cooperation of other replicas."""
+OLDEST_VERSION: Final = 2
+"""The lowest version that this replica works beside, which it announces too. One that announces none counts as 0."""
 LEASE_MAGIC: Final = b"RSML"
 """Starts a message that has only the checksum of the replica list and lease items."""
 
@@ -53,12 +52,24 @@ _LEASE_ITEM: Final = 1 << 62
 LEASE_VALUES: Final = 1 << 56
 """The index of such a CHECKPOINT is that mark, plus this times the kind, plus the value. Its digest is the subject."""
 _VERSION_INDEX: Final = 1 << 61
-ANNOUNCEMENT: Final = CHECKPOINT.pack(_VERSION_INDEX, VERSION)
-"""The VERSION in a REPORT."""
+_OLDEST_INDEX: Final = _VERSION_INDEX + 1
+ANNOUNCEMENT: Final = CHECKPOINT.pack(_VERSION_INDEX, VERSION) + CHECKPOINT.pack(_OLDEST_INDEX, OLDEST_VERSION)
+"""The versions in a REPORT. Version 2 ignores the second, as the digest of an index that it has not reached."""
+_NEEDS_VERSION_3: Final = b"\3"
+"""Follows the list of an entry that has a ``Version3Command``.
+
+Version 2 rejects such an entry as malformed. It therefore neither acknowledges nor applies a command that it would misread.
+"""
 _COUNT: Final = struct.Struct("<I")
 
 MALFORMED: Final = (ValueError, struct.error)
 """The exceptions that decoding can raise."""
+
+
+class Version3Command(bytes):
+    """A command that a replica of protocol version 2 cannot apply."""
+
+    __slots__ = ()
 
 
 class Kind(IntEnum):
@@ -130,6 +141,7 @@ class Published(NamedTuple):
     history: int
     version: int
     """The sender's protocol VERSION."""
+    oldest_version: int
     full: list[Checkpoint]
     """The full digests at the commit indexes of the replicas that differ."""
     entries: list[Checkpoint]
@@ -141,8 +153,8 @@ class Published(NamedTuple):
     def decode(cls, sender: Report, body: bytes) -> Published:
         """Raises MALFORMED."""
         if not body.startswith(REPORT_PREFIX):
-            return cls(sender.history, 0, [], [], [], body)
-        version, full, entries, leases = 0, [], [], []
+            return cls(sender.history, 0, 0, [], [], [], body)
+        version, oldest, full, entries, leases = 0, 0, [], [], []
         for index, digest in CHECKPOINT.iter_unpack(body[len(REPORT_PREFIX) :]):
             if index >= _ENTRY_DIGEST:
                 entries.append((index - _ENTRY_DIGEST, digest))
@@ -150,9 +162,11 @@ class Published(NamedTuple):
                 leases.append(_lease_item(index, digest))
             elif index == _VERSION_INDEX:
                 version = digest
+            elif index == _OLDEST_INDEX:
+                oldest = digest
             else:
                 full.append((index, digest))
-        return cls(sender.history, version, full, entries, leases, body)
+        return cls(sender.history, version, oldest, full, entries, leases, body)
 
 
 def _lease_item(index: int, subject: int) -> LeaseItem:
@@ -181,16 +195,28 @@ def pack_list(items: Sequence[bytes]) -> bytes:
     return b"".join([struct.pack(f"<{len(items) + 1}I", len(items), *map(len, items)), *items])
 
 
-def list_bounds(data: bytes, offset: int) -> list[int]:
-    """Return the item boundaries of the list encoded in ``data[offset:]``, including both ends. Raises MALFORMED."""
-    (count,) = _COUNT.unpack_from(data, offset)
-    lengths = struct.unpack_from(f"<{count}I", data, offset + 4)
-    bounds = list(accumulate(lengths, initial=offset + 4 + 4 * count))
-    if bounds[-1] != len(data):
-        raise ValueError(f"a list ends at byte {bounds[-1]} of {len(data)}")
-    return bounds
+def pack_commands(commands: Sequence[bytes]) -> bytes:
+    """Encode the part of an entry that follows its ENTRY header."""
+    return pack_list(commands) + _NEEDS_VERSION_3 * (Version3Command in map(type, commands))
+
+
+def command_bounds(data: bytes, offset: int) -> list[int]:
+    """Return the boundaries of the commands in ``data[offset:]``, including both ends. Raises MALFORMED.
+
+    They end before ``data`` does if the entry needs version 3.
+    """
+    return _bounds(data, offset, _NEEDS_VERSION_3)
 
 
 def unpack_list(data: bytes, offset: int = 0) -> list[bytes]:
     """Decode the list that fills ``data`` from ``offset`` on. Raises MALFORMED."""
-    return [data[start:end] for start, end in pairwise(list_bounds(data, offset))]
+    return [data[start:end] for start, end in pairwise(_bounds(data, offset, b""))]
+
+
+def _bounds(data: bytes, offset: int, optional_end: bytes) -> list[int]:
+    (count,) = _COUNT.unpack_from(data, offset)
+    lengths = struct.unpack_from(f"<{count}I", data, offset + 4)
+    bounds = list(accumulate(lengths, initial=offset + 4 + 4 * count))
+    if bounds[-1] != len(data) and not (optional_end and data[bounds[-1] :] == optional_end):
+        raise ValueError(f"a list ends at byte {bounds[-1]} of {len(data)}")
+    return bounds

@@ -1,31 +1,41 @@
-"""The state machine of the replicated dictionary, and the encoding of its commands.
+"""The state machine of the replicated dictionary.
 
-A *plain* command sets or deletes one key, optionally only if the key has an expected value. An *extended* command adds locks,
-ephemeral keys and conditions on a key's revision (see ``Operation``). The first stored formats lack some or all of these, so they
-are refused until an UPGRADE command enables them, and a stored log replays as it was first applied.
+The first stored formats lack some or all of the extended ``commands``, so those are refused until an UPGRADE command enables
+them, and a stored log replays as it was first applied.
 
 An *owner* is one incarnation of a replica. Its locks and ephemeral keys are removed when it expires.
 """
 
 from __future__ import annotations
 
-import struct
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
-from enum import IntEnum
+from collections.abc import Callable, Mapping
 from itertools import compress
 from typing import Any, Final, NamedTuple
+from weakref import ref
 
-from coroipc.errors import NameTooLong, NotSupported
+from coroipc.errors import NotSupported
 from libcpg.replication.errors import CommandFailed
+from libcpg.replication.protocol.submissions import COMMAND_LIMIT
 from libcpg.replication.protocol.wire import MALFORMED, NUMBER
+from libcpg.replication.state.commands import (
+    ABSENT,
+    ANY,
+    COMMAND,
+    ESCAPE,
+    EXTENDED,
+    NOT_HELD,
+    SUCCEEDED,
+    Condition,
+    Operation,
+    decode_update,
+    effect,
+)
 from libcpg.replication.state.lock_table import LockTable, Owner, shared_owner
 from libcpg.replication.state.snapshot import pack_snapshot, unpack_snapshot
 from libcpg.replication.state.sorted_items import Place, SortedItems
 from libcpg.replication.state.watch_index import WatchIndex
 
-KEY_LIMIT: Final = 4096
-"""The maximum length of a key in UTF-8 bytes."""
 DICTIONARY_LIMIT: Final = 512 << 20
 """The size limit for all keys and values, plus 8 bytes per key. It ensures that the snapshot can be transferred."""
 KEY_COUNT_LIMIT: Final = 2_000_000
@@ -36,44 +46,12 @@ The submitter checks it, and ``apply`` must not, since a stored log may have exc
 DELETIONS_LIMIT: Final = 1 << 20
 """The size limit for the remembered revisions of deleted keys. Each counts 64 plus the key's length."""
 _DELETION_OVERHEAD: Final = 64
+_KEYS_PER_COMMAND: Final = COMMAND_LIMIT // 9
+"""The most keys that one update can add. Each takes two lengths and a mark."""
 
-SUCCEEDED: Final = b"\1"
-NOT_HELD: Final = b"\2"
-"""The result of a guarded write whose lock was not held."""
-_COMMAND: Final = struct.Struct("<Hii")
-"""Lengths of the key, the expected value and the new value, which follow."""
-_ABSENT: Final = -1
-"""In place of a length: the key is expected to be absent, or is to be deleted."""
-_ANY: Final = -2
-"""In place of the expected value's length: the write does not depend on the current value."""
-_ESCAPE: Final = _COMMAND.pack(1, _ANY, _ABSENT) + b"\xff"
-"""The prefix of an extended command. As a plain command, it would have a key that is not UTF-8."""
-_EXTENDED: Final = struct.Struct("<BIQQQ")
-"""The header of an extended command: the operation, an owner, a request number, and an epoch or revision.
-
-A lock's name or a plain command follows.
-"""
 _TOKENS_PER_MICROSECOND: Final = 1024
 """The factor from the time of day to a lock token, in a service that was created by a version up to 1.0.0rc9."""
 _LOCKS: Final = ("locks", "guarding locks")
-
-
-class Operation(IntEnum):
-    """The operations of extended commands."""
-
-    UPGRADE = 0
-    """Enables the operations up to EXPIRE, and with request number 1 also the later ones."""
-    WRITE = 1
-    """A write. An owner makes the key ephemeral, and request number 1 makes the write conditional on the key's revision."""
-    ACQUIRE = 2
-    RELEASE = 3
-    EXPIRE = 4
-    TRY = 5
-    GUARDED = 6
-    """Another command, which is applied only if the owner's request holds its lock."""
-
-
-_GUARDED: Final = _ESCAPE + bytes([Operation.GUARDED])
 
 
 class Entry(NamedTuple):
@@ -98,89 +76,11 @@ class Change(NamedTuple):
     """Counts the dictionary's changes, and is the same on all replicas. A forced recovery makes it skip ahead."""
 
 
-def write_command(key: str, value: bytes | None) -> bytes:
-    """Encode setting a key, or deleting it if ``value`` is None. The result is SUCCEEDED if the key existed."""
-    return _command(key, _ANY, b"", value)
-
-
-def swap_command(key: str, expected: bytes | None, value: bytes | None) -> bytes:
-    """Encode a compare-and-set, in which None means absent. The result is SUCCEEDED if the key had the expected value."""
-    return _command(key, _length(expected), expected or b"", value)
-
-
-def extended_command(operation: Operation, owner: Owner, number: int, counter: int, rest: bytes) -> bytes:
-    """Encode an extended command.
-
-    ``number`` is the owner's request number, or a flag for UPGRADE and WRITE. ``counter`` is an epoch for a lock, or the
-    expected revision for WRITE. ``rest`` is the name of the lock, or the command to wrap.
-    """
-    return _ESCAPE + _EXTENDED.pack(operation, *owner, number, counter) + rest
-
-
-def written_key(command: bytes, result: bytes) -> tuple[str, bool] | None:
-    """Return the key that an applied command has set or deleted, and whether it has made that key ephemeral.
-
-    ``result`` is what ``apply`` returned. Return None if the command is not a write, or if its condition failed.
-    """
-    has_owner = has_revision = False
-    while command.startswith(_ESCAPE):
-        operation, node, _, number, _ = _EXTENDED.unpack_from(command, len(_ESCAPE))
-        if operation == Operation.WRITE:
-            has_owner, has_revision = bool(node), bool(number)
-        elif operation != Operation.GUARDED:
-            return None
-        command = command[len(_ESCAPE) + _EXTENDED.size :]
-    key_length, expected_length, value_length = _COMMAND.unpack_from(command)
-    if result != SUCCEEDED and (result or has_revision or expected_length != _ANY):
-        return None
-    return command[_COMMAND.size : _COMMAND.size + key_length].decode(), has_owner and value_length != _ABSENT
-
-
-def _creatable_key(command: bytes) -> str | None:
-    """Return the key that a command would set if it were absent. Raises MALFORMED."""
-    while command.startswith(_ESCAPE):
-        operation, _, _, has_revision, revision = _EXTENDED.unpack_from(command, len(_ESCAPE))
-        if operation != Operation.GUARDED and (operation != Operation.WRITE or (has_revision and revision)):
-            return None
-        command = command[len(_ESCAPE) + _EXTENDED.size :]
-    key_length, expected_length, value_length = _COMMAND.unpack_from(command)
-    if value_length == _ABSENT or expected_length not in (_ANY, _ABSENT):
-        return None
-    return command[_COMMAND.size : _COMMAND.size + key_length].decode()
-
-
-def guarding_numbers(command: bytes) -> Iterator[int]:
-    """Yield the numbers of the lock requests that guard a command."""
-    start = 0
-    while command.startswith(_GUARDED, start) and len(command) >= start + len(_ESCAPE) + _EXTENDED.size:
-        yield _EXTENDED.unpack_from(command, start + len(_ESCAPE))[3]
-        start += len(_ESCAPE) + _EXTENDED.size
-
-
-def encode_key(key: str) -> bytes:
-    """Encode a key. Raises TypeError, NameTooLong."""
-    if not isinstance(key, str):
-        raise TypeError(f"expected a key as str, got {type(key).__name__}")
-    name = key.encode()
-    if len(name) > KEY_LIMIT:
-        raise NameTooLong(f"a key of {len(name)} bytes, expected at most {KEY_LIMIT}")
-    return name
-
-
-def _length(value: bytes | None) -> int:
-    """Return a value's length for a command's header, or ``_ABSENT`` for None. Raises TypeError."""
-    if value is not None and not isinstance(value, bytes):
-        raise TypeError(f"expected a value as bytes, got {type(value).__name__}")
-    return _ABSENT if value is None else len(value)
-
-
-def _command(key: str, expected_length: int, expected: bytes, value: bytes | None) -> bytes:
-    name = encode_key(key)
-    return b"".join([_COMMAND.pack(len(name), expected_length, _length(value)), name, expected, value or b""])
-
-
 class DictionaryState:
-    """A map from text keys to byte values. Every Change is passed to the ``observers``, and to its key's ``watches``."""
+    """A map from text keys to byte values. Every Change is passed to the ``observers``, and to its key's ``watches``.
+
+    A watch gets all its changes from one command or snapshot in a single call, so its reader never finds only some of them.
+    """
 
     def __init__(self) -> None:
         self.data = SortedItems()
@@ -203,6 +103,7 @@ class DictionaryState:
         self._deletions: OrderedDict[str, int] = OrderedDict()
         """The revisions of the latest deletions, oldest first. Only watches need them, so replicas may know different ones."""
         self._size = self._deletions_size = 0
+        self._unpublished: list[Change] = []
 
     def entry(self, key: str) -> Entry | None:
         """Return a key's Entry, or None if it is absent."""
@@ -213,20 +114,21 @@ class DictionaryState:
         return Entry(self.data[key], revision or self.revision, owner and owner[0])
 
     @property
-    def is_full(self) -> bool:
-        """Whether the dictionary has KEY_COUNT_LIMIT keys or more."""
-        return len(self.data) >= KEY_COUNT_LIMIT
+    def is_nearly_full(self) -> bool:
+        """Whether one command could take the dictionary beyond KEY_COUNT_LIMIT."""
+        return len(self.data) + _KEYS_PER_COMMAND > KEY_COUNT_LIMIT
 
     def refusal(self, command: bytes) -> CommandFailed | None:
-        """Return the error for a command that would add a key to a full dictionary."""
+        """Return the error for a command that would now add keys beyond the limit."""
         try:
-            key = _creatable_key(command)
+            expected, writes, _ = effect(command)
         except MALFORMED:  # A read barrier, or a command that ``apply`` will reject.
             return None
-        if key is None or key in self.data:
+        added = sum((value is not None) - (key in self.data) for key, value in writes.items())
+        if added <= 0 or len(self.data) + added <= KEY_COUNT_LIMIT or not self._meets(expected):
             return None
         return CommandFailed(
-            f"the dictionary has reached its limit of {KEY_COUNT_LIMIT:,} keys", "delete some before adding others"
+            f"the dictionary would exceed its limit of {KEY_COUNT_LIMIT:,} keys", "delete some before adding others"
         )
 
     def apply(self, command: bytes) -> bytes:
@@ -235,10 +137,10 @@ class DictionaryState:
         A write returns SUCCEEDED or an empty result, and a lock request returns a packed number. A guarded command returns
         NOT_HELD if its lock is not held. Raises NotSupported for an operation that no UPGRADE has enabled yet.
         """
-        if not command.startswith(_ESCAPE):
+        if not command.startswith(ESCAPE):
             return self._write(command, None)
-        operation, node, incarnation, number, counter = _EXTENDED.unpack_from(command, len(_ESCAPE))
-        owner, rest = shared_owner(node, incarnation), command[len(_ESCAPE) + _EXTENDED.size :]
+        operation, node, incarnation, number, counter = EXTENDED.unpack_from(command, len(ESCAPE))
+        owner, rest = shared_owner(node, incarnation), command[len(ESCAPE) + EXTENDED.size :]
         if not (self.has_guards if operation >= Operation.TRY else self.upgraded or operation == Operation.UPGRADE):
             raise NotSupported(f"operation {operation} needs an upgraded dictionary")
         match Operation(operation):
@@ -252,6 +154,8 @@ class DictionaryState:
                 return DictionaryState.apply(self, rest) if self.locks.holds(owner, number) else NOT_HELD
             case Operation.TRY:
                 return NUMBER.pack(self.locks.try_acquire(rest.decode(), owner, number, counter))
+            case Operation.UPDATE:
+                return self._update(*decode_update(number, rest), owner if node else None)
             case Operation.WRITE:
                 return self._write(rest, owner if node else None, counter if number else None)
             case Operation.ACQUIRE:
@@ -275,7 +179,9 @@ class DictionaryState:
             self.locks.release(owner, number)
         for key in sorted(self.ephemeral.get(owner, ())):
             place, previous, _ = self.data.find(key)
-            self._change(key, len(key.encode()), place, previous, None, None)
+            self._size -= _size_of(len(key.encode()), previous)
+            self._change(key, place, previous, None, None)
+        self._publish()
 
     def _raise_tokens(self, microseconds: int) -> None:
         """Raise the locks' token counter to at least ``microseconds`` times ``_TOKENS_PER_MICROSECOND``.
@@ -292,29 +198,54 @@ class DictionaryState:
         conditional write returns SUCCEEDED if its condition held, and an unconditional one if the key existed. Raises
         ValueError if the dictionary would exceed DICTIONARY_LIMIT.
         """
-        key_length, expected_length, value_length = _COMMAND.unpack_from(command)
-        start = _COMMAND.size + key_length
-        key = command[_COMMAND.size : start].decode()
+        key_length, expected_length, value_length = COMMAND.unpack_from(command)
+        start = COMMAND.size + key_length
+        key = command[COMMAND.size : start].decode()
         place, previous, last_revision = self.data.find(key)
         if revision is not None and revision != last_revision:
             return b""
-        if expected_length != _ANY:
-            if previous != (None if expected_length == _ABSENT else command[start : start + expected_length]):
+        if expected_length != ANY:
+            if previous != (None if expected_length == ABSENT else command[start : start + expected_length]):
                 return b""
             start += max(expected_length, 0)
-        value = None if value_length == _ABSENT else command[start:]
+        value = None if value_length == ABSENT else command[start:]
         if value is not None or previous is not None:
-            self._change(key, key_length, place, previous, value, None if value is None else owner)
-        return b"" if expected_length == _ANY and previous is None and revision is None else SUCCEEDED
+            self._grow(_size_of(key_length, value) - _size_of(key_length, previous))
+            self._change(key, place, previous, value, owner)
+            self._publish()
+        return b"" if expected_length == ANY and previous is None and revision is None else SUCCEEDED
 
-    def _change(
-        self, key: str, key_length: int, place: Place, previous: bytes | None, value: bytes | None, owner: Owner | None
-    ) -> None:
-        size = self._size + (0 if value is None else 8 + key_length + len(value))
-        size -= 0 if previous is None else 8 + key_length + len(previous)
-        if size > DICTIONARY_LIMIT:
+    def _update(self, expected: Mapping[str, Condition], writes: Mapping[str, bytes | None], owner: Owner | None) -> bytes:
+        """Apply all writes, or none. Everything that can fail comes before the first change."""
+        if not self._meets(expected):
+            return b""
+        growth, find = 0, self.data.find
+        for key, value in writes.items():
+            key_length = len(key.encode())
+            growth += _size_of(key_length, value) - _size_of(key_length, find(key)[1])
+        self._grow(growth)
+        for key, value in writes.items():
+            place, previous, _ = find(key)
+            if value is not None or previous is not None:
+                self._change(key, place, previous, value, owner)
+        self._publish()
+        return SUCCEEDED
+
+    def _meets(self, expected: Mapping[str, Condition]) -> bool:
+        for key, condition in expected.items():
+            _, value, revision = self.data.find(key)
+            if condition != (revision if isinstance(condition, int) else value):
+                return False
+        return True
+
+    def _grow(self, growth: int) -> None:
+        if self._size + growth > DICTIONARY_LIMIT:
             raise ValueError(f"the dictionary would exceed {DICTIONARY_LIMIT} bytes")
-        self._size = size
+        self._size += growth
+
+    def _change(self, key: str, place: Place, previous: bytes | None, value: bytes | None, owner: Owner | None) -> None:
+        """Set or delete a key. The caller accounts for the size, and calls ``_publish``."""
+        owner = None if value is None else owner
         revision = self.revision = self.revision + 1
         former = None if previous is None else self.data.owner(place)
         if former != owner:
@@ -327,7 +258,7 @@ class DictionaryState:
         else:
             self.data.overwrite(place, value, revision if self.upgraded else 0, owner)
         if self.observers or self.watches:
-            self._notify(key, value, previous, revision)
+            self._unpublished.append(Change(key, value, previous, revision))
 
     def _note_deletion(self, key: str, revision: int) -> None:
         if self._deletions.pop(key, None) is None:
@@ -363,8 +294,8 @@ class DictionaryState:
             self._reassign(key, None, owner)
         self._restore_extensions(extensions)
         if self.observers or self.watches:
-            for change in self._changes_since(revision, before):
-                self._notify(*change)
+            self._unpublished = self._changes_since(revision, before)
+            self._publish()
 
     def _changes_since(self, revision: int, before: SortedItems) -> list[Change]:
         """Return the changes that lead from an earlier state to this one, in the order of their revisions.
@@ -393,12 +324,22 @@ class DictionaryState:
             for key, revision in rest.get("deletions", ()):
                 self._note_deletion(key, revision)
 
-    def _notify(self, key: str, value: bytes | None, previous: bytes | None, revision: int) -> None:
-        watches = self.watches.of_key(key)
-        if watches or self.observers:
-            change = Change(key, value, previous, revision)
+    def _publish(self) -> None:
+        """Pass on the changes of a command or a snapshot."""
+        if not self._unpublished:
+            return
+        changes, self._unpublished = self._unpublished, []
+        by_watch: dict[ref[Any], list[Change]] = {}
+        for change in changes:
             for observer in self.observers:
                 observer(change)
-            for reference in watches:
-                if (watch := reference()) is not None:
-                    watch(change)
+            for reference in self.watches.of_key(change.key):
+                by_watch.setdefault(reference, []).append(change)
+        for reference, own in by_watch.items():
+            if (watch := reference()) is not None:
+                watch(own)
+
+
+def _size_of(key_length: int, value: bytes | None) -> int:
+    """Return what an item counts towards DICTIONARY_LIMIT."""
+    return 0 if value is None else 8 + key_length + len(value)

@@ -16,6 +16,7 @@ from itertools import chain, islice
 from operator import lt
 from typing import Final
 
+from coroipc.errors import InvalidParameter
 from libcpg.replication.state.lock_table import Owner
 
 PAGE_KEYS: Final = 512
@@ -104,15 +105,24 @@ class SortedItems(Mapping[str, bytes]):
         for page in self.pages:
             page.revisions = array("Q", [revision]) * len(page.keys)
 
-    def with_prefix(self, prefix: str) -> dict[str, bytes]:
-        """Return a copy of the items whose keys start with ``prefix``. Raises TypeError."""
+    def with_prefix(self, prefix: str, limit: int | None = None, after: str | None = None) -> dict[str, bytes]:
+        """Return a copy of the first items whose keys start with ``prefix``, and are greater than ``after``.
+
+        Raises TypeError and InvalidParameter.
+        """
         if not isinstance(prefix, str):
             raise TypeError(f"expected a prefix as str, got {type(prefix).__name__}")
-        (first, start), _, _ = self.find(prefix)
+        if after is not None and not isinstance(after, str):
+            raise TypeError(f"after: expected a key as str, got {type(after).__name__}")
+        if limit is not None and (not isinstance(limit, int) or limit < 0):
+            raise InvalidParameter(f"limit: expected a number of items or None, got {limit!r}")
+        (first, start), _, _ = self.find(prefix if after is None else max(prefix, after + "\0"))
         found: dict[str, bytes] = {}
         for number in range(first, len(self.pages)):
             page = self.pages[number]
             end = end_of_prefix(page.keys, prefix, start)
+            if limit is not None:
+                end = min(end, start + limit - len(found))
             found.update(zip(page.keys[start:end], page.values[start:end], strict=True))
             if end < len(page.keys):
                 break

@@ -12,7 +12,8 @@ from __future__ import annotations
 import math
 
 from libcpg.replication.managed import LocalReplica
-from libcpg.replication.state.dictionary import DictionaryState, Operation, extended_command
+from libcpg.replication.state.commands import Operation, extended_command
+from libcpg.replication.state.dictionary import DictionaryState
 from libcpg.replication.state.lock_table import Owner
 
 

@@ -20,7 +20,8 @@ from libcpg.replication.managed import LocalReplica
 from libcpg.replication.protocol.log import logger
 from libcpg.replication.protocol.submissions import Outcome
 from libcpg.replication.protocol.wire import NUMBER
-from libcpg.replication.state.dictionary import DictionaryState, Operation, extended_command, guarding_numbers
+from libcpg.replication.state.commands import Operation, extended_command, guarding_numbers
+from libcpg.replication.state.dictionary import DictionaryState
 from libcpg.replication.state.lock_table import DEFAULT_LEASE, EXACT_LIMIT, LEASE_LIMIT_SECONDS, Owner, request_number
 from libcpg.replication.status import State
 from libcpg.replication.upkeep.lease_record import LeaseRecord

@@ -14,7 +14,7 @@ from coroipc.caller import deadline_after, remaining
 from coroipc.errors import BadHandle
 from libcpg.replication.managed import LocalReplica
 from libcpg.replication.protocol.log import logger
-from libcpg.replication.state.dictionary import encode_key, written_key
+from libcpg.replication.state.commands import encode_key, written_keys
 from libcpg.replication.state.lock_table import Owner
 from libcpg.replication.status import State
 
@@ -130,8 +130,7 @@ class LostKeys:
 def _after_own_writes(keys: set[str], replica: LocalReplica) -> set[str]:
     """Update a replica's keys with the batch that has just been confirmed. A snapshot can hide its commands."""
     for command, result in replica.just_confirmed():
-        if written := written_key(command, result):
-            key, is_ephemeral = written
+        for key, is_ephemeral in written_keys(command, result).items():
             (keys.add if is_ephemeral else keys.discard)(key)
     return keys
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 from typing import Final
 
 from libcpg.replication.managed import LocalReplica, Managed
-from libcpg.replication.state.dictionary import DictionaryState, Operation, extended_command
+from libcpg.replication.state.commands import Operation, extended_command
+from libcpg.replication.state.dictionary import DictionaryState
 from libcpg.replication.state.lock_table import Owner
 from libcpg.replication.status import State
 from libcpg.replication.upkeep.expiry import expire_owners

@@ -18,7 +18,7 @@ from itertools import count
 
 from libcpg import BadHandle, CorosyncError, Cpg
 from libcpg.replication import Lock, NotApplied, OutcomeUnknown, ReplicatedDictionary, State
-from libcpg.replication.state.dictionary import write_command
+from libcpg.replication.state.commands import write_command
 
 BALLAST = 24
 """Keys of 256 KiB each, so that state transfers last long enough to be interrupted."""

@@ -6,7 +6,8 @@ import gc
 import pytest
 
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, Watch
-from libcpg.replication.state.dictionary import DictionaryState, write_command
+from libcpg.replication.state.commands import write_command
+from libcpg.replication.state.dictionary import DictionaryState
 
 
 async def visit(*calls):

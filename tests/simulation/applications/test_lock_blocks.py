@@ -8,7 +8,7 @@ from libcpg import BadOperation, InvalidParameter
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, Holder, LockLost
 from libcpg.replication.lock_blocks import enclosing_blocks
 from libcpg.replication.lock_guards import GUARDS_LIMIT
-from libcpg.replication.state.dictionary import Operation, extended_command
+from libcpg.replication.state.commands import Operation, extended_command
 from libcpg.replication.state.lock_table import DEFAULT_LEASE
 
 pytestmark = pytest.mark.simulation

@@ -6,7 +6,7 @@ import pytest
 
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary
 from libcpg.replication.protocol.submissions import Internal, Submission, Submissions
-from libcpg.replication.state.dictionary import write_command
+from libcpg.replication.state.commands import write_command
 from tests.support.work import lines_run
 
 

@@ -13,10 +13,12 @@ from tests.simulation.replication.defects import DEFECTS
 from tests.simulation.replication.deployments import Deployments
 from tests.simulation.replication.healthy import Healthy
 from tests.simulation.replication.simulation import DurableSimulation, Simulation
+from tests.simulation.replication.updates import Updates
 
 SCENARIOS = {
     "faults": Simulation,
     "durable": DurableSimulation,
+    "updates": Updates,
     "budgets": Budgets,
     "deployments": Deployments,
     "healthy": Healthy,

@@ -7,7 +7,7 @@ from libcpg.replication import Core
 from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.protocol.transfer import Sizes
 from libcpg.replication.protocol.wire import ENTRY, HEADER, NUMBER, Kind, unpack_list
-from libcpg.replication.state.dictionary import write_command
+from libcpg.replication.state.commands import write_command
 from tests.simulation.replication.simulation import RESUME_SECONDS
 from tests.simulation.replication.world import World
 

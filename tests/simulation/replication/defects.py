@@ -78,6 +78,13 @@ class ReadsAreLocal(Core):
         return done(b"") if self.has_state else super().barrier(done, deadline)
 
 
+class UpdateIsHalfApplied(Core):
+    def __init__(self, machine, *arguments, **options):
+        super().__init__(machine, *arguments, **options)
+        update = machine._update
+        machine._update = lambda expected, writes, owner: update(expected, dict(list(writes.items())[:1]), owner)
+
+
 class LongestLogWins(PeersAreNotCompared):
     """Ignores the epoch in which a log was written."""
 

@@ -1,11 +1,15 @@
 """Checks that a history of dictionary operations is linearizable, and that fencing tokens increase.
 
-Linearizability is local (Herlihy and Wing, 1990), so each key is checked alone. The search is Wing and Gong's, with memoisation.
+Linearizability is local (Herlihy and Wing, 1990), so each key is checked alone, or each pair that updates change.
+The search is Wing and Gong's, with memoisation.
 """
 
 import math
 from collections import defaultdict
 from typing import NamedTuple
+
+UNCHANGED = "unchanged"
+"""In an update's values or conditions: it does not concern this key of the pair."""
 
 
 class Operation(NamedTuple):
@@ -15,14 +19,14 @@ class Operation(NamedTuple):
     """
 
     kind: str
-    """get, set, delete or cas."""
+    """get, set, delete or cas; or update, whose values are pairs. A pair of absent keys is None."""
     key: str
     start: float
     end: float
     value: str | None = None
     expected: str | None = None
     result: str | bool | None = None
-    """The value for get, whether the key existed for delete, and success for cas."""
+    """The value for get, whether the key existed for delete, and success for cas and update."""
 
 
 def step(state, operation):
@@ -36,6 +40,12 @@ def step(state, operation):
             return None, state is not None
         case "cas":
             return (operation.value, True) if state == operation.expected else (state, False)
+        case "update":
+            before = state or (None, None)
+            if any(expected not in (UNCHANGED, each) for expected, each in zip(operation.expected, before, strict=True)):
+                return state, False
+            after = tuple(each if value == UNCHANGED else value for value, each in zip(operation.value, before, strict=True))
+            return after if any(after) else None, True
     raise ValueError(f"unknown operation {operation.kind}")
 
 
@@ -68,7 +78,8 @@ def is_linearizable(operations):
             continue
         for index, operation in enumerate(unknown):
             # An unknown write that directly overwrites another makes that one needless.
-            if not spent >> index & 1 and operation.start <= horizon and (operation.kind == "cas" or not after_unknown):
+            is_needless = after_unknown and operation.kind in ("set", "delete")
+            if not spent >> index & 1 and operation.start <= horizon and not is_needless:
                 stack.append((done, spent | 1 << index, step(state, operation)[0], True))
         for index in sorted(legal, key=lambda index: -known[index].end):
             stack.append((done | 1 << index, spent, step(state, known[index])[0], False))

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from itertools import count
 
 from libcpg.replication.protocol.wire import NUMBER
-from libcpg.replication.state.dictionary import Operation, extended_command, write_command
+from libcpg.replication.state.commands import Operation, extended_command, write_command
 from libcpg.replication.state.lock_table import DEFAULT_LEASE
 from tests.simulation.replication.linearizability import Grant
 

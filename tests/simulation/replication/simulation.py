@@ -7,7 +7,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from libcpg.replication import Core, NotApplied, OutcomeUnknown, State, StateLost
-from libcpg.replication.state.dictionary import SUCCEEDED, swap_command, write_command
+from libcpg.replication.state.commands import SUCCEEDED, swap_command, write_command
 from libcpg.replication.upkeep.managed_state import ManagedState
 from tests.simulation.replication.linearizability import Operation, token_violations, violations
 from tests.simulation.replication.owners import Owners

@@ -3,7 +3,7 @@
 import math
 
 from libcpg.replication.protocol.wire import HEADER, MAGIC
-from libcpg.replication.state.dictionary import Operation, extended_command, write_command
+from libcpg.replication.state.commands import Operation, extended_command, write_command
 from tests.simulation.replication.world import FAILURE_TIMEOUT, World
 
 

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from libcpg.replication.state import dictionary as dictionary_state
-from libcpg.replication.state.dictionary import write_command
+from libcpg.replication.state.commands import write_command
 from libcpg.replication.upkeep.managed_state import ManagedState
 
 

@@ -5,15 +5,8 @@ import pytest
 from coroipc.errors import NameTooLong, QueueFull
 from libcpg.replication import Change, Watch, watch
 from libcpg.replication.state import dictionary as dictionary_state
-from libcpg.replication.state.dictionary import (
-    KEY_LIMIT,
-    SUCCEEDED,
-    DictionaryState,
-    Operation,
-    extended_command,
-    swap_command,
-    write_command,
-)
+from libcpg.replication.state.commands import KEY_LIMIT, SUCCEEDED, Operation, extended_command, swap_command, write_command
+from libcpg.replication.state.dictionary import DictionaryState
 
 
 def test_compare_and_set_tells_empty_from_absent():

@@ -13,7 +13,7 @@ import pytest
 from libcpg import Address, ConfigurationChange, Deliver
 from libcpg.messages import Reason
 from libcpg.replication.leases.exchange import Leases
-from libcpg.replication.leases.holder import Lease, _Sent
+from libcpg.replication.leases.holder import Lease
 from libcpg.replication.leases.promises import Promises, Witnesses
 from libcpg.replication.protocol import wire
 from libcpg.replication.protocol.peers import Peers
@@ -105,11 +105,11 @@ def one_echo_is_a_majority(self, by_majority=Lease._by_majority):
     return by_majority(self)
 
 
-def counts_from_the_echo(self, node, version, items, now, receive=Leases.receive):
-    receive(self, node, version, items, now)
+def counts_from_the_echo(self, node, items, now, receive=Leases.receive):
+    receive(self, node, items, now)
     if any(kind == wire.LeaseKind.ECHO and subject == self._node for kind, _, subject in items):
-        self.own._echoed[node] = _Sent(now, math.inf)
-        self.own._shrink()
+        self.own._echoed[node] = now
+        self.own._confirmed = self.own._by_majority()
 
 
 def one_witness_is_a_majority(self, *arguments, agree=Witnesses.agree):

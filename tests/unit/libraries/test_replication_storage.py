@@ -13,7 +13,7 @@ from libcpg.replication.protocol.journal import DiskJournal, Vote
 from libcpg.replication.protocol.log import Log
 from libcpg.replication.protocol.transfer import Sizes
 from libcpg.replication.protocol.wire import ENTRY, pack_list
-from libcpg.replication.state.dictionary import write_command
+from libcpg.replication.state.commands import write_command
 from libcpg.replication.upkeep.managed_state import ManagedState
 from tests.simulation.replication.steps import Journal, ask, begin, data, formed, read, restart, states, submit
 from tests.simulation.replication.world import World

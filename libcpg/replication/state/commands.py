@@ -1,0 +1,181 @@
+"""The encoding of the dictionary's commands.
+
+A *plain* command sets or deletes one key, optionally only if the key has an expected value. An *extended* command adds locks,
+ephemeral keys, conditions on a key's revision and updates of several keys (see ``Operation``).
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator, Mapping
+from enum import IntEnum
+from typing import Final, cast
+
+from coroipc.errors import InvalidParameter, NameTooLong
+from libcpg.replication.protocol.wire import NUMBER, pack_list, unpack_list
+from libcpg.replication.state.lock_table import Owner
+
+KEY_LIMIT: Final = 4096
+"""The maximum length of a key in UTF-8 bytes."""
+SUCCEEDED: Final = b"\1"
+NOT_HELD: Final = b"\2"
+"""The result of a guarded write whose lock was not held."""
+COMMAND: Final = struct.Struct("<Hii")
+"""Lengths of the key, the expected value and the new value, which follow."""
+ABSENT: Final = -1
+"""In place of a length: the key is expected to be absent, or is to be deleted."""
+ANY: Final = -2
+"""In place of the expected value's length: the write does not depend on the current value."""
+ESCAPE: Final = COMMAND.pack(1, ANY, ABSENT) + b"\xff"
+"""The prefix of an extended command. As a plain command, it would have a key that is not UTF-8."""
+EXTENDED: Final = struct.Struct("<BIQQQ")
+"""The header of an extended command: the operation, an owner, a request number, and an epoch or revision.
+
+A lock's name, another command, or the list of an UPDATE follows.
+"""
+_VALUE, _NONE, _REVISION = b"=", b"-", b"#"
+"""The first byte of a key in an UPDATE, which says what the next item is."""
+
+Condition = bytes | int | None
+"""What an update expects of a key: this value, this revision, or that it is absent."""
+
+
+class Operation(IntEnum):
+    """The operations of extended commands."""
+
+    UPGRADE = 0
+    """Enables the operations up to EXPIRE, and with request number 1 also the later ones."""
+    WRITE = 1
+    """A write. An owner makes the key ephemeral, and request number 1 makes the write conditional on the key's revision."""
+    ACQUIRE = 2
+    RELEASE = 3
+    EXPIRE = 4
+    TRY = 5
+    GUARDED = 6
+    """Another command, which is applied only if the owner's request holds its lock."""
+    UPDATE = 7
+    """Several writes, if all conditions hold. The request number counts the conditions, and an owner makes the keys ephemeral."""
+
+
+_GUARDED: Final = ESCAPE + bytes([Operation.GUARDED])
+
+
+def write_command(key: str, value: bytes | None) -> bytes:
+    """Encode setting a key, or deleting it if ``value`` is None. The result is SUCCEEDED if the key existed."""
+    return _command(key, ANY, b"", value)
+
+
+def swap_command(key: str, expected: bytes | None, value: bytes | None) -> bytes:
+    """Encode a compare-and-set, in which None means absent. The result is SUCCEEDED if the key had the expected value."""
+    return _command(key, _length(expected), expected or b"", value)
+
+
+def update_command(writes: Mapping[str, bytes | None], expected: Mapping[str, Condition], owner: Owner) -> bytes:
+    """Encode an UPDATE, as a list of alternating keys and values. The result is SUCCEEDED if the conditions held."""
+    items: list[bytes] = []
+    for key, condition in expected.items():
+        if isinstance(condition, int) and not isinstance(condition, bool):
+            items += _REVISION + encode_key(key), NUMBER.pack(checked_revision(condition))
+        else:
+            items += _pair(key, cast("bytes | None", condition))
+    conditions = len(items) // 2
+    for key, value in writes.items():
+        items += _pair(key, value)
+    return extended_command(Operation.UPDATE, owner, conditions, 0, pack_list(items))
+
+
+def decode_update(conditions: int, rest: bytes) -> tuple[dict[str, Condition], dict[str, bytes | None]]:
+    """Return the conditions and the writes of an UPDATE. Raises MALFORMED."""
+    items = unpack_list(rest)
+    expected: dict[str, Condition] = {}
+    writes: dict[str, bytes | None] = {}
+    for index, (head, body) in enumerate(zip(items[::2], items[1::2], strict=True)):
+        kind, key = head[:1], head[1:].decode()
+        value = None if kind == _NONE else body
+        if index < conditions:
+            expected[key] = NUMBER.unpack(body)[0] if kind == _REVISION else value
+        else:
+            writes[key] = value
+    return expected, writes
+
+
+def extended_command(operation: Operation, owner: Owner, number: int, counter: int, rest: bytes) -> bytes:
+    """Encode an extended command.
+
+    ``number`` is the owner's request number, or a flag for UPGRADE and WRITE. ``counter`` is an epoch for a lock, or the
+    expected revision for WRITE. ``rest`` is the name of the lock, or the command to wrap.
+    """
+    return ESCAPE + EXTENDED.pack(operation, *owner, number, counter) + rest
+
+
+def effect(command: bytes) -> tuple[dict[str, Condition], dict[str, bytes | None], bool]:
+    """Return a command's conditions and writes, and whether they are ephemeral. Its guards are ignored. Raises MALFORMED."""
+    revision, is_ephemeral = None, False
+    while command.startswith(ESCAPE):
+        operation, node, _, number, counter = EXTENDED.unpack_from(command, len(ESCAPE))
+        command = command[len(ESCAPE) + EXTENDED.size :]
+        if operation == Operation.UPDATE:
+            return *decode_update(number, command), bool(node)
+        if operation == Operation.WRITE:
+            revision, is_ephemeral = counter if number else None, bool(node)
+        elif operation != Operation.GUARDED:
+            return {}, {}, False
+    key_length, expected_length, value_length = COMMAND.unpack_from(command)
+    start = COMMAND.size + key_length
+    key, end = command[COMMAND.size : start].decode(), start + max(expected_length, 0)
+    expected: dict[str, Condition] = {} if revision is None else {key: revision}
+    if expected_length != ANY:
+        expected[key] = None if expected_length == ABSENT else command[start:end]
+    return expected, {key: None if value_length == ABSENT else command[end:]}, is_ephemeral
+
+
+def written_keys(command: bytes, result: bytes) -> dict[str, bool]:
+    """Return the keys that an applied command has set or deleted, each with whether it has become ephemeral.
+
+    ``result`` is what ``apply`` returned.
+    """
+    expected, writes, is_ephemeral = effect(command)
+    if result != SUCCEEDED and (result or expected):
+        return {}
+    return {key: is_ephemeral and value is not None for key, value in writes.items()}
+
+
+def guarding_numbers(command: bytes) -> Iterator[int]:
+    """Yield the numbers of the lock requests that guard a command."""
+    start = 0
+    while command.startswith(_GUARDED, start) and len(command) >= start + len(ESCAPE) + EXTENDED.size:
+        yield EXTENDED.unpack_from(command, start + len(ESCAPE))[3]
+        start += len(ESCAPE) + EXTENDED.size
+
+
+def encode_key(key: str) -> bytes:
+    """Encode a key. Raises TypeError, NameTooLong."""
+    if not isinstance(key, str):
+        raise TypeError(f"expected a key as str, got {type(key).__name__}")
+    name = key.encode()
+    if len(name) > KEY_LIMIT:
+        raise NameTooLong(f"a key of {len(name)} bytes, expected at most {KEY_LIMIT}")
+    return name
+
+
+def checked_revision(revision: int) -> int:
+    """Return the argument if it can be a revision. Raises InvalidParameter."""
+    if not isinstance(revision, int) or not 0 <= revision < 1 << 64:
+        raise InvalidParameter(f"revision: expected that of an Entry, or 0, got {revision!r}")
+    return revision
+
+
+def _pair(key: str, value: bytes | None) -> tuple[bytes, bytes]:
+    return (_NONE if _length(value) == ABSENT else _VALUE) + encode_key(key), value or b""
+
+
+def _length(value: bytes | None) -> int:
+    """Return a value's length for a command's header, or ``ABSENT`` for None. Raises TypeError."""
+    if value is not None and not isinstance(value, bytes):
+        raise TypeError(f"expected a value as bytes, got {type(value).__name__}")
+    return ABSENT if value is None else len(value)
+
+
+def _command(key: str, expected_length: int, expected: bytes, value: bytes | None) -> bytes:
+    name = encode_key(key)
+    return b"".join([COMMAND.pack(len(name), expected_length, _length(value)), name, expected, value or b""])

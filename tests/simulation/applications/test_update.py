@@ -1,0 +1,223 @@
+"""``update`` changes several keys in one step, and ``items`` reads a page."""
+
+import asyncio
+import random
+from contextlib import suppress
+
+import pytest
+
+from corosyncsim import simulate
+from libcpg import BadOperation, InvalidParameter, NameTooLong, NotSupported, QueueFull, TimedOut, TooBig
+from libcpg import replication as current
+from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, CommandFailed, Entry, LockLost, watch
+from libcpg.replication.state import dictionary as state
+from libcpg.replication.state import sorted_items
+from tests.simulation.replication.previous import previous
+
+ACCOUNTS = {f"account/{number}": b"100" for number in range(4)}
+simulation = pytest.mark.simulation
+
+
+async def alone(make, use):
+    async def main():
+        async with AsyncReplicatedDictionary("group", [1], create=True, state_directory=None) as shared:
+            await shared.update({"a": b"1", "b": b""}, lock=False)
+            await use(shared)
+
+    await make(1).spawn(1, main).wait()
+
+
+@simulation
+async def test_writes_are_applied_only_if_every_condition_holds(simulated_cluster):
+    async def use(shared):
+        revision, writes = (await shared.entry("a")).revision, {"a": None, "c": b"", "absent": None}
+        for expected in ({"a": b"2"}, {"a": None}, {"b": None}, {"c": b""}, {"a": revision + 1}, {"a": 0}, {"c": revision}):
+            assert await shared.update(writes, expected={"z": None, **expected}) is False
+        assert await shared.items() == {"a": b"1", "b": b""}
+        assert await shared.update({}, expected={"a": b"1"}) is True
+        assert await shared.update(writes, expected={"a": revision, "b": b"", "c": None, "d": 0}) is True
+        assert await shared.items() == {"b": b"", "c": b""}
+
+    await alone(simulated_cluster, use)
+
+
+@simulation
+async def test_bad_or_excessive_update_changes_nothing(simulated_cluster, monkeypatch):
+    async def use(shared):
+        for error, writes, expected in [
+            (TypeError, {"c": "text"}, {}),
+            (TypeError, {1: b""}, {}),
+            (TypeError, {}, {"a": True}),
+            (TypeError, {}, []),
+            (InvalidParameter, {}, {"a": -1}),
+            (NameTooLong, {"c" * 5000: b""}, {}),
+            (TooBig, {"c": bytes(300_000), "d": bytes(300_000)}, {}),
+            (CommandFailed, {"c": bytes(1000)}, {}),
+            (CommandFailed, {"c": b"", "d": b""}, {}),
+        ]:
+            with pytest.raises(error):
+                await shared.update({"a": b"2", **writes}, expected=expected)
+        assert await shared.items() == {"a": b"1", "b": b""}
+        assert await shared.update({"a": bytes(900)})
+        assert await shared.update({"c": bytes(900), "d": b"", "a": None}), "only the final size and count matter"
+
+    monkeypatch.setattr(state, "DICTIONARY_LIMIT", 1000)
+    monkeypatch.setattr(state, "KEY_COUNT_LIMIT", 3)
+    await alone(simulated_cluster, use)
+
+
+@simulation
+async def test_update_takes_a_lock_and_ephemeral_keys(simulated_cluster):
+    async def use(shared):
+        async with AsyncLock(shared, "job") as token:
+            assert await shared.update({"a": b"own", "b": None}, ephemeral=True)
+        with pytest.raises(LockLost):
+            await shared.update({"a": None}, lock=token)
+        with pytest.raises(BadOperation):
+            await shared.update({"a": None})
+        assert await shared.entry("a") == Entry(b"own", 3, 1)
+
+    await alone(simulated_cluster, use)
+
+
+@simulation
+async def test_watch_gets_all_of_an_update_or_none(simulated_cluster, monkeypatch):
+    async def use(shared):
+        changes = await shared.watch("a")
+        await shared.update({"a": None, "a/1": b"1", "b": b"other"})
+        assert await changes.next_changes() == [("a", None, b"1", 3), ("a/1", b"1", None, 4)]
+        assert await changes.next_changes(0) == []
+        await shared.update({"a/2": b"fits", "a/3": bytes(1000)})
+        with pytest.raises(QueueFull):
+            await changes.next_changes()
+
+    monkeypatch.setattr(watch, "WATCH_LIMIT", 1000)
+    await alone(simulated_cluster, use)
+
+
+@simulation
+async def test_pages_are_the_slices_of_a_prefix(simulated_cluster, monkeypatch):
+    async def use(shared):
+        await shared.update({f"{prefix}{number}": b"" for prefix in ("p", "q/", "q/1\0", "r") for number in range(7)})
+        for prefix in ("", "q/", "q/1", "s"):
+            whole = list(await shared.items(prefix))
+            for after in (None, "", "p", "q/", "q/1", "q/15", "q/6", "z"):
+                for limit in (None, 0, 1, 4, 5, 100):
+                    expected = [key for key in whole if after is None or key > after][:limit]
+                    assert list(await shared.items(prefix, limit=limit, after=after, local=True)) == expected
+        for error, options in ((InvalidParameter, {"limit": -1}), (TypeError, {"after": b"q"})):
+            with pytest.raises(error):
+                await shared.items(**options)
+
+    monkeypatch.setattr(sorted_items, "PAGE_KEYS", 4)
+    await alone(simulated_cluster, use)
+
+
+@pytest.mark.extensive
+@simulation
+@pytest.mark.parametrize("absence", ["closed", "killed", "cut off"])
+@pytest.mark.parametrize("old", [1, 3])
+async def test_previous_release_blocks_updates_and_catches_up_after_one(simulated_cluster, old, absence):
+    async def run(node):
+        library = previous() if node in olds else current
+        async with library.AsyncReplicatedDictionary("group", [1, 2, 3], create=True, state_directory="/state") as shared[node]:
+            await shared[node].wait_ready(None)
+            ready.add(node)
+            await asyncio.Event().wait()
+
+    def call(node, method, *arguments):
+        return cluster.spawn(node, getattr(shared[node], method), *arguments).wait()
+
+    async def check_refused():
+        with pytest.raises(NotSupported, match=f"node {old}"):
+            await shared[2].update({"refused": b""})
+
+    cluster, shared, ready, olds = simulated_cluster(3), {}, set(), {old}
+    processes = {node: cluster.spawn(node, run, node) for node in cluster.nodes}
+    await cluster.wait_until(lambda: len(ready) == 3)
+    await cluster.spawn(2, check_refused).wait()
+    if absence == "cut off":
+        cluster.partition({old}, set(cluster.nodes) - {old})
+    else:
+        (processes[old].terminate if absence == "closed" else processes[old].kill)()
+    await asyncio.sleep(15)
+    assert await call(2, "update", {"a": b"1", "b": b"1"})
+    cluster.heal() if absence == "cut off" else processes[old].restart()
+    await asyncio.sleep(15)
+    await call(old, "set", "c", b"1")
+    assert await call(old, "items") == {"a": b"1", "b": b"1", "c": b"1"}
+    await cluster.spawn(2, check_refused).wait()
+    olds.clear()
+    processes[old].restart()
+    await asyncio.sleep(5)
+    assert await call(old, "update", {"a": None, "b": None})
+    assert [await call(node, "items") for node in cluster.nodes] == [{"c": b"1"}] * 3
+
+
+async def transfers(make):
+    """Each node moves money between accounts, reads them all, and keeps a cache. The sum must never change."""
+
+    def check(accounts, where):
+        assert sum(map(int, accounts.values())) == 400, f"the sum has changed in {where}"
+
+    async def follow(changes):
+        cache = dict(changes.initial)
+        while True:
+            check(cache, "a cache")
+            cache.update((change.key, change.value) for change in await changes.next_changes())
+
+    async def transfer(shared):
+        check(accounts := await shared.items("account/", local=random.random() < 0.5), "a read")
+        source, target = random.sample(sorted(accounts), 2)
+        amount = random.randint(1, 20)
+        writes = {source: b"%d" % (int(accounts[source]) - amount), target: b"%d" % (int(accounts[target]) + amount)}
+        applied.append(await shared.update(writes, expected={key: accounts[key] for key in writes}))
+
+    async def main():
+        async with AsyncReplicatedDictionary("bank", [1, 2, 3], create=True, state_directory="/state") as shared:
+            await shared.update(ACCOUNTS, None, expected=dict.fromkeys(ACCOUNTS))
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(follow(await shared.watch("account/", timeout=None)))
+                while True:
+                    with suppress(TimedOut):
+                        await transfer(shared)
+                    await asyncio.sleep(random.choice((0, 1)))
+
+    cluster, applied = make(3), []
+    for node in cluster.nodes:
+        cluster.spawn(node, main)
+    await cluster.random_faults(20)
+    before = sum(applied)
+    await cluster.wait_until(lambda: sum(applied) > before + 3, 120)
+
+
+@pytest.mark.extensive
+@simulation(seeds=3)
+async def test_transfers_keep_their_sum(simulated_cluster):
+    await transfers(simulated_cluster)
+
+
+def publishes_each_change(self, changes, call=watch.Subscription.__call__):
+    call(self, changes[:1])
+    asyncio.get_running_loop().call_later(0.01, call, self, changes[1:])
+
+
+def applies_half(self, expected, writes, owner, update=state.DictionaryState._update):
+    return update(self, expected, dict(list(writes.items())[len(writes) == 2 :]), owner)
+
+
+@pytest.mark.extensive
+@pytest.mark.pure
+@pytest.mark.parametrize(
+    ("defect", "finding"),
+    [
+        ((watch.Subscription, "__call__", publishes_each_change), "a cache"),
+        ((state.DictionaryState, "_update", applies_half), ""),
+    ],
+    ids=["half in a watch", "half applied"],
+)
+def test_transfers_find_planted_defects(monkeypatch, defect, finding):
+    monkeypatch.setattr(*defect)
+    with pytest.raises((AssertionError, ExceptionGroup)) as raised:
+        simulate(transfers, seed=1)
+    assert f"the sum has changed in {finding}" in repr(raised.value)
