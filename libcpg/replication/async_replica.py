@@ -8,6 +8,7 @@ import logging
 import math
 import os
 import sys
+import threading
 from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager, nullcontext, suppress
 from contextvars import Context, copy_context
@@ -19,7 +20,8 @@ from typing import Any, Final, Generic, Self, TypeVar
 from coroipc.errors import BadHandle, CorosyncError, InheritedConnection, InvalidParameter, LibraryError, NotSupported
 from coroipc.handshake import Daemon
 from coroipc.system import current_system
-from libcpg.async_api import AsyncCpg
+from libcpg.messages import ConfigurationChange
+from libcpg.replication.connection import CallbackCpg
 from libcpg.replication.core import FAILURE_TIMEOUT, Core
 from libcpg.replication.daemon_monitor import DaemonMonitor
 from libcpg.replication.disk.backup import write_backup
@@ -30,44 +32,16 @@ from libcpg.replication.protocol.log import StateMachine, logger
 from libcpg.replication.protocol.peers import check_settings
 from libcpg.replication.protocol.submissions import Outcome, Submission
 from libcpg.replication.status import State, Status
-from libcpg.session import MCAST_FLOW_LIMIT, Event, Group, group_name
+from libcpg.session import Group, group_name
 
 M = TypeVar("M", bound=StateMachine)
 R = TypeVar("R")
 
 TIMEOUT: Final = 10.0
 """Default seconds to wait for a confirmation."""
-CONNECT_TIMEOUT: Final = 10.0
 RECONNECT_PAUSE: Final = 0.2
 _CONGESTION_PAUSE: Final = 0.002
 _LEVELS: Final = {State.LOST: logging.ERROR, State.DIVERGED: logging.ERROR, State.NO_MAJORITY: logging.WARNING}
-
-
-class _CallbackCpg(AsyncCpg):
-    """A connection that can be served from event loop callbacks."""
-
-    monitor: DaemonMonitor | None = None
-
-    async def aclose(self) -> None:
-        try:
-            await super().aclose()  # First, because the other replicas are waiting for it.
-        finally:
-            if self.monitor is not None:
-                await self.monitor.aclose()
-
-    def pending_events(self) -> list[Event]:
-        return [event for event in map(self._event, self._caller.pending_events()) if event is not None]
-
-    def is_alive(self) -> bool:
-        """Poll the socket, and return whether it is still connected. Any thread may call this."""
-        try:
-            self._caller._open_channel().check_alive()
-        except CorosyncError:
-            return False
-        return True
-
-    def send(self, messages: Collection[bytes]) -> int:
-        return self._caller.send_many(self._session.mcast_many(messages), MCAST_FLOW_LIMIT)
 
 
 class AsyncReplica(Generic[M]):
@@ -121,7 +95,7 @@ class AsyncReplica(Generic[M]):
         self._disk: Disk | None = None
         self._node = 0
         self._claim: AbstractContextManager[object] | None = None
-        self._connection: _CallbackCpg | None = None
+        self._connection: CallbackCpg | None = None
         self._task: asyncio.Task[None] | None = None
         """The task that is replacing or closing the connection, if any."""
         self._timer: asyncio.TimerHandle | None = None
@@ -129,7 +103,7 @@ class AsyncReplica(Generic[M]):
         self._turn_due = False
         self._context = Context()
         self._failure: BaseException | None = None
-        self._pid = os.getpid()
+        self._pid, self._thread = os.getpid(), 0
 
     @property
     def status(self) -> Status:
@@ -143,8 +117,24 @@ class AsyncReplica(Generic[M]):
         return os.getpid() != self._pid
 
     def _is_connected(self) -> bool:
+        """Return whether the connection is open. In the loop's own thread, also bring the lease up to date with the ring.
+
+        The caller may be blocking the loop, while the others have excluded this node and do not wait for its lease.
+        """
         connection = self._connection
-        return connection is not None and connection.is_alive()
+        if connection is None or self._core is None or not connection.is_alive():
+            return False
+        if threading.get_ident() == self._thread:
+            try:
+                events = connection.read_ahead()
+            except CorosyncError:
+                return False
+            for event in events:
+                if isinstance(event, ConfigurationChange):
+                    self._core._leases.void_excluded(event)
+            if events:
+                self._wake()
+        return True
 
     def _isolated(self, function: Callable[..., R], *arguments: object) -> R:
         """Call a function that runs the state machine or callbacks, which must not see the context variables of any caller."""
@@ -155,7 +145,7 @@ class AsyncReplica(Generic[M]):
         if self._claim is not None:
             raise BadHandle("the replica is already connected or closed")
         self._loop, self._schedule = asyncio.get_running_loop(), current_host.get().scheduler()
-        self._pid, self._context = os.getpid(), _replica_context()
+        self._pid, self._thread, self._context = os.getpid(), threading.get_ident(), _replica_context()
         self._claim = current_host.get().claim(self._group, self._daemon)
         try:
             await self._join()
@@ -244,7 +234,7 @@ class AsyncReplica(Generic[M]):
         return future
 
     async def _join(self) -> None:
-        connection = _CallbackCpg(timeout=CONNECT_TIMEOUT, **self._daemon)
+        connection = CallbackCpg(**self._daemon)
         try:
             await connection.connect()
             node = await connection.local_nodeid()
@@ -283,7 +273,7 @@ class AsyncReplica(Generic[M]):
         finally:
             await disk.aclose()
 
-    async def _reconnect(self, broken: _CallbackCpg) -> None:
+    async def _reconnect(self, broken: CallbackCpg) -> None:
         reported = ""
         while True:
             try:
@@ -294,7 +284,7 @@ class AsyncReplica(Generic[M]):
                 if reported != (reported := str(error)):
                     logger.warning("cannot reconnect yet: %s", error, exc_info=not isinstance(error, (CorosyncError, OSError)))
 
-    def _detach(self) -> _CallbackCpg | None:
+    def _detach(self) -> CallbackCpg | None:
         connection, self._connection = self._connection, None
         if connection is not None:
             self._loop.remove_reader(connection.fileno())
@@ -386,7 +376,7 @@ class AsyncReplica(Generic[M]):
         self._task.add_done_callback(_log_failure)
         self._publish(self._core.status)
 
-    async def _release(self, reconnecting: asyncio.Task[None] | None, connection: _CallbackCpg | None) -> None:
+    async def _release(self, reconnecting: asyncio.Task[None] | None, connection: CallbackCpg | None) -> None:
         try:
             if reconnecting is not None:
                 await asyncio.wait([reconnecting])

@@ -66,6 +66,21 @@ def test_blocked_event_loop_knows_that_its_daemon_is_gone(local_cluster, ending)
     asyncio.run(holder())
 
 
+def test_blocked_event_loop_knows_that_its_node_has_left_the_ring(local_cluster):
+    """After a quarantine, the others release the lock without waiting for its lease."""
+
+    async def holder():
+        async with AsyncReplicatedDictionary("a", [1, 2], create=True, state_directory=None, instance=lab[1].instance) as jobs:
+            async with (lock := AsyncLock(jobs, "job", grace=600)):
+                with lab.cut(1):
+                    wait_until(lambda: not lock.held, "the loss")  # This blocks the loop.
+            assert await jobs.items(timeout=DEADLINE) == {}
+
+    lab = local_cluster(2, totem={"token": 1000})
+    with lab[2].connect(ReplicatedDictionary, "a", [1, 2], state_directory=None):
+        asyncio.run(holder())
+
+
 def test_holder_knows_that_its_daemon_is_gone_while_the_replica_is_blocked(local_cluster):
     node, lost = local_cluster(1)[1], threading.Event()
     with node.connect(ReplicatedDictionary, "a", [1], create=True, state_directory=None) as jobs:

@@ -17,7 +17,7 @@ With every heartbeat, each replica sends a request, and echoes those of the othe
 A connection has closed if the process has left the group, or if its node has left a ring that did not stall, which means that its
 daemon has exited or been told of its quarantine. The others then drop their promises. In turn, a replica drops all echoes when it
 loses its connection, and those of any node that leaves its ring, since it cannot tell whether that node has seen a stall.
-A holder whose loop is blocked finds a closed connection by polling its socket (``lock_guards``), but misses a quarantine.
+A holder whose loop is blocked learns both from its connection whenever it tests its lock (``lock_guards``).
 
 The argument assumes that every monotonic clock keeps running, at about the same rate. CLOCK_MONOTONIC stops while a host is
 suspended, and in some pauses of a guest. Such a holder resumes with a lock that seems valid, and only its token protects others.
@@ -38,6 +38,7 @@ from libcpg.replication.state.lock_table import LEASE_LIMIT_SECONDS
 
 FORMATION_SECONDS: Final = 1.5
 """The allowance for forming and synchronising a ring after its timeouts have expired."""
+_EXITS: Final = (Reason.LEAVE, Reason.PROCESS_DOWN)
 
 
 class Leases:
@@ -126,15 +127,19 @@ class Leases:
             self._heard_at = now  # The silence before joining was not the ring's.
         # The recovery of a ring can deliver a lost node's last messages after the stall.
         stalled = now - self._gap_ended_at < self._gap
+        self.void_excluded(change)
         for node, pid, reason in change.left:
-            has_exited = reason in (Reason.LEAVE, Reason.PROCESS_DOWN)
-            if not has_exited:
-                self.own.void(node)
             if self._peers.is_replica(node, pid):
                 was_heard = now - self._peers.reported_at[node] < self._gap
-                if has_exited or (was_heard and not stalled):
+                if reason in _EXITS or (was_heard and not stalled):
                     self._promises.release(node)
         self.is_due = True
+
+    def void_excluded(self, change: ConfigurationChange) -> None:
+        """Stop relying on the nodes that have left this node's ring. This may be called early, and again."""
+        for node, _, reason in change.left:
+            if reason not in _EXITS:
+                self.own.void(node)
 
     def disconnected(self) -> None:
         for node in self._others:
