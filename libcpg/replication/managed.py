@@ -6,10 +6,9 @@ import math
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from libcpg.replication.errors import CommandFailed
 from libcpg.replication.leases.exchange import Leases
 from libcpg.replication.protocol.peers import Peers
-from libcpg.replication.protocol.submissions import Internal, Outcome, Submissions
+from libcpg.replication.protocol.submissions import Internal, Outcome, Submissions, Verdict
 from libcpg.replication.state.lock_table import Owner
 from libcpg.replication.status import State, Status
 
@@ -74,12 +73,12 @@ class Managed:
 
     @property
     def is_nearly_full(self) -> bool:
-        """Whether this replica's commands must pass ``refusal`` before they are sent."""
+        """Whether this replica's commands must pass ``judge`` before they are sent."""
         return False
 
-    def refusal(self, command: bytes) -> CommandFailed | None:
-        """Return the error for a command that a full state has no room for."""
-        return None
+    def judge(self, command: bytes) -> Verdict:
+        """Refuse a command that the state has no room for."""
+        return None, False
 
     def longest_lease(self, node: int) -> float:
         """Return the longest recorded lease of the locks that a node holds or awaits, or 0."""

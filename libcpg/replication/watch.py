@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
@@ -19,6 +20,8 @@ from libcpg.replication.state.dictionary import Change, DictionaryState
 WATCH_LIMIT: Final = 64 << 20
 """The size limit for a watch's unread changes in bytes. Each change counts 200 bytes plus its key and values."""
 _CHANGE_OVERHEAD: Final = 200
+_TIME_SLICE: Final = 0.005
+"""The seconds for which an asyncio watch returns waiting changes without letting other tasks run."""
 
 
 class Subscription:
@@ -124,7 +127,7 @@ class AsyncWatch(Subscription):
 
     def __init__(self, state: DictionaryState, prefix: str) -> None:
         """Do not construct this directly; use ``AsyncReplicatedDictionary.watch``."""
-        self._signal = asyncio.Event()
+        self._signal, self._yield_at = asyncio.Event(), 0.0
         super().__init__(state, prefix, self._signal.set)
 
     async def next_change(self, timeout: float | None = None) -> Change | None:
@@ -136,12 +139,17 @@ class AsyncWatch(Subscription):
         return await self._wait(timeout, only_one=False)
 
     async def _wait(self, timeout: float | None, *, only_one: bool) -> list[Change]:
-        await asyncio.sleep(0)  # A backlog must not starve the replica, which runs in the same loop.
+        if time.monotonic() >= self._yield_at:  # A backlog must not starve the replica, which runs in the same loop.
+            await asyncio.sleep(0)
+            self._yield_at = time.monotonic() + _TIME_SLICE
+        if changes := self._poll(only_one=only_one):
+            return changes
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout):
                 while not (changes := self._poll(only_one=only_one)):
                     self._signal.clear()
                     await self._signal.wait()
+                self._yield_at = time.monotonic() + _TIME_SLICE
                 return changes
         return []
 

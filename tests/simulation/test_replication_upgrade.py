@@ -63,7 +63,7 @@ def test_previous_release_neither_acknowledges_nor_applies_an_update_that_reache
     world = World(3, machine=ManagedState, old=[3])
     assert world.run(5, world.ready)
     assert read(world, 3) == b""
-    world[1].core._refusal, last = lambda command: None, world[3].core._log.last
+    world[1].core._judge, last = lambda command: (None, False), world[3].core._log.last
     world.blocked = lambda sender, receiver, data: receiver == 2
     outcomes = begin(world, 1, wire.Version3Command(update_command({"a": b"1", "b": b"2"}, {}, (0, 0))))
     world.run(0.3)

@@ -23,10 +23,13 @@ COMMAND_LIMIT: Final = 512 << 10
 QUEUED_COMMANDS_LIMIT: Final = 65536
 QUEUED_BYTES_LIMIT: Final = 64 << 20
 _EXPIRY_RESOLUTION: Final = 0.01
-"""The minimum interval between scans for timeouts, in seconds."""
+"""The minimum interval between scans for timeouts, in seconds. A scan visits the whole queue, so a long one gets fewer."""
+_QUEUED_PER_INTERVAL: Final = 2000
 
 Outcome = bytes | CorosyncError
 """A command's result, or the error that it failed with."""
+Verdict = tuple[CorosyncError | None, bool]
+"""The error with which a command is refused, if any, and whether the command can make room for others."""
 
 
 class Submission:
@@ -108,19 +111,22 @@ class Submissions:
         self._queued_bytes += len(submission.command)
         self.expiry = min(self.expiry, submission.deadline)
 
-    def start_batch(self, size_limit: int, refusal: Callable[[bytes], CorosyncError | None] | None = None) -> bool:
+    def start_batch(self, size_limit: int, judge: Callable[[bytes], Verdict] | None = None) -> bool:
         """Move queued commands into a new batch, and return whether there were any.
 
-        ``refusal`` judges a command by the local state. Its error counts only once that state reflects the commands ahead, and
-        all that were confirmed elsewhere before the command was queued. Until then the command keeps its place, and ends the
-        batch. If that leaves the batch empty, it gets a read barrier.
+        ``judge`` goes by the local state. Its error counts only once that state reflects all commands that were confirmed
+        elsewhere before this one was queued, and those ahead that can make room. Until then the command keeps its place, and ends
+        the batch. If that leaves the batch empty, it gets a read barrier.
         """
         queue, size, self._internal = self._queue, 0, None
+        error, may_gain_room = None, False
         while queue and (not self.batch or size + len(queue[0].command) <= size_limit):
-            error = refusal and refusal(queue[0].command)
-            if error and (self.batch or queue[0].queued_after == self.number):
-                self.batch = self.batch or [Submission(b"", None, math.inf)]
-                break
+            if judge is not None:
+                error, makes_room = judge(queue[0].command)
+                if error and (may_gain_room or queue[0].queued_after == self.number):
+                    self.batch = self.batch or [Submission(b"", None, math.inf)]
+                    break
+                may_gain_room |= makes_room and not error
             submission = queue.popleft()
             self._queued_bytes -= len(submission.command)
             if error:
@@ -163,16 +169,18 @@ class Submissions:
                 self.finished.append((Submission(b"", submission.done, now), error(reason)))
                 submission.cancel()
         self.finished.extend((submission, NotApplied(reason)) for submission in self._queue if submission.deadline <= now)
-        self._queue = deque(each for each in self._queue if each.deadline > now)
-        self.drop_cancelled()
+        self._keep([each for each in self._queue if each.deadline > now and each.done is not None])
         earliest = min((each.deadline for each in (*self.batch, *self._queue) if each.done is not None), default=math.inf)
-        self.expiry = max(earliest, now + _EXPIRY_RESOLUTION)
+        self.expiry = max(earliest, now + _EXPIRY_RESOLUTION * (1 + len(self._queue) // _QUEUED_PER_INTERVAL))
 
     def drop_cancelled(self) -> None:
         """Free the places of cancelled submissions. Without a majority, nothing else would if they have no deadline."""
-        self._queue = deque(each for each in self._queue if each.done is not None)
-        self._internal = None
-        self._queued_bytes = sum(len(submission.command) for submission in self._queue)
+        self._keep([each for each in self._queue if each.done is not None])
+
+    def _keep(self, queue: list[Submission]) -> None:
+        if len(queue) < len(self._queue):
+            self._queue, self._internal = deque(queue), None
+            self._queued_bytes = sum([len(submission.command) for submission in queue])
 
     def report(self) -> None:
         """Run the callbacks of all finished submissions."""

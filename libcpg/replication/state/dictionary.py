@@ -8,7 +8,7 @@ An *owner* is one incarnation of a replica. Its locks and ephemeral keys are rem
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Callable, Mapping
 from itertools import compress
 from typing import Any, Final, NamedTuple
@@ -16,7 +16,7 @@ from weakref import ref
 
 from coroipc.errors import NotSupported
 from libcpg.replication.errors import CommandFailed
-from libcpg.replication.protocol.submissions import COMMAND_LIMIT
+from libcpg.replication.protocol.submissions import COMMAND_LIMIT, Verdict
 from libcpg.replication.protocol.wire import MALFORMED, NUMBER
 from libcpg.replication.state.commands import (
     ABSENT,
@@ -79,7 +79,7 @@ class Change(NamedTuple):
 class DictionaryState:
     """A map from text keys to byte values. Every Change is passed to the ``observers``, and to its key's ``watches``.
 
-    A watch gets all its changes from one command or snapshot in a single call, so its reader never finds only some of them.
+    A watch gets all its changes from one write, update or snapshot in a single call, so its reader never finds only some of them.
     """
 
     def __init__(self) -> None:
@@ -118,18 +118,17 @@ class DictionaryState:
         """Whether one command could take the dictionary beyond KEY_COUNT_LIMIT."""
         return len(self.data) + _KEYS_PER_COMMAND > KEY_COUNT_LIMIT
 
-    def refusal(self, command: bytes) -> CommandFailed | None:
-        """Return the error for a command that would now add keys beyond the limit."""
+    def judge(self, command: bytes) -> Verdict:
+        """Refuse a command that would now add keys beyond the limit. One that deletes any can make room."""
         try:
             expected, writes, _ = effect(command)
         except MALFORMED:  # A read barrier, or a command that ``apply`` will reject.
-            return None
+            return None, False
         added = sum((value is not None) - (key in self.data) for key, value in writes.items())
         if added <= 0 or len(self.data) + added <= KEY_COUNT_LIMIT or not self._meets(expected):
-            return None
-        return CommandFailed(
-            f"the dictionary would exceed its limit of {KEY_COUNT_LIMIT:,} keys", "delete some before adding others"
-        )
+            return None, None in writes.values()
+        problem = f"the dictionary would exceed its limit of {KEY_COUNT_LIMIT:,} keys"
+        return CommandFailed(problem, "delete some before adding others"), False
 
     def apply(self, command: bytes) -> bytes:
         """Apply a command, and return its result.
@@ -174,14 +173,33 @@ class DictionaryState:
         return 0 if self.exact_tokens else epoch
 
     def _expire(self, owner: Owner) -> None:
-        """Release all of an owner's lock requests, and delete its ephemeral keys."""
+        """Release all of an owner's lock requests, and delete its ephemeral keys.
+
+        The replica does nothing else meanwhile, and may have millions, so they are deleted a page at a time.
+        """
         for number in list(self.locks.requests.get(owner, ())):
             self.locks.release(owner, number)
-        for key in sorted(self.ephemeral.get(owner, ())):
-            place, previous, _ = self.data.find(key)
-            self._size -= _size_of(len(key.encode()), previous)
-            self._change(key, place, previous, None, None)
-        self._publish()
+        if self.ephemeral.pop(owner, None) is None:
+            return
+        latest: deque[tuple[list[str], int]] = deque()
+        remembered = 0
+        for keys, values in self.data.delete_owned(owner):
+            first, self.revision = self.revision + 1, self.revision + len(keys)
+            self._size -= 8 * len(keys) + len("".join(keys).encode()) + sum(map(len, values))
+            latest.append((keys, first))
+            remembered += len(keys)
+            while remembered - len(latest[0][0]) > DELETIONS_LIMIT // _DELETION_OVERHEAD:
+                remembered -= len(latest.popleft()[0])
+            if self.observers or self.watches:
+                self._unpublished = [
+                    Change(key, None, values[index], first + index)
+                    for index, key in enumerate(keys)
+                    if self.observers or self.watches.of_key(key)
+                ]
+                self._publish()
+        for keys, first in latest:
+            for revision, key in enumerate(keys, first):
+                self._note_deletion(key, revision)
 
     def _raise_tokens(self, microseconds: int) -> None:
         """Raise the locks' token counter to at least ``microseconds`` times ``_TOKENS_PER_MICROSECOND``.

@@ -12,8 +12,8 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import chain, islice
-from operator import lt
+from itertools import chain, compress, islice, repeat
+from operator import eq, lt, not_
 from typing import Final
 
 from coroipc.errors import InvalidParameter
@@ -39,6 +39,10 @@ class Page:
 
     def part(self, start: int, end: int) -> Page:
         return Page(self.keys[start:end], self.values[start:end], self.revisions[start:end], self.owners[start:end])
+
+    def select(self, mask: list[bool]) -> Page:
+        keys, values = list(compress(self.keys, mask)), list(compress(self.values, mask))
+        return Page(keys, values, array("Q", compress(self.revisions, mask)), list(compress(self.owners, mask)))
 
 
 class SortedItems(Mapping[str, bytes]):
@@ -99,6 +103,22 @@ class SortedItems(Mapping[str, bytes]):
         self._count -= 1
         if not page.keys and self._bounds:
             del self.pages[number], self._bounds[max(number - 1, 0)]
+
+    def delete_owned(self, owner: Owner) -> Iterator[tuple[list[str], list[bytes]]]:
+        """Delete an owner's items, and yield their keys and values in order, a page at a time."""
+        number = 0
+        while number < len(self.pages):
+            page = self.pages[number]
+            number += 1
+            if not any(page.owners) or owner not in page.owners:
+                continue
+            owned = list(map(eq, page.owners, repeat(owner)))
+            rest = self.pages[number - 1] = page.select(list(map(not_, owned)))
+            self._count -= len(page.keys) - len(rest.keys)
+            if not rest.keys and self._bounds:
+                number -= 1
+                del self.pages[number], self._bounds[max(number - 1, 0)]
+            yield list(compress(page.keys, owned)), list(compress(page.values, owned))
 
     def set_revisions(self, revision: int) -> None:
         """Give all keys the same revision."""
