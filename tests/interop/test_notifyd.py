@@ -45,6 +45,10 @@ class Notifier:
                 found.append(_CONNECTION.sub("POINTER.PID.", line.removeprefix("[notice] ")).strip())
         return sorted(found)
 
+    def wait_for(self, text: str) -> None:
+        while text not in self._line():
+            pass
+
     def end(self) -> int:
         """Until it has ended by itself: its exit status."""
         self._process.communicate(timeout=DEADLINE)
@@ -71,3 +75,12 @@ def test_nodes_quorum_programs_and_the_daemon_s_end_are_notified(ring: Lab) -> N
     assert notifier.notices(2) == ["10.82.LAB.2[2] ip:10.82.LAB.2 joined", f"{host} is now quorate"]
     assert node.stop() == 0
     assert notifier.end() == 1, "a notifier without a daemon ends with an error"
+
+
+@pytest.mark.extensive
+def test_a_failed_link_is_notified_and_so_is_its_repair() -> None:
+    with running_lab(2, totem={"transport": "knet", "crypto_cipher": "none", "crypto_hash": "none"}) as ring:
+        notifier = Notifier(ring[1])
+        with ring.cut(2):
+            notifier.wait_for("link 0 to node 2 is now disconnected")
+        notifier.wait_for("link 0 to node 2 is now operational")

@@ -11,7 +11,7 @@ from typing import Self
 from corosyncd.config import knet_settings
 from corosyncd.config.problems import Outcome
 from corosyncd.config.settings import KnetSettings
-from corosyncd.daemon.runtime.knet_keys import handshake_keys, knet_keys, node_keys, settings_keys, state_keys
+from corosyncd.daemon.runtime.knet_keys import connected_keys, handshake_keys, knet_keys, node_keys, settings_keys, state_keys
 from corosyncd.executive.key_change import CryptoKeyChange
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, text_of
@@ -60,7 +60,7 @@ class KnetControl:
     def link_statistics(self, node_id: int | None = None, states_only: bool = False) -> dict[str, Value]:
         knet, now = self.transport.knet, time.monotonic()
         if node_id is None:
-            return knet_keys(knet, now) | handshake_keys(knet, now)
+            return connected_keys(knet) if states_only else knet_keys(knet, now) | handshake_keys(knet, now)
         return (state_keys if states_only else node_keys)(knet, node_id, now)
 
     @staticmethod

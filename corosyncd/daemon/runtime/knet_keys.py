@@ -62,6 +62,13 @@ def state_keys(knet: Knet, node_id: int, now: float) -> dict[str, Value]:
     return keys
 
 
+def connected_keys(knet: Knet) -> dict[str, Value]:
+    """Return the key ``connected`` of every link in ``knet_keys``."""
+    states = {(link.host, link.number): link.connected for host in knet.hosts.values() for link in host.links.values()}
+    states[knet.config.node_id, 0] = True
+    return {f"{links_to(node)}link{number}.connected": uint8(connected) for (node, number), connected in states.items()}
+
+
 def handshake_keys(knet: Knet, now: float) -> dict[str, Value]:
     """Return corosyncd's own keys ``stats.daemon.handshake.*``."""
     return {

@@ -50,7 +50,7 @@ class TransportControl(Protocol):
         """Return the ``runtime.config.totem.`` keys of the running ring and transport."""
 
     def link_statistics(self, node_id: int | None = None, states_only: bool = False) -> dict[str, Value]:
-        """Return the per-link keys of the statistics map, or for one node only knet's counters or the links' states."""
+        """Return the per-link keys of the statistics map, or only the links' states, or knet's counters for one node."""
 
     def encryption(self, outcome: Outcome) -> Encryption | None:
         """Return the cipher, hash and key of ``outcome``; None if the transport cannot encrypt."""

@@ -19,7 +19,8 @@ from coroipc.map_values import ValueType
 from corosyncd.engines.cmap import wire
 from corosyncd.engines.cmap.connection import CmapConnection, KeyIteration, Snapshot
 from corosyncd.engines.cmap.notifier import CONTINUE, Notifier
-from corosyncd.engines.cmap.tracking import Tracking, statistics_changes
+from corosyncd.engines.cmap.statistics_poll import StatisticsPoll
+from corosyncd.engines.cmap.tracking import Tracking
 from corosyncd.engines.cmap.version import VersionCheck
 from corosyncd.engines.cmap.wire import CONFIG_VERSION, Function, MulticastReason
 from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange, KeyOperation, MulticastClass
@@ -37,8 +38,6 @@ SNAPSHOTS_OF_ONE_USER = 16
 """The limit on a user's iterations over the statistics, each of which may hold a full copy."""
 REQUESTS_WAITING = 32
 """The limit on a client's pipelined requests, beyond which it is disconnected. libcmap never pipelines."""
-REFRESH_SECONDS = 1.5
-"""The interval at which tracked statistics are checked for changes."""
 LISTED_SECONDS = 1.0
 """Seconds for which a get request may use the cached statistics that an iteration has just returned."""
 REUSE_SECONDS_PER_KEY = 50e-6
@@ -48,9 +47,6 @@ The time grows with the snapshot's cost, so that reading every key takes a const
 """
 GET_BUFFER_MAX = 1048576 - 40
 """The largest get buffer for which the padded reply still fits a client's ring buffer."""
-
-_REFRESH = "refresh statistics"
-"""The token for the trackers' statistics requests, and for the timer that triggers them."""
 
 _ASK = "statistics for clients"
 """The token for statistics requests made on behalf of clients."""
@@ -93,8 +89,7 @@ class CmapEngine(Engine):
         self._notifier = Notifier(host)
         self._tracking = {Map.ICMAP: Tracking(host, self._notifier), Map.STATS: Tracking(host, self._notifier)}
         self._iterations = {Map.ICMAP: Quota(ITERATIONS_OF_ONE_USER), Map.STATS: Quota(SNAPSHOTS_OF_ONE_USER)}
-        # The snapshot that statistics trackers were last notified of; None before the first.
-        self._statistics: Mapping[str, Value] | None = None
+        self._poll = StatisticsPoll(host, self._tracking[Map.STATS])
         self._handles = count(1)
         # The requests that wait for the snapshot in progress, and those that wait for the next one.
         self._asked: list[tuple[CmapConnection, WithStatistics]] = []
@@ -280,9 +275,8 @@ class CmapEngine(Engine):
         status = self._tracking[connection.map].add(connection, handle, request.key, flags, request.instance)
         if status != Status.OK:
             return encode(messages.TrackAddResponse(), status)
-        if connection.map is Map.STATS and len(self._tracking[Map.STATS]) == 1:
-            self._statistics = None
-            self.host.request_statistics(_REFRESH)
+        if connection.map is Map.STATS:
+            self._poll.tracker_added(handle, request.key, flags)
         return encode(messages.TrackAddResponse(handle))
 
     def _track_delete(self, connection: CmapConnection, request: messages.TrackDeleteRequest) -> bytes:
@@ -314,8 +308,8 @@ class CmapEngine(Engine):
 
     def statistics(self, token: Hashable, values: Mapping[str, Value]) -> None:
         """Handle a statistics snapshot that was requested for clients or for trackers."""
-        if token == _REFRESH:
-            self._compare_statistics(values)
+        if token != _ASK:
+            self._poll.statistics(token, values)
             return
         snapshot = Snapshot(values)
         if not self._outdated_since_asked:
@@ -333,22 +327,12 @@ class CmapEngine(Engine):
                 sides = (value, NO_VALUE) if added else (NO_VALUE, value)
                 self._tracking[Map.STATS].changed(KeyChange(Track.ADD if added else Track.DELETE, name, *sides))
 
-    def _compare_statistics(self, values: Mapping[str, Value]) -> None:
-        if not self._tracking[Map.STATS]:
-            self._statistics = None
-            return
-        if self._statistics is not None:
-            for change in statistics_changes(self._statistics, values):
-                self._tracking[Map.STATS].changed(change)
-        self._statistics = values
-        self.host.after(REFRESH_SECONDS, _REFRESH)
-
     def timer(self, token: Hashable) -> None:
         """Send the next batch of notifications, or refresh the tracked statistics."""
         if token == CONTINUE:
             self._notifier.resume()
         else:
-            self.host.request_statistics(_REFRESH)
+            self._poll.timer()
 
     # Ring messages and synchronisation.
 

@@ -39,6 +39,9 @@ class Tracking:
     def __len__(self) -> int:
         return len(self._owners)
 
+    def __contains__(self, handle: int) -> bool:
+        return handle in self._owners
+
     def add(self, connection: CmapConnection, handle: int, name: str, flags: int, instance: int) -> int:
         """Add a client's tracker and return a status. Handles must increase from call to call.
 

@@ -543,17 +543,42 @@ def test_statistics_cannot_be_changed(observer: Program, body: bytes, status: St
 
 def test_a_prefix_of_statistics_is_tracked_for_keys_that_come_and_go(observer: Program) -> None:
     both = Track.ADD | Track.DELETE | Track.PREFIX
-    assert observer.track("stats.ipcs.", Track.ADD | Track.PREFIX) == -Status.NOT_SUPPORTED
-    assert observer.track("stats.ipcs.", both | Track.MODIFY, 5) > 0
-    refresh(observer.node, STATISTICS)
+    assert observer.track("stats.totem.", Track.ADD | Track.PREFIX) == -Status.NOT_SUPPORTED
+    assert observer.track("stats.totem.", both | Track.MODIFY, 5) > 0
+    refresh(observer.node, {**STATISTICS, "stats.totem.counter": uint64(1)})
     assert observer.events() == []
-    more = {**STATISTICS, "stats.ipcs.more": uint32(1), "stats.ipcs.global.active": uint64(2)}
-    refresh(observer.node, more)
-    refresh(observer.node, STATISTICS)
+    refresh(observer.node, {**STATISTICS, "stats.totem.more": uint32(1), "stats.totem.counter": uint64(2)})
+    refresh(observer.node, {**STATISTICS, "stats.totem.counter": uint64(1)})
     assert [(event.instance, event.key, event.event) for event in observer.events()] == [
-        (5, "stats.ipcs.more", Track.ADD),
-        (5, "stats.ipcs.more", Track.DELETE),
+        (5, "stats.totem.more", Track.ADD),
+        (5, "stats.totem.more", Track.DELETE),
     ]
+
+
+def test_trackers_of_links_and_connections_need_a_whole_snapshot_only_when_a_link_changes(observer: Program) -> None:
+    def poll(values):
+        """Let an interval pass, and return how many whole snapshots it took."""
+        host, tokens = observer.node.host, []
+        refresh(observer.node, values)
+        while host.statistics_requests:
+            tokens.append(host.statistics_requests.pop())
+            observer.node.engine.statistics(tokens[-1], values)
+        return len(tokens)
+
+    first, second = (f"stats.knet.node2.link{number}.connected" for number in (0, 1))
+    values, both = {**STATISTICS, first: uint32(1)}, Track.ADD | Track.DELETE | Track.PREFIX
+    for name, flags in (("stats.ipcs.", both), ("stats.knet.", both), (first, Track.MODIFY)):
+        observer.track(name, flags)
+    assert [poll(values), poll(values)] == [0, 0]
+    values |= {first: uint32(0), second: uint32(1)}
+    assert [poll(values), poll(values)] == [1, 0]
+    assert [(event.key, event.event) for event in observer.events()] == [(first, Track.MODIFY), (second, Track.ADD)]
+    values |= {"stats.srp.mcast_tx": uint64(6)}
+    observer.track("stats.srp.mcast_tx", Track.MODIFY)
+    poll(values)
+    assert observer.events() == [], "that change is older than its tracker"
+    poll(values | {"stats.srp.mcast_tx": uint64(7)})
+    assert [event.new_value for event in observer.events()] == [uint64(7).data]
 
 
 def test_a_program_that_ends_before_the_next_snapshot_is_announced_once(observer: Program) -> None:
