@@ -34,7 +34,7 @@ def add_status(parser: argparse.ArgumentParser) -> None:
 
 
 def status(options: argparse.Namespace) -> int:
-    """Show the cluster. Return 0 if it is healthy, 1 if it is degraded, and 2 without quorum or with a split brain."""
+    """Show the cluster. Return 0 if it is healthy, 1 if it is degraded, and 2 for no quorum, a split brain or an outage."""
     if getattr(options, "ssh", False) or getattr(options, "watch", False):
         from corosyncctl.commands import views  # Imported lazily, because it loads rich, which is slow.
 

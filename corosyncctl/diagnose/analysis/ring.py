@@ -86,7 +86,7 @@ def stall(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
         evidence = seen.last("frames_missing", "ring_stalled", "ring_not_delivering", "sync_overdue", "token_lost")
         summary = "The ring is stalled: a test message was not delivered in time."
         faults = [each for each in inner if each.id in ("path-mtu", "packet-loss", "duplicate-address")]
-        step = "Fix the fault above." if faults else "Act if it persists."
+        step = f"Fix {listed(each.id for each in faults)} first." if faults else "Act if it persists."
         found = seen.finding("ring-stalled", Severity.FAIL, summary, step, evidence)
         command = seen.over_ssh(otherwise="corosyncctl doctor, on each node")
         yield found if any(not each.candidates for each in faults) else found.uncertain(command, *_STALLING)
