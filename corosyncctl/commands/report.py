@@ -7,14 +7,17 @@ import json
 import os
 import re
 import time
+from collections.abc import Mapping
 
 from corosyncctl import terminal
 from corosyncctl.change.hosts import Agents
 from corosyncctl.change.operations import REPORT, Report
 from corosyncctl.change.protocol import HostFailure, Message
 from corosyncctl.cluster.snapshot import SCHEMA
-from corosyncctl.diagnose.bundle import case_of, collect, write_bundle
-from corosyncctl.diagnose.collect.remote import other_hosts
+from corosyncctl.diagnose import bundle_survey
+from corosyncctl.diagnose.bundle import case_of, collect, logs_without_agent, secrets_in, write_bundle
+from corosyncctl.diagnose.collect.remote import other_hosts, with_survey
+from corosyncctl.diagnose.model.case import Case
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, printable
 
@@ -27,29 +30,54 @@ def add_report(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(run=_report)
 
 
-def _report(options: argparse.Namespace) -> int:
-    output = options.output or f"corosync-report-{time.strftime('%Y%m%d-%H%M%S')}.tar.gz"
-    if os.path.lexists(output):
-        raise Failed(f"{output} exists; specify another file with -o")
-    own = collect(options.config)
-    case = case_of(own)
-    nodes, failures = {case.here: own}, {}
-    hosts = other_hosts(case) if options.ssh else []
+def _of_this_node(config: str) -> dict[str, str]:
+    own = collect(config)
+    here = case_of(own).here
+    return _members({here: own}) | _manifest(here, {}, ssh=False)
+
+
+def _of_cluster(config: str) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the files of all nodes, and why each of the missing nodes has not reported."""
+    agents, own = Agents(config), dict[str, str]()
+
+    def observe() -> Case:
+        own.update(collect(config))
+        return case_of(own)
+
+    case, states = with_survey(config, agents, observe)
+    nodes, failures, without_agent, hosts = {case.here: own}, {}, [], other_hosts(case)
     with terminal.progress("collect", (host.name for host in hosts)) as finished:
 
         def done(host: TargetHost, reply: Report | HostFailure) -> None:
             if isinstance(reply, HostFailure):
                 failures[host.name] = reply.reason
+                without_agent.extend([] if reply.unreachable else [host.id])
             else:
                 nodes[host.id] = dict(reply.files)
             finished(host.name, failures.get(host.name, "done"), host.name not in failures)
 
-        Agents(options.config).ask(REPORT, dict.fromkeys(hosts, Message()), done)
-    # Directories are named by node id, and file names are sanitised, to prevent path traversal.
-    members = {
-        f"node-{node}/{re.sub(r'[^A-Za-z0-9.-]', '_', name)}": text for node in nodes for name, text in nodes[node].items()
-    }
-    members["manifest.json"] = json.dumps({"schema": SCHEMA, "node": case.here, "ssh": options.ssh, "unreachable": failures})
+        agents.ask(REPORT, dict.fromkeys(hosts, Message()), done)
+    added = _members(logs_without_agent(case, without_agent, agents.ssh) if without_agent else {})
+    added[bundle_survey.FILE] = bundle_survey.stored(case)
+    secrets = secrets_in(text for state in states for text in state.files.values())
+    added = {name: secrets.removed_from(text) for name, text in added.items()}
+    return _members(nodes) | added | _manifest(case.here, failures, ssh=True), failures
+
+
+def _members(nodes: Mapping[int, Mapping[str, str]]) -> dict[str, str]:
+    """Name the directories by node id, and sanitise the file names, to prevent path traversal."""
+    return {f"node-{node}/{re.sub(r'[^A-Za-z0-9.-]', '_', name)}": text for node in nodes for name, text in nodes[node].items()}
+
+
+def _manifest(here: int, failures: Mapping[str, str], *, ssh: bool) -> dict[str, str]:
+    return {"manifest.json": json.dumps({"schema": SCHEMA, "node": here, "ssh": ssh, "unreachable": failures})}
+
+
+def _report(options: argparse.Namespace) -> int:
+    output = options.output or f"corosync-report-{time.strftime('%Y%m%d-%H%M%S')}.tar.gz"
+    if os.path.lexists(output):
+        raise Failed(f"{output} exists; specify another file with -o")
+    members, failures = _of_cluster(options.config) if options.ssh else (_of_this_node(options.config), {})
     write_bundle(output, members)
     print(
         printable(f"{output}  written. It has addresses, names and logs, but no keys. Read it with corosyncctl explain --report.")

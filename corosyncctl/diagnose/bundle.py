@@ -10,32 +10,35 @@ import tarfile
 import time
 import zlib
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
-from typing import IO, Any, Final
+from typing import IO, Final
 
 from coroipc.errors import CorosyncError
 from corosyncctl.change.codec import decode, encode
+from corosyncctl.change.edits import shared_settings
 from corosyncctl.change.files import read_text
 from corosyncctl.cluster.handshakes import Handshake
 from corosyncctl.cluster.programs import output_of
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, ObservedLink, Snapshot, time_limit
 from corosyncctl.cluster.unconfigured import Outline, Unconfigured
 from corosyncctl.cluster.workload import Workload
-from corosyncctl.diagnose import privacy
+from corosyncctl.diagnose import bundle_survey, privacy
 from corosyncctl.diagnose.checks import facts, report
 from corosyncctl.diagnose.collect.events import events_in, parse, report_skipped
 from corosyncctl.diagnose.collect.observe import thoroughly
+from corosyncctl.diagnose.collect.remote import records_of
 from corosyncctl.diagnose.collect.system_logs import system_logs
 from corosyncctl.diagnose.excerpts import excerpt
 from corosyncctl.diagnose.history.event import Event
-from corosyncctl.diagnose.model.case import Case, Files, Network, Peer
+from corosyncctl.diagnose.model.case import Case, Network, Peer
 from corosyncctl.logs.archives import BoundedHeader
 from corosyncctl.logs.files import lines_of
 from corosyncctl.logs.reader import Log, Reader
 from corosyncctl.logs.system_log import SystemLog
+from corosyncctl.ssh import Ssh
 from corosyncctl.tool import Failed, printable
 from corosyncd.config import source
 from corosyncd.config.redaction import Secrets
@@ -51,6 +54,8 @@ KEPT_BYTES: Final = 128 << 20
 
 It allows for 16 MiB of log, because bundles from earlier releases contain whole logs.
 """
+_JSON_FILES: Final = ("manifest.json", "observed.json", bundle_survey.FILE)
+_CONFIGURATIONS: Final = (".conf", ".yaml", ".yml")
 _NO_SYSTEM_LOG: Final = "the version that wrote this bundle did not store it"
 _COMMAND_SECONDS: Final = 10.0
 _COMMANDS: Final = {
@@ -81,7 +86,7 @@ def collect(config: str) -> dict[str, str]:
     config = source.specified(config) or (case.snapshot.config_file if case.snapshot else "")
     found = facts.gather(config, case)
     system_log = system_logs(case, None, None).get(case.here, SystemLog())
-    observed = {
+    observed = {  # Earlier releases read this too: add keys, but keep the length of each list that stands for a tuple.
         "node": case.here,
         "names": dict(case.names),
         "addresses": dict(case.addresses),
@@ -104,7 +109,7 @@ def collect(config: str) -> dict[str, str]:
     observed |= {"snapshot": case.snapshot and case.snapshot.as_json(), "heard": heard, "network": case.network}
     files = {
         "observed.json": json.dumps(observed),
-        "events.jsonl": _exported(case.records.get(case.here, [])),
+        **_logs(case.records.get(case.here, []), system_log),
         "doctor.txt": report.report(report.examine(found)) + "\n",
         "map.txt": "".join(
             f"{key} = {privacy.map_value(key, value)}\n"
@@ -112,7 +117,6 @@ def collect(config: str) -> dict[str, str]:
             if key.startswith(facts.MAP_PREFIXES) and key != "totem.key"
         ),
     }
-    files |= {f"system{number}.log": excerpt(part) for number, part in enumerate(system_log.parts, 1)}
     with suppress(CorosyncError, Failed), time_limit(ANSWER_SECONDS if case.snapshot else 0.1), Cmap(Map.STATS) as statistics:
         files["statistics.txt"] = "".join(f"{key} = {value.value!s}\n" for key, value in statistics.items())
     with suppress(OSError, KeyError), open(str(found.written["logging.logfile"]), "rb") as log:
@@ -127,8 +131,26 @@ def collect(config: str) -> dict[str, str]:
             if (text := read_text(path)) is not None:
                 files[os.path.basename(path)] = privacy.configuration(path, text)
                 configurations.append(text)
-    secrets = Secrets(configurations, shortest=16)  # The logs may quote a part of the key.
+    secrets = secrets_in(configurations)
     return {name: secrets.removed_from(text) for name, text in files.items()}
+
+
+def secrets_in(configurations: Iterable[str]) -> Secrets:
+    """Return what must be removed from every file of a bundle, since logs and errors may quote a part of the key."""
+    return Secrets(configurations, shortest=16)
+
+
+def logs_without_agent(case: Case, nodes: Collection[int], ssh: Ssh) -> dict[int, dict[str, str]]:
+    """Fetch the logs of hosts that have no working corosyncctl, which ``explain --ssh`` reads too."""
+    case = replace(case, names={node: case.names[node] for node in nodes}, stored_logs=None)
+    records = records_of(case, ssh)
+    logs = system_logs(replace(case, records=case.records | records), None, None)
+    return {node: _logs(events, logs.get(node, SystemLog())) for node, events in records.items()}
+
+
+def _logs(events: list[Event], system_log: SystemLog) -> dict[str, str]:
+    excerpts = {f"system{number}.log": excerpt(part) for number, part in enumerate(system_log.parts, 1)}
+    return {"events.jsonl": _exported(events)} | excerpts
 
 
 def _exported(events: list[Event]) -> str:
@@ -170,18 +192,11 @@ def case_of(files: dict[str, str], events: list[Event] | None = None, parts: Seq
         uptimes={here: float(observed.get("uptime", 0))},
         process=observed.get("process"),
         restarting=[here] if observed.get("restarting") else [],
-        files={here: _files(observed["files"])} if observed.get("files") else {},
+        files={here: bundle_survey.files_of(observed["files"])} if observed.get("files") else {},
         stored_logs={here: SystemLog(parts, printable(observed.get("system_log_problem", _NO_SYSTEM_LOG)))},
         workload=decode(Workload, observed["workload"]) if observed.get("workload") else None,
         unconfigured={here: Unconfigured(printable(lack), bool(observed["snapshot"]))} if lack else {},
     )
-
-
-def _files(stored: dict[str, Any]) -> Files:
-    errors, pending, needs_restart, all_stopped, refused = (
-        list(map(printable, stored[name])) for name in ("errors", "pending", "needs_restart", "all_stopped", "refused")
-    )
-    return Files(errors, pending, needs_restart, stored["key_in_force"], all_stopped=all_stopped, refused=refused)
 
 
 def _with_heard(snapshot: Snapshot, heard: list[list[int]]) -> Snapshot:
@@ -223,7 +238,7 @@ def read_bundle(path: str) -> Case:
         with tarfile.open(path, "r|*", tarinfo=BoundedHeader) as archive:
             for entry in archive:
                 folder, _, name = entry.name.removeprefix("corosync-report/").rpartition("/")
-                wanted = entry.isfile() and name in ("manifest.json", "observed.json")
+                wanted = entry.isfile() and (name in _JSON_FILES or name.endswith(_CONFIGURATIONS))
                 if entry.offset_data + entry.size > LARGEST_BUNDLE or (wanted and entry.size > LARGEST_MEMBER):
                     raise Failed(f"{path} is too large for a support bundle")
                 if wanted and (file := archive.extractfile(entry)):
@@ -233,32 +248,59 @@ def read_bundle(path: str) -> Case:
                 elif entry.isfile() and re.fullmatch(r"system\d\d?\.log", name) and (file := archive.extractfile(entry)):
                     reader = Reader(remarks=True)
                     parts[folder][name] = reader.read(lines_of(file, name, reader.skipped))
-        manifest = json.loads(folders.pop("")["manifest.json"])
+        common = folders.pop("")
+        manifest = json.loads(common["manifest.json"])
         cases = {folder: case_of(files, records[folder], [*parts[folder].values()]) for folder, files in folders.items()}
-        case = cases.pop(f"node-{manifest['node']}")
-        hosts = {node: cases[f"node-{node}"] for node in case.names if f"node-{node}" in cases}
-        unconfigured = {node: found for node, own in hosts.items() if (found := _unconfigured(own, case))}
-        hosts = {node: own for node, own in hosts.items() if node not in unconfigured}
-        others = [own for node, own in hosts.items() if own.here == node and not _is_foreign(own, case)]
-        for other in others:
-            case.records.update(other.records)
-            case.hung.update(other.hung)
-            case.views.update({other.here: other.snapshot} if other.snapshot else {})
+        case = cases[f"node-{manifest['node']}"]
+        others = {node: folder for node in case.names if node != case.here and (folder := f"node-{node}") in records}
+        if bundle_survey.FILE in common:
+            case = bundle_survey.restored(case, common[bundle_survey.FILE])
+            logs = {folder: SystemLog([*parts[folder].values()]) for folder in others.values()}
+            logs |= {folder: log for folder, own in cases.items() for log in (own.stored_logs or {}).values()}
+            others = {node: folder for node, folder in others.items() if node not in {*case.strangers, *case.unconfigured}}
+            case = replace(
+                case,
+                records=case.records | {node: records[folder] for node, folder in others.items() if records[folder]},
+                stored_logs={**(case.stored_logs or {}), **{node: logs[folder] for node, folder in others.items()}},
+            )
+        elif manifest.get("ssh", True):
+            hosts = {node: _with_settings(cases[folder], folders[folder]) for node, folder in others.items() if folder in cases}
+            case = _without_survey(_with_settings(case, folders[f"node-{manifest['node']}"]), hosts)
     except (tarfile.TarError, zlib.error, EOFError, ValueError, KeyError, TypeError, AttributeError):
         raise Failed(f"{path} is not a bundle from corosyncctl report, or it is damaged") from None
     if not case.names:
         raise Failed(f"{path} is from a host without a daemon or a valid configuration; see its doctor.txt")
+    return case
+
+
+def _with_settings(host: Case, files: Mapping[str, str]) -> Case:
+    """Take a node's settings from the bundle's copy of its file."""
+    own, name = host.files.get(host.here), next((name for name in files if name.endswith(_CONFIGURATIONS)), None)
+    if own and name and not own.errors:
+        with suppress(ImportError):  # Reading a bundle does not require PyYAML.
+            settings = shared_settings(name, files[name], version=True)
+            return replace(host, files={host.here: own._replace(settings=settings or None)})
+    return host
+
+
+def _without_survey(case: Case, hosts: Mapping[int, Case]) -> Case:
+    """Combine the nodes' own observations, for a bundle of 2.0.0 or earlier. It does not say which keys are equal."""
+    unconfigured = {node: found for node, own in hosts.items() if (found := _unconfigured(own, case))}
+    hosts = {node: own for node, own in hosts.items() if node not in unconfigured}
+    others = [own for node, own in hosts.items() if own.here == node and not _is_foreign(own, case)]
     everyone = (case, *others)
-    stopped = {other.here for other in others if not other.snapshot and not other.hung}.union(unconfigured)
-    strangers = {node: own.snapshot for node, own in hosts.items() if own.snapshot and node not in case.views}
+    views = {other.here: other.snapshot for other in others if other.snapshot}
     workloads = (each.workload for each in everyone if each.snapshot and each.snapshot.quorate)
     return replace(
         case,
-        strangers=strangers,
+        records={node: events for each in everyone for node, events in each.records.items()},
+        hung={node for each in everyone for node in each.hung},
+        views=views,
+        strangers={node: own.snapshot for node, own in hosts.items() if own.snapshot and node not in views},
         unconfigured={**case.unconfigured, **unconfigured},
         workload=next((each for each in workloads if each and not each.unknown), case.workload),
         asked=True,
-        stopped=stopped,
+        stopped={other.here for other in others if not other.snapshot and not other.hung}.union(unconfigured),
         boots={other.here: other.boot for other in others},
         uptimes={each.here: each.uptimes[each.here] for each in everyone},
         restarting=[each.here for each in everyone if each.restarting],

@@ -20,8 +20,8 @@ CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 _LINK: Final = ("peer", "peer_id", "link")
 METRICS: Final[dict[str, tuple[str, Sequence[str]]]] = {
     "info": ("The local node and its daemon.", ("node_name", "node_id", "daemon")),
-    "finding": ("Findings of the diagnosis, as corosyncctl status shows them.", ("id", "severity")),
-    "health": ("The exit status of corosyncctl status for these findings: 0 healthy, 1 degraded, 2 critical.", ()),
+    "finding": ("Findings of the diagnosis. Pacemaker's resources and fences are not observed.", ("id", "severity")),
+    "health": ("0 healthy, 1 degraded, 2 critical. Unlike corosyncctl status, it ignores Pacemaker's resources.", ()),
     "quorate": ("Whether this partition has quorum.", ()),
     "votes": ("Votes in this partition.", ()),
     "votes_needed": ("Votes needed for quorum.", ()),

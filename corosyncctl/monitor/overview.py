@@ -15,8 +15,16 @@ from corosyncctl.diagnose.model.case import Case, Files
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.monitor.planned_stops import stopped_during
 from corosyncctl.monitor.readings import Reading
-from corosyncctl.monitor.sampler import BACKGROUND_SECONDS, HISTORY_SECONDS, HUNG, LATENCIES_KEPT, NOT_RUNNING, Sampler
-from corosyncctl.tool import counted
+from corosyncctl.monitor.sampler import (
+    BACKGROUND_SECONDS,
+    GAP_SECONDS,
+    HISTORY_SECONDS,
+    HUNG,
+    LATENCIES_KEPT,
+    NOT_RUNNING,
+    Sampler,
+)
+from corosyncctl.tool import counted, listed
 from corosyncd.ping_loss import REPORTED_SHARE
 
 
@@ -59,7 +67,13 @@ def margin(snapshot: Snapshot) -> str:
     spare = votes.total - votes.needed
     if not snapshot.quorate:
         return f"{counted(-spare, 'vote')} short" if spare < 0 else "waiting for all nodes"
-    return f"can lose {counted(spare, 'vote')}" if spare > 0 else "the next failure can cost quorum"
+    if spare <= 0:
+        return "the next failure can cost quorum"
+    voters = [(node.name, node.votes or 0) for node in snapshot.nodes if node.member]
+    voters.append(("the quorum device", votes.device_votes))
+    if vital := [name for name, own in voters if own > spare]:
+        return f"the loss of {'any of ' * (len(vital) > 1)}{listed(vital)} can cost quorum"
+    return f"can lose {counted(spare, 'vote')}"
 
 
 def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
@@ -81,10 +95,12 @@ def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
         "problems": [problem(each) for each in _link_warnings_last(diagnose(case).findings)],
         "last_incident": " ".join(each.summary for each in last_incident(case)),
         "latencies": latencies,
+        "latency_gap_seconds": GAP_SECONDS,
         "latency_seconds": BACKGROUND_SECONDS * LATENCIES_KEPT,
         "memberships": [(each.time, None if each.members is None else sorted(each.members)) for each in memberships],
         "stopped": stopped_during(case, memberships, reading.time),
         "quorum": [(each.time, each.quorate) for each in memberships],
+        "starts": list(sampler.starts),
         "listed_since": sampler.listed_since,
         "reported_loss": REPORTED_SHARE,
         "history_seconds": HISTORY_SECONDS,

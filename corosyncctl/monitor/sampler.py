@@ -25,6 +25,8 @@ BACKGROUND_SECONDS: Final = 5.0
 """The interval between background readings, between test messages, and between the points of a latency plot."""
 HUNG_SECONDS: Final = 4.0
 """A daemon that has not replied within this time counts as hung."""
+GAP_SECONDS: Final = BACKGROUND_SECONDS + HUNG_SECONDS
+"""A longer time between two readings was not observed."""
 COMPARE_SECONDS: Final = 300.0
 RECHECK_SECONDS: Final = 20.0
 """The interval between comparisons of the files with the daemon while they differ.
@@ -54,7 +56,7 @@ class Membership(NamedTuple):
 def _was_away(before: Reading, after: Reading) -> bool:
     """Return whether the daemon or this process did not run for a while between two readings."""
     has_paused = before.counters.get(LAST_LONG_PAUSE) != after.counters.get(LAST_LONG_PAUSE)
-    return has_paused or after.time - before.time > BACKGROUND_SECONDS + HUNG_SECONDS
+    return has_paused or after.time - before.time > GAP_SECONDS
 
 
 class Sampler:
@@ -75,6 +77,8 @@ class Sampler:
         self.files: Files | None = None
         self.stalls = 0
         self.memberships: deque[Membership] = deque(maxlen=MEMBERSHIPS_KEPT)
+        self.starts: deque[float] = deque(maxlen=MEMBERSHIPS_KEPT)
+        """The times at which the daemon started."""
         self.history: deque[Reading] = deque(maxlen=LATENCIES_KEPT)
         self.listed_since: dict[int, float] = {}
         """The earliest time at which each node is known to have been in the cluster. Before that, it was not missing."""
@@ -159,6 +163,8 @@ class Sampler:
         with self._updated:
             if self.last is not None and (self.error or _was_away(self.last, reading)):
                 self._remember(self.last.time, None)
+            if self._error == NOT_RUNNING:
+                self.starts.append(reading.time)
             since = reading.time if self.last else min(reading.time, self._configured_at)
             self.listed_since = {node.id: min(self.listed_since.get(node.id, since), since) for node in snapshot.nodes}
             span = max(snapshot.token_timeout_seconds, 3 * BACKGROUND_SECONDS) + BACKGROUND_SECONDS
@@ -187,15 +193,20 @@ class Sampler:
         """
         members: frozenset[int] | None = None
         quorate = False
+        formed: float | None = None  # When the ring formed, until its quorum has been decided.
         with self._updated:
             self.memberships.clear()
+            self.starts.clear()
             events = recent(self.state_directory)
             for previous, each in zip(events[:1] + events, events, strict=False):
                 moment = each.time.timestamp()
+                if each.name == "sync_completed" or each.is_long_pause:
+                    formed = None
                 if each.kind in ("start", "reload"):
                     self._configured_at = moment
                 if each.kind == "start":
-                    members, quorate = frozenset(), False
+                    members, quorate, formed = frozenset(), False, None
+                    self.starts.append(moment)
                     self._remember(min(previous.time.timestamp(), moment), None)
                 elif each.kind == "stop":
                     members = None
@@ -206,7 +217,12 @@ class Sampler:
                     joined, left = members_changed(each)
                     members, quorate = members - left | joined, quorate if each.kind == "ring" else each.kind == "quorate"
                     self.listed_since = dict.fromkeys(joined, moment) | self.listed_since
-                    self._remember(moment, members, quorate)
+                    if each.kind == "ring":
+                        formed = moment
+                    elif formed is not None:  # The new ring never had the quorum state of the old one.
+                        while self.memberships and self.memberships[-1].time >= formed:
+                            self.memberships.pop()
+                    self._remember(moment if formed is None else formed, members, quorate)
 
     def past(self) -> tuple[list[Membership], list[Reading]]:
         """Return copies of the memberships and of the readings for plots."""

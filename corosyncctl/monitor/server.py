@@ -23,7 +23,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from corosyncctl.monitor import metrics, overview
-from corosyncctl.monitor.sampler import Sampler
+from corosyncctl.monitor.sampler import HUNG_SECONDS, Sampler
 
 MAXIMUM_CONNECTIONS: Final = 64
 """The limit per listening address. Further connections are closed immediately."""
@@ -87,6 +87,8 @@ def page_routes(sampler: Sampler) -> list[Route]:
     def state(request: Request) -> Response:
         sampler.request(PAGE_AGE)
         reading, error = sampler.last, sampler.error
+        if reading and not error and abs(time.time() - reading.time) > PAGE_AGE + HUNG_SECONDS:  # This process was paused.
+            error = "the last reading is out of date"
         found = outages.get((error, time.monotonic() // PAGE_AGE), lambda: overview.outage(sampler))
         reply = {"now": time.time(), "host": socket.gethostname(), "error": error, "outage": list(map(overview.problem, found))}
         local = time.localtime()

@@ -5,14 +5,18 @@ const POLL_MS = 250;
 const TIMEOUT_MS = 3000;
 const DENSE_NODES = 12;
 const COPIED_MS = 2000;
+const JOINING_SECONDS = 10;
+const NARROW_PIXELS = 900;
 // The diagnosis puts a command at the end of a line, after a colon or on a line of its own.
-const COMMAND = /(?<=: |\n {2})((?:corosync[\w-]*|systemctl|journalctl|ip|ping|ps|ssh) [^\n]*[^.\n])$/m;
+const COMMAND = /(?<=: |^ {2})((?:corosync[\w-]*|systemctl|journalctl|ip|ping|ps|ssh) .*[^.])$/;
 const TONES = {member: "good", voting: "good", quorate: "good", stopped: "planned"};
 const PERIODS = {unknown: "not observed", inquorate: "no quorum", absent: "missing", unreachable: "out of reach"};
 const SVG = "http://www.w3.org/2000/svg";
 
 // The findings quote times in the node's time zone, so the whole page uses that one.
 let zone = {name: "UTC", offset: 0};
+// Whether the table shows a reading that is no longer current.
+let stale = true;
 let copied = {text: "", until: 0};
 const expanded = new Set();
 
@@ -71,9 +75,9 @@ function nodeState(view, node) {
   return view.problems.some((problem) => isPlanned(problem) && problem.nodes.includes(node.id)) ? "stopped" : "missing";
 }
 
-// The numbers of the problems that concern a node or a link.
+// The numbers of the problems that concern a node or a link. Those of a stale reading are no longer listed.
 function marks(view, concerns) {
-  return view.problems.flatMap((problem, index) =>
+  return stale ? [] : view.problems.flatMap((problem, index) =>
     concerns(problem) ? [element("span", {class: `mark ${problemTone(problem)}`, title: `${problem.cause} ${problem.next_step}`}, index + 1)] : []);
 }
 
@@ -85,13 +89,13 @@ function latencyPlot(view, points) {
   const seconds = covered(view, points[0]?.[0], view.latency_seconds);
   const highest = Math.max(...points.map(([, latency]) => latency ?? 0)) || 1;
   let path = "";
-  let drawing = false;
+  let previous = -Infinity;
   for (const [time, latency] of points) {
     if (latency !== null) {
       const x = 99 - 98 * (view.time - time) / seconds;
-      path += `${drawing ? "L" : "M"}${x.toFixed(1)} ${(15 - 13 * latency / highest).toFixed(1)}h0`;
+      path += `${time - previous <= view.latency_gap_seconds ? "L" : "M"}${x.toFixed(1)} ${(15 - 13 * latency / highest).toFixed(1)}h0`;
     }
-    drawing = latency !== null;
+    previous = latency === null ? -Infinity : time;
   }
   return element("svg", {class: "plot", viewBox: "0 0 100 16", preserveAspectRatio: "none"},
     element("title", {}, `0 to ${milliseconds(highest)}`), element("path", {d: path}));
@@ -133,13 +137,14 @@ const quorumHistory = (view) =>
 // Joins the entries of a history into periods with one state each.
 function periods(view, history) {
   const spans = [];
-  let started = -Infinity;
+  let restarted = false;
   history.forEach(([time, state], index) => {
     const end = history[index + 1]?.[0] ?? view.time;
     // Nodes join one after another when a daemon starts, which is not an incident.
-    if (state === "unknown") started = end;
-    else if (["member", "quorate"].includes(state)) started = -Infinity;
-    else if (history[index + 1] && end - started < 10) state = "unknown";
+    const isEarly = view.starts.some((start) => start <= end && end - start < JOINING_SECONDS);
+    if (state === "unknown") restarted = true;
+    else if (["member", "quorate"].includes(state)) restarted = false;
+    else if (restarted && isEarly && history[index + 1]) state = "unknown";
     if (spans.at(-1)?.state === state) spans.at(-1).end = end;
     else if (end > time || !history[index + 1]) spans.push({state, start: time, end});
   });
@@ -186,7 +191,7 @@ function drawTable(view) {
   update(byId("head"), element("tr", {},
     ...["Node", "State", "Votes", ...links.map((number) => `Link ${number}`)].map((title) => element("th", {scope: "col"}, title)),
     element("th", {scope: "col"}, element("div", {class: "axis"},
-      element("span", {}, `Since ${clock(view.time - timelineSeconds(view))}`), element("span", {}, "now")))));
+      element("span", {}, `Since ${clock(view.time - timelineSeconds(view))}`), element("span", {}, stale ? `until ${clock(view.time)}` : "now")))));
   byId("nodes").className = snapshot.nodes.length > DENSE_NODES ? "dense" : "";
   update(byId("nodes"),
     ...snapshot.nodes.flatMap(nodeRows),
@@ -201,6 +206,18 @@ function drawTable(view) {
     + "The timeline covers up to an hour: green is a member with quorum, blue was shut down cleanly, red is missing or without quorum, "
     + "amber was out of reach while this node had no quorum, and grey was not observed.");
   byId("view").hidden = false;
+  fit();
+}
+
+// Stacks the cells of each row if the table is wider than the window. That depends on the names and the links, so CSS cannot tell.
+function fit() {
+  const {classList} = document.body;
+  if (innerWidth > NARROW_PIXELS) {
+    const top = scrollY;
+    classList.remove("narrow");
+    classList.toggle("narrow", document.querySelector("table").offsetWidth > byId("view").offsetWidth);
+    if (scrollY !== top) scrollTo(scrollX, top);
+  } else classList.add("narrow");
 }
 
 function drawSummary({name, verdict, tone, margin = "", source = "", problems = [], incident = ""}) {
@@ -210,7 +227,7 @@ function drawSummary({name, verdict, tone, margin = "", source = "", problems = 
   update(byId("problems"), ...problems.map((problem, index) => element("li", {class: problemTone(problem)},
     element("strong", {}, element("b", {class: `mark ${problemTone(problem)}`}, index + 1), problem.cause),
     " ", element("small", {class: "muted"}, problem.id),
-    ...[problem.doubt, problem.next_step].filter(Boolean).map((text) => element("p", {}, ...withCommands(text))))));
+    ...[problem.doubt, problem.next_step].filter(Boolean).flatMap((text) => text.split("\n")).map((text) => element("p", {}, ...withCommands(text))))));
   update(byId("incident"), ...incident ? [element("strong", {}, "Last incident: "), incident] : []);
 }
 
@@ -230,10 +247,10 @@ function liveSummary(view) {
   };
 }
 
-// Without a current reading, the headline never repeats the last verdict. ``state`` is null if the server did not reply.
+// Without a current reading, the headline never repeats the last verdict. ``state`` is null without a valid reply.
 function staleSummary(state, view) {
   const name = view?.snapshot.cluster ?? "Corosync";
-  if (!state) return {name, verdict: "State unknown", tone: "bad", margin: "corosyncctl serve cannot be reached; retrying."};
+  if (!state) return {name, verdict: "State unknown", tone: "bad", margin: "No current data: corosyncctl serve cannot be reached; retrying."};
   // The server only knows that it cannot connect, whereas the diagnosis has looked for the daemon's process.
   const running = {"daemon-waiting": "Daemon waiting to start", "clients-refused": "Daemon not responding"}[state.outage[0]?.id];
   const verdict = running ?? (state.outage[0]?.id === "daemon-hung" ? "Daemon hung" : state.outage.length ? "Daemon down" : "State unknown");
@@ -250,25 +267,45 @@ function toggle({target}) {
   drawTable(view);
 }
 
+// A proxy may answer in the server's place: with an error, with a login page, or from its cache.
+async function fetchState(version, previous) {
+  const response = await fetch(`state.json?seen=${encodeURIComponent(version)}`, {signal: AbortSignal.timeout(TIMEOUT_MS)});
+  const state = await response.json();
+  const isValid = typeof state.now === "number" && typeof state.error === "string" && Array.isArray(state.outage) && state.zone;
+  if (!response.ok || !isValid || state.now === previous) throw new TypeError("not a reply from corosyncctl serve");
+  return state;
+}
+
+function draw(state) {
+  const wasStale = stale;
+  zone = state?.zone ?? zone;
+  view = state?.view ?? view;
+  stale = !state || Boolean(state.error) || !view;
+  drawSummary(stale ? staleSummary(state, view) : liveSummary(view));
+  byId("view").className = stale ? "stale" : "";
+  byId("stale").hidden = !(stale && view);
+  if (!view) return;
+  update(byId("stale"), `The data below is stale: it is from ${clock(view.time)} ${zone.name}.`);
+  if (state?.view || stale !== wasStale) drawTable(view);
+}
+
 async function poll() {
-  let version = "";
+  let [version, now] = ["", null];
   for (;;) {
-    const state = await fetch(`state.json?seen=${encodeURIComponent(version)}`, {signal: AbortSignal.timeout(TIMEOUT_MS)})
-      .then((response) => response.json()).catch(() => null);
-    zone = state?.zone ?? zone;
-    if (state?.view) {
-      ({view, version} = state);
-      drawTable(view);
+    const last = {view, zone};
+    try {
+      const state = await fetchState(version, now);
+      draw(state);
+      [version, now] = [state.version ?? version, state.now];
+    } catch {
+      ({view, zone} = last);
+      draw(null);
     }
-    const stale = !state || Boolean(state.error) || !view;
-    drawSummary(stale ? staleSummary(state, view) : liveSummary(view));
-    byId("view").className = stale ? "stale" : "";
-    byId("stale").hidden = !(stale && view);
-    if (view) update(byId("stale"), `The data below is stale: it is from ${clock(view.time)} ${zone.name}.`);
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
 }
 
+addEventListener("resize", fit);
 byId("problems").addEventListener("click", copy);
 byId("nodes").addEventListener("click", toggle);
 poll();

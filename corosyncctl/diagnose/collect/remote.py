@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
@@ -35,12 +35,20 @@ _EVENTS: Final = ("corosyncctl", "events", "--json")
 def everywhere(config: str) -> Case:
     """Collect the full local observations, and add every node's daemon state, files and flight record. Raises CorosyncError."""
     agents = Agents(config)
+    case, _ = with_survey(config, agents, lambda: thoroughly(config))
+    return replace(case, records=case.records | records_of(case, agents.ssh))
+
+
+def with_survey(config: str, agents: Agents, observe: Callable[[], Case]) -> tuple[Case, list[State]]:
+    """Ask all nodes while this one is observed. Return the combined observations, and the nodes' replies."""
     with ThreadPoolExecutor(1) as pool:
-        states = pool.submit(survey, config, probe=True, agents=agents)
-        case = thoroughly(config)
+        asked = pool.submit(survey, config, probe=True, agents=agents)
+        case = replace(observe(), asked=True)
     with suppress(Failed):  # The list of hosts is unavailable; the finding about the local file gives the reason.
-        case = with_states(case, states.result(), None if config else agents.ssh)
-    return replace(case, asked=True, records=case.records | records_of(case, agents.ssh))
+        states = asked.result()
+        replies = [each for each in states.values() if isinstance(each, State)]
+        return with_states(case, states, None if config else agents.ssh), replies
+    return case, []
 
 
 def other_hosts(case: Case) -> list[TargetHost]:

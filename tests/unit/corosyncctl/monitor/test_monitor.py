@@ -52,7 +52,7 @@ def test_the_page_lists_a_links_warning_last_and_a_cause_before_its_consequence(
     found = [Finding(name, severity, "", "") for name, severity in severities.items()]
     found[0] = found[0]._replace(links=((2, 1),))
     monkeypatch.setattr(overview, "diagnose", lambda _: SimpleNamespace(findings=found))
-    sampler = SimpleNamespace(past=lambda: ([], []), state_directory="", files=None, listed_since={})
+    sampler = SimpleNamespace(past=lambda: ([], []), state_directory="", files=None, listed_since={}, starts=[])
     assert [each["id"] for each in overview.as_json(sampler, READING)["problems"]] == ["daemon-crashed", "no-quorum", "link-down"]
 
 
@@ -111,6 +111,27 @@ def test_a_node_has_no_past_before_it_was_listed(monkeypatch):
 
 def test_the_margin_promises_no_loss_that_a_tie_breaker_can_prevent():
     assert overview.margin(view(4)) == "the next failure can cost quorum"
+
+
+@pytest.mark.parametrize(
+    ("snapshot", "text"),
+    [
+        (view(5, range(1, 6)), "can lose 2 votes"),
+        (view(4, range(1, 5), weights=(1, 3, 1, 1)), "the loss of n2 can cost quorum"),
+        (view(weights=(2, 2, 0)), "the loss of any of n1 and n2 can cost quorum"),
+        (view(members=(1, 2), votes=Votes(4, 3, 5, "Qdevice", 2, ())), "the loss of the quorum device can cost quorum"),
+    ],
+)
+def test_the_margin_names_a_voter_that_has_more_votes_than_can_be_spared(snapshot, text):
+    assert overview.margin(snapshot) == text
+
+
+def test_a_recalled_ring_has_its_own_quorum_state_from_the_start(monkeypatch):
+    alone = ((300, f"{LEFT} 2"), (299.9, "quorum_lost", {}), (299.8, "sync_completed", {}))
+    healed = ((200, f"{BACK} 2"), (199.9, "quorum_gained", {}), (199.8, "sync_completed", {}), (100, "quorum_lost", {}))
+    memberships = list(recalled(monkeypatch, *alone, *healed).memberships)[-3:]
+    found = [(round(READING.time - each.time, 1), len(each.members), each.quorate) for each in memberships]
+    assert found == [(300, 1, False), (200, 3, True), (100, 3, False)]
 
 
 def test_a_node_that_was_dead_at_the_start_counts_towards_the_expected_votes():

@@ -14,6 +14,7 @@ from corosyncctl.cluster.snapshot import Hung, ObservedLink, Snapshot, Votes
 from corosyncctl.commands import doctor, quorum, serve
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.analysis.wording import WORDS
+from corosyncctl.diagnose.bundle import read_bundle
 from corosyncctl.diagnose.checks.catalog import RULES
 from corosyncctl.diagnose.checks.facts import Facts
 from corosyncctl.diagnose.collect import observe
@@ -26,6 +27,7 @@ from corosyncd.daemon.system import sbd_reset
 from tests.support.checkout import ROOT
 from tests.support.departures import why_left
 from tests.support.series import series
+from tests.unit.corosyncctl.diagnose.bundles import write_report
 from tests.unit.corosyncctl.observations import (
     ALL,
     BACK,
@@ -312,6 +314,13 @@ def test_every_view_shows_the_same_findings(name, monkeypatch, capsys):
     if observed.snapshot:
         text = metrics.render(Reading(0, observed.snapshot, {}, {}, {}, False), None, found).decode()
         assert re.findall(r'^corosync_finding\{.*\bid="([^"]+)"', text, re.MULTILINE) == expected.split()
+
+
+@pytest.mark.parametrize("name", series(sorted([*INCIDENTS, *HEALTHY], key=lambda name: "another" not in name), 4))
+def test_a_bundle_gets_the_findings_of_the_live_cluster(name, monkeypatch, tmp_path):
+    live = replace(INCIDENTS[name][0] if name in INCIDENTS else HEALTHY[name], asked=True)
+    stored = read_bundle(write_report(live, tmp_path, monkeypatch))
+    assert [each.as_json() for each in diagnose(stored).findings] == [each.as_json() for each in diagnose(live).findings]
 
 
 @pytest.mark.parametrize("name", INCIDENTS)
