@@ -53,8 +53,9 @@ def restored(case: Case, text: str) -> Case:
     data = json.loads(text)
     daemons = decode(_Daemons, data)
     return replace(
-        case,
-        **vars(daemons) | {"hung": set(daemons.hung), "stopped": set(daemons.stopped)},
+        replace(case, **vars(daemons)),
+        hung=set(daemons.hung),
+        stopped=set(daemons.stopped),
         asked=True,
         files={int(node): files_of(own) for node, own in data["files"].items()},
         unconfigured={int(node): _unconfigured(each) for node, each in data["unconfigured"].items()},

@@ -3,14 +3,16 @@
 Each is staged at node3. One runs in CI; all of them with ``make incidents``, which also needs ping.
 """
 
+import gzip
 import os
 import shutil
 import sys
+from hashlib import sha256
 
 import pytest
 
 from corosynclab import wait_until
-from tests.interop.operated import operated
+from tests.interop.operated import PROGRAMS, operated
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 on_demand = pytest.mark.extensive
@@ -273,3 +275,59 @@ def test_restart_leaves_no_broken_link(cluster):
     wait_until(lambda: all(links_up(cluster, number) == 4 for number in ALL), "all links")
     explain(cluster, 1, "--ssh", "shut down cleanly", wrong=["unable to reach"])
     explain(cluster, 1, f"--record node2={cluster[2].state}/fdata-events-0.jsonl", "shut down cleanly", wrong=["unable to reach"])
+
+
+def edit(cluster, **changes):
+    cluster.lab.configure(cluster[3], **changes)
+
+
+def with_new_key(cluster, *, restart):
+    cluster[3].key_file.write_bytes(os.urandom(256))
+    if restart:
+        restart_node3(cluster)
+        cluster[1].wait_logged("cannot be read", 2)
+
+
+def stopped_with(cluster, text):
+    cluster[3].stop()
+    cluster[3].file.write_text(text)
+
+
+def stopped_without_tool(cluster):
+    cluster[3].stop()
+    cluster.install("corosyncctl", f'test ! -e /run/bare || exit 127\nexec {PROGRAMS}/corosyncctl "$@"')
+    cluster[3].run("touch", "/run/bare")
+
+
+OTHER_PORTS = {"interface": [{"linknumber": link, "mcastport": 5415 + link} for link in (0, 1)]}
+PRIVATE = "private-value"
+STAGED = {
+    "another port": (lambda it: restart_node3(it, totem=OTHER_PORTS), "settings-mismatch"),
+    "another key": (lambda it: with_new_key(it, restart=True), "key-mismatch"),
+    "a replaced key file": (lambda it: with_new_key(it, restart=False), "key-not-in-force config-differs"),
+    "an edited file": (lambda it: edit(it, totem={"token": 2500}), "config-not-in-force config-differs"),
+    "a private value": (lambda it: edit(it, quorum={"password": PRIVATE}), "config-differs"),
+    "an old node list": (lambda it: restart_node3(it, nodelist={"node": it.lab.nodelist[::2]}), "nodelist-mismatch"),
+    "stopped, with a typo": (lambda it: stopped_with(it, "totem: {"), "daemon-stopped config-invalid"),
+    "stopped, without corosyncctl": (stopped_without_tool, "daemon-stopped"),
+    "killed": (lambda it: it[3].kill(), "daemon-crashed"),
+}
+
+
+@on_demand
+@pytest.mark.parametrize("name", STAGED)
+def test_a_bundle_has_the_findings_of_the_live_cluster(cluster, name):
+    def findings(source):
+        found = cluster.json(1, f"explain {source}")["diagnosis"]
+        return [(each["id"], each["severity"], each["nodes"], each["certain"], each["next_step"]) for each in found]
+
+    stage, expected = STAGED[name]
+    stage(cluster)
+    if not expected.endswith("config-differs"):
+        lose_node3(cluster)
+    wait_until(lambda: {*expected.split()} <= {each[0] for each in findings("--ssh")}, expected, lambda: str(findings("--ssh")))
+    bundle = cluster.lab.folder / "bundle.tar.gz"
+    shown(cluster, 1, f"report --ssh -o {bundle}")
+    assert findings(f"--report {bundle}") == findings("--ssh")
+    secrets = (PRIVATE, *(sha256(cluster[number].key_file.read_bytes()).hexdigest()[:12] for number in ALL))
+    assert [each for each in secrets if each.encode() in gzip.decompress(bundle.read_bytes())] == []
