@@ -14,8 +14,9 @@ from corosyncctl.change.hosts import Agents
 from corosyncctl.change.operations import REPORT, Report
 from corosyncctl.change.protocol import HostFailure, Message
 from corosyncctl.cluster.snapshot import SCHEMA
-from corosyncctl.diagnose import bundle_survey
+from corosyncctl.diagnose import privacy
 from corosyncctl.diagnose.bundle import case_of, collect, logs_without_agent, secrets_in, write_bundle
+from corosyncctl.diagnose.collect import stored_survey
 from corosyncctl.diagnose.collect.remote import other_hosts, with_survey
 from corosyncctl.diagnose.model.case import Case
 from corosyncctl.ssh import TargetHost
@@ -58,7 +59,7 @@ def _of_cluster(config: str) -> tuple[dict[str, str], dict[str, str]]:
 
         agents.ask(REPORT, dict.fromkeys(hosts, Message()), done)
     added = _members(logs_without_agent(case, without_agent, agents.ssh) if without_agent else {})
-    added[bundle_survey.FILE] = bundle_survey.stored(case)
+    added[stored_survey.FILE] = stored_survey.stored(case, privacy.comparable(case.files))
     secrets = secrets_in(text for state in states for text in state.files.values())
     added = {name: secrets.removed_from(text) for name, text in added.items()}
     return _members(nodes) | added | _manifest(case.here, failures, ssh=True), failures

@@ -25,8 +25,9 @@ from corosyncctl.cluster.programs import output_of
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, ObservedLink, Snapshot, time_limit
 from corosyncctl.cluster.unconfigured import Outline, Unconfigured
 from corosyncctl.cluster.workload import Workload
-from corosyncctl.diagnose import bundle_survey, privacy
+from corosyncctl.diagnose import privacy
 from corosyncctl.diagnose.checks import facts, report
+from corosyncctl.diagnose.collect import stored_survey
 from corosyncctl.diagnose.collect.events import events_in, parse, report_skipped
 from corosyncctl.diagnose.collect.observe import thoroughly
 from corosyncctl.diagnose.collect.remote import records_of
@@ -54,7 +55,7 @@ KEPT_BYTES: Final = 128 << 20
 
 It allows for 16 MiB of log, because bundles from earlier releases contain whole logs.
 """
-_JSON_FILES: Final = ("manifest.json", "observed.json", bundle_survey.FILE)
+_JSON_FILES: Final = ("manifest.json", "observed.json", stored_survey.FILE)
 _CONFIGURATIONS: Final = (".conf", ".yaml", ".yml")
 _NO_SYSTEM_LOG: Final = "the version that wrote this bundle did not store it"
 _COMMAND_SECONDS: Final = 10.0
@@ -192,7 +193,7 @@ def case_of(files: dict[str, str], events: list[Event] | None = None, parts: Seq
         uptimes={here: float(observed.get("uptime", 0))},
         process=observed.get("process"),
         restarting=[here] if observed.get("restarting") else [],
-        files={here: bundle_survey.files_of(observed["files"])} if observed.get("files") else {},
+        files={here: stored_survey.files_of(observed["files"])} if observed.get("files") else {},
         stored_logs={here: SystemLog(parts, printable(observed.get("system_log_problem", _NO_SYSTEM_LOG)))},
         workload=decode(Workload, observed["workload"]) if observed.get("workload") else None,
         unconfigured={here: Unconfigured(printable(lack), bool(observed["snapshot"]))} if lack else {},
@@ -253,8 +254,8 @@ def read_bundle(path: str) -> Case:
         cases = {folder: case_of(files, records[folder], [*parts[folder].values()]) for folder, files in folders.items()}
         case = cases[f"node-{manifest['node']}"]
         others = {node: folder for node in case.names if node != case.here and (folder := f"node-{node}") in records}
-        if bundle_survey.FILE in common:
-            case = bundle_survey.restored(case, common[bundle_survey.FILE])
+        if stored_survey.FILE in common:
+            case = stored_survey.restored(case, common[stored_survey.FILE])
             logs = {folder: SystemLog([*parts[folder].values()]) for folder in others.values()}
             logs |= {folder: log for folder, own in cases.items() for log in (own.stored_logs or {}).values()}
             others = {node: folder for node, folder in others.items() if node not in {*case.strangers, *case.unconfigured}}

@@ -7,10 +7,12 @@ gives it a meaning. That leaves out comments, applications' sections, misspelt s
 from __future__ import annotations
 
 import re
+from collections import abc, defaultdict
 from dataclasses import replace
 from typing import Final
 
 from corosyncctl.device import heuristic
+from corosyncctl.diagnose.model.case import Files
 from corosyncd.config import conf_file, schema, source
 from corosyncd.config.problems import Problems
 from corosyncd.config.redaction import REDACTED, redacted, shown
@@ -29,6 +31,30 @@ def map_value(key: str, value: Plain) -> str:
     """Return what a bundle shows for a key under one of ``facts.MAP_PREFIXES``."""
     is_known = key.startswith(_WRITTEN_BY_DAEMON) or isinstance(value, int | float) or schema.setting_of(key) is not None
     return _value(key, str(value), is_known)
+
+
+def comparable(files: abc.Mapping[int, Files]) -> dict[int, Files]:
+    """Replace each key and private setting by a number that equal values share, which is all that the diagnosis needs.
+
+    Unlike a digest, the number depends only on the order of the nodes, so no guess of a secret can be tested against it.
+    """
+    numbers: dict[str, dict[str, int]] = defaultdict(dict)
+
+    def numbered(kind: str, secret: str) -> str:
+        return f"(redacted {numbers[kind].setdefault(secret, len(numbers[kind]) + 1)})"
+
+    def setting(name: str, value: str) -> tuple[str, str]:
+        if not re.fullmatch(r"[\w-]{1,63}(\.[\w-]{1,63})*", name):  # A missing colon can make a value part of the name.
+            return numbered("names", name), numbered(name, value)
+        return name, value if map_value(name, value) == value else numbered(name, value)
+
+    return {
+        node: own._replace(
+            settings=own.settings and dict(setting(*each) for each in own.settings.items()),
+            key_digest=own.key_digest and numbered("key files", own.key_digest),
+        )
+        for node, own in sorted(files.items())
+    }
 
 
 def configuration(path: str, text: str) -> str:

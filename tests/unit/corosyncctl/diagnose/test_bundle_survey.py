@@ -8,7 +8,8 @@ import pytest
 
 from corosyncctl.change.state import State
 from corosyncctl.cluster.workload import Outage, Workload
-from corosyncctl.diagnose import bundle, bundle_survey
+from corosyncctl.diagnose import bundle, privacy
+from corosyncctl.diagnose.collect import stored_survey
 from corosyncctl.diagnose.collect.remote import with_states
 from corosyncctl.diagnose.model.case import Case, Files
 from corosyncctl.ssh import TargetHost
@@ -40,11 +41,11 @@ def test_everything_that_the_nodes_reply_is_restored():
     }
     own = case(view(6, (1, 2)))
     live = with_states(own, {TargetHost(f"n{node}", node): each for node, each in states.items()})
-    stored = bundle_survey.restored(own, bundle_survey.stored(live))
+    stored = stored_survey.restored(own, stored_survey.stored(live, live.files))
     changed = [each.name for each in fields(Case) if getattr(live, each.name) != getattr(own, each.name)]
     assert len(changed) == 11
     assert [name for name in changed if not getattr(stored, name)] == []
-    assert bundle_survey.stored(stored).count("n3 is offline") == 1
+    assert stored_survey.stored(stored, {}).count("n3 is offline") == 1
     assert (stored.stopped, stored.hung, stored.unconfigured, stored.views) == (live.stopped, {3}, live.unconfigured, live.views)
 
 
@@ -56,11 +57,11 @@ def test_a_bundle_shows_which_secrets_are_equal_and_does_not_depend_on_them(name
         return Files(settings={f"quorum.exec_db /bin/db -p{secret}": "x"} if name == "name" else {name: f"/bin/db -p{secret}"})
 
     def stored(*secrets):
-        return bundle_survey.stored(case(view(), files=dict(enumerate(map(files, secrets), 1))))
+        return stored_survey.stored(case(view()), privacy.comparable(dict(enumerate(map(files, secrets), 1))))
 
     assert stored("a", "b", "a") == stored("z", "c", "z")
-    assert ids(bundle_survey.restored(case(view()), stored("a", "b", "a"))) == ["config-differs"]
-    assert ids(bundle_survey.restored(case(view()), stored("a", "a", "a"))) == []
+    assert ids(stored_survey.restored(case(view()), stored("a", "b", "a"))) == ["config-differs"]
+    assert ids(stored_survey.restored(case(view()), stored("a", "a", "a"))) == []
 
 
 def test_a_bundle_of_one_node_does_not_claim_that_the_others_were_asked(tmp_path, monkeypatch):
@@ -70,7 +71,7 @@ def test_a_bundle_of_one_node_does_not_claim_that_the_others_were_asked(tmp_path
 def test_a_bundle_without_a_survey_compares_its_copies_of_the_files(tmp_path, monkeypatch):
     live = case(view(members=(1, 2)), views={3: view(members=(3,), node=3)}, network=pings(2, 3))
     old = members(write_report(live, tmp_path, monkeypatch))
-    del old[bundle_survey.FILE]
+    del old[stored_survey.FILE]
     for node, port in {1: 5405, 3: 5415}.items():
         old[f"node-{node}/observed.json"] = json.dumps(
             json.loads(old[f"node-{node}/observed.json"]) | {"files": Files()._asdict()}
