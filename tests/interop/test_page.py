@@ -77,7 +77,8 @@ def test_the_page_follows_the_cluster_and_survives_restarts(tmp_path):
             serve(lab[1], urlsplit(url).port)
             shows(page, "4 of 5 nodes", "Last incident: node3 and node4 left")
             wait_until(lambda: "stale" not in page.text(), "the warning to go")
-            assert page.evaluate("document.querySelectorAll('tbody tr:nth-child(4) rect.absent').length") >= 1
+            drawn = page.evaluate("[...document.querySelectorAll('tbody tr:nth-child(4) rect')].map(it => it.className.baseVal)")
+            assert {"unreachable", "absent"}.intersection(drawn) == {"unreachable"}  # This side had no quorum.
 
             for row in ("first", "last"):  # This node, and quorum.
                 assert page.evaluate(f"document.querySelectorAll('tbody tr:{row}-child rect.inquorate').length") >= 1

@@ -196,7 +196,7 @@ def test_a_stale_table_has_no_numbers_of_findings_and_does_not_end_now(site):
     assert (site.page.evaluate(marks), site.page.evaluate(axis)) == (1, "now")
     site.sampler._error = sampling.DENIED
     shows(site.page, "stale")
-    assert (site.page.evaluate(marks), site.page.evaluate(axis)) == (0, f"until {NOW:%H:%M:%S}")
+    assert (site.page.evaluate(marks), site.page.evaluate(axis)) == (0, time.strftime("until %T", time.localtime(site.now)))
     site.picture("stale-table", 1280, 420)
 
 
