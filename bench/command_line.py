@@ -12,6 +12,7 @@ from pathlib import Path
 from bench.programs import BenchError, MissingRequirement
 from corosynclab import LabError
 from corosynclab.namespaces import missing_requirements
+from corosynclab.node import PACKAGES
 
 
 def seconds(text: str) -> float:
@@ -61,6 +62,15 @@ def add_scheduling_option(parser: argparse.ArgumentParser) -> None:
         default="auto",
         help="system.sched_rr of both daemons; auto leaves each at its default (auto)",
     )
+
+
+def switch_to_build(build: Path) -> None:
+    """Run this benchmark again with the packages of another build, so that it and its children use that build's libraries."""
+    if build.resolve() != PACKAGES:
+        if not (build / "corosyncd").is_dir():
+            raise MissingRequirement(f"{build} is not a build; create one with make build/compiled.")
+        path = f"{build.resolve()}{os.pathsep}{Path(__file__).parents[1]}"
+        os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], os.environ | {"PYTHONSAFEPATH": "1", "PYTHONPATH": path})
 
 
 def require_lab(*also_missing: str) -> None:

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import argparse
 import statistics
-import subprocess
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -21,23 +20,12 @@ from corosynclab import Lab
 from corosynclab.node import PACKAGES
 
 
-def load(url: str, folder: Path, window: int, seconds: float) -> list[int]:
-    """Keep ``window`` puts in flight. Return the latency of each in microseconds."""
-    log, before = folder / f"requests-{window}", int(etcd.status(url)["header"]["revision"])
-    options = [f"--duration={round(seconds * 1000)}ms", f"--max-concurrent-streams={window}", f"--log-file={log}"]
-    command = etcd.h2load(url, "KV/Put", [etcd.message(b"key 1", VALUE)], folder, *options)
-    subprocess.run(command, check=True, capture_output=True)
-    latencies = [int(line.split()[2]) for line in log.read_text().splitlines()]
-    if not latencies or int(etcd.status(url)["header"]["revision"]) - before < len(latencies):
-        raise RuntimeError("etcd has not stored every put")
-    return latencies
-
-
 def measure_etcd(at_leader: bool, seconds: float, folder: Path) -> tuple[float, ...]:
     """Return the median latency of a single write in ms, and the writes per second."""
     with etcd.members(len(NODES), folder) as members:
         url = next(url for url in members if etcd.leads(url) == at_leader)
-        return statistics.median(load(url, folder, 1, seconds / 3)) / 1000, len(load(url, folder, WINDOW, seconds)) / seconds
+        load = partial(etcd.load, url, "KV/Put", etcd.message(b"key 1", VALUE), folder)
+        return statistics.median(load(1, seconds / 3)) / 1000, len(load(WINDOW, seconds)) / seconds
 
 
 def main() -> None:
@@ -48,7 +36,8 @@ def main() -> None:
     parser.add_argument("--repeats", type=int, default=5, help="report the medians of this many interleaved runs (5)")
     options = parser.parse_args()
     require_programs(etcd="etcd-server", h2load="nghttp2-client")
-    with Lab(len(NODES), packages=options.build.absolute(), totem={"transport": "udpu"}) as lab:
+    command_line.switch_to_build(options.build)
+    with Lab(len(NODES), totem={"transport": "udpu"}) as lab:
         lab.start()
         systems = {}
         for place, node in (("the leader", 1), ("a follower", 2)):

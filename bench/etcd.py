@@ -10,6 +10,7 @@ import subprocess
 import urllib.request
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from http.client import HTTPResponse
 from pathlib import Path
 from typing import Any
 
@@ -19,9 +20,15 @@ from corosynclab.loopback import free_port
 _DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
+def stream(url: str, path: str, request: object, timeout: float = 60) -> HTTPResponse:
+    """Call the JSON gateway, and return its open response. Raises OSError."""
+    response: HTTPResponse = _DIRECT.open(f"{url}/v3/{path}", json.dumps(request).encode(), timeout)
+    return response
+
+
 def post(url: str, path: str, request: object, timeout: float = 60) -> dict[str, Any]:
     """Call the JSON gateway. Raises OSError."""
-    with _DIRECT.open(f"{url}/v3/{path}", json.dumps(request).encode(), timeout) as reply:
+    with stream(url, path, request, timeout) as reply:
         return dict(json.load(reply))
 
 
@@ -65,6 +72,17 @@ def h2load(url: str, method: str, messages: Iterable[bytes], folder: Path, *opti
     body.write_bytes(b"".join(b"\0" + len(each).to_bytes(4) + each for each in messages))
     headers = ["--header=content-type: application/grpc", "--header=te: trailers"]
     return ["h2load", *options, f"--data={body}", *headers, f"{url}/etcdserverpb.{method}"]
+
+
+def load(url: str, method: str, message: bytes, folder: Path, window: int, seconds: float) -> list[int]:
+    """Keep ``window`` calls in flight. Return the latency of each in microseconds."""
+    log, before = folder / f"requests-{window}", int(status(url)["header"]["revision"])
+    options = [f"--duration={round(seconds * 1000)}ms", f"--max-concurrent-streams={window}", f"--log-file={log}"]
+    subprocess.run(h2load(url, method, [message], folder, *options), check=True, capture_output=True)
+    latencies = [int(line.split()[2]) for line in log.read_text().splitlines()]
+    if not latencies or (method != "KV/Range" and int(status(url)["header"]["revision"]) - before < len(latencies)):
+        raise RuntimeError("etcd has not stored every write")
+    return latencies
 
 
 @contextmanager

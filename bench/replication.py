@@ -84,17 +84,26 @@ def read_line(process: subprocess.Popen[str]) -> str:
 
 
 @contextmanager
-def dictionary(
-    lab: Lab, group: str, node: int, folder: Path | None = None
-) -> Iterator[tuple[ReplicatedDictionary, dict[int, subprocess.Popen[str]]]]:
-    """Run one replica here and two in other processes. Node 1 normally leads."""
+def other_replicas(lab: Lab, group: str, node: int, folder: Path | None) -> Iterator[dict[int, subprocess.Popen[str]]]:
+    """Run the replicas of all nodes but one in other processes."""
     extra = [f"--directory={folder}"] if folder else []
     with ExitStack() as stack:
         others = {number: lab[number].popen(*MODULE, "--replica", group, *extra) for number in NODES if number != node}
         for process in others.values():
             stack.callback(process.wait)
             stack.callback(process.kill)
-        replica = stack.enter_context(lab[node].connect(ReplicatedDictionary, group, NODES, create=True, state_directory=folder))
+        yield others
+
+
+@contextmanager
+def dictionary(
+    lab: Lab, group: str, node: int, folder: Path | None = None
+) -> Iterator[tuple[ReplicatedDictionary, dict[int, subprocess.Popen[str]]]]:
+    """Run one replica here and two in other processes. Node 1 normally leads."""
+    with (
+        other_replicas(lab, group, node, folder) as others,
+        lab[node].connect(ReplicatedDictionary, group, NODES, create=True, state_directory=folder) as replica,
+    ):
         replica.wait_ready(60)
         for process in others.values():
             read_line(process)
@@ -160,7 +169,8 @@ def run_follower(variant: str, *addresses: str) -> None:
 
 
 def compare(options: argparse.Namespace) -> None:
-    with Lab(len(NODES), packages=options.build.absolute(), totem={"transport": options.transport}) as lab:
+    command_line.switch_to_build(options.build)
+    with Lab(len(NODES), totem={"transport": options.transport}) as lab:
         lab.start()
         systems = {
             "libcpg.replication, at the leader": partial(measure_dictionary, lab, 1),

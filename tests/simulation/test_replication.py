@@ -112,7 +112,7 @@ def test_no_confirmed_write_is_lost_in_power_failures(seed):
 def test_updates_are_linearizable(seed):
     simulation = Updates(seed)
     assert simulation.run() == []
-    assert simulation.counts["confirmed update"] + simulation.counts["NotSupported"] > 3
+    assert simulation.counts["confirmed"] > 10
 
 
 @pytest.mark.extensive

@@ -32,6 +32,7 @@ from collections.abc import Callable, Collection
 from typing import Final
 
 from libcpg.messages import Deliver
+from libcpg.replication.compiling import mypyc_attr
 from libcpg.replication.protocol import wire
 from libcpg.replication.protocol.divergence import Divergence
 from libcpg.replication.protocol.echo import Echo
@@ -47,6 +48,7 @@ _TICKS_PER_TIMEOUT: Final = 6
 """The number of heartbeats and retransmissions per failure timeout."""
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class Consensus:
     """One replica's part in elections and in replicating the log. ``Core`` drives it, and adds commands, reads and the status."""
 

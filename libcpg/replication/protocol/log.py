@@ -9,9 +9,10 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from io import SEEK_END, BytesIO
 from itertools import islice, pairwise
-from typing import Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 from zlib import crc32
 
+from libcpg.replication.compiling import mypyc_attr
 from libcpg.replication.protocol.digests import Digests
 from libcpg.replication.protocol.results import PICKLE_REFUSED, comparable, is_pickle
 from libcpg.replication.protocol.wire import ENTRY, command_bounds, pack_list, unpack_list
@@ -56,6 +57,7 @@ class StateMachine(Protocol):
         """Replace the whole state with another replica's snapshot. An exception stops this replica."""
 
 
+@mypyc_attr(native_class=False)
 class Failure(bytes):
     """The text of an exception, in place of a result."""
 
@@ -81,7 +83,7 @@ def _from(entries: deque[bytes], start: int) -> Iterable[bytes]:
     return list(islice(reversed(entries), count))[::-1] if count < start else islice(entries, start, None)
 
 
-def _snapshot_after(head: bytes, machine: StateMachine) -> bytes:
+def _snapshot_after(head: bytes, machine: Any) -> bytes:
     """Return ``head`` and then the machine's snapshot, which is moved in place. Joining them would need a second copy."""
     if (state := machine.snapshot()) is None:
         raise TypeError("snapshot() must return bytes, got None")
@@ -118,7 +120,7 @@ class Log:
         self._host_faults = 0
         """The number of commands in the current entry that this host could not execute."""
         self.sessions: dict[int, Session] = {}
-        self._machine = machine
+        self._machine: Any = machine  # Compiled code would otherwise check the types of its results.
         self._applied: deque[bytes] = deque()
         self.applied_bytes = 0
         self.volume = 0

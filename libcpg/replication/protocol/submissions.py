@@ -55,7 +55,7 @@ class Internal(Submission):
     __slots__ = ()
 
 
-def check_command(command: bytes) -> None:
+def check_command(command: object) -> None:
     """Raise TypeError, InvalidParameter or TooBig unless this is a valid command."""
     if not isinstance(command, bytes):
         raise TypeError(f"expected a command as bytes, got {type(command).__name__}")

@@ -8,6 +8,8 @@ from enum import IntEnum
 from itertools import accumulate, pairwise
 from typing import Final, NamedTuple
 
+from libcpg.replication.compiling import mypyc_attr
+
 MAGIC: Final = b"RSM1"
 """Identifies the protocol."""
 VERSION: Final = 3
@@ -66,6 +68,7 @@ MALFORMED: Final = (ValueError, struct.error)
 """The exceptions that decoding can raise."""
 
 
+@mypyc_attr(native_class=False)
 class Version3Command(bytes):
     """A command that a replica of protocol version 2 cannot apply."""
 

@@ -148,7 +148,7 @@ def guarding_numbers(command: bytes) -> Iterator[int]:
         start += len(ESCAPE) + EXTENDED.size
 
 
-def encode_key(key: str) -> bytes:
+def encode_key(key: object) -> bytes:
     """Encode a key. Raises TypeError, NameTooLong."""
     if not isinstance(key, str):
         raise TypeError(f"expected a key as str, got {type(key).__name__}")
@@ -158,7 +158,7 @@ def encode_key(key: str) -> bytes:
     return name
 
 
-def checked_revision(revision: int) -> int:
+def checked_revision(revision: object) -> int:
     """Return the argument if it can be a revision. Raises InvalidParameter."""
     if not isinstance(revision, int) or not 0 <= revision < 1 << 64:
         raise InvalidParameter(f"revision: expected that of an Entry, or 0, got {revision!r}")
@@ -169,7 +169,7 @@ def _pair(key: str, value: bytes | None) -> tuple[bytes, bytes]:
     return (_NONE if _length(value) == ABSENT else _VALUE) + encode_key(key), value or b""
 
 
-def _length(value: bytes | None) -> int:
+def _length(value: object) -> int:
     """Return a value's length for a command's header, or ``ABSENT`` for None. Raises TypeError."""
     if value is not None and not isinstance(value, bytes):
         raise TypeError(f"expected a value as bytes, got {type(value).__name__}")

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 from weakref import ref
 
 from coroipc.errors import NotSupported
+from libcpg.replication.compiling import mypyc_attr
 from libcpg.replication.errors import CommandFailed
 from libcpg.replication.protocol.submissions import COMMAND_LIMIT, Verdict
 from libcpg.replication.protocol.wire import MALFORMED, NUMBER
@@ -36,9 +37,9 @@ from libcpg.replication.state.snapshot import pack_snapshot, unpack_snapshot
 from libcpg.replication.state.sorted_items import Place, SortedItems
 from libcpg.replication.state.watch_index import WatchIndex
 
-DICTIONARY_LIMIT: Final = 512 << 20
+DICTIONARY_LIMIT = 512 << 20
 """The size limit for all keys and values, plus 8 bytes per key. It ensures that the snapshot can be transferred."""
-KEY_COUNT_LIMIT: Final = 2_000_000
+KEY_COUNT_LIMIT = 2_000_000
 """The number of keys from which new ones are refused. It keeps a snapshot shorter than the default ``failure_timeout``.
 
 The submitter checks it, and ``apply`` must not, since a stored log may have exceeded it.
@@ -76,6 +77,7 @@ class Change(NamedTuple):
     """Counts the dictionary's changes, and is the same on all replicas. A forced recovery makes it skip ahead."""
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class DictionaryState:
     """A map from text keys to byte values. Every Change is passed to the ``observers``, and to its key's ``watches``.
 

@@ -19,7 +19,7 @@ from typing import Final
 from coroipc.errors import InvalidParameter
 from libcpg.replication.state.lock_table import Owner
 
-PAGE_KEYS: Final = 512
+PAGE_KEYS = 512
 """A page is split when it has more keys than this."""
 
 Stored = tuple[bytes | None, int]
@@ -125,7 +125,7 @@ class SortedItems(Mapping[str, bytes]):
         for page in self.pages:
             page.revisions = array("Q", [revision]) * len(page.keys)
 
-    def with_prefix(self, prefix: str, limit: int | None = None, after: str | None = None) -> dict[str, bytes]:
+    def with_prefix(self, prefix: object, limit: object = None, after: object = None) -> dict[str, bytes]:
         """Return a copy of the first items whose keys start with ``prefix``, and are greater than ``after``.
 
         Raises TypeError and InvalidParameter.

@@ -134,12 +134,12 @@ async def any_faults(make, kinds=None):
     return service
 
 
-async def within_the_lease(make):
+async def within_the_lease(make, *, mixed=True):
     """One disturbance after the other, each at least 1.5 s shorter than the lease, which covers the age of its last renewal."""
     cluster = make(3, token=STANDARD, delay=DELAY)
     grace = random.choice((None, None, 20))
     holder, waiter, third = random.sample([1, 2, 3], 3)
-    old = random.sample([1, 2, 3], random.choice((0, 0, 1, 2)))
+    old = random.sample([1, 2, 3], random.choice((0, 0, 1, 2))) if mixed else ()
     service, longest = await Service(cluster, grace=grace, old=old).start(holder, waiter), (grace or LEASE) - 1.5
     for kind in random.sample(("pause", "guest pause", "slow disk", "traffic"), 2):
         node = random.choice((holder, holder, waiter, third))

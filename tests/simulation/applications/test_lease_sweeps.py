@@ -36,8 +36,8 @@ def ignores_grace(self, owner, leases=LockTable.leases):
     [
         ((LockTable, "leases", ignores_grace), partial(any_faults, kinds=["daemon pause"]), "two holders"),
         ((AsyncReplica, "_is_connected", lambda _: True), partial(any_faults, kinds=["pause", "daemon restart"]), "two holders"),
-        ((Leases, "has_lapsed", lambda *_: True), within_the_lease, "a lock was lost"),
-        ((Core, "_renew_separately", lambda *_: None), within_the_lease, "a lock was lost"),
+        ((Leases, "has_lapsed", lambda *_: True), partial(within_the_lease, mixed=False), "a lock was lost"),
+        ((Core, "_renew_separately", lambda *_: None), partial(within_the_lease, mixed=False), "a lock was lost"),
     ],
     ids=[
         "grace is not waited for",

@@ -44,7 +44,8 @@ class Updates(Simulation):
                 self.history.append(operation)
             elif not isinstance(outcome, (NotApplied, *[StateLost] * bool(self._era), *[NotSupported] * (self.seed % 5 == 0))):
                 world.violations.append(repr(outcome))
-            self.counts[f"confirmed {kind}" if isinstance(outcome, bytes) else type(outcome).__name__] += 1
+            self.counts["confirmed" if isinstance(outcome, bytes) else type(outcome).__name__] += 1
+            self.counts["confirmed updates"] += kind == "update" and isinstance(outcome, bytes)
 
         deadline = math.inf if self._calm else world.now + random.choice((0.05, 1.0, 1.0, 3.0))
         if kind == "get":

@@ -161,7 +161,7 @@ class Pair:
             sender._peers.post(wire.Kind.REPORT, wire.Report(1, *[0] * 8))
             receiver.heard(now)
             receiver._peers.receive(Deliver(b"", sender._node, sender._node, sender._peers.outbox.pop()), now)
-            receiver.receive(sender._node, wire.VERSION, sender.report(now), now)
+            receiver.receive(sender._node, sender.report(now), now)
         self.holder.own.extend(self.holder.default)
 
 
@@ -204,18 +204,11 @@ def test_later_echo_neither_hides_a_gap_nor_revives_a_voided_promise():
     pair = Pair()
     late = pair.promiser.report(10.1)
     pair.holder.disconnected()
-    pair.holder.receive(2, wire.VERSION, late, 10.2)
+    pair.holder.receive(2, late, 10.2)
     pair.holder.own.extend(10)
     assert pair.holder.own.term.valid_until(30) == -math.inf
-    pair.promiser.receive(1, wire.VERSION, pair.holder.report(10.3), 10.3)
-    pair.holder.receive(2, wire.VERSION, pair.promiser.report(10.3), 10.3)
+    pair.promiser.receive(1, pair.holder.report(10.3), 10.3)
+    pair.holder.receive(2, pair.promiser.report(10.3), 10.3)
     assert pair.holder.own.term.valid_until(30) == -math.inf
     pair.holder.own.extend(10)
     assert pair.holder.own.term.valid_until(30) == 40.3
-
-
-def test_earlier_version_shortens_the_lease_immediately():
-    holder = Pair().holder
-    assert holder.own.term.valid_until(30) == 40
-    holder.receive(3, 1, [], 10.1)
-    assert holder.own.term.valid_until(30) == 10 + TIMEOUT

@@ -1,12 +1,14 @@
 """Replicas with equal logs keep serving, and report it if their results differ."""
 
 from itertools import count
+from unittest.mock import patch
 
 import pytest
 
 from libcpg.replication import CommandFailed, State, Status
 from libcpg.replication.protocol.transfer import Sizes
 from libcpg.replication.protocol.wire import Kind
+from tests.simulation.replication.previous import previous
 from tests.simulation.replication.programs import PROGRAMS, STABLE, VARYING, PickledNumber, PickledRecords, PlainJson
 from tests.simulation.replication.steps import data, formed, kind_of, raising, read, restart, states, submit, watch_stops
 from tests.simulation.replication.world import FAILURE_TIMEOUT, World
@@ -18,11 +20,12 @@ class Service(World):
     def __init__(self, program, directory=None, replicas=3, **options):
         processes = count()
         super().__init__(replicas, machine=lambda: program(next(processes)), directory=directory, sizes=Sizes(), **options)
-        if self.strict:  # Only in a service that was created without it does strict_results compare bytes.
-            self.strict = False
-            restart(self, self.nodes, create=True)
-            assert self.run(5, self.ready)
-            self.strict = True
+        if self.strict and not self.old:  # Only in a service without the strict mark, as 1.3.0 left it, are bytes compared.
+            self.old = set(self.nodes)
+            with patch.object(previous().log.Log, "make_strict"):
+                restart(self, self.nodes, create=True)
+                assert self.run(5, self.ready)
+            self.old = set()
             restart(self, self.nodes)
         self.jobs = []
         self.add_job(1)
