@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import os
 import sys
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, Final
 
 from corosyncctl import ssh
@@ -29,18 +30,25 @@ class Agents:
         self._options = [f"--config={config}"] if config else []
         self.ssh = ssh.Ssh()
         self.lock = ClusterLock(self.ssh, config)
-        self._copies: dict[TargetHost, list[str]] | None = {} if portable.is_copy() else None
+        self.uses_copy = portable.is_copy()
+        """Whether each host gets a copy of this corosyncctl before its first operation."""
+        self._needing_copy: Collection[TargetHost] = ()
+        self._copies: dict[TargetHost, list[str]] = {}
 
     def use_own_copy(self) -> None:
         """From now on, run a copy of this corosyncctl on the hosts instead of the installed one. Raises Failed."""
         if os.environ.get("COROSYNC_INSTANCE"):
             raise Failed("this command controls the hosts' services, so it cannot be used with a named instance")
-        self._copies = self._copies or {}
+        self.uses_copy = True
 
-    @property
-    def uses_copy(self) -> bool:
-        """Whether each host gets a copy of this corosyncctl before its first operation."""
-        return self._copies is not None
+    @contextmanager
+    def own_copy_on(self, hosts: Collection[TargetHost]) -> Iterator[None]:
+        """Within the block, run a copy of this corosyncctl on these hosts, whose own is too old for an operation."""
+        self._needing_copy = hosts
+        try:
+            yield
+        finally:
+            self._needing_copy = ()
 
     def ask(
         self,
@@ -71,11 +79,12 @@ class Agents:
 
     def _programs(self, hosts: Collection[TargetHost]) -> Mapping[TargetHost, list[str] | HostFailure]:
         """Return the command that runs corosyncctl on each host."""
-        if self._copies is None:
-            return {host: [sys.executable, "-P", "-m", "corosyncctl"] if host.local else ["corosyncctl"] for host in hosts}
-        deployed = portable.deploy(self.ssh, [host for host in hosts if host not in self._copies])
+        installed = {host: [sys.executable, "-P", "-m", "corosyncctl"] if host.local else ["corosyncctl"] for host in hosts}
+        copied = [host for host in hosts if self.uses_copy or host in self._needing_copy]
+        lacking = [host for host in copied if host not in self._copies]
+        deployed = portable.deploy(self.ssh, lacking) if lacking else {}
         self._copies |= {host: words for host, words in deployed.items() if not isinstance(words, HostFailure)}
-        return {host: deployed.get(host) or self._copies[host] for host in hosts}
+        return {**installed, **{host: deployed.get(host) or self._copies[host] for host in copied}}
 
     def states(self, hosts: Iterable[TargetHost], **options: Any) -> dict[TargetHost, State | str]:
         """Return each host's state, or why it is not known. ``options`` are the fields of ``Inspect``."""

@@ -91,6 +91,8 @@ class Rollout:
         """The node that is being removed."""
         self.leaver_failure = ""
         """Why the leaving node cannot be stopped; empty if it can."""
+        self.leaver_states: dict[TargetHost, State] = {}
+        """The leaving node's state, if it was reached."""
         self.leaver_has_key = True
         """False once the leaving node has deleted the key."""
         self.needs_restart: list[str] = []
@@ -98,7 +100,6 @@ class Rollout:
         self.begun = False
         self._may_skip = hasattr(options, "skip")
         self._edited: set[TargetHost] = set()
-        self._leaver_states: dict[TargetHost, State] = {}
         self._said: set[str] = set()
         self._validated = False
         self._stand_alone = False
@@ -215,7 +216,7 @@ class Rollout:
         """Begin another change under the same lock. Each FILE.bak keeps the content from before the first change."""
         self.files, self.keys, self.users, self.superseded, self.joiners = {}, {}, {}, {}, set()
         self._assumed_down = [name for name in self._assumed_down if not (self.leaver and self.leaver.name == name)]
-        self.leaver, self._leaver_states, self._backup = None, {}, False
+        self.leaver, self.leaver_states, self._backup = None, {}, False
         self.inspect(hosts)
 
     def _inspect_leaver(self, leaver: TargetHost) -> None:
@@ -228,7 +229,7 @@ class Rollout:
         cluster = {_cluster_name(each.files) for each in (state, self.local) if each.files}
         if state.node not in (None, leaver.id) or len(cluster) > 1:
             raise Failed(f"the host that ssh reaches as {leaver.name} is another node, or belongs to another cluster")
-        self._leaver_states = {leaver: state}
+        self.leaver_states = {leaver: state}
 
     def recall_leaver(self, leaver: TargetHost) -> None:
         """Record a node that an earlier run removed as the leaving node, and check whether its daemon was stopped."""
@@ -317,13 +318,14 @@ class Rollout:
                 self._said.add(line)
                 print(printable(line), flush=True)
 
-    def judge(self, *, device_stopped: bool = False) -> Verdict:
+    def judge(self, *, device_stopped: bool = False, new_key: bool = False) -> Verdict:
         """Ask the guard about the planned files and the leaving node."""
         keys = {host.id: all_keys_of(files) for host, files in self.files.items()}
-        steps: list[Step] = [Reconfigure(keys, self._plan(device_stopped), self.keeps_sbd_rules)] if keys else []
+        switches = new_key or any(self.states[host].switches_encryption(files) for host, files in self.files.items())
+        steps: list[Step] = [Reconfigure(keys, self._plan(device_stopped), self.keeps_sbd_rules, switches)] if keys else []
         if self.leaver and self.leaver.name not in self._assumed_down:
             steps.append(Stop([self.leaver.id], How.REMOVE))
-        return judge(facts_of(self.states | self._leaver_states), steps)
+        return judge(facts_of(self.states | self.leaver_states), steps)
 
     def _plan(self, device_stopped: bool) -> Plan:
         known = {host.name: host.id for state in self.states.values() for host in known_hosts(state)}
@@ -343,12 +345,16 @@ class Rollout:
             device_stopped=device_stopped,
         )
 
-    def apply(self) -> None:
-        """Make the validated change. A dry run does nothing."""
+    def apply(self, on_retired: Callable[[], None] = lambda: None) -> None:
+        """Make the validated change. A dry run does nothing.
+
+        ``on_retired`` is called once the leaving node has stopped. The files still list it then, so a rerun reaches it again.
+        """
         assert self._validated
         if not self.dry_run:
             if self.leaver and not self.leaver_failure:
                 self._retire(self.leaver)
+                on_retired()
             self._write(host for host in self.files if host not in self.joiners)
             self._reload()
             self._write(self.joiners)
@@ -365,7 +371,7 @@ class Rollout:
             self.step("prepare", operations.STAND_ALONE, dict.fromkeys(alone, operations.StandAlone(True)), "may continue alone")
             self.wait("prepare", alone, "needs one vote", _needs_partner)
         result = "stopped and disabled"
-        if files := self._leaver_states[leaver].files:
+        if files := self.leaver_states[leaver].files:
             result += f"; its configuration is now {listed(f'{path}.removed' for path in files)}"
         try:
             self.leaver_has_key = self.step("stop", operations.RETIRE, {leaver: Message()}, result)[leaver].has_key

@@ -10,14 +10,17 @@ from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import NODES, addresses_of, name_of, settings_of
 from corosyncctl.change.file_keys import all_keys_of
 from corosyncctl.change.protocol import Message
+from corosyncctl.cluster.encryption import UPSTREAM_DEFAULTS
 from corosyncctl.cluster.prediction import keys_from
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.unconfigured import NO_FILE, REJOIN, Outline, Unconfigured
 from corosyncctl.cluster.versions import restart_pending
 from corosyncctl.cluster.workload import Workload
 from corosyncctl.guard.facts import Dependents, Node, Nodes
+from corosyncctl.host.stored_cib import StoredCib
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed
+from corosyncd.icmap.values import text_of
 
 
 @dataclass(frozen=True)
@@ -71,6 +74,8 @@ class State(Message):
     """The provider in whose cloud the host runs, if any."""
     workload: Workload | None = None
     """Pacemaker's resources. They are reported on request, if it is running."""
+    cib: StoredCib | None = None
+    """The CIB on the host's disk. It is reported with the dependents, except by 2.0.0 and earlier."""
 
     @property
     def outdated(self) -> bool:
@@ -89,6 +94,16 @@ class State(Message):
         lack = self.outline.lacks(cluster) if self.files else NO_FILE
         needs_force = bool(self.files) and not self.has_only_example
         return Unconfigured(lack, self.daemon != "stopped", needs_force=needs_force) if lack else None
+
+    def switches_encryption(self, planned: Mapping[str, str]) -> bool:
+        """Return whether these files would give the running daemon another cipher, hash or inline key than its present ones."""
+
+        def encryption(files: Mapping[str, str]) -> list[str]:
+            keys = {name: text_of(value) for name, value in all_keys_of(files).items()}
+            defaults = UPSTREAM_DEFAULTS if self.encrypts_by_default or keys.get("totem.secauth") == "on" else {}
+            return [keys.get(f"totem.{name}") or defaults.get(name, "none") for name in (*UPSTREAM_DEFAULTS, "key")]
+
+        return self.snapshot is not None and bool(all_keys_of(self.files)) and encryption(self.files) != encryption(planned)
 
     def file(self) -> Editor:
         """Return the file that the daemon reads. Raises Failed."""

@@ -17,8 +17,6 @@ NO_FILE: Final = "has no configuration"
 EXAMPLE: Final = "has only a package's example configuration"
 REJOIN: Final = "run corosyncctl node add NAME=ADDRESS on a node that has the cluster's configuration"
 """The way back, as seen from the host itself, which knows neither its cluster nor its place in it."""
-SET_CIB_ASIDE: Final = "move any files out of /var/lib/pacemaker/cib, or they may replace the cluster's resources"
-"""When nodes meet, Pacemaker keeps the configuration with the highest version number, whichever cluster it came from."""
 _LOOPBACK: Final = "127.0.0.1"
 _OUR_EXAMPLE: Final = ("example", 3, frozenset({"192.0.2.11", "192.0.2.12", "192.0.2.13"}))
 """The outline of etc/corosync.yaml.example."""
@@ -85,6 +83,5 @@ class Unconfigured(NamedTuple):
         node = quote(f"{name}={','.join(addresses) or 'ADDRESS'}")
         steps = [f"On {name}, install corosyncd, or the portable corosyncctl beside Corosync."] * (not self.has_tool)
         steps += [f"On {name}, run: systemctl stop pacemaker corosync"] * self.may_run
-        steps += [f"On {name}, {SET_CIB_ASIDE}."] * (self.may_run or self.predicate != NO_FILE)
         where = "Then run here" if steps else "Run here"
         return "\n".join([*steps, f"{where}: corosyncctl node add {node}{' --force' * self.needs_force}"])

@@ -6,6 +6,7 @@ rolled back.
 
 from __future__ import annotations
 
+import os
 import signal
 from collections.abc import Collection
 from contextlib import suppress
@@ -75,7 +76,7 @@ def _reload_others(rollout: Rollout, hosts: list[TargetHost]) -> None:
 def _check_reload(rollout: Rollout, hosts: list[TargetHost]) -> Collection[int]:
     """Refuse if a reload, which applies each member's pending edits, would do harm. Return the members.
 
-    A node without a usable corosyncctl is assumed to have this node's file.
+    A node without a usable corosyncctl is assumed to have this node's file, and to run Corosync.
     """
     states = rollout.agents.states(hosts, compare=False, details=True, installed=True)
     local = next(state for host, state in states.items() if host.local)
@@ -88,12 +89,18 @@ def _check_reload(rollout: Rollout, hosts: list[TargetHost]) -> Collection[int]:
     except Failed as refusal:
         raise Failed(f"Nothing was changed: {refusal}.") from None
     members = [node.id for node in local.snapshot.nodes if node.member]
+    unknown = [host for host, state in states.items() if isinstance(state, str) and host.id in members]
+    if not os.environ.get("COROSYNC_INSTANCE"):  # A member without corosyncctl is the most likely to run Corosync.
+        with rollout.agents.own_copy_on(unknown):
+            states |= rollout.agents.states(unknown, compare=False, details=True)
     for host, state in states.items():
         if isinstance(state, str) or state.node != host.id or state.errors:
-            state = replace(local, snapshot=local.snapshot._replace(node=host.id) if host.id in members else None)
+            own = None if isinstance(state, str) else state.snapshot
+            view = local.snapshot._replace(node=host.id, corosyncd=bool(own and own.corosyncd))
+            state = replace(local, snapshot=view if host.id in members else None)
         rollout.states[host], rollout.files[host] = state, state.files
     try:
-        rollout.obey(rollout.judge())
+        rollout.obey(rollout.judge(new_key=True))
     except Failed as refusal:
         raise Failed(f"Nothing was changed: a rotation reloads the configuration, and {refusal}.") from None
     return members

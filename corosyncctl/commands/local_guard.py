@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 
 from corosyncctl.cluster.prediction import Keys, keys_from, voting_values
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Snapshot, take, time_limit
-from corosyncctl.guard.facts import Dependents, Node, Nodes
+from corosyncctl.guard.facts import Node, Nodes
 from corosyncctl.guard.judge import judge
 from corosyncctl.guard.steps import Reconfigure
 from corosyncctl.guard.verdict import Verdict
@@ -22,25 +22,19 @@ def keys_in_force() -> Keys:
         return keys_from(voting_values(cmap))
 
 
-def members(snapshot: Snapshot, local: Dependents | None = None) -> Nodes:
+def members(snapshot: Snapshot) -> Nodes:
     """Return the guard's facts about this node's partition."""
-    keys, local = keys_in_force(), local or dependents.read()
+    keys, local = keys_in_force(), dependents.read()
     present = (node for node in snapshot.nodes if node.member or node.id == snapshot.node)
     return {node.id: Node(node.name, True, snapshot if node.id == snapshot.node else None, keys, local) for node in present}
 
 
 def judge_settings(planned: Callable[[], Keys], *, everywhere: bool) -> Verdict:
-    """Judge new settings for this node, or for all members. ``planned`` returns no keys if nothing would change.
-
-    Where nothing depends on the daemon, any settings are accepted, as by Corosync's tools.
-    """
-    local = dependents.read()
-    if not local.any_running:
-        return Verdict()
+    """Judge new settings for this node, or for all members. ``planned`` returns no keys if nothing would change."""
     snapshot = take()
-    nodes, keys = members(snapshot, local), planned()
+    nodes, keys = members(snapshot), planned()
     changed: Iterable[int] = nodes if everywhere else [snapshot.node]
-    return judge(nodes, [Reconfigure(dict.fromkeys(changed, keys))] if keys else [])
+    return judge(nodes, [Reconfigure(dict.fromkeys(changed, keys), keeps_sbd_rules=True)] if keys else [])
 
 
 def permits(verdict: Verdict, *, force: bool) -> bool:

@@ -8,7 +8,7 @@ import os
 from collections.abc import Iterable
 from dataclasses import replace
 
-from corosyncctl.change import edits
+from corosyncctl.change import cib, edits
 from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import NODES, QUORUM, TOTEM, addresses_of, copy_for, name_of, settings_of, shared_settings
@@ -94,6 +94,7 @@ def _setup(options: argparse.Namespace) -> int:
         holders.sort(key=lambda host: rollout.states[host].daemon != "running")
         _provide_key(rollout, hosts, rollout.fetch_key(holders[0]) if holders else os.urandom(KEY_BYTES), options.force)
         rollout.validate()
+        cib.set_aside_foreign(rollout, hosts, is_new=True)
         rollout.apply()
         if not options.dry_run:
             rollout.start(hosts)
@@ -212,6 +213,7 @@ def _add(options: argparse.Namespace) -> int:
             print(f"{new.name} gets its vote once it has joined, so that {hosts[0].name} keeps quorum.")
             rollout.files[hosts[0]] = {path: _with_vote(editor(path, text), new.name, 0).text for path, text in final.items()}
         rollout.validate()
+        cib.set_aside_foreign(rollout, [joiner])
         rollout.apply()
         rollout.files[hosts[0]] = final
         if running and not options.dry_run:
@@ -334,15 +336,16 @@ def _remove(options: argparse.Namespace) -> int:
         rollout.edit(hosts, lambda file: edits.remove_node(file, leaver.name, two_node=options.two_node))
         pacemaker = Removal(rollout, hosts, leaver)
         rollout.validate()
-        rollout.apply()
+        rollout.apply(cib.LeaversCib(rollout, hosts).delete)
         pacemaker.finish()
         _mention_two_node(rollout)
         if device:
             device.follow(hosts, options.algorithm)
     if rollout.leaver_failure:
-        print(
-            printable(f"{leaver.name} was not reached: before it starts again, disable its daemon and remove its configuration.")
-        )
+        steps = "disable its daemon and remove its configuration"
+        if any(rollout.states[host].has_pacemaker for host in hosts):
+            steps = "disable its daemon and Pacemaker, and remove their configurations"
+        print(printable(f"{leaver.name} was not reached: before it starts again, {steps}."))
     key = "It still has the cluster's key; see corosyncctl key rotate." if rollout.leaver_has_key else "No key is left on it."
     return conclude(options, f"{leaver.name} was removed. {key}")
 

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 from corosyncctl.guard import quorum
 from corosyncctl.guard.facts import Dependents, Forecast, Nodes, Pacemaker, PacemakerNode, Role
-from corosyncctl.guard.steps import How, Start, Step, Stop
+from corosyncctl.guard.steps import How, Reconfigure, Start, Step, Stop
 from corosyncctl.guard.verdict import Harm, Verdict
 from corosyncctl.tool import counted, listed
 
@@ -15,6 +15,8 @@ def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
     """Add this party's findings to the verdict."""
     if isinstance(step, Start):
         _check_start(nodes, step.nodes, verdict)
+    elif isinstance(step, Reconfigure) and step.changes_encryption:
+        _check_encryption(nodes, verdict)
     elif isinstance(step, Stop):
         for number in step.nodes:
             if viewer := _viewer_of(nodes, number):
@@ -148,6 +150,18 @@ def _moves(forecast: Forecast) -> Iterator[str]:
             yield f"{role.label} moves to {listed(new)}"
         elif gone and not nodes:
             yield f"{role.label} stops"
+
+
+def _check_encryption(nodes: Nodes, verdict: Verdict) -> None:
+    """Refuse to risk a split under an active Pacemaker. Corosync switches keys without waiting for the other members."""
+    views = {node.name: node.view for node in nodes.values() if node.view}
+    upstream = [name for name, view in views.items() if not view.corosyncd and len(view.nodes) - len(view.missing) > 1]
+    running = (node.dependents for node in nodes.values() if node.running and node.dependents.runs_pacemaker)
+    if upstream and not all(each.pacemaker and each.pacemaker.maintenance for each in running):
+        verdict.refuse(
+            f"a change of the key or the encryption can split a ring with Corosync on {listed(upstream)}, and Pacemaker would "
+            "then fence a node. Run crm_attribute --name maintenance-mode --update true first, and undo that afterwards"
+        )
 
 
 def _check_start(nodes: Nodes, starting: Collection[int], verdict: Verdict) -> None:

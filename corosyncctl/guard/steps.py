@@ -57,6 +57,8 @@ class Reconfigure:
     """The phases of a rollout; None if the command has seen only the local node."""
     keeps_sbd_rules: bool = False
     """Whether newly breaking a watchdog rule is an objection, instead of a warning."""
+    changes_encryption: bool = False
+    """Whether the ring switches to another key, cipher or hash."""
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from corosyncctl.cluster.unconfigured import REJOIN, SET_CIB_ASIDE
+from corosyncctl.cluster.unconfigured import REJOIN
 from corosyncctl.diagnose.model.case import Case
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.tool import printable
@@ -25,6 +25,6 @@ def findings(case: Case) -> Iterator[Finding]:
         else:
             summary = f"This host {host.predicate}{', and runs it as a cluster of its own' * host.may_run}."
             steps = [f"If it is to join a cluster or replace one of its nodes, {REJOIN}."]
-            steps += [f"Before that, stop Pacemaker and the daemon here, and {SET_CIB_ASIDE}."] * host.may_run
+            steps += ["Before that, stop Pacemaker and the daemon here."] * host.may_run
             steps.append("To create a new cluster, use corosyncctl setup.")
             yield Finding(ID, Severity.WARN if host.may_run else Severity.FAIL, summary, "\n".join(steps), observer=node)

@@ -54,7 +54,6 @@ def test_one_finding_and_the_commands_name_node_add(host):
     command = "corosyncctl node add n1=10.0.0.1" + " --force" * (bool(host.files) and not host.has_only_example)
     assert (found.id, found.nodes, found.next_step.endswith(command)) == ("node-unconfigured", (1,), True)
     assert ("systemctl stop" in found.next_step) == bool(host.snapshot)
-    assert ("/var/lib/pacemaker/cib" in found.next_step) == bool(host.files or host.snapshot)
     with pytest.raises(Failed, match=command):
         refuse_unconfigured({FIRST: host, SECOND._replace(local=True): OWN}, [FIRST])
 

@@ -1,0 +1,124 @@
+"""The Pacemaker configuration on this host's disk. It matters even if Pacemaker is not installed, since it may be later.
+
+A named instance of the daemon has no Pacemaker, so it has no CIB, and never touches the host's.
+"""
+
+from __future__ import annotations
+
+import itertools
+import os
+import shutil
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+from xml.etree import ElementTree
+
+from corosyncctl.cluster.programs import PACEMAKER_CIB
+from corosyncctl.host import pacemaker
+from corosyncctl.tool import Failed
+
+FILE: Final = Path(PACEMAKER_CIB)
+
+
+@dataclass(frozen=True)
+class StoredCib:
+    """What identifies a CIB. The default stands for none."""
+
+    exists: bool = False
+    cluster: str = ""
+    """The cluster's name; empty until Pacemaker has run on this CIB."""
+    nodes: Sequence[str] = ()
+    """The names of the cluster nodes, in lower case."""
+    version: Sequence[int] = ()
+    """admin_epoch and epoch. When nodes meet, Pacemaker keeps the CIB with the highest, whichever cluster it came from."""
+    has_resources: bool = False
+
+    def may_be_named(self, cluster: str) -> bool:
+        """Return whether nothing contradicts this cluster name."""
+        return self.cluster == cluster or "" in (self.cluster, cluster)
+
+    def names_any(self, nodes: Collection[str]) -> bool:
+        """Return whether the CIB has one of these nodes."""
+        return any(name.lower() in self.nodes for name in nodes)
+
+    def names_only(self, nodes: Collection[str]) -> bool:
+        """Return whether the CIB has no other nodes than these. Pacemaker fences those that it cannot reach."""
+        return {name.lower() for name in nodes}.issuperset(self.nodes)
+
+    def is_related_to(self, other: StoredCib) -> bool:
+        """Return whether the two can be versions of one cluster's CIB."""
+        return self.may_be_named(other.cluster) and (not self.nodes or not other.nodes or self.names_any(other.nodes))
+
+    def is_superseded_by(self, other: StoredCib) -> bool:
+        """Return whether the other is the same CIB, or a later version. A reinstalled node's empty CIB is neither."""
+        is_complete = other.exists and (other.has_resources or not self.has_resources)
+        return is_complete and self.is_related_to(other) and list(other.version) >= list(self.version)
+
+
+def read() -> StoredCib:
+    """Return the CIB on which Pacemaker would start."""
+    return StoredCib() if os.environ.get("COROSYNC_INSTANCE") else _read(FILE.parent)
+
+
+def _read(folder: Path) -> StoredCib:
+    """Like Pacemaker's readCibXmlFile, fall back on the latest backup if the file is missing or damaged."""
+    backups: list[Path] = []
+    with suppress(OSError):
+        backups = sorted(folder.glob("cib-*.raw"), key=os.path.getctime, reverse=True)
+    for file in (folder / FILE.name, *backups):
+        with suppress(OSError, ElementTree.ParseError, ValueError):
+            cib = ElementTree.parse(file).getroot()
+            nodes = (node for node in cib.iterfind("configuration/nodes/node[@uname]") if node.get("type") != "remote")
+            return StoredCib(
+                exists=True,
+                cluster=pacemaker.properties(cib).get("cluster-name", ""),
+                nodes=sorted(node.get("uname", "").lower() for node in nodes),
+                version=[int(cib.get(name, 0)) for name in ("admin_epoch", "epoch")],
+                has_resources=cib.find("configuration/resources/*") is not None,
+            )
+    return StoredCib()
+
+
+def set_aside() -> Path | None:
+    """Move the CIB and its backups into a new directory, and return that; None if there is no CIB. Raises OSError, Failed."""
+    if not read().exists:
+        return None
+    _require_stopped()
+    names = itertools.chain(["bak"], (f"bak.{number}" for number in itertools.count(2)))
+    shelf = next(path for name in names if not os.path.lexists(path := FILE.parent.with_suffix(f".{name}")))
+    shelf.mkdir(0o700)
+    for file in _files_in(FILE.parent):  # The directory itself stays: it has Pacemaker's owner, and may be a mount point.
+        shutil.move(file, shelf / file.name)
+    return shelf
+
+
+def delete(copies: Collection[StoredCib]) -> bool:
+    """Delete the CIB, provided that one of the cluster's ``copies`` supersedes it, and return whether one does.
+
+    Its backups, the scheduler's inputs, and versions that were set aside hold the fence devices' passwords too, and go with it.
+    Raises OSError, Failed.
+    """
+    cib = read()
+    if os.environ.get("COROSYNC_INSTANCE") or not any(map(cib.is_superseded_by, copies)):
+        return False
+    _require_stopped()
+    for shelf in FILE.parent.parent.glob(f"{FILE.parent.name}.bak*"):
+        former = _read(shelf)
+        # Every CIB here names this host, and two clusters can have the same name.
+        if any(former.is_superseded_by(copy) and len({*former.nodes} & {*copy.nodes}) > 1 for copy in copies):
+            shutil.rmtree(shelf)
+    for file in (*FILE.parent.with_name("pengine").glob("pe-*"), *_files_in(FILE.parent)):
+        file.unlink()
+    return True
+
+
+def _files_in(folder: Path) -> list[Path]:
+    """Return the files with the CIB itself last, so that a rerun after an interruption comes to the same decision."""
+    return sorted((path for path in folder.glob("*") if path.is_file()), key=lambda path: path.name == FILE.name)
+
+
+def _require_stopped() -> None:
+    if pacemaker.is_running():
+        raise Failed("Pacemaker is running, and would write its configuration again; stop it first: systemctl stop pacemaker")
