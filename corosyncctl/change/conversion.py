@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import os
+import stat
 import tempfile
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from corosyncctl.change.file_keys import all_keys_of
+from corosyncctl.change.files import read_text, replace_file
 from corosyncctl.cluster.encryption import UPSTREAM_DEFAULTS, encrypts_by_default
+from corosyncctl.tool import Failed
 from corosyncd.config import conf_file, knet, rules, schema, source
 from corosyncd.config.differences import comparable, differences
 from corosyncd.config.document import read_document
@@ -71,6 +76,21 @@ def convert(path: str, *, on_this_host: bool = True) -> Converted:
     refusals = again.finished()[0] or (_refused_on_this_host(path, name, text) if from_conf and on_this_host else [])
     lines += [f"the daemon would not start with the result: {problem}" for problem in refusals]
     return Converted(text, [], lines)
+
+
+def convert_for_corosync(yaml_path: str, conf_path: str) -> list[str]:
+    """Replace a YAML file with a corosync.conf, and return the conversion's notes. Raises OSError, Failed.
+
+    Both previous files are kept as FILE.bak. A corosync.conf that has the same settings stays, with its comments.
+    """
+    converted = convert(yaml_path, on_this_host=False)
+    if converted.errors:
+        raise Failed(f"{yaml_path} cannot be converted for Corosync: {converted.errors[0]}")
+    is_current = all_keys_of({conf_path: read_text(conf_path) or ""}) == all_keys_of({conf_path: converted.text})
+    if not is_current:
+        replace_file(conf_path, converted.text.encode(errors="surrogateescape"), stat.S_IMODE(os.stat(yaml_path).st_mode))
+    os.replace(yaml_path, f"{yaml_path}.bak")
+    return [] if is_current else converted.notes
 
 
 def _refused_on_this_host(path: str, name: str, text: str) -> list[Problem]:

@@ -7,29 +7,20 @@ Pacemaker, which still has the old cluster's resources, would fence the healthy 
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Final
 
 from corosyncd.config import source
-from corosyncd.config.packaged_example import is_packaged_example
+from corosyncd.config.packaged_example import MARKER, is_packaged_example, traces_of_cluster
 from corosyncd.config.problems import STATUS_CONFIGURATION
 from corosyncd.config.settings import DaemonSettings, default_state_directory
 from corosyncd.daemon.system.start_error import StartError
 from corosyncd.log.api import Logger
 
-MARKER: Final = "configured"
-"""An empty file in the state directory. Its presence means that the daemon has run on a real configuration."""
-
 
 def refuse_example(settings: DaemonSettings, node_id: int) -> None:
-    """Raise StartError if the file is the example, and the state directory shows that the host has run on another.
-
-    Corosync leaves no marker, but its ring id file gives away a node id that is not the example's.
-    """
+    """Raise StartError if the file is the example, and the state directory shows that the host has run on another."""
     if not is_packaged_example(settings["file"]):
         return
-    state = Path(settings["state_dir"])
-    traces = sorted(str(file) for name in (MARKER, "ringid_*") for file in state.glob(name) if file.name != f"ringid_{node_id}")
-    if traces:
+    if traces := traces_of_cluster(settings["state_dir"], node_id):
         raise StartError(
             f"{settings['file']} is the corosync package's unedited example, but this host has been a node of another cluster; "
             f"restore its configuration. To run it as a quorate cluster of one instead, remove {', '.join(traces)}",
