@@ -84,6 +84,8 @@ def _add(options: argparse.Namespace) -> int:
             started = server.start()
             if started.port != nodes.port:
                 raise Failed(f"corosync-qnetd on {host.name} has started on port {started.port}, not {nodes.port}")
+            if started.admits_plain_clients:
+                print(printable(f"corosync-qnetd on {host.name} keeps its options, and so also admits clients without TLS."))
             if found.port is None:
                 nodes.inspect(hosts)
                 nodes.require_port(hosts)

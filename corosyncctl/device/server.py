@@ -1,6 +1,6 @@
 """The corosync-qnetd host, which needs only a POSIX shell.
 
-It may serve other clusters, so it is never reset, reconfigured or restarted.
+It may serve other clusters, so it is never reset. Only a server that nobody uses yet is reconfigured and restarted.
 """
 
 from __future__ import annotations
@@ -19,8 +19,10 @@ DATABASE: Final = "/etc/corosync/qnetd/nssdb"
 SECONDS: Final = 120.0
 """The time limit for a command on the server. Generating the certificate authority's keys can be slow on a small machine."""
 
+_OPTION_FILES: Final = f"/etc/default/{SERVICE} /etc/sysconfig/{SERVICE}"
+_PID_FILE: Final = f"/run/{SERVICE}/{SERVICE}.pid"
 _OPTIONS: Final = f"""$(set +e
-for file in /etc/default/{SERVICE} /etc/sysconfig/{SERVICE}; do [ -e $file ] && . $file; done
+for file in {_OPTION_FILES}; do [ -e $file ] && . $file; done
 echo "$COROSYNC_QNETD_OPTIONS")"""
 _INSPECT: Final = f"""
 for program in corosync-qnetd corosync-qnetd-tool corosync-qnetd-certutil certutil base64; do
@@ -31,11 +33,35 @@ certutil -L -d "$db" -n '{AUTHORITY}' -a 2>/dev/null || :
 corosync-qnetd-tool -s 2>/dev/null && corosync-qnetd-tool -l -c "$cluster" || :
 if [ -e "$db/cluster-$cluster.crt" ]; then echo Signed before; fi
 """
+# By default, corosync-qnetd also admits clients without TLS. One with this cluster's name could then keep the vote from it.
+# Debian's package starts the server, so a new one may be running. Its options are the administrator's choice if they have -s,
+# or if it runs with others than those in its file. Each step can be repeated, since the first certificate is signed afterwards.
+_REQUIRE_TLS: Final = f"""
+options={_OPTIONS}
+wanted=$(echo " $options " | sed 's/ -s req / /' | xargs)
+running=$wanted
+if corosync-qnetd-tool -s >/dev/null 2>&1; then
+    running=$(tr '\\0' '\\n' </proc/$(xargs <{_PID_FILE})/cmdline | sed '1d; /^-f$/d' | xargs)
+fi
+if ! ls "$db"/cluster-*.crt >/dev/null 2>&1 && ! corosync-qnetd-tool -l 2>/dev/null | grep -q 'Node ID' &&
+    [ "$running" = "$wanted" ] && ! echo " $wanted" | grep -q ' -[46df]*s'; then
+    if ! echo " $options " | grep -q ' -s req '; then
+        for file in {_OPTION_FILES} /etc/default/{SERVICE}; do [ ! -e $file ] || break; done
+        mkdir -p "${{file%/*}}"
+        printf '\\n# Added by corosyncctl device add.\\nCOROSYNC_QNETD_OPTIONS="%s"\\n' "-s req${{options:+ $options}}" >>$file
+    fi
+    if corosync-qnetd-tool -s >/dev/null 2>&1; then
+        {server_service.stop(SERVICE)} >/dev/null
+        for attempt in 1 2 3 4 5 6 7 8 9 10; do [ ! -e {_PID_FILE} ] || sleep 1; done
+    fi
+fi
+"""
 _START: Final = f"""
 if [ ! -e "$db/cert9.db" ] && [ ! -e "$db/cert8.db" ]; then
     corosync-qnetd-certutil -i -G >/dev/null
     if id coroqnetd >/dev/null 2>&1; then chgrp -R coroqnetd "$db"; fi
 fi
+{_REQUIRE_TLS}
 {server_service.enable(SERVICE)}
 {server_service.start(SERVICE, _OPTIONS)}
 for attempt in 1 2 3 4 5 6 7 8 9 10; do
@@ -67,6 +93,8 @@ class ServerState(NamedTuple):
     """The ids of the nodes that are connected under the cluster's name."""
     signed_before: bool
     """Whether the server has already issued a certificate for the cluster's name."""
+    admits_plain_clients: bool = False
+    """Whether it is running, and does not require TLS."""
 
 
 class Server:
@@ -88,10 +116,11 @@ class Server:
                 "from COROSYNC_QNETD_OPTIONS there, and restart it"
             )
         clients = frozenset(map(int, re.findall(r"^ +Node ID (\d+):", output, re.MULTILINE)))
-        return ServerState(pem_body(output), int(port[1]) if port else None, clients, "Signed before" in output)
+        is_optional = re.search(r"^TLS:\s*Supported", output, re.MULTILINE) is not None
+        return ServerState(pem_body(output), int(port[1]) if port else None, clients, "Signed before" in output, is_optional)
 
     def start(self) -> ServerState:
-        """Create the certificate authority if there is none, and start and enable the service."""
+        """Create the certificate authority if there is none, make a new server require TLS, and start and enable the service."""
         self._run(_START)
         state = self.inspect()
         if not state.authority:

@@ -20,3 +20,8 @@ def start(service: str, options: str = "") -> str:
         neither=f"mkdir -p -m 0770 /run/{service} && {service} {options} </dev/null >/dev/null 2>&1",
     )
     return f"{service}-tool -s >/dev/null 2>&1 || {choice}"
+
+
+def stop(service: str) -> str:
+    """Return the command that stops a service. Without an init system, the service may not have exited when it returns."""
+    return _CHOICE.format(systemd=f"systemctl stop {service}", openrc=f"rc-service {service} stop", neither=f"{service}-tool -H")
