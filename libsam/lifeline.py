@@ -9,10 +9,13 @@ from __future__ import annotations
 import ctypes
 import fcntl
 import os
+import select
 import signal
 import socket
 import struct
 import threading
+import time
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
@@ -21,6 +24,8 @@ _SIGNAL_INFO: Final = struct.Struct("=I124x")
 """The number in ``struct signalfd_siginfo``."""
 _BROADCAST_SECONDS: Final = 0.2
 """How long an init system may take to signal the processes of a service one by one."""
+_UP_TO_DATE: Final = b"\0"
+"""The question to the witness, and its answer. No signal has this number."""
 
 
 class Lifeline:
@@ -65,57 +70,107 @@ class Witness:
     systemd and a terminal signal every process, and a second signal would interrupt the cleanup that the first has started.
     """
 
-    def __init__(self) -> None:
-        """Fork the process, while all signals are blocked. It exits with the supervisor. Raises OSError."""
+    def __init__(self, signals: int) -> None:
+        """Fork the process, while all signals are blocked. It exits with the supervisor. Raises OSError.
+
+        ``signals`` is a signalfd, from which each process reads its own signals.
+        """
         self._socket, theirs = socket.socketpair()
+        self.is_alive = True
         if os.fork() == 0:
             try:
-                os.closerange(0, theirs.fileno())
-                os.closerange(theirs.fileno() + 1, os.sysconf("SC_OPEN_MAX"))
-                while question := theirs.recv(1):
-                    theirs.send(bytes([signal.sigtimedwait(question, _BROADCAST_SECONDS) is not None]))
+                low, high = sorted((theirs.fileno(), signals))
+                for first, end in ((0, low), (low + 1, high), (high + 1, os.sysconf("SC_OPEN_MAX"))):
+                    if first < end:
+                        os.closerange(first, end)
+                _report_signals(signals, theirs)
             finally:
                 os._exit(0)
         theirs.close()
 
-    def has_received(self, number: int) -> bool:
-        """Return whether it has received this signal since it was last asked. One that has been killed has not."""
+    def fileno(self) -> int:
+        """Return a descriptor that is readable when it has received a signal, or has been killed."""
+        return self._socket.fileno()
+
+    def take(self) -> set[int]:
+        """Return the signals that it has received since the last call, even if it has not been scheduled meanwhile."""
+        numbers: set[int] = set()
         with suppress(OSError):
-            self._socket.send(bytes([number]), socket.MSG_NOSIGNAL)
-            return self._socket.recv(1) == b"\1"
-        return False
+            self._socket.send(_UP_TO_DATE, socket.MSG_NOSIGNAL)
+            while report := self._socket.recv(1):
+                if report == _UP_TO_DATE:
+                    return numbers
+                numbers.update(report)
+        self.is_alive = False
+        return numbers
 
     def close(self) -> None:
         """Close this process's connection to it."""
         self._socket.close()
 
 
+def _report_signals(signals: int, supervisor: socket.socket) -> None:
+    """Send each signal's number as it arrives, and answer each question after the signals that preceded it."""
+    while True:
+        is_asked = supervisor.fileno() in _readable([signals, supervisor.fileno()], None)
+        if is_asked and not supervisor.recv(1):
+            return
+        supervisor.sendall(bytes(_read_signals(signals)) + _UP_TO_DATE * is_asked)
+
+
+def _readable(descriptors: Iterable[int], seconds: float | None) -> set[int]:
+    poll = select.poll()
+    for descriptor in descriptors:
+        poll.register(descriptor, select.POLLIN)
+    return {descriptor for descriptor, _ in poll.poll(None if seconds is None else seconds * 1000)}
+
+
+def _read_signals(descriptor: int) -> list[int]:
+    try:
+        return [number for (number,) in _SIGNAL_INFO.iter_unpack(os.read(descriptor, len(_STOP_SIGNALS) * _SIGNAL_INFO.size))]
+    except BlockingIOError:
+        return []
+
+
 class StopRequests:
-    """The signals that ask the supervisor to exit, as a descriptor. They must be blocked while it is in use."""
+    """The signals that ask the supervisor to exit. They must be blocked while it is in use."""
 
     def __init__(self, blocked: set[signal.Signals | int]) -> None:
         """Watch those that the program has not ignored or ``blocked``. Raises OSError."""
         self.signals = {number for number in _STOP_SIGNALS if signal.getsignal(number) != signal.SIG_IGN} - blocked
-        self.witness = Witness()
         self.received: set[int] = set()
         mask = struct.pack("=Q120x", sum(1 << (number - 1) for number in self.signals))
         self._descriptor: int = ctypes.CDLL(None, use_errno=True).signalfd(-1, mask, os.O_CLOEXEC | os.O_NONBLOCK)
         if self._descriptor < 0:
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        self.witness = Witness(self._descriptor)
 
-    def fileno(self) -> int:
-        """Return a descriptor that is readable while a signal is pending."""
-        return self._descriptor
+    @property
+    def descriptors(self) -> list[int]:
+        """The descriptors that are readable when ``take_with_copies`` has something to do."""
+        return [self._descriptor, *[self.witness.fileno()] * self.witness.is_alive]
 
     def take(self) -> list[int]:
         """Consume and return the pending signals."""
-        try:
-            pending = os.read(self._descriptor, len(_STOP_SIGNALS) * _SIGNAL_INFO.size)
-        except BlockingIOError:
-            return []
-        numbers = [number for (number,) in _SIGNAL_INFO.iter_unpack(pending)]
+        numbers = _read_signals(self._descriptor)
         self.received.update(numbers)
         return numbers
+
+    def take_with_copies(self) -> dict[int, bool]:
+        """Consume the pending signals, and return for each whether the witness has received it too.
+
+        Whichever of the two has a signal first waits briefly for the other. A signal that only the witness gets is then
+        forgotten, so that it cannot pass for the copy of a later one.
+        """
+        own: set[int] = set()
+        copies: set[int] = set()
+        deadline, seconds = time.monotonic() + _BROADCAST_SECONDS, 0.0
+        while _readable(self.descriptors, seconds):
+            own.update(self.take())
+            copies |= self.witness.take()
+            if own == copies or (seconds := deadline - time.monotonic()) <= 0:
+                break
+        return {number: number in copies for number in sorted(own)}
 
     def explain_exit(self, killed_by: int) -> bool:
         """Return whether the process has exited on request. Many programs reload on SIGHUP, so it counts only if it was fatal."""

@@ -21,7 +21,7 @@ from typing import Final
 
 from coroipc.errors import LibraryError, MessageError
 from coroipc.syscalls import pidfd_open, pidfd_send_signal
-from libsam.lifeline import Lifeline, StopRequests, die_of
+from libsam.lifeline import Lifeline, StopRequests, Witness, die_of
 from libsam.pipes import Command, Message, ProgramEnd, SupervisorEnd, open_pipes
 from libsam.policy import LAST_INSTANCE, Settings
 from libsam.quorum import QuorumWatch
@@ -97,7 +97,7 @@ class Supervisor:
                 if self._status_keys is not None:
                     self._status_keys.show(STATES[Phase.STOPPED])
                 signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
-                pipes, following = self._fork()
+                pipes, following = self._fork(stops.witness)
                 if following is None:
                     stops.close()
                     return pipes
@@ -114,7 +114,7 @@ class Supervisor:
                 self._finish(Verdict.FAIL)
         os._exit(SUPERVISOR_FAILURE)
 
-    def _fork(self) -> tuple[ProgramEnd, _Instance | None]:
+    def _fork(self, witness: Witness | None = None) -> tuple[ProgramEnd, _Instance | None]:
         """Fork an instance.
 
         Return this process's end of the pipes, with the instance's handles in the parent or None in the child.
@@ -149,6 +149,8 @@ class Supervisor:
                 f"sam_register: {error}", "cannot start the child; check the limits on processes and open files"
             ) from error
         program.close()
+        if witness is not None:
+            witness.take()  # The new instance has not received these signals.
         supervisor.answer()
         return program, instance
 
@@ -187,19 +189,20 @@ class Supervisor:
 
     def _pass_on(self, instance: _Instance, stops: StopRequests) -> None:
         """Pass the requests to stop on to the instance. If it had already ended its supervision, obey them alone."""
-        numbers = stops.take()
+        numbers = stops.take_with_copies()
         if numbers and not instance.lifeline.is_tied:
             self._finish(Verdict.QUIT)
-            die_of(numbers[-1])
-        for number in numbers:
-            if not (stops.witness.has_received(number) and _shares_process_group(instance.pid)):
+            die_of(max(numbers))
+        for number, has_copy in numbers.items():
+            if not (has_copy and _shares_process_group(instance.pid)):
                 pidfd_send_signal(instance.pidfd, number)
 
     def _wait(self, instance: _Instance, supervision: Supervision, stops: StopRequests) -> set[int]:
         """Wait for input or the next deadline, and return the readable descriptors."""
         poll = select.poll()
         poll.register(instance.pidfd, select.POLLIN)
-        poll.register(stops, select.POLLIN)
+        for descriptor in stops.descriptors:
+            poll.register(descriptor, select.POLLIN)
         if not instance.pipes.at_end:
             poll.register(instance.pipes, select.POLLIN)
         deadlines = [supervision.deadline]
