@@ -6,7 +6,9 @@ import time
 from collections import Counter
 from functools import partial
 
+from corosynclab.node import PACKAGES
 from devtools.lab import runner
+from tests.campaigns.changes import sequences
 from tests.campaigns.changes.run import run
 
 STEPS_PER_LAB = 10
@@ -18,10 +20,16 @@ def play(seed, steps, folder):
         return runner.Result(details={"commands": [command for step in done for command in step]})
 
 
+def play_sequence(packages, seed, steps, folder):
+    with (folder / "log").open("w", buffering=1) as log:
+        done = sequences.run(seed, steps, lambda text: print(time.strftime("%T"), text, file=log), packages, folder)
+        return runner.Result(details={"commands": done})
+
+
 def summarise(records):
     counts = Counter(tuple(command) for record in records.values() for command in record.get("commands", ()))
     for (command, outcome), count in sorted(counts.items()):
-        print(f"{command:15}{outcome:9}{count:4}")
+        print(f"{command:17}{outcome:9}{count:4}")
     return None if any(outcome != "refused" for _, outcome in counts) else "no command succeeded"
 
 
@@ -29,11 +37,18 @@ def main():
     parser = runner.parser("tests.campaigns.changes", __doc__, "build/changes", jobs=3)
     parser.add_argument("--steps", type=runner.positive, default=200, help=f"in total; each cluster gets {STEPS_PER_LAB} (200)")
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6), help="of the first cluster (random)")
+    parser.add_argument("--sequences", action="store_true", help="have hosts with Pacemaker join and leave clusters instead")
+    runner.add_build_option(parser)
     options = parser.parse_args()
+    if options.packages != PACKAGES and not options.sequences:
+        parser.error("--packages requires --sequences")
+    name, option, player = "seed", "", play
+    if options.sequences:
+        name, option, player = "sequence", " --sequences", partial(play_sequence, options.packages)
     print(f"To resume, pass --seed {options.seed} too.", flush=True)
     sizes = [min(STEPS_PER_LAB, options.steps - done) for done in range(0, options.steps, STEPS_PER_LAB)]
     cases = [
-        runner.Case(f"seed-{seed}", f"--seed {seed} --steps {steps}", partial(play, seed, steps))
+        runner.Case(f"{name}-{seed}", f"--seed {seed} --steps {steps}{option}", partial(player, seed, steps))
         for seed, steps in enumerate(sizes, options.seed)
     ]
     return runner.main(options, cases, summarise)

@@ -17,7 +17,7 @@ from tests.interop.operated import DAEMON_PID, DEVICE_PID, PROGRAMS, SERVER_PID,
 
 COMMAND_SECONDS = 300
 FAULTS = ("daemon down", "host down", "ring cut", "network cut")
-KILL_POINTS = ("inspect", "validate", "validate|prepare|stop|1 ", "stop|write|2 ", "write|3 ", "reload|3 ", "verify|start|4 ")
+KILL_POINTS = ("inspect", "validate", "validate|prepare|stop|1 ", "stop|cib|write|2 ", "write|3 ", "reload|3 ", "verify|start|4 ")
 """Patterns for the line of output after which a command is killed, with a random delay."""
 
 
