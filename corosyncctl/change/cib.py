@@ -35,7 +35,7 @@ class Destination(NamedTuple):
 
 
 def foreign_to_new(cibs: Cibs, cluster: Destination) -> list[TargetHost]:
-    """Return the hosts whose CIB a cluster that has not started must not use. Raises Failed if it would have to choose.
+    """Return the hosts whose CIB a cluster that is being set up must not use. Raises Failed if it would have to choose.
 
     A cluster that is set up again on its own hosts keeps its CIB, even under another name.
     """
@@ -78,7 +78,7 @@ def set_aside_foreign(rollout: Rollout, hosts: Collection[TargetHost], *, is_new
         return
     members = {host: state for host, state in rollout.states.items() if host not in cibs and host not in rollout.joiners}
     cluster = Destination(name, nodes, _read(rollout, members), bool(rollout.unaccounted))
-    is_new = is_new and not any(state.snapshot for state in members.values())
+    is_new = is_new and not any(members[host].snapshot for host in cluster.cibs)
     foreign = sorted((foreign_to_new if is_new else foreign_to_existing)(cibs, cluster))
     if running := [host.name for host in foreign if _runs_pacemaker(rollout.states[host])]:
         raise Failed(f"Pacemaker is running on {listed(running)} for another cluster; stop it first: systemctl stop pacemaker")

@@ -65,6 +65,36 @@ def test_two_commands_give_a_cluster_that_survives_the_loss_of_either_node(hosts
         assert (pid_in(node, DEVICE_PID), (node.folder / "etc/qdevice/net/nssdb").exists()) == (None, False)
 
 
+SERVERS = {
+    "stopped": ("", None, False, True),
+    "started by its package": ("", "", False, True),
+    "with other options": ("-p 5410", "-p 5410", False, True),
+    "interrupted before its restart": ("-s req", "", False, True),
+    "with TLS optional by choice": ("-s on", "-s on", False, False),
+    "started by hand": ("", "-p 5410", False, False),
+    "shared": ("", "", True, False),
+}
+
+
+@pytest.mark.parametrize(("configured", "running", "is_shared", "requires_tls"), SERVERS.values(), ids=SERVERS)
+def test_only_a_new_server_is_made_to_require_tls(configured, running, is_shared, requires_tls):
+    with operated(1, links=1) as cluster:
+        host, file = cluster[1], "/etc/default/corosync-qnetd"
+        start = "from corosyncctl.device.server import *; print(Server(Ssh(), TargetHost('q', local=True), 'web').start()[-1])"
+        host.run("sh", "-c", f"""echo 'COROSYNC_QNETD_OPTIONS="{configured}"' >{file}; corosync-qnetd-certutil -i -G""")
+        if is_shared:
+            host.run("touch", "/etc/corosync/qnetd/nssdb/cluster-other.crt")
+        if running is not None:
+            host.run("sh", "-ec", f"mkdir /run/corosync-qnetd; corosync-qnetd {running} >/dev/null 2>&1")
+            wait_until(lambda: host.run("corosync-qnetd-tool", "-s", check=False).returncode == 0, "the server")
+        before = pid_in(host, SERVER_PID)
+        assert [host.run(sys.executable, "-c", start).stdout for _ in range(2)] == [f"{not requires_tls}\n"] * 2
+        status = host.run("corosync-qnetd-tool", "-s").stdout
+        assert ("Required" in status, ":5410" in status) == (requires_tls, "5410" in (running or ""))
+        assert host.run("cat", file).stdout.count("-s req") == requires_tls
+        assert (pid_in(host, SERVER_PID) == before) != requires_tls
+
+
 def test_a_mixed_cluster_trades_two_node_for_a_shared_server_and_back():
     with operated(2, spare=2, links=1, upstream=[2], totem={"cluster_name": "mixed"}, quorum={"two_node": 1}) as cluster:
         cluster.stand_in_for_ssh()

@@ -1,7 +1,9 @@
-"""Three steps of ``python -m tests.campaigns.changes``, with real daemons and sshd."""
+"""A few steps of ``python -m tests.campaigns.changes``, with real daemons, sshd and Pacemaker."""
 
 import pytest
 
+from corosynclab.node import PACKAGES
+from tests.campaigns.changes import sequences
 from tests.campaigns.changes.run import run
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
@@ -17,3 +19,18 @@ def test_interrupted_and_concurrent_changes_are_safe_and_reruns_finish_them():
     assert removal["node remove"] != "refused"
     assert sync["config sync"] != "refused"
     assert {both["link add"], both["key rotate"]} != {"refused"}
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize(
+    ("seed", "steps", "commands"),
+    [
+        (275, 3, ["setup", "node remove", "setup"]),
+        (323, 3, ["setup", "setup", "node add"]),
+        (16, 2, ["setup", "install --remove"]),
+    ],
+    ids=["a removed host is set up again", "a host brings its CIB", "a node is uninstalled"],
+)
+def test_a_host_that_joins_or_leaves_does_not_harm_the_cluster(tmp_path, seed, steps, commands):
+    outcomes = sequences.run(seed, steps, print, PACKAGES, tmp_path)
+    assert [command for command, outcome in outcomes if command not in ("start", "stop") and outcome != "refused"] == commands

@@ -18,7 +18,7 @@ from corosyncctl.commands import administration, dry_run, key, key_rotation, loc
 from corosyncctl.commands import map as map_command
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.guard.facts import Dependents, Sbd
-from corosyncctl.host import cloud
+from corosyncctl.host import cloud, stored_cib
 from corosyncctl.logs import system_log
 from corosyncctl.ssh import TargetHost
 from tests.unit.corosyncctl.scripted_cluster import FILE, PATH, Cluster, scripted
@@ -42,6 +42,12 @@ def no_cloud(monkeypatch):
 def no_default_key(monkeypatch):
     """Keep a test that removes a node from deleting this machine's key."""
     monkeypatch.setattr(retirement, "KEY_FILE", "/nonexistent/authkey")
+
+
+@pytest.fixture(autouse=True)
+def no_cib(monkeypatch):
+    """Keep the commands from moving or deleting this machine's CIB."""
+    monkeypatch.setattr(stored_cib, "FILE", Path("/nonexistent/cib/cib.xml"))
 
 
 @pytest.fixture

@@ -372,6 +372,49 @@ def test_a_signal_to_all_processes_reaches_the_program_once() -> None:
     assert lines == ["pending:"]
 
 
+CHILDREN = 'map(int, open(f"/proc/{os.getppid()}/task/{os.getppid()}/children").read().split())'
+
+
+@pytest.mark.parametrize("name", ["SIGTERM", "SIGINT", "SIGHUP"])
+def test_a_signal_that_ended_an_earlier_instance_does_not_hide_the_next(name) -> None:
+    lines, status = run(f"""
+        signal.signal(signal.{name}, signal.SIG_DFL)
+        with supervised(0, Policy.RESTART) as sam:
+            if sam.data_restore() is None:
+                sam.data_store(b"restarted")  # The supervisor has forked its witness before it replies.
+                for pid in sorted({CHILDREN}, key=lambda pid: pid == os.getpid()):
+                    os.kill(pid, signal.{name})
+                hang()
+            signal.pthread_sigmask(signal.SIG_BLOCK, [signal.{name}])
+            os.kill(os.getppid(), signal.{name})
+            say(signal.sigtimedwait([signal.{name}], 10) is not None)
+    """)
+    assert (lines, status) == (["True"], 0)
+
+
+@pytest.mark.extensive
+def test_a_signal_that_the_program_survived_does_not_hide_the_next() -> None:
+    lines, status = run(f"""
+        signal.signal(signal.SIGHUP, signal.SIG_DFL)
+        with supervised(0, Policy.RESTART) as sam:
+            signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])
+            sam.data_store(b"the supervisor has forked its witness")
+            (witness,) = set({CHILDREN}) - {{os.getpid()}}
+            os.kill(witness, signal.SIGHUP)
+            os.kill(os.getpid(), signal.SIGHUP)
+            signal.sigwait([signal.SIGHUP])
+            for _ in range(1000):  # Each reply shows a turn of the supervisor's loop.
+                sam.data_store(b"")
+                if "ShdPnd:\\t0000000000000000" in open(f"/proc/{{witness}}/status").read():
+                    break
+            sam.data_store(b"")
+            sam.data_store(b"")
+            os.kill(os.getppid(), signal.SIGHUP)
+            say(signal.sigtimedwait([signal.SIGHUP], 10) is not None)
+    """)
+    assert (lines, status) == (["True"], 0)
+
+
 def test_a_handler_from_before_the_registration_runs_only_in_the_program() -> None:
     lines, status = run("""
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(3))

@@ -1,17 +1,20 @@
 """No command changes a cluster without asking the guard."""
 
 import json
+import re
 
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.commands import local_guard
+from corosyncctl.change.file_keys import all_keys_of
+from corosyncctl.commands import dry_run, local_guard
 from corosyncctl.commands.arguments import parser
 from corosyncctl.device.server import Server
 from corosyncctl.guard import proxmox
 from corosyncctl.guard.facts import Dependents, Pacemaker, PacemakerNode
+from corosyncctl.tool import Failed
 from tests.unit.corosyncctl.command_tree import commands
-from tests.unit.corosyncctl.scripted_cluster import Cluster, scripted
+from tests.unit.corosyncctl.scripted_cluster import FILE, PATH, Cluster, file_of, scripted
 from tests.unit.corosyncctl.scripted_device import DeviceCluster
 from tests.unit.corosyncctl.scripted_stack import Stacks
 
@@ -94,9 +97,51 @@ def test_map_set_refuses_only_what_does_harm(changes, capsys, arguments, reason)
     assert (reason in capsys.readouterr().err, changes.called) == (True, not reason)
 
 
-def test_any_setting_is_accepted_where_nothing_depends_on_the_daemon(changes, monkeypatch):
+@pytest.mark.parametrize("line", ["map set quorum.expected_votes 9 --type u32", "reload"])
+def test_a_node_that_only_votes_protects_the_quorum_of_the_others(changes, monkeypatch, capsys, line):
     monkeypatch.setattr(local_guard.dependents, "read", Dependents)
-    assert (main(["map", "set", "quorum.expected_votes", "9", "--type", "u32"]), changes.called) == (0, True)
+    monkeypatch.setattr(dry_run, "planned_keys", lambda _path: all_keys_of({PATH: file_of(*range(1, 7))}))
+    assert (main(line.split()), changes.called) == (1, False)
+    assert "would lose quorum" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("line", ["map set totem.token 30000 --type u32", "reload"])
+def test_a_local_command_keeps_the_rules_of_sbd_unless_it_is_forced(changes, monkeypatch, capsys, line):
+    slow = re.sub(r"token: \d+", "token: 30000", FILE)
+    monkeypatch.setattr(dry_run, "planned_keys", lambda _path: all_keys_of({PATH: slow}))
+    assert (main(line.split()), changes.called) == (1, False)
+    assert "would break a rule of sbd on n1" in capsys.readouterr().err
+    changes.return_value = []
+    assert (main([*line.split(), "--force"]), changes.called) == (0, True)
+
+
+ACTIVE = {"pacemaker": {"nodes": {}}}
+RINGS = {
+    "mixed": ([3], ACTIVE, True),
+    "mixed, with a silent Pacemaker": ([3], {"pacemaker_silent": True}, True),
+    "mixed, in maintenance mode": ([3], {"pacemaker": {"nodes": {}, "maintenance": True}}, False),
+    "mixed, without Pacemaker": ([3], {}, False),
+    "only corosyncd": ([], ACTIVE, False),
+}
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize("line", ["key rotate --ssh", "config set totem.crypto_cipher=aes128", "config set totem.join=60"])
+@pytest.mark.parametrize(("upstream", "dependents", "is_unsafe"), RINGS.values(), ids=RINGS)
+def test_corosync_does_not_switch_keys_under_an_active_pacemaker(
+    changes, monkeypatch, capsys, line, upstream, dependents, is_unsafe
+):
+    class Ring(Cluster):
+        def inspect(self, node, request):
+            state = super().inspect(node, request) | {"dependents": dependents if node == 2 else {}}
+            return state | {"snapshot": state["snapshot"] | {"corosyncd": node not in upstream}}
+
+    cluster = scripted(monkeypatch, Ring)
+    changes.side_effect = Failed("the rotation has begun")
+    main(line.split())
+    is_refused = is_unsafe and "join" not in line
+    assert ("can split a ring with Corosync on n3" in capsys.readouterr().err) == is_refused
+    assert bool(changes.called or cluster.changes()) != is_refused
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import io
 import os
 import sys
@@ -9,9 +10,15 @@ from pathlib import Path
 
 import pytest
 
+from coroipc.handshake import debian_address
 from coroipc.server.local_group import MONITOR_GROUP
 from corosyncctl.__main__ import main
+from corosyncctl.change.conversion import convert
+from corosyncctl.commands import install as install_command
 from corosyncctl.commands.install import COMMANDS, Item, items, next_steps, package_of
+from corosyncd.config import packaged_example
+from tests.support.packaged_example import EXAMPLE
+from tests.unit.corosyncctl.scripted_cluster import FILE
 
 
 @pytest.mark.extensive
@@ -143,3 +150,62 @@ def test_only_an_unconfigured_host_is_advised_to_run_setup(tmp_path, monkeypatch
     monkeypatch.setattr("corosyncctl.commands.install.is_packaged_example", lambda _: example)
     advice = next_steps(openrc=False)
     assert [each for each in ("setup", "restart") if f"corosyncctl {each}" in advice] == [command]
+
+
+@pytest.fixture
+def host(tmp_path, monkeypatch):
+    """Return a host's /etc/corosync, which is also its state directory. corosyncctl has installed one file there, ``unit``."""
+    (tmp_path / "unit").write_text(install_command.MARK)
+    monkeypatch.setenv("STATE_DIRECTORY", str(tmp_path))
+    monkeypatch.setattr(install_command, "DEFAULT_FILES", [f"{tmp_path}/corosync.yaml", f"{tmp_path}/corosync.conf"])
+    monkeypatch.setattr(install_command, "items", lambda *_, **__: [Item(tmp_path / "unit", "")])
+    monkeypatch.setattr(install_command, "package_of", lambda _path: None)
+    monkeypatch.setattr(install_command.shutil, "which", lambda _name: None)
+    monkeypatch.setattr(packaged_example, "KNOWN_DIGESTS", {hashlib.md5(EXAMPLE.encode()).hexdigest()})
+    return tmp_path
+
+
+REMOVE = ["install", "--remove", "--yes"]
+
+
+@pytest.mark.parametrize("other", [None, EXAMPLE, EXAMPLE.replace("debian", "edited")], ids=["none", "example", "edited"])
+def test_a_removal_leaves_corosync_the_same_cluster(host, other):
+    (host / "corosync.yaml").write_text(FILE)
+    (host / "corosync.yaml").chmod(0o600)
+    if other:
+        (host / "corosync.conf").write_text(other)
+    assert main(REMOVE) == main(REMOVE) == 0
+    assert main(["config", "diff", f"{host}/corosync.conf", f"{host}/corosync.yaml.bak"]) == 0
+    assert (host / "corosync.conf").stat().st_mode & 0o777 == 0o600
+    assert {path.name for path in host.iterdir()} == {"corosync.conf", "corosync.yaml.bak", *["corosync.conf.bak"] * bool(other)}
+
+
+def test_a_removal_keeps_the_comments_of_an_equivalent_corosync_conf(host):
+    (host / "corosync.yaml").write_text(FILE)
+    (host / "corosync.conf").write_text(text := f"# Ours.\n{convert(f'{host}/corosync.yaml', on_this_host=False).text}")
+    assert (main(REMOVE), (host / "corosync.conf").read_text()) == (0, text)
+
+
+def test_nothing_is_removed_if_the_configuration_cannot_be_converted(host, capsys):
+    (host / "corosync.yaml").write_text("totem: [")
+    assert (main(REMOVE), sorted(path.name for path in host.iterdir())) == (1, ["corosync.yaml", "unit"])
+    assert "Nothing was removed" in capsys.readouterr().err
+
+
+def test_nothing_is_converted_while_our_package_stays(host, monkeypatch):
+    (host / "corosync.yaml").write_text(FILE)
+    monkeypatch.setattr(install_command, "package_of", lambda _path: "corosyncd")
+    assert (main(REMOVE), (host / "corosync.yaml").exists()) == (0, True)
+
+
+@pytest.mark.parametrize(("trace", "stays"), [("configured", False), ("ringid_2", False), ("ringid_1", True)])
+def test_a_former_node_is_not_left_with_the_example(host, trace, stays):
+    (host / "corosync.conf").write_text(EXAMPLE)
+    (host / trace).touch()
+    assert (main(REMOVE), (host / "corosync.conf").exists()) == (0, stays)
+
+
+def test_the_cleaning_of_tmp_spares_the_link_of_every_service():
+    (rules,) = (item.content for item in items(Path("/"), openrc=False) if item.path.parent.name == "tmpfiles.d")
+    links = {debian_address(f"/run/{service}") for service in ("cfg", "cmap", "cpg", "quorum", "votequorum")}
+    assert {line[2:] for line in rules.splitlines() if line.startswith("x ")} == links
