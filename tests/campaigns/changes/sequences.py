@@ -104,14 +104,17 @@ class Administrator:
         return self._command(members[0], f"setup --name {name} {nodes}{' --two-node' * two_node}{self._force(members)}", record)
 
     def _configure(self, cluster):
-        """Give a new cluster its service. Its CIB gets a random version, as if it had been changed that often."""
+        """Give a new cluster its service. Its CIB gets a random version, as if it had been changed that often.
+
+        The version comes first, because Pacemaker writes it to the disk only with the next change.
+        """
         first = cluster.members[0]
         for host in cluster.members:
             self._shell(host, "systemctl", "enable", "pacemaker")
         assert self.world.command(first, "start --all"), "a new cluster does not start"
         self._shell(first, "crm_attribute", "--name=dc-deadtime", "--update=5s")
-        self._shell(first, "cibadmin", "--replace", "--scope=resources", "--xml-text", RESOURCES.format(cluster))
         self._shell(first, "cibadmin", "--modify", "--xml-text", f'<cib epoch="{self.random.randrange(100, 1000)}"/>')
+        self._shell(first, "cibadmin", "--replace", "--scope=resources", "--xml-text", RESOURCES.format(cluster))
         cluster.has_service = True
         self.world.check()
 
