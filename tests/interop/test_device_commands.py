@@ -103,6 +103,7 @@ def test_a_mixed_cluster_trades_two_node_for_a_shared_server_and_back():
             server.run("corosync-qnetd-certutil", "-i")
             server.popen("corosync-qnetd", "-f")
             database = server.folder / "etc/qnetd/nssdb"
+            (database / "cluster-other.crt").touch()
             before = (database / "qnetd-cacert.crt").read_bytes()
             cluster.lab.start(1, 2)
             started = pid_in(server, SERVER_PID)
@@ -131,22 +132,22 @@ def distribution_units():
     } | {"network-online.target": "[Unit]\n"}
 
 
-def test_a_server_that_its_package_started_is_neither_reconfigured_nor_restarted():
+def test_a_server_that_its_package_started_is_restarted_by_systemd_to_require_tls():
     with operated(2, spare=2, links=1) as cluster, service_manager(cluster[SERVER], distribution_units()) as manager:
         cluster.stand_in_for_ssh()
         cluster.install("systemctl", f'XDG_RUNTIME_DIR={RUNTIME} exec {shutil.which("systemctl")} --user "$@"')
-        server, file = cluster[SERVER], "/etc/default/corosync-qnetd"
+        server = cluster[SERVER]
         server.run("mkdir", "/run/corosync-qnetd")
         server.run("corosync-qnetd-certutil", "-i")
         manager.systemctl("start", "corosync-qnetd")
         cluster.lab.start(1, 2)
-        before = pid_in(server, SERVER_PID), server.run("cat", file).stdout
         try:
             run(cluster, f"device add node4={server.address}")
         finally:
             for number in (1, 2):
                 end(cluster[number], DEVICE_PID)
-        assert (pid_in(server, SERVER_PID), server.run("cat", file).stdout) == before
+        assert "Required (client certificate required)" in server.run("corosync-qnetd-tool", "-s").stdout
+        assert manager.show("MainPID", "corosync-qnetd") == str(pid_in(server, SERVER_PID))
 
 
 def test_the_distribution_s_units_are_started_and_stopped_through_systemd():
