@@ -60,7 +60,7 @@ def foreign_to_existing(cibs: Cibs, cluster: Destination) -> list[TargetHost]:
 
     def is_last_copy(cib: StoredCib) -> bool:
         is_better = not own or (cib.has_resources and cib.names_any([host.name for host in cluster.cibs]))
-        return is_better and cib.may_be_named(cluster.name) and cib.names_only(cluster.nodes)
+        return is_better and _may_belong_to(cib, cluster.name, cluster.nodes) and cib.names_only(cluster.nodes)
 
     return [host for host, cib in cibs.items() if not is_last_copy(cib)]
 
@@ -98,7 +98,11 @@ def _is_at_home(rollout: Rollout, host: TargetHost, cib: StoredCib, cluster: str
         return True
     members = (state for each, state in rollout.states.items() if each not in rollout.joiners)
     is_listed = all(host.name in (each.name for each in known_hosts(state)) for state in members)
-    return is_listed and cib.may_be_named(cluster) and cib.names_any([name for name in nodes if name != host.name])
+    return is_listed and _may_belong_to(cib, cluster, nodes) and cib.names_any([name for name in nodes if name != host.name])
+
+
+def _may_belong_to(cib: StoredCib, cluster: str, nodes: Collection[str]) -> bool:
+    return cib.is_related_to(StoredCib(cluster=cluster, nodes=[name.lower() for name in nodes]))
 
 
 def _runs_pacemaker(state: State) -> bool:

@@ -48,7 +48,12 @@ class StoredCib:
         return {name.lower() for name in nodes}.issuperset(self.nodes)
 
     def is_related_to(self, other: StoredCib) -> bool:
-        """Return whether the two can be versions of one cluster's CIB."""
+        """Return whether the two can be versions of one cluster's CIB.
+
+        The same nodes outweigh different names: after a cluster has been renamed, Pacemaker updates the name only by chance.
+        """
+        if len(self.nodes) > 1 and set(self.nodes) == set(other.nodes):
+            return True
         return self.may_be_named(other.cluster) and (not self.nodes or not other.nodes or self.names_any(other.nodes))
 
     def is_superseded_by(self, other: StoredCib) -> bool:

@@ -89,7 +89,7 @@ class Administrator:
     def set_up_again(self, cluster, host):
         if self.world.command(host, "stop --all"):
             renumbered = self.random.sample(cluster.members, len(cluster.members))
-            self._set_up(cluster, self.random.choice((cluster.members, renumbered)))
+            assert self._set_up(cluster, self.random.choice((cluster.members, renumbered))), "setup refuses a cluster's own hosts"
             self.world.command(host, "start --all")
 
     def _set_up(self, cluster, members, on_success=lambda: None):

@@ -99,6 +99,7 @@ JOINING = {
     "another cluster's, for one without a CIB": ({}, cib(4, name="staging"), True),
     "one with other nodes, for a cluster without a CIB": ({}, cib(4, 5), True),
     "the last copy": ({}, cib(1, 2, 3, 4), False),
+    "the last copy, from before a renaming": ({}, cib(1, 2, 3, 4, name="old"), False),
     "the last copy, beside the example's": ({1: EXAMPLE}, cib(4), False),
     "the last copy, beside a reinstalled node's": ({1: cib(1, 2, 3, resources=False)}, cib(1, 2, 3, 4), False),
 }
@@ -176,6 +177,7 @@ NEW = {
     "two removed hosts": (setup_of(1, 2, name="other"), {1: OWN, 2: OWN}, []),
     "its own hosts": (setup_of(1, 2, 3), {1: OWN, 2: OWN, 3: OWN}, [1, 2, 3]),
     "its own hosts, under another name": (setup_of(1, 2, 3, name="other"), {1: OWN, 3: OWN}, [1, 3]),
+    "its own hosts, after a renaming": (setup_of(1, 2, 3), {1: OWN, 3: cib(1, 2, 3, name="old")}, [1, 3]),
     "its own hosts, and others": (setup_of(1, 2, 3, 4, 5), {1: OWN, 4: EXAMPLE, 5: cib(5, 6)}, [1]),
 }
 
@@ -218,6 +220,7 @@ def test_config_new_sets_aside_the_resources_of_other_nodes(cluster, monkeypatch
 STAYING = {
     "the same": (OWN, True),
     "a later version": (cib(1, 2, 3, epoch=11), True),
+    "a later version, under a new name": (cib(1, 2, 3, name="new", epoch=11), True),
     "an earlier version": (cib(1, 2, 3, epoch=9), False),
     "none": (None, False),
     "the example's": (EXAMPLE, False),
