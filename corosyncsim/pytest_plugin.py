@@ -9,7 +9,7 @@ import inspect
 import os
 import shlex
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing, contextmanager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
@@ -25,6 +25,8 @@ SEEDS_LIMIT: Final = 100_000
 """The most seeds of one test. pytest keeps an item for each in memory."""
 _SIMULATION: Final = "_corosyncsim_simulation"
 """The attribute of an item that has its harness. The plugin must also load in a pytest that is too old to have a stash."""
+_ZONE: Final = "_corosyncsim_zone"
+"""The attribute that an item has while its time zone is in force."""
 _USAGE = "@pytest.mark.simulation(seeds=1, time_limit=600)"
 _KEYWORDS = {"seeds", "time_limit"}
 
@@ -69,6 +71,53 @@ def _seed_of(item: Any) -> int | None:
         return None
     seed: int | None = item.callspec.params.get("simulated_cluster")
     return seed
+
+
+@contextmanager
+def _importing_simulator() -> Iterator[None]:
+    """Explain a missing package. The imports are lazy, so that the plugin does not slow down projects that do not use it."""
+    try:
+        with needs("daemon"):
+            yield
+    except SystemExit as missing:
+        raise pytest.fail.Exception(f"simulated_cluster: {missing}", pytrace=False) from None
+
+
+def _fix_time_zone(item: Any) -> None:
+    """Keep one time zone from the item's first fixture to its last finalizer, so that a fixture can choose another."""
+    from corosyncsim.applications.clocks import fixed_time_zone
+
+    if not hasattr(item, _ZONE):
+        setattr(item, _ZONE, stack := ExitStack())
+        stack.callback(delattr, item, _ZONE)
+        stack.enter_context(fixed_time_zone())
+        item.addfinalizer(stack.close)
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_fixture_setup(fixturedef: Any, request: Any) -> Iterator[None]:
+    """Give a simulated test's own fixtures its time zone and clocks: those of its start, and for teardown those of its end."""
+    item = request.node
+    if fixturedef.scope != "function" or _seed_of(item) is None:
+        yield
+        return
+    with _importing_simulator():
+        from corosyncsim.applications.fixtures import fixture_clocks
+        from corosyncsim.applications.sandbox import this_thread
+    _fix_time_zone(item)
+    if fixturedef.argname == "simulated_cluster":
+        yield
+        return
+
+    def begin_teardown() -> None:
+        simulation = getattr(item, _SIMULATION, None)
+        teardown.enter_context(fixture_clocks(0.0 if simulation is None else simulation.now))
+
+    teardown = ExitStack()
+    request.addfinalizer(teardown.close)  # Finalizers run in reverse order, so these two enclose the fixture's own.
+    with fixture_clocks(0.0) if this_thread.loop is None else nullcontext():  # The test may request a fixture as it runs.
+        yield
+    request.addfinalizer(begin_teardown)
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -123,15 +172,11 @@ def simulated_cluster(request: pytest.FixtureRequest) -> Iterator[MakeCluster]:
     A violation fails the test with the property's name. It indicates a bug in corosyncd, not in the application.
     """
     seed = _seed_of(request.node)
-    # Import lazily, so that the plugin does not slow down pytest's startup in projects that do not use it.
-    try:
-        with needs("daemon"):
-            from corosyncsim.applications.stepped import SteppedHarness
+    with _importing_simulator():
+        from corosyncsim.applications.stepped import SteppedHarness
 
-            if seed is not None:
-                from corosyncsim.applications.simulation import Simulation
-    except SystemExit as missing:
-        raise pytest.fail.Exception(f"simulated_cluster: {missing}", pytrace=False) from None
+        if seed is not None:
+            from corosyncsim.applications.simulation import Simulation
 
     if seed is None:
         with closing(SteppedHarness()) as harness:

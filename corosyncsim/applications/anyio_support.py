@@ -1,14 +1,16 @@
 """Adapts anyio 4, on which FastAPI and Starlette run their ``def`` endpoints, dependencies and background tasks.
 
 anyio has threads of its own instead of an executor, one limit on them for a whole event loop, and sets of cancel scopes.
+Only the threads are replaced, so anyio's own code still decides what a cancellation does.
 """
 
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from contextvars import copy_context
+from contextlib import ExitStack, contextmanager
+from contextvars import Context
 from functools import partial
 from importlib import import_module
 from importlib.util import find_spec
@@ -45,28 +47,49 @@ def adapted_anyio(loop: Loop) -> Iterator[None]:
             limiters[loop.owner()] = module.CapacityLimiter(DEFAULT_THREADS)
         return limiters[loop.owner()]
 
-    def in_worker(scope: Any, function: Callable[[], object]) -> object:
-        with module.claim_worker_thread(backend, loop):
-            module.threadlocals.current_cancel_scope = scope
-            return function()
+    class WorkerThread:
+        """Stands for a thread and its queue. It takes one job, since it never reports itself as idle."""
 
-    async def run_sync(func: Callable[..., object], args: Any, abandon_on_cancel: bool = False, limiter: Any = None) -> Any:
-        await backend.checkpoint()
-        async with limiter or default_limiter():
-            with module.CancelScope(shield=not abandon_on_cancel) as scope:
-                cancellable = scope if abandon_on_cancel else scope._parent_scope or scope
-                job = partial(in_worker, cancellable, partial(copy_context().run, func, *args))
-                return await asyncio.wrap_future(loop.owner().pools.unlimited.submit(job))
+        def __init__(self, *unused: object) -> None:
+            self.queue = self
 
-    with (
-        _in_simulated_code(module.CancelScope, "__new__", new_scope),
-        _in_simulated_code(backend, "current_default_thread_limiter", default_limiter),
-        _in_simulated_code(backend, "run_sync_in_worker_thread", run_sync),
-    ):
+        def start(self, *unused: object) -> None:
+            pass
+
+        stop = start
+
+        def put_nowait(self, job: tuple[Context, Callable[..., object], Any, asyncio.Future[object], object]) -> None:
+            context, function, arguments, future, scope = job
+
+            def run() -> object:
+                with module.claim_worker_thread(backend, loop):
+                    module.threadlocals.current_cancel_scope = scope
+                    return None if future.cancelled() else context.run(function, *arguments)
+
+            loop.owner().pools.unlimited.submit(run).add_done_callback(partial(_report, future))
+
+    with ExitStack() as stack:
+        stack.enter_context(_in_simulated_code(module.CancelScope, "__new__", new_scope))
+        stack.enter_context(_in_simulated_code(backend, "current_default_thread_limiter", default_limiter))
+        stack.enter_context(_in_simulated_code(module, "WorkerThread", WorkerThread))
+        if (pool := getattr(module, "_threadpool", None)) is not None:  # Newer versions share idle threads among event loops.
+            stack.enter_context(_in_simulated_code(pool, "submit", type(pool)().submit))
         yield
 
 
-def _in_simulated_code(owner: type, name: str, replacement: Callable[..., object]) -> Any:
+def _report(future: asyncio.Future[object], job: concurrent.futures.Future[object]) -> None:
+    if future.cancelled():
+        return
+    if (error := job.exception()) is None:
+        future.set_result(job.result())
+    elif isinstance(error, StopIteration):  # A future cannot hold it.
+        future.set_exception(replacement := RuntimeError("coroutine raised StopIteration"))
+        replacement.__cause__ = error
+    else:
+        future.set_exception(error)
+
+
+def _in_simulated_code(owner: object, name: str, replacement: Callable[..., object]) -> Any:
     real = getattr(owner, name)
 
     def call(*arguments: object, **keywords: object) -> object:

@@ -11,6 +11,7 @@ between Python versions. Only a process that stays busy for ``SLICE_ITERATIONS``
 from __future__ import annotations
 
 import asyncio
+import signal
 import sys
 from collections import Counter, deque
 from collections.abc import AsyncGenerator, Callable, Coroutine
@@ -24,6 +25,7 @@ from typing import Any, Final, NoReturn, TypeVar
 from zlib import crc32
 
 from corosyncsim.applications import ordering, sandbox
+from corosyncsim.applications.settings import Settings
 from corosyncsim.applications.workers import Pools
 from corosyncsim.kernel import Kernel
 
@@ -33,6 +35,8 @@ SLICE_ITERATIONS: Final = 100
 SHORTEST_PREEMPTION: Final = 0.001
 LONGEST_PREEMPTION: Final = 0.1
 """Between these seconds, a preemption lasts 1 % of the time that the process has been busy, so that an endless loop ends soon."""
+SHORTEST_TIMER: Final = 1e-6
+"""Seconds. A shorter wait might not show in ``time.time()`` or ``datetime``."""
 CLOCK_READS_LIMIT: Final = 1_000_000
 """The most times that a process may read a clock without waiting."""
 TEST_PID: Final = 1999
@@ -45,12 +49,20 @@ class Finished(Exception):
     """Stops the kernel between two actions, because the test has ended or failed."""
 
 
+def _preemption(busy_seconds: float) -> float:
+    return min(max(SHORTEST_PREEMPTION, busy_seconds / 100), LONGEST_PREEMPTION)
+
+
+def _returncode(exiting: SystemExit) -> int:
+    return 0 if exiting.code is None else exiting.code & 0xFF if isinstance(exiting.code, int) else 1
+
+
 class Incarnation:
     """The tasks and callbacks of the test itself, or of one run of a process."""
 
-    def __init__(self, loop: Loop, name: str, pid: int, enter: Callable[[], object] = lambda: None) -> None:
+    def __init__(self, loop: Loop, name: str, pid: int, host_name: str, enter: Callable[[], object] = lambda: None) -> None:
         """``enter`` sets further variables in each of its contexts."""
-        self.loop, self.name, self.pid, self._enter = loop, name, pid, enter
+        self.loop, self.name, self.pid, self.host_name, self._enter = loop, name, pid, host_name, enter
         self.entropy = Random(f"entropy of {pid} in seed {loop.seed}")
         self.pools = Pools(self, f"workers of {pid} in seed {loop.seed}")
         self.hashed: Counter[str] = Counter()
@@ -62,11 +74,20 @@ class Incarnation:
         self.descriptors: dict[int, Callable[[], bool]] = {}
         """Whether each open connection is readable."""
         self.readers: dict[int, asyncio.Handle] = {}
-        self.signal_handlers: dict[int, Callable[[], object]] = {}
+        self.signal_handlers: dict[int, object] = {}
+        self.interruption: KeyboardInterrupt | None = None
+        """What one of those handlers has raised, as opposed to the real Ctrl-C."""
+        self.exit_functions: list[tuple[object, Callable[[], object]]] = []
+        """Each function that ``atexit`` has been given, alone and with its arguments."""
+        self.settings = Settings()
         self.resources = ExitStack()
         """What the operating system releases when the process ends."""
-        self.on_exit: Callable[[], None] = lambda: None
-        """Called when its last task and worker have ended, or on ``sys.exit``."""
+        self.on_exit: Callable[[int], None] = lambda returncode: None
+        """Called when its last task and worker have ended, or when it exits abruptly."""
+        self.cancel_main: Callable[[int], None] = lambda number: None
+        """Cancels its main coroutine on behalf of a signal."""
+        self._returncode: int | None = None
+        """Set once it is shutting down."""
         self._deferred: list[asyncio.Handle] = []
         self._turn_due = False
         self._busy_since: float | None = None
@@ -125,33 +146,59 @@ class Incarnation:
         if isinstance(error, Exception):
             if not retrieved:
                 self.loop.failed_tasks.append((self.name, task))
-        elif error is not None:  # Such as pytest's Failed, which no application expects.
+        elif error is not None and not self._is_exit(error):  # Such as pytest's Failed, which no application expects.
             self.loop.fail(error, self.name)
         self.exit_if_done()
 
+    def shut_down(self, returncode: int, spared: asyncio.Task[Any] | None = None) -> None:
+        """Cancel the tasks, as ``asyncio.run`` does at its end. The process exits when they have finished."""
+        for task in self.tasks:
+            if task is not spared and (self._returncode is None or not task.cancelling()):
+                task.cancel()
+        self._returncode = returncode or self._returncode or 0
+
     def exit_if_done(self) -> None:
         if not self.tasks and not any(pool.busy for pool in self.pools.all()):
-            self.on_exit()
+            self.run_exit_functions()
+            self.on_exit(self._returncode or 0)
+
+    def run_exit_functions(self) -> None:
+        while self.exit_functions:
+            with suppress(SystemExit):
+                self.exit_functions.pop()[1]()
+
+    def end_turn(self) -> None:
+        if self.loop.active is self is not self.loop.test:
+            self.settings.swap()
+            self.loop.active = self.loop.test
+
+    def _is_exit(self, error: BaseException) -> bool:
+        return isinstance(error, SystemExit) or error is self.interruption
 
     def _turn(self) -> None:
         loop = self.loop
         loop.active, loop.clock_reads = self, 0
+        if self is not loop.test:
+            self.settings.swap()
         sys.set_asyncgen_hooks(firstiter=None, finalizer=self._close_generator)
         try:
             busy = self._run_slice()
-        except SystemExit as exiting:
-            busy = False
-            if exiting.code or self is loop.test:
-                loop.fail(exiting, self.name)
-            self.on_exit()
-        loop.active = loop.test
+        except (SystemExit, KeyboardInterrupt) as error:
+            if not self._is_exit(error):
+                raise
+            if self is loop.test:
+                loop.fail(error, self.name)
+            self.shut_down(_returncode(error) if isinstance(error, SystemExit) else -signal.SIGINT)
+            busy = True
+        finally:
+            self.end_turn()
         if loop.finished:
             raise Finished
         if not busy:
             self._turn_due, self._busy_since = False, None
             return
         self._busy_since = self._busy_since or loop.time()
-        loop.kernel.after(min(max(SHORTEST_PREEMPTION, (loop.time() - self._busy_since) / 100), LONGEST_PREEMPTION), self._turn)
+        loop.kernel.after(_preemption(loop.time() - self._busy_since), self._turn)
 
     def _run_slice(self) -> bool:
         """Return whether there is more to do."""
@@ -177,11 +224,8 @@ class Incarnation:
             self.loop.call_soon(lambda: self.loop.create_task(generator.aclose()), context=self.new_context())
 
 
-def _refusing(reason: str) -> Any:
-    def method(*unused: object, **options: object) -> NoReturn:
-        sandbox.refuse(reason)
-
-    return method
+def _refusing(name: str, reason: str) -> Callable[..., NoReturn]:
+    return lambda *unused, **options: sandbox.refuse(f"loop.{name}(): {reason}")
 
 
 class Loop(asyncio.BaseEventLoop):
@@ -195,16 +239,25 @@ class Loop(asyncio.BaseEventLoop):
         """A placeholder, until the test creates its cluster."""
         self.finished = False
         self.failure: BaseException | None = None
+        self.is_decided = False
+        """Whether the test has its outcome, which the code that is unwound afterwards cannot change."""
+        self.run_test: Callable[[], None] = lambda: None
+        """Runs the kernel until the test has its outcome."""
+        self.abrupt_exits = 0
+        self.inherited_files: dict[int, object] = {}
+        """The file of each descriptor that was open before the test."""
         self.failed_tasks: list[tuple[str, asyncio.Task[Any]]] = []
         self.incarnations: list[Incarnation] = []
-        self.test = self.active = Incarnation(self, "the test", TEST_PID)
+        self.test = self.active = Incarnation(self, "the test", TEST_PID, "test")
         self._task_numbers = count(1)
         self._timers: dict[float, list[tuple[Incarnation, asyncio.TimerHandle]]] = {}
         """Timers that expire together are one action, since the kernel takes too many at an instant for an endless loop."""
+        self._last_expiry = self._spinning_since = self._postponed_to = -1.0
+        self._expiries_at_instant = 0
 
     def fail(self, error: BaseException, who: str) -> None:
         """End the test with this exception, unless it has failed already."""
-        if self.failure is None:
+        if self.failure is None and not self.is_decided:
             error.add_note(f"raised in {who} at {self.time():.3f} s")
             self.finished, self.failure = True, error
 
@@ -255,13 +308,32 @@ class Loop(asyncio.BaseEventLoop):
     ) -> asyncio.TimerHandle:
         context = copy_context() if context is None else context
         timer = asyncio.TimerHandle(when, callback, args, self, context)
+        if when < self.kernel.now + SHORTEST_TIMER:
+            when = self._postponed(when)
         if when not in self._timers:
             self._timers[when] = []
             self.kernel.at(when, self._expire, when)
         self._timers[when].append((self.owner(context), timer))
         return timer
 
+    def _postponed(self, when: float) -> float:
+        """Return when an imminent timer expires. Timers that keep setting others for the same instant are preempted.
+
+        A rate limiter does that while it waits for a rounding error, and relies on a real clock to move meanwhile.
+        """
+        now = self.kernel.now
+        if when > now:
+            return now + SHORTEST_TIMER
+        if self._last_expiry != now or self._expiries_at_instant < SLICE_ITERATIONS:
+            return when
+        if self._postponed_to < now:
+            self._spinning_since = now
+        self._postponed_to = now + _preemption(now - self._spinning_since)
+        return self._postponed_to
+
     def _expire(self, when: float) -> None:
+        self._expiries_at_instant = self._expiries_at_instant + 1 if self._last_expiry == self.kernel.now else 1
+        self._last_expiry = self.kernel.now
         for owner, timer in self._timers.pop(when):
             owner.expire(timer)
 
@@ -290,7 +362,7 @@ class Loop(asyncio.BaseEventLoop):
     def add_reader(self, fd: Any, callback: Callable[..., object], *args: Any) -> None:  # type: ignore[override]
         owner = self.owner()
         if fd not in owner.descriptors:
-            sandbox.refuse(sandbox.SOCKET)
+            sandbox.refuse(f"loop.add_reader(): {sandbox.SOCKET}")
         self.remove_reader(fd)
         owner.readers[fd] = asyncio.Handle(callback, args, self)
         owner.wake()
@@ -304,7 +376,8 @@ class Loop(asyncio.BaseEventLoop):
         return False
 
     def add_signal_handler(self, sig: int, callback: Callable[..., object], *args: Any) -> None:  # type: ignore[override]
-        self.owner().signal_handlers[sig] = partial(self.call_soon, callback, *args, context=copy_context())
+        context = copy_context()
+        self.owner().signal_handlers[sig] = lambda *unused: self.call_soon(callback, *args, context=context)
 
     def remove_signal_handler(self, sig: int) -> bool:
         return self.owner().signal_handlers.pop(sig, None) is not None
@@ -317,8 +390,13 @@ class Loop(asyncio.BaseEventLoop):
             raise TypeError("executor must be ThreadPoolExecutor instance")
         self.owner().pools.default_executor = executor
 
-    subprocess_exec = subprocess_shell = _refusing(sandbox.SUBPROCESS)
-    add_writer = getaddrinfo = create_connection = create_server = create_datagram_endpoint = _refusing(sandbox.SOCKET)
-    create_unix_connection = create_unix_server = connect_read_pipe = connect_write_pipe = _refusing(sandbox.SOCKET)
-    sock_accept = sock_connect = sock_recv = sock_recv_into = sock_recvfrom = sock_sendall = _refusing(sandbox.SOCKET)
-    stop = _refusing("the event loop is shared by all simulated processes; return from the process's coroutine instead")
+
+for _reason, _names in {
+    sandbox.SUBPROCESS: "subprocess_exec subprocess_shell",
+    sandbox.SOCKET: "add_writer getaddrinfo create_connection create_server create_datagram_endpoint create_unix_connection "
+    "create_unix_server connect_read_pipe connect_write_pipe sock_accept sock_connect sock_recv sock_recv_into sock_recvfrom "
+    "sock_sendall",
+    "the event loop is shared by all simulated processes; return from the process's coroutine instead": "stop",
+}.items():
+    for _name in _names.split():
+        setattr(Loop, _name, _refusing(_name, _reason))

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import signal
 from collections.abc import Callable, Coroutine, Iterator
-from functools import partial
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from coroipc.system import System, current_system
+from corosyncsim.applications import signals
 from corosyncsim.applications.channel import SimulatedClientTransport
 from corosyncsim.applications.host import SimulatedHost
 from corosyncsim.applications.loop import Incarnation, Loop
@@ -42,7 +42,9 @@ class Process(Generic[T]):
     node: int
     """The id of its node."""
     pid: int
-    """The pid that the cluster sees, and that ``os.getpid`` returns in the process. It changes with each restart."""
+    """The pid that the cluster sees, which changes with each restart. ``os.getpid`` returns the real one instead."""
+    returncode: int | None
+    """The exit status, or the negative number of the signal that has ended the process. It is None while the process runs."""
 
     def __init__(self, placement: Placement, name: str, main: Callable[[], Coroutine[Any, Any, T]]) -> None:
         """Do not construct this directly; use ``SimulatedCluster.spawn``."""
@@ -67,10 +69,15 @@ class Process(Generic[T]):
         self._end("is killed")
 
     def terminate(self) -> None:
-        """Call the SIGTERM handler that the process has added to the event loop, or else cancel its coroutine."""
+        """Call the process's handler of SIGTERM, or cancel its coroutine if it neither handles nor ignores that signal."""
         if self.running:
             self._note("is asked to terminate")
-            self._incarnation.signal_handlers.get(signal.SIGTERM, self._task.cancel)()
+            handler = signals.handler_of(self._incarnation, signal.SIGTERM)
+            if callable(handler):
+                signals.handle_soon(self._incarnation, signal.SIGTERM)
+            elif handler == signal.SIG_DFL:
+                self._incarnation.exit_functions.clear()
+                self._cancel_main(signal.SIGTERM)
 
     def pause(self) -> None:
         """Stop running the process, like SIGSTOP. Its connections stay open, and its clock continues."""
@@ -91,7 +98,7 @@ class Process(Generic[T]):
         self._start()
 
     async def wait(self) -> T | None:
-        """Wait for the process to end. Return its coroutine's result, or None if that was killed or cancelled."""
+        """Wait for the process to end. Return its coroutine's result, or None if that did not return."""
         task = self._task
         await self._ended.wait()
         return task.result() if task.done() and not task.cancelled() and task.exception() is None else None
@@ -101,6 +108,7 @@ class Process(Generic[T]):
         if not placement.node.host_up:
             raise SimulationError(f"node {self.node} is down; call cluster.nodes[{self.node}].start() first")
         self.pid = pid = next(placement.pids)
+        self.returncode, self._cancelled_by = None, 0
 
         def connect(service: str, max_message_size: int) -> Coroutine[Any, Any, SimulatedClientTransport]:
             return SimulatedClientTransport(placement.services, incarnation, pid, service, max_message_size).connect(self.node)
@@ -109,8 +117,9 @@ class Process(Generic[T]):
             current_system.set(System(placement.loop.time, lambda: pid, refuse_blocking, connect))
             current_host.set(placement.host)
 
-        incarnation = self._incarnation = Incarnation(placement.loop, f"node {self.node} {self._name}[{pid}]", pid, enter)
-        incarnation.on_exit = partial(self._end, "exits")
+        name = f"node {self.node} {self._name}[{pid}]"
+        incarnation = self._incarnation = Incarnation(placement.loop, name, pid, f"node{self.node}", enter)
+        incarnation.on_exit, incarnation.cancel_main = self._exited, self._cancel_main
         self._ended = asyncio.Event()
         self._task = incarnation.new_context().run(placement.loop.create_task, self._run(incarnation))
         self._note("starts")
@@ -118,21 +127,32 @@ class Process(Generic[T]):
             self.pause()
 
     async def _run(self, incarnation: Incarnation) -> T:
+        task = asyncio.current_task()
+        assert task is not None
         try:
             await asyncio.sleep(self._placement.services.start_delay())  # The seed decides which process is first.
             return await self._main()
         except (Exception, asyncio.CancelledError) as error:
-            if isinstance(error, Exception) or not self._task.cancelling():  # Unless the process itself was cancelled.
+            if isinstance(error, Exception) or not task.cancelling():  # Unless the process itself was cancelled.
                 incarnation.loop.fail(error, incarnation.name)
             raise
         finally:
-            for task in incarnation.tasks:
-                if task is not self._task:
-                    task.cancel()
+            incarnation.shut_down(0, spared=task)
 
-    def _end(self, how: str) -> None:
+    def _cancel_main(self, signal_number: int) -> None:
+        self._cancelled_by = signal_number
+        self._task.cancel()
+
+    def _exited(self, returncode: int) -> None:
+        if returncode:
+            self._end(f"exits with status {returncode}" if returncode > 0 else f"ends with signal {-returncode}", returncode)
+        else:
+            self._end("exits", -self._cancelled_by if self._task.cancelled() else 0)
+
+    def _end(self, how: str, returncode: int = -signal.SIGKILL) -> None:
         if self.running:
             self._note(how)
+            self.returncode = int(returncode)
             self._incarnation.end()
             self._ended.set()
 

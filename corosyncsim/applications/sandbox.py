@@ -1,7 +1,8 @@
 """Tells simulated code from the rest of the program, and refuses the operations that would take it outside the simulation.
 
 Code is simulated while it runs in the simulation's thread, or in one of its workers. Other threads, such as pytest's, are not
-affected. Python reports most of these operations to audit hooks (PEP 578); only those of threads need a patch.
+affected. Python reports the use of sockets and subprocesses to audit hooks (PEP 578), and threads need a patch.
+The functions of ``os`` and its relatives are in ``system_calls``.
 
 A debugger waits for its user in the thread that it has stopped, so nothing is refused to it. Nor is it to a module that is being
 imported, since that happens only in the first run that needs the module.
@@ -12,7 +13,7 @@ from __future__ import annotations
 import os
 import sys
 import threading
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -33,14 +34,14 @@ BLOCKING_WAIT: Final = (
 )
 UNWIND_ATTEMPTS: Final = 100
 """The most times that a coroutine or a worker may wait again while it is being discarded."""
-DEBUGGERS: Final = ("bdb.py", "pydevd.py")
-"""The files of pdb and its relatives, and of the debugger of VS Code and PyCharm."""
+DEBUGGERS: Final = ("/bdb.py", "/pydevd.py", "/_pytest/debugging.py", "/_pytest/capture.py")
+"""The files of pdb and its relatives, of the debugger of VS Code and PyCharm, and those with which pytest frees the terminal."""
 IMPORTER: Final = "<frozen importlib._bootstrap>"
 _REFUSED: Final = {
-    **{f"socket.{call}": SOCKET for call in ("__new__", "bind", "connect", "sendto", "sendmsg", "getaddrinfo", "gethostbyname")},
+    **{f"socket.{call}": SOCKET for call in ("__new__", "bind", "connect", "sendto", "sendmsg")},
+    **{f"socket.{call}": SOCKET for call in ("getaddrinfo", "getnameinfo", "gethostbyname", "gethostbyaddr")},
     **dict.fromkeys(("_thread.start_new_thread", "_thread.start_joinable_thread"), THREAD),
-    **dict.fromkeys(("subprocess.Popen", "os.fork", "os.forkpty", "os.system", "os.posix_spawn", "os.exec"), SUBPROCESS),
-    **dict.fromkeys(("os.kill", "os.killpg"), SIGNAL),
+    "subprocess.Popen": SUBPROCESS,
 }
 _FILE_CHANGES: Final = {
     "sqlite3.connect",
@@ -52,6 +53,8 @@ class _ThisThread(threading.local):
     loop: Any = None
     """The ``Loop``, while the thread runs simulated code. Its module and that of ``Worker`` import this one."""
     worker: Any = None
+    restricted = True
+    """False in a fixture, which has only the virtual clocks."""
 
 
 this_thread: Final = _ThisThread()
@@ -75,10 +78,10 @@ def refuse(reason: str) -> NoReturn:
     raise error
 
 
-def is_called_from(files: Collection[str], frame: FrameType | None) -> bool:
-    """Return whether the simulated part of a stack has code from a file with one of these names."""
+def is_called_from(files: tuple[str, ...], frame: FrameType | None) -> bool:
+    """Return whether the simulated part of a stack has code from a file whose path has one of these endings."""
     while frame is not None and frame.f_globals is not vars(kernel):
-        if os.path.basename(frame.f_code.co_filename) in files:
+        if frame.f_code.co_filename.endswith(files):
             return True
         frame = frame.f_back
     return False
@@ -86,17 +89,25 @@ def is_called_from(files: Collection[str], frame: FrameType | None) -> bool:
 
 def is_restricted() -> bool:
     """Return whether the refusals apply to the caller."""
-    return this_thread.loop is not None and not is_called_from((*DEBUGGERS, IMPORTER), sys._getframe())
+    if this_thread.loop is None or not this_thread.restricted:
+        return False
+    return not is_called_from((*DEBUGGERS, IMPORTER), sys._getframe())
+
+
+def is_debugger() -> bool:
+    """Return whether the caller is part of a debugger."""
+    return is_called_from(DEBUGGERS, sys._getframe())
 
 
 @contextmanager
-def simulating(loop: object) -> Iterator[None]:
+def simulating(loop: object, *, restricted: bool = True) -> Iterator[None]:
     """Treat this thread's code as simulated by ``loop``, or as real if that is None."""
-    previous, this_thread.loop = this_thread.loop, loop
+    previous = this_thread.loop, this_thread.restricted
+    this_thread.loop, this_thread.restricted = loop, restricted
     try:
         yield
     finally:
-        this_thread.loop = previous
+        this_thread.loop, this_thread.restricted = previous
 
 
 @contextmanager
@@ -106,7 +117,7 @@ def refusals() -> Iterator[None]:
 
     def checked_wait(condition: threading.Condition, timeout: float | None = None) -> bool:
         if (timeout is None or timeout > 0) and is_restricted():
-            refuse(BLOCKING_WAIT)
+            refuse(f"Condition.wait(): {BLOCKING_WAIT}")
         return wait(condition, timeout)
 
     _add_audit_hook()
@@ -120,7 +131,7 @@ def refusals() -> Iterator[None]:
 
 def _refusing_thread(real: Callable[..., object]) -> Callable[..., object]:
     def method(*arguments: object, **keywords: object) -> object:
-        return refuse(THREAD) if is_restricted() else real(*arguments, **keywords)
+        return refuse(f"{real.__qualname__}(): {THREAD}") if is_restricted() else real(*arguments, **keywords)
 
     return method
 
@@ -134,6 +145,6 @@ def _add_audit_hook() -> None:
 def _audit(event: str, arguments: tuple[Any, ...]) -> None:
     if event in _REFUSED:
         if is_restricted():
-            refuse(_REFUSED[event])
+            refuse(f"{event.replace('__new__', 'socket')}(): {_REFUSED[event]}")
     elif (event in _FILE_CHANGES or (event == "open" and arguments[2] & (os.O_WRONLY | os.O_RDWR))) and discarding.get():
         raise Discarded

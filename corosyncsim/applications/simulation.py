@@ -18,7 +18,7 @@ from typing import Any, Final, NoReturn, TypeVar
 from coroipc.system import System, current_system
 from corosyncsim.applications import sandbox
 from corosyncsim.applications.anyio_support import adapted_anyio
-from corosyncsim.applications.clocks import virtual_clocks
+from corosyncsim.applications.clocks import fixed_time_zone, virtual_clocks
 from corosyncsim.applications.cluster import SimulatedCluster
 from corosyncsim.applications.factory import MakeCluster
 from corosyncsim.applications.forming import plan_for
@@ -27,6 +27,7 @@ from corosyncsim.applications.loop import Finished, Loop, current
 from corosyncsim.applications.ordering import seeded_hashes
 from corosyncsim.applications.process import refuse_blocking
 from corosyncsim.applications.replay import divergence
+from corosyncsim.applications.system_calls import simulated_calls
 from libcpg.replication.host import ReplicaEnvironment, current_host
 
 T = TypeVar("T")
@@ -48,7 +49,7 @@ def simulate(test: Callable[[MakeCluster], Coroutine[Any, Any, T]], *, seed: int
     replay = f"corosyncsim.simulate({getattr(test, '__name__', 'test')}, seed={seed}, time_limit={time_limit:g})"
 
     def run(simulation: Simulation) -> T:
-        with closing(simulation):
+        with closing(simulation), fixed_time_zone():
             return simulation.run(partial(test, simulation.make_cluster), replay, time_limit)
 
     first = Simulation(seed)
@@ -87,6 +88,11 @@ class Simulation:
         return [*self._log(), self._outcome, f"the run took {self._loop.kernel.actions} steps, until {self._loop.time()!r} s"]
 
     @property
+    def now(self) -> float:
+        """The virtual time."""
+        return self._loop.time()
+
+    @property
     def is_worth_repeating(self) -> bool:
         """Whether the run has failed, other than by Ctrl-C, or by a skip or timeout of pytest."""
         failure = self._failure
@@ -111,23 +117,30 @@ class Simulation:
             current_system.set(System(loop.time, before_blocking=refuse_blocking, connect=_NoHost().claim))
             current_host.set(_NoHost())
             try:
-                return await test()
+                result = await test()
+                loop.test.run_exit_functions()
+                return result
             except BaseException as error:
                 loop.fail(error, "the test")
                 raise
             finally:
                 loop.finished = True
 
-        with self._environment():
-            context = copy_context()
-            context.run(loop.test.enter)
-            task = context.run(loop.create_task, main())
+        def run_test() -> None:
             try:
-                _advance(loop, time_limit)
-            except Exception as error:
+                outside.copy().run(_advance, loop, time_limit)
+            except BaseException as error:
                 loop.fail(error, "the simulator")
             if not loop.finished:
                 loop.fail(_stuck(task, time_limit), "the simulator")
+            loop.is_decided = True
+
+        with self._environment():
+            outside, context = copy_context(), copy_context()
+            context.run(loop.test.enter)
+            task = context.run(loop.create_task, main())
+            loop.run_test = run_test
+            run_test()
             failure = self._failure = _failure(loop)
         if failure is None:
             self._outcome = "the test passed"
@@ -168,6 +181,7 @@ class Simulation:
                 virtual_clocks(),
                 seeded(self._seed),
                 seeded_hashes(),
+                simulated_calls(self._loop),
                 sandbox.refusals(),
                 sandbox.simulating(self._loop),
                 _running_loop(self._loop),
@@ -205,8 +219,7 @@ def _manual_collection() -> Iterator[None]:
     try:
         yield
     finally:
-        if was_enabled:
-            gc.enable()
+        (gc.enable if was_enabled else gc.disable)()
 
 
 @contextmanager

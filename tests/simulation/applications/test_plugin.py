@@ -5,6 +5,7 @@ import re
 import shlex
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 from textwrap import indent
 
@@ -72,6 +73,61 @@ class TestVirtual:
     @pytest.mark.simulation(seeds=2, time_limit=5000)
     async def test_virtual(self, simulated_cluster):
         await asyncio.sleep(3600)
+"""
+COVERED = """
+import pytest
+
+def test_plain():
+    assert __name__
+
+@pytest.mark.simulation
+async def test_simulated(simulated_cluster):
+    assert simulated_cluster(1)
+"""
+TRAVELS = """
+import asyncio, datetime, os, time, zoneinfo, pytest, time_machine as tm
+
+NOON = datetime.datetime(2031, 1, 1, 12, tzinfo=zoneinfo.ZoneInfo("America/Lima"))
+
+@pytest.fixture
+def noon():
+    with tm.travel(NOON):
+        yield time.time()
+
+@pytest.mark.simulation
+async def test_in_fixture(simulated_cluster, noon):
+    await asyncio.sleep(60)
+    assert (time.time() - noon, datetime.datetime.now().hour) == (60, 12)
+
+@pytest.mark.simulation
+async def test_in_test(simulated_cluster, time_machine):
+    time_machine.move_to(NOON)
+    began = time.time()
+    await asyncio.sleep(60)
+    assert (time.time() - began, datetime.datetime.now().hour) == (60, 12)
+
+@pytest.mark.simulation
+@tm.travel(NOON)
+async def test_decorated(simulated_cluster):
+    assert datetime.datetime.now().hour == 12
+
+def test_afterwards():
+    assert (os.environ["TZ"], time.timezone, tm.escape_hatch.is_travelling()) == ("JST-9", -9 * 3600, False)
+"""
+FORKS = """
+import os, time, pytest
+
+UPTIME = time.monotonic()
+
+@pytest.fixture
+def status():
+    if (child := os.fork()) == 0:
+        os._exit(time.monotonic() < UPTIME)
+    return os.waitpid(child, 0)[1]
+
+@pytest.mark.simulation
+async def test(simulated_cluster, status):
+    assert status == 0
 """
 OWN_MARKER = """
 import pytest
@@ -148,6 +204,29 @@ def test_pytest_keeps_real_time(tmp_path):
     assert "\n1 failed, 1 passed in" in output
     assert 0.9 < float(re.search(r"^(\S+)s call .*test_long_in_real_time", output, re.MULTILINE)[1]) < 60
     assert "does not replay" not in output
+
+
+def test_coverage_keeps_its_data(tmp_path):
+    pytest.importorskip("coverage")
+    (tmp_path / ".coveragerc").write_text("[run]\ndynamic_context = test_function\nsource = .\ncore = ctrace")
+    (tmp_path / "test_covered.py").write_text(COVERED)
+    coverage = partial(subprocess.run, cwd=tmp_path, capture_output=True, text=True, check=True)
+    coverage([sys.executable, "-m", "coverage", "run", "-m", "pytest"])
+    assert coverage([sys.executable, "-m", "coverage", "report", "--format=total"]).stdout == "100\n"
+
+
+def test_travel_through_a_fixture_leaves_no_trace(tmp_path, monkeypatch):
+    monkeypatch.setenv("TZ", "JST-9")
+    assert "\n4 passed" in run_pytest(tmp_path, TRAVELS)
+
+
+def test_server_that_a_fixture_forks_has_the_real_clocks(tmp_path):
+    assert "\n1 passed" in run_pytest(tmp_path, FORKS)
+
+
+def test_static_method_is_simulated(tmp_path):
+    source = "import pytest\nclass Test:\n @staticmethod\n @pytest.mark.simulation\n async def test(simulated_cluster): pass"
+    assert "\n1 passed" in run_pytest(tmp_path, source)
 
 
 def test_only_a_simulation_needs_time_machine(tmp_path):

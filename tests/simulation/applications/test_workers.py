@@ -253,6 +253,48 @@ def test_refusals_hold_in_a_simulation_that_a_debugger_has_started():
         exec(compile("run_process(main)", "/debugger/pydevd.py", "exec"), {"run_process": run_process, "main": main})
 
 
+async def cancelled_in_a_worker(how, abandon):
+    """Return the order in which the worker and its caller end."""
+
+    def work():
+        loop.call_soon_threadsafe(started.set)
+        while not released:
+            time.sleep(0.001)
+        order.append("worker")
+
+    async def call():
+        try:
+            with scope:
+                await anyio.to_thread.run_sync(work, abandon_on_cancel=abandon, limiter=limiter)
+        finally:
+            order.append("caller")
+
+    loop, started, order, released = asyncio.get_running_loop(), asyncio.Event(), [], []
+    scope, limiter, task = anyio.CancelScope(), anyio.CapacityLimiter(1), asyncio.create_task(call())
+    await started.wait()
+    {"task": task, "scope": scope}[how].cancel()
+    for _ in range(20):
+        await asyncio.sleep(0)
+    order.append(limiter.borrowed_tokens)
+    released.append(True)
+    while len(order) < 3:
+        await asyncio.sleep(0.001)
+    return order
+
+
+@pytest.mark.parametrize("abandon", [False, True])
+@pytest.mark.parametrize("how", ["task", "scope"])
+def test_cancellation_of_an_anyio_worker_is_as_in_anyio(how, abandon):
+    main = partial(cancelled_in_a_worker, how, abandon)
+    real = asyncio.run(main())
+    assert run_process(main) == real
+
+
+def test_stop_iteration_in_an_anyio_worker_becomes_an_error():
+    with pytest.raises(RuntimeError, match="raised StopIteration"):
+        run_process(partial(anyio.to_thread.run_sync, next, iter(())))
+
+
 def test_def_endpoint_runs_unchanged():
     def endpoint(request):
         time.sleep(2)

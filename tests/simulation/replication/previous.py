@@ -12,7 +12,6 @@ from pathlib import Path
 
 ARCHIVE = Path(__file__).parents[2] / "data/replication-2.0.0.tar.gz"
 PACKAGE = "libcpg.replication_2_0_0"
-"""Within libcpg it gets the real pid in a simulation, as today's library does for its fork check."""
 SHARED = ("status", "errors", "host")
 """These modules are today's, so that both versions report with the same classes, and run on the same simulated host."""
 
