@@ -12,6 +12,7 @@ import sys
 import time
 import weakref
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -19,8 +20,9 @@ from corosyncsim.applications.redirect import Replacement
 from corosyncsim.applications.sandbox import is_restricted, simulating, this_thread
 
 
-class Setting(NamedTuple):
-    """How to read and write one value of the real process."""
+@dataclass(frozen=True, eq=False)
+class Setting:
+    """How to read and write one value of the real process. It is hashed by identity, as a redirected function's hash changes."""
 
     get: Callable[[], Any]
     set: Callable[[Any], object]
