@@ -97,13 +97,16 @@ def _fix_time_zone(item: Any) -> None:
 @pytest.hookimpl(hookwrapper=True)
 def pytest_fixture_setup(fixturedef: Any, request: Any) -> Iterator[None]:
     """Give a simulated test's own fixtures its time zone and clocks: those of its start, and for teardown those of its end."""
-    item = request.node
-    if fixturedef.scope != "function" or _seed_of(item) is None:
+    if _seed_of(item := request._pyfuncitem) is None:
         yield
         return
     with _importing_simulator():
         from corosyncsim.applications.fixtures import fixture_clocks
-        from corosyncsim.applications.sandbox import this_thread
+        from corosyncsim.applications.sandbox import simulating, this_thread
+    if fixturedef.scope != "function":
+        with simulating(None):  # It outlives the test, even if another fixture requests it as that runs.
+            yield
+        return
     _fix_time_zone(item)
     if fixturedef.argname == "simulated_cluster":
         yield

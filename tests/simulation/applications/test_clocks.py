@@ -268,6 +268,21 @@ async def test_fixture_has_the_clocks_of_the_start_and_of_the_end(simulated_clus
     await asyncio.sleep(100)
 
 
+@pytest.fixture(scope="module")
+def shared_stamp():
+    return time.monotonic()
+
+
+@pytest.fixture
+def requests_shared_stamp(request):
+    return request.getfixturevalue("shared_stamp")
+
+
+@pytest.mark.simulation
+async def test_fixture_that_outlives_the_test_has_the_real_clocks(simulated_cluster, requests_shared_stamp):
+    assert requests_shared_stamp > time.monotonic() == 0
+
+
 WAITS = {
     "sleep": lambda: time.sleep(0.001),
     "event": lambda: threading.Event().wait(0.001),
