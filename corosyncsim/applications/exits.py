@@ -24,7 +24,7 @@ from corosyncsim.applications.loop import Loop
 from corosyncsim.applications.redirect import Replacement
 from corosyncsim.applications.sandbox import is_restricted, refuse, this_thread
 
-ABRUPT_EXITS_LIMIT: Final = 200
+ABRUPT_EXITS_LIMIT: Final = 100
 """The most times in one run that a process may end itself without cleanup, outside a worker. Each uses a part of the stack."""
 
 
