@@ -207,7 +207,6 @@ def test_pytest_keeps_real_time(tmp_path):
 
 
 def test_coverage_keeps_its_data(tmp_path):
-    pytest.importorskip("coverage")
     (tmp_path / ".coveragerc").write_text("[run]\ndynamic_context = test_function\nsource = .\ncore = ctrace")
     (tmp_path / "test_covered.py").write_text(COVERED)
     coverage = partial(subprocess.run, cwd=tmp_path, capture_output=True, text=True, check=True)
