@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, LockLost
 
@@ -16,12 +16,14 @@ async def lead(shared: AsyncReplicatedDictionary, address: bytes, work: Callable
     """
     lock = AsyncLock(shared, "leader")
     while True:
-        with suppress(LockLost):
+        try:
             async with lock as token, asyncio.TaskGroup() as tasks:
                 await shared.set("leader", address, timeout=None, ephemeral=True)
                 running = tasks.create_task(work(token))
                 await lock.wait_lost()
                 running.cancel()
+        except* LockLost:
+            pass  # Stand again.
 
 
 async def enqueue(shared: AsyncReplicatedDictionary, name: str, job: bytes) -> None:
@@ -48,14 +50,17 @@ async def dequeue(shared: AsyncReplicatedDictionary, handle: Callable[[bytes], M
 
 
 @asynccontextmanager
-async def semaphore(shared: AsyncReplicatedDictionary, name: str, places: int) -> AsyncIterator[AsyncLock]:
-    """Hold one of ``places`` locks. It polls, so waiters are not served in order. A place can be lost, like any lock."""
+async def semaphore(shared: AsyncReplicatedDictionary, name: str, places: int) -> AsyncIterator[tuple[AsyncLock, int]]:
+    """Hold one of ``places`` locks, and yield it with its token.
+
+    It polls, so waiters are not served in order. A place can be lost like any lock, so give the token to the writes.
+    """
     while True:
         for place in range(places):
             lock = AsyncLock(shared, f"{name}/{place}")
-            if await lock.try_acquire() is not None:
+            if (token := await lock.try_acquire()) is not None:
                 try:
-                    yield lock
+                    yield lock, token
                 finally:
                     lock.release()
                 return

@@ -13,7 +13,7 @@ from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedD
 from libcpg.replication.disk.storage import StateDirectory
 from libcpg.replication.errors import CommandFailed, Diverged, LockLost, NotApplied, OutcomeUnknown, StateLost
 from libcpg.replication.lock import AsyncLock, Lock
-from libcpg.replication.protocol.log import StateMachine
+from libcpg.replication.protocol.machine import StateMachine
 from libcpg.replication.replica import Replica
 from libcpg.replication.state.dictionary import Change, Entry
 from libcpg.replication.state.lock_table import Holder

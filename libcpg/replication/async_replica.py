@@ -28,7 +28,8 @@ from libcpg.replication.disk.backup import write_backup
 from libcpg.replication.errors import NotApplied
 from libcpg.replication.host import Disk, current_host
 from libcpg.replication.lock_blocks import forget_blocks
-from libcpg.replication.protocol.log import StateMachine, logger
+from libcpg.replication.protocol.log import logger
+from libcpg.replication.protocol.machine import StateMachine
 from libcpg.replication.protocol.peers import check_settings
 from libcpg.replication.protocol.submissions import Outcome, Submission
 from libcpg.replication.status import State, Status

@@ -6,7 +6,6 @@ import math
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from libcpg.replication.compiling import mypyc_attr
 from libcpg.replication.leases.exchange import Leases
 from libcpg.replication.protocol.peers import Peers
 from libcpg.replication.protocol.submissions import Internal, Outcome, Submissions, Verdict
@@ -66,7 +65,6 @@ class LocalReplica:
                 yield submission.command, outcome
 
 
-@mypyc_attr(native_class=False)
 class Managed:
     """The base class of such a state machine."""
 

@@ -24,7 +24,7 @@ from coroipc.system import current_system
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
 from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.errors import NotApplied, OutcomeUnknown
-from libcpg.replication.protocol.log import StateMachine
+from libcpg.replication.protocol.machine import StateMachine
 from libcpg.replication.protocol.submissions import QUEUED_COMMANDS_LIMIT, Outcome, call_back, check_command
 from libcpg.replication.status import State, Status
 from libcpg.session import Group

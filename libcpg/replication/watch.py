@@ -40,6 +40,7 @@ class Subscription:
         self._wake = wake
         self._pid = os.getpid()
         self._changes: deque[Change] = deque()
+        self._staged: list[Change] = []
         # The writer and the reader each have their own counter, so that neither needs a lock.
         self._written = self._read = 0
         self._closed = self._overflowed = False
@@ -47,17 +48,21 @@ class Subscription:
         self._reference = ref(self, lambda reference: watches.discard(reference, prefix))
         watches.add(self._reference, prefix, wake)
 
-    def __call__(self, changes: list[Change]) -> None:
+    def _stage(self, change: Change) -> None:
         if self._closed:
             return
-        self._written += sum(map(_size, changes))
+        self._written += _size(change)
+        self._staged.append(change)
         if self._written - self._read > WATCH_LIMIT:
             self._overflowed = True
             self.close()
-            return
-        self._changes.extend(changes)  # This is atomic, so the queue always ends with a whole command.
-        if len(self._changes) <= len(changes):
-            self._wake()
+
+    def _publish(self) -> None:
+        changes, self._staged = self._staged, []
+        if not self._closed:
+            self._changes.extend(changes)  # This is atomic, so the queue always ends with a whole command.
+            if len(self._changes) <= len(changes):
+                self._wake()
 
     def close(self) -> None:
         """Stop watching. Iteration ends after the changes already queued."""

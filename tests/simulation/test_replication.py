@@ -24,7 +24,7 @@ SEEDS_OF_DEFECTS = {
     "RestartedReplicaCounts": 4,
     "HalfIsAMajority": 3,
     "LeaderConfirmsAlone": 1,
-    "RetriesAreApplied": 6,
+    "RetriesAreApplied": 56,
     "GapsAreIgnored": 49,
     "ReadsAreLocal": 1,
 }

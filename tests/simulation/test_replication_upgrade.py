@@ -2,11 +2,11 @@
 
 import pytest
 
-from libcpg.replication import Entry, State
+from libcpg.replication import Entry, OutcomeUnknown, State
 from libcpg.replication.protocol import wire
 from libcpg.replication.state.commands import update_command, write_command
 from libcpg.replication.upkeep.managed_state import ManagedState
-from tests.simulation.replication.steps import Journal, ask, begin, data, read, states, submit, write
+from tests.simulation.replication.steps import Journal, ask, begin, data, kind_of, read, states, submit, write
 from tests.simulation.replication.world import World
 
 
@@ -71,3 +71,17 @@ def test_previous_release_neither_acknowledges_nor_applies_an_update_that_reache
     world.blocked = lambda sender, receiver, data: False
     assert (read(world, 3), states(world)) == (b"", [State.READY] * 3)
     assert data(world) == [{"a": b"1", "b": b"2"}] * 3
+
+
+def test_update_in_flight_fails_if_the_previous_release_takes_the_lead():
+    world = World(3, machine=ManagedState)
+    assert world.run(5, world.ready)
+    world.blocked = lambda sender, receiver, data: kind_of(data) == wire.Kind.REQUEST
+    outcomes = begin(world, 3, wire.Version3Command(update_command({"a": b""}, {}, (0, 0))))
+    world.run(0.05)
+    world.old.add(1)
+    world.start(1)
+    assert states(world) == [State.READY] * 3
+    world.kill(2)
+    world.blocked = lambda sender, receiver, data: False
+    assert (read(world, 3), world[1].core.status.is_leader, list(map(type, outcomes))) == (b"", True, [OutcomeUnknown])

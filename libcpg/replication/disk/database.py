@@ -65,6 +65,11 @@ class Owner(NamedTuple):
 class Damaged(OSError):
     """The file's contents are corrupt."""
 
+    @property
+    def is_database(self) -> bool:
+        """Whether it at least begins like one."""
+        return getattr(self.__cause__, "sqlite_errorcode", 0) != sqlite3.SQLITE_NOTADB
+
 
 def write_file(path: Path, version: int, snapshot: bytes, row: bytes, owner: Owner | None = None) -> None:
     """Create and sync a database that is complete in one file. Raises OSError.

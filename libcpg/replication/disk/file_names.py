@@ -50,23 +50,32 @@ def traces(folder: Path, service: str, node: int) -> list[str]:
     under any name.
     """
     stem = f"{service}.{node}"
-    by_name = re.compile(rf"{re.escape(stem)}\.(db|epoch|snapshot).+|{re.escape(service)}(\.\d+)?\.db\.(gz|bz2|xz|zst|zip)")
+    by_name = re.compile(rf"{re.escape(stem)}\.(db|epoch|snapshot).+|{_named_after(service)}\.(gz|bz2|xz|zst|zip)")
     own = {f"{stem}.{ending}" for ending in _OWN_ENDINGS}
     with os.scandir(folder) as entries:
         others = [each for each in islice(entries, FILES_EXAMINED) if each.name not in own]
     return sorted(each.name for each in others if by_name.fullmatch(each.name) or _has_state_of(each, service))
 
 
+def _named_after(service: str) -> str:
+    """Return a pattern for the usual names of a service's backups, such as ``jobs.db`` and ``jobs-2027-01-08.db``."""
+    return rf"{re.escape(service)}([-_.]\d[-_.:\dTZ]*)?\.db"
+
+
 def _has_state_of(file: os.DirEntry[str], service: str) -> bool:
-    from libcpg.replication.disk.database import peek
+    from libcpg.replication.disk.database import Damaged, peek
 
     replica = re.fullmatch(r"(.+)\.\d+\.db(\..+)?", file.name)
-    with suppress(OSError, *MALFORMED):
+    is_named = re.fullmatch(_named_after(service), file.name) is not None
+    try:
         # Open only what can be a database, since closing a file drops the application's locks on it.
-        if not file.is_file() or not file.stat().st_size or file.stat().st_size % _PAGE:
+        if not file.is_file() or not file.stat().st_size or (file.stat().st_size % _PAGE and not is_named):
             return False
         owner, row = peek(Path(file))
         # A backup of 2.0.0 names no owner, so it may be any service's.
         its_service = owner.service if owner else replica[1] if replica else service
         return its_service == service and bool(Row.decode(row).record.vote.log_epoch)
-    return False
+    except Damaged as error:  # A replica's file may only seem so, because it is in use.
+        return is_named and error.is_database and not Path(f"{file.path}-wal").exists()
+    except (OSError, *MALFORMED):
+        return False

@@ -100,7 +100,8 @@ class StateDirectory:
         # The ledger is synced before the first vote, and only a backup has no stamp.
         elif (stamp is None or not earlier.exists) and self._rows[-1].record.vote.history:
             self._mark_stale("is a backup")
-        elif has_stray_log or self._database.owner not in (owner, None):
+        # Version 2.0.0 does not take over a backup that it has restored.
+        elif has_stray_log or self._database.owner not in (owner, Owner(service, 0), None):
             self._mark_stale("has been replaced by another")
         elif self._database.lost_writes:
             self._mark_stale("may have lost its last writes, according to the -serial file")

@@ -5,11 +5,12 @@ from __future__ import annotations
 import errno
 import os
 import re
+from collections import defaultdict
 from pathlib import Path
 from typing import Final
 
 FSTAB: Final = Path("/etc/fstab")
-MOUNTS: Final = Path("/proc/self/mounts")
+MOUNTS: Final = Path("/proc/self/mountinfo")
 
 
 def check_mounted(directory: Path) -> None:
@@ -18,10 +19,10 @@ def check_mounted(directory: Path) -> None:
     An automount counts as mounted. Entries above the mount that contains the directory do not matter, such as those that a
     container's image has inherited.
     """
-    mounted = _mount_points(MOUNTS)
-    if not mounted:
+    listed = {_path(row[1]) for row in _rows(FSTAB) if len(row) > 1 and row[1].startswith(b"/") and row[0] != row[1]}
+    if not listed or not (mounted := _mounted()):
         return
-    missing = {Path(os.path.realpath(point)) for point in _mount_points(FSTAB) - mounted}
+    missing = {Path(os.path.realpath(point)) for point in listed - mounted}
     real = Path(os.path.realpath(directory))
     for folder in (real, *real.parents):
         if folder in mounted or folder == folder.parent:  # A chroot's own root is not in the table.
@@ -31,11 +32,26 @@ def check_mounted(directory: Path) -> None:
             raise OSError(errno.ENODEV, problem, str(folder))
 
 
-def _mount_points(table: Path) -> set[Path]:
-    """Read the second column of a file in the format of fstab(5). A table that cannot be read has none."""
+def _mounted() -> set[Path]:
+    """Return the mount points, except for directories that are bound onto themselves, as in a hardened systemd unit."""
+    mounts = [(row[2], _path(row[3]), _path(row[4])) for row in _rows(MOUNTS)]
+    by_point = defaultdict(list)
+    for device, root, point in mounts:
+        by_point[device, point].append(root)
+    return {
+        point
+        for device, root, point in mounts
+        if not any(each / point.relative_to(parent) == root for parent in point.parents for each in by_point[device, parent])
+    }
+
+
+def _rows(table: Path) -> list[list[bytes]]:
+    """Split a table into its fields. One that cannot be read is empty."""
     try:
-        rows = [line.split() for line in table.read_bytes().splitlines()]
+        return [row for row in map(bytes.split, table.read_bytes().splitlines()) if row and not row[0].startswith(b"#")]
     except OSError:
-        return set()
-    points = [row[1] for row in rows if len(row) > 1 and not row[0].startswith(b"#") and row[1].startswith(b"/")]
-    return {Path(os.fsdecode(re.sub(rb"\\([0-3][0-7]{2})", lambda octal: bytes([int(octal[1], 8)]), each))) for each in points}
+        return []
+
+
+def _path(field: bytes) -> Path:
+    return Path(os.fsdecode(re.sub(rb"\\([0-3][0-7]{2})", lambda octal: bytes([int(octal[1], 8)]), field)))

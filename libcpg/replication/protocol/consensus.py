@@ -39,7 +39,8 @@ from libcpg.replication.protocol.echo import Echo
 from libcpg.replication.protocol.election import Ballot, Nomination, Quorums, Reports
 from libcpg.replication.protocol.journal import Journal, Vote
 from libcpg.replication.protocol.list_change import ListChange
-from libcpg.replication.protocol.log import CHAIN_ENTRIES, COVER_ENTRIES, Log, StateMachine, logger
+from libcpg.replication.protocol.log import CHAIN_ENTRIES, COVER_ENTRIES, Log, logger
+from libcpg.replication.protocol.machine import StateMachine
 from libcpg.replication.protocol.peers import Peers, SendMany
 from libcpg.replication.protocol.transfer import Backlog, Sizes, SnapshotSource, Transfer
 from libcpg.replication.protocol.wire import ENTRY, HEADER, NUMBER, Kind, Published, Report

@@ -9,11 +9,12 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from io import SEEK_END, BytesIO
 from itertools import islice, pairwise
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple
 from zlib import crc32
 
 from libcpg.replication.compiling import mypyc_attr
 from libcpg.replication.protocol.digests import Digests
+from libcpg.replication.protocol.machine import StateMachine
 from libcpg.replication.protocol.results import PICKLE_REFUSED, comparable, is_pickle
 from libcpg.replication.protocol.wire import ENTRY, command_bounds, pack_list, unpack_list
 
@@ -37,24 +38,6 @@ MAKE_STRICT: Final = b"\0libcpg.replication\0make_strict\0\xd1\x5e\x8c\x07"
 """The command that makes a service strict after its entry. The state machine does not see it."""
 _SNAPSHOT: Final = struct.Struct("<IQ")
 """A snapshot's header: the full digest and the size of the session list. That list and the state machine's data follow."""
-
-
-class StateMachine(Protocol):
-    """The replicated part of an application. Only one of its methods runs at a time."""
-
-    def apply(self, command: bytes, /) -> bytes:
-        """Execute a confirmed command and return its result.
-
-        Both effect and result must depend only on the state and the command: no clocks, random numbers, I/O or set order. An
-        exception becomes the submitter's CommandFailed and undoes nothing, so validate first. The replicas compare their results:
-        JSON by its value, and anything else by its bytes. A pickled result fails with CommandFailed.
-        """
-
-    def snapshot(self) -> bytes:
-        """Return the whole state."""
-
-    def restore(self, snapshot: bytes, /) -> None:
-        """Replace the whole state with another replica's snapshot. An exception stops this replica."""
 
 
 @mypyc_attr(native_class=False)

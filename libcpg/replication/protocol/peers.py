@@ -32,7 +32,7 @@ def one_at_a_time(send: Callable[[bytes], object]) -> SendMany:
     return send_first
 
 
-def check_settings(replicas: Collection[int], failure_timeout: float) -> None:
+def check_settings(replicas: Collection[object], failure_timeout: float) -> None:
     """Raise InvalidParameter unless the replica list and the failure timeout are valid."""
     valid = isinstance(replicas, Collection) and all(isinstance(node, int) and 0 < node < 1 << 32 for node in replicas)
     if not valid or not 0 < len(replicas) == len(set(replicas)) <= REPLICA_LIMIT:

@@ -163,15 +163,19 @@ class Submissions:
     def expire(self, now: float, reason: str) -> None:
         """Fail the submissions whose deadline has passed, and forget cancelled ones."""
         for submission in self.batch:
-            if submission.deadline <= now and submission.done is not None:
-                # Report the failure through a copy, because the original must stay in the batch as a placeholder.
-                error = OutcomeUnknown if submission.command else NotApplied
-                self.finished.append((Submission(b"", submission.done, now), error(reason)))
-                submission.cancel()
+            if submission.deadline <= now:
+                self.abandon(submission, reason)
         self.finished.extend((submission, NotApplied(reason)) for submission in self._queue if submission.deadline <= now)
         self._keep([each for each in self._queue if each.deadline > now and each.done is not None])
         earliest = min((each.deadline for each in (*self.batch, *self._queue) if each.done is not None), default=math.inf)
         self.expiry = max(earliest, now + _EXPIRY_RESOLUTION * (1 + len(self._queue) // _QUEUED_PER_INTERVAL))
+
+    def abandon(self, submission: Submission, reason: str) -> None:
+        """Fail a submission of the batch in flight. A copy reports that, because the original must stay as a placeholder."""
+        if submission.done is not None:
+            error = OutcomeUnknown if submission.command else NotApplied
+            self.finished.append((Submission(b"", submission.done, submission.deadline), error(reason)))
+            submission.cancel()
 
     def drop_cancelled(self) -> None:
         """Free the places of cancelled submissions. Without a majority, nothing else would if they have no deadline."""

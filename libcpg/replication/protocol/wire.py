@@ -57,6 +57,9 @@ _VERSION_INDEX: Final = 1 << 61
 _OLDEST_INDEX: Final = _VERSION_INDEX + 1
 ANNOUNCEMENT: Final = CHECKPOINT.pack(_VERSION_INDEX, VERSION) + CHECKPOINT.pack(_OLDEST_INDEX, OLDEST_VERSION)
 """The versions in a REPORT. Version 2 ignores the second, as the digest of an index that it has not reached."""
+_TRACES_INDEX: Final = _VERSION_INDEX + 2
+TRACES: Final = CHECKPOINT.pack(_TRACES_INDEX, 0)
+"""In a REPORT: the sender has no state, but files that seem to have some, such as a damaged backup."""
 _NEEDS_VERSION_3: Final = b"\3"
 """Follows the list of an entry that has a ``Version3Command``.
 
@@ -151,13 +154,14 @@ class Published(NamedTuple):
     """The entry digests at those indexes, and lastly at the sender's own. A strict replica sends none."""
     leases: list[LeaseItem]
     body: bytes
+    has_traces: bool = False
 
     @classmethod
     def decode(cls, sender: Report, body: bytes) -> Published:
         """Raises MALFORMED."""
         if not body.startswith(REPORT_PREFIX):
             return cls(sender.history, 0, 0, [], [], [], body)
-        version, oldest, full, entries, leases = 0, 0, [], [], []
+        version, oldest, full, entries, leases, has_traces = 0, 0, [], [], [], False
         for index, digest in CHECKPOINT.iter_unpack(body[len(REPORT_PREFIX) :]):
             if index >= _ENTRY_DIGEST:
                 entries.append((index - _ENTRY_DIGEST, digest))
@@ -167,9 +171,11 @@ class Published(NamedTuple):
                 version = digest
             elif index == _OLDEST_INDEX:
                 oldest = digest
+            elif index == _TRACES_INDEX:
+                has_traces = True
             else:
                 full.append((index, digest))
-        return cls(sender.history, version, oldest, full, entries, leases, body)
+        return cls(sender.history, version, oldest, full, entries, leases, body, has_traces)
 
 
 def _lease_item(index: int, subject: int) -> LeaseItem:

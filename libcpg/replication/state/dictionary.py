@@ -10,9 +10,8 @@ from __future__ import annotations
 
 from collections import OrderedDict, deque
 from collections.abc import Callable, Mapping
-from itertools import compress
+from itertools import compress, filterfalse
 from typing import Any, Final, NamedTuple
-from weakref import ref
 
 from coroipc.errors import NotSupported
 from libcpg.replication.compiling import mypyc_attr
@@ -81,7 +80,7 @@ class Change(NamedTuple):
 class DictionaryState:
     """A map from text keys to byte values. Every Change is passed to the ``observers``, and to its key's ``watches``.
 
-    A watch gets all its changes from one write, update or snapshot in a single call, so its reader never finds only some of them.
+    A watch's reader never finds only some of the changes of one command or snapshot.
     """
 
     def __init__(self) -> None:
@@ -106,6 +105,8 @@ class DictionaryState:
         """The revisions of the latest deletions, oldest first. Only watches need them, so replicas may know different ones."""
         self._size = self._deletions_size = 0
         self._unpublished: list[Change] = []
+        self._staged: dict[Any, None] = {}
+        """The watches that hold back changes."""
 
     def entry(self, key: str) -> Entry | None:
         """Return a key's Entry, or None if it is absent."""
@@ -198,7 +199,8 @@ class DictionaryState:
                     for index, key in enumerate(keys)
                     if self.observers or self.watches.of_key(key)
                 ]
-                self._publish()
+                self._stage()
+        self._publish()
         for keys, first in latest:
             for revision, key in enumerate(keys, first):
                 self._note_deletion(key, revision)
@@ -329,7 +331,8 @@ class DictionaryState:
             if previous != value or (earlier and revision < latest):
                 changes.append(Change(key, value, previous, latest if latest > revision else 0))
         used = {change.revision for change in changes}
-        unused = (each for each in range(revision + 1, self.revision + 1) if each not in used)
+        # Not a generator expression, which mypyc would evaluate whole: a forced recovery makes this range huge.
+        unused = filterfalse(used.__contains__, range(revision + 1, self.revision + 1))
         changes = [change if change.revision else Change(*change[:3], next(unused, self.revision)) for change in changes]
         return sorted(changes, key=lambda change: change.revision)
 
@@ -344,20 +347,25 @@ class DictionaryState:
             for key, revision in rest.get("deletions", ()):
                 self._note_deletion(key, revision)
 
-    def _publish(self) -> None:
-        """Pass on the changes of a command or a snapshot."""
-        if not self._unpublished:
-            return
+    def _stage(self) -> None:
+        """Pass on the changes so far, which the watches hold back. One that overflows ends now, and costs nothing further."""
         changes, self._unpublished = self._unpublished, []
-        by_watch: dict[ref[Any], list[Change]] = {}
         for change in changes:
             for observer in self.observers:
                 observer(change)
             for reference in self.watches.of_key(change.key):
-                by_watch.setdefault(reference, []).append(change)
-        for reference, own in by_watch.items():
-            if (watch := reference()) is not None:
-                watch(own)
+                if (watch := reference()) is not None:
+                    watch._stage(change)
+                    self._staged[watch] = None
+
+    def _publish(self) -> None:
+        """Let the watches' readers see the changes of a command or a snapshot."""
+        if self._unpublished:
+            self._stage()
+        if self._staged:
+            staged, self._staged = self._staged, {}
+            for watch in staged:
+                watch._publish()
 
 
 def _size_of(key_length: int, value: bytes | None) -> int:

@@ -11,7 +11,6 @@ from collections.abc import Callable, Collection
 from functools import partial
 from itertools import count
 from typing import Final
-from weakref import WeakValueDictionary
 
 from coroipc.errors import BadHandle, BadOperation, CorosyncError, QueueFull
 from libcpg.replication.errors import StateLost
@@ -78,7 +77,7 @@ class LockRequests:
     def __init__(self, state: DictionaryState) -> None:
         self._state = state
         self._wanted: dict[int, Request] = {}
-        self.granted: WeakValueDictionary[int, Request] = WeakValueDictionary()
+        self.granted: dict[int, Request] = {}
         """The requests by their tokens. Some may have ended."""
         self._declared: dict[str, bool] = {}
         """What ``declare`` was told first. ``setdefault`` is atomic, and unlike a mutex it is safe in a signal handler."""
@@ -176,7 +175,7 @@ class LockRequests:
     def _follow(self, replica: LocalReplica, request: Request) -> None:
         state = replica.status.state
         if request.ended:
-            self._wanted.pop(request.number, None)
+            self._forget(request)
         elif request.token:
             request.lost = self._reason_for_loss(replica, request)
             if request.lost:
@@ -239,8 +238,13 @@ class LockRequests:
 
     def _end(self, request: Request, error: CorosyncError | None) -> None:
         request.error, request.ended = error, True
-        del self._wanted[request.number]
+        self._forget(request)
         _notify(request)
+
+    def _forget(self, request: Request) -> None:
+        self._wanted.pop(request.number, None)
+        if self.granted.get(request.token) is request:
+            del self.granted[request.token]
 
     def _submit(
         self,

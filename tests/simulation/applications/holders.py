@@ -81,8 +81,7 @@ class Service:
                 tasks.create_task(self._register(node, shared))
                 await self.cluster.wait_until(lambda: node in self.contenders, 1000)
                 for name, grace in self.graces.items():
-                    # That version does not ask the others to wait for an explicit grace.
-                    lock = library.AsyncLock(shared, name, grace=grace(node) if library is replication else None)
+                    lock = library.AsyncLock(shared, name, grace=grace(node))
                     tasks.create_task(self._contend(node, name, lock))
         finally:
             await shared.aclose()
@@ -110,9 +109,8 @@ class Service:
                 del self._working[node, name]
 
     async def _register(self, node, shared):
-        unguarded = {"lock": False} if isinstance(shared, replication.AsyncReplicatedDictionary) else {}
         while True:
-            await shared.set(f"service/{node}", b"", None, ephemeral=True, **unguarded)
+            await shared.set(f"service/{node}", b"", None, ephemeral=True, lock=False)
             assert await shared.wait_keys_lost() == {f"service/{node}"}
             assert f"service/{node}" not in shared._machine.ephemeral.get(shared._core._owner, ()), "a false alarm"
             self.lost_keys.append((node, now()))
@@ -129,7 +127,12 @@ class Service:
             assert sum(self._is_working(node, name) for node in self.replicas) <= 1, f"two holders of {name}"
 
     def _is_working(self, node, name):
-        """A paused process counts too. It stands for a blocked event loop, in which the holder still tests ``held``."""
+        """A paused process counts too. It stands for a blocked event loop, in which the holder still tests ``held``.
+
+        In 2.0.0, that does not notice a closed connection, so such a holder counts only while it runs.
+        """
         process = self.processes[node]
+        if process.paused and not isinstance(self.shared.get(node), replication.AsyncReplicatedDictionary):
+            return False
         is_inside = process.running and self._working.get((node, name)) == process.pid
         return is_inside and self.locks[node, name].held

@@ -110,3 +110,13 @@ async def test_stale_replica_refuses_nothing(simulated_cluster):
         await shared[3].set("c", b"", None)
 
     await cluster.spawn(3, add).wait()
+
+
+async def test_refusals_do_not_delay_overwrites(simulated_cluster):
+    async def use(shared):
+        before = shared._core._submissions.number
+        writes = (shared.set("a" if number % 2 else str(number), b"") for number in range(100))
+        outcomes = await asyncio.gather(*writes, return_exceptions=True)
+        assert (outcomes.count(None), shared._core._submissions.number - before) == (50, 2)
+
+    await in_full_dictionary(simulated_cluster(1), use)

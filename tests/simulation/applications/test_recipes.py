@@ -77,7 +77,7 @@ async def test_queue_handles_each_job_once_and_in_order(simulated_cluster):
 async def test_semaphore_fills_its_places_and_no_more(simulated_cluster):
     async def program(shared, node):
         async with recipes.semaphore(shared, "backups", 2) as held[node]:
-            counts.append(sum(lock.held for lock in held.values()))
+            counts.append(sum(lock.held for lock, _ in held.values()))
             await asyncio.sleep(1.2)
         await asyncio.sleep(0.3)
 

@@ -197,9 +197,11 @@ async def test_transfers_keep_their_sum(simulated_cluster):
     await transfers(simulated_cluster)
 
 
-def publishes_each_change(self, changes, call=watch.Subscription.__call__):
-    call(self, changes[:1])
-    asyncio.get_running_loop().call_later(0.01, call, self, changes[1:])
+def publishes_half(self, publish=watch.Subscription._publish):
+    rest = self._staged[1:]
+    del self._staged[1:]
+    publish(self)
+    self._staged = rest
 
 
 def applies_half(self, expected, writes, owner, update=state.DictionaryState._update):
@@ -211,7 +213,7 @@ def applies_half(self, expected, writes, owner, update=state.DictionaryState._up
 @pytest.mark.parametrize(
     ("defect", "finding"),
     [
-        ((watch.Subscription, "__call__", publishes_each_change), "a cache"),
+        ((watch.Subscription, "_publish", publishes_half), "a cache"),
         ((state.DictionaryState, "_update", applies_half), ""),
     ],
     ids=["half in a watch", "half applied"],
@@ -221,3 +223,20 @@ def test_transfers_find_planted_defects(monkeypatch, defect, finding):
     with pytest.raises((AssertionError, ExceptionGroup)) as raised:
         simulate(transfers, seed=1)
     assert f"the sum has changed in {finding}" in repr(raised.value)
+
+
+@simulation
+async def test_watch_drains_a_backlog_in_a_busy_loop(simulated_cluster):
+    async def use(shared):
+        async def busy():
+            for _ in range(1000):
+                turns.append(await asyncio.sleep(0))
+
+        changes, turns = await shared.watch("price/"), []
+        await shared.update({f"price/{number}": b"" for number in range(500)})
+        other = asyncio.create_task(busy())
+        assert all([await changes.next_change() for _ in range(500)])
+        assert len(turns) < 5
+        other.cancel()
+
+    await alone(simulated_cluster, use)

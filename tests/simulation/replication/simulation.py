@@ -2,10 +2,12 @@
 
 import math
 from collections import Counter
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from libcpg import BadOperation
 from libcpg.replication import Core, NotApplied, OutcomeUnknown, State, StateLost
 from libcpg.replication.state.commands import SUCCEEDED, swap_command, write_command
 from libcpg.replication.upkeep.managed_state import ManagedState
@@ -130,7 +132,8 @@ class Simulation:
         """Act as the operator. Unless disks were lost, no command may be."""
         for process in self.world.processes.values():
             if process.core.status.state is State.LOST and self._era:
-                process.core.force_recovery()
+                with suppress(BadOperation):  # The nodes share a directory, and one may still report another's erased files.
+                    process.core.force_recovery()
                 process.wake()
 
     def _leader(self):

@@ -12,7 +12,7 @@ from libcpg.replication import Watch
 from libcpg.replication.protocol.log import COVER_ENTRIES, Log
 from libcpg.replication.protocol.wire import ENTRY, pack_list
 from libcpg.replication.state import sorted_items
-from libcpg.replication.state.commands import Operation, extended_command, swap_command, write_command
+from libcpg.replication.state.commands import Operation, extended_command, swap_command, update_command, write_command
 from libcpg.replication.state.dictionary import DictionaryState
 from libcpg.replication.state.lock_table import shared_owner
 from tests.simulation.replication.previous import previous
@@ -152,3 +152,12 @@ def test_prefix_must_be_text():
 def test_truncated_snapshot_is_refused():
     with pytest.raises(ValueError, match="ends at byte"):
         DictionaryState().restore(filled(3).snapshot()[:-1])
+
+
+def test_watch_gets_an_expiry_of_several_pages_whole(small_pages):
+    state, waiting = filled(0), []
+    state.apply(update_command({f"own/{number}": b"" for number in range(30)}, {}, OWNERS[0]))
+    watch = Watch(state, "own/")
+    state.observers = (lambda change: waiting.extend(watch.next_changes(0)),)
+    state.apply(extended_command(Operation.EXPIRE, OWNERS[0], 0, 0, b""))
+    assert (waiting, len(watch.next_changes(0))) == ([], 30)

@@ -168,9 +168,9 @@ def check(row, count, create, sources, root, caplog):
             world.kill(node)
 
 
-def recover(world):
+def recover(world, node=1):
     try:
-        world[1].core.force_recovery()
+        world[node].core.force_recovery()
     except BadOperation:
         return "refused"
     states = world.states()
@@ -195,6 +195,16 @@ def recoverable(row):
 def test_one_changed_file_or_one_remaining_file(sources, tmp_path, caplog, count, create):
     for row in ONE_CHANGE + ONE_FILE:
         check(row, count, create, sources, tmp_path, caplog)
+
+
+@pytest.mark.parametrize("db", BACKUPS)
+def test_recovery_on_another_node_gives_the_backup_or_is_refused(sources, tmp_path, db):
+    world = Hosts(tmp_path, seed=3)
+    for node in NODES:
+        world.kill(node)
+        world.lay_out(node, files_of(Row(db if node == 2 else "absent", "absent", "absent", "absent"), node, sources))
+        world.start(node)
+    assert (world.states(), recover(world, 3)) == ([], BACKUP if db == "backup" else "refused")
 
 
 @pytest.mark.exhaustive

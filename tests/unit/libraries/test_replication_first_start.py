@@ -27,6 +27,11 @@ def put_backup_of_2_0_0(path):
         database.execute("DROP TABLE owner")
 
 
+def put_cut_backup(path):
+    put_backup(path)
+    path.write_bytes(path.read_bytes()[:5000])
+
+
 def put_application_database(path):
     with closing(sqlite3.connect(path)) as database:
         database.execute("CREATE TABLE journal (id, data)")
@@ -41,6 +46,8 @@ def put_bytes(path):
     ("name", "put"),
     [
         *((name, put_bytes) for name in ("group.1.db.gz", "group.1.db.damaged", "group.db.xz", "group.1.epoch.bak")),
+        ("group-2027-01-08.db.gz", put_bytes),
+        ("group.db", put_cut_backup),
         *product(("group.db", "group.2.db", "monday"), (put_backup, put_backup_of_2_0_0)),
     ],
 )
@@ -60,7 +67,7 @@ def test_unusable_file_of_the_service_stops_a_first_start_until_it_is_moved(tmp_
     ("name", "put"),
     [
         ("group.db", put_application_database),
-        *((name, put_bytes) for name in ("group.1.log", "group.11.db", "group.1.2.db")),
+        *((name, put_bytes) for name in ("group.db", "group.1.log", "group.11.db", "group.1.2.db")),
         ("lost+found", os.mkdir),
         ("pipe", os.mkfifo),
         ("link", lambda path: path.symlink_to("nowhere")),
@@ -115,20 +122,28 @@ def test_first_start_recovers_from_a_crash_at_any_line(tmp_path):
     [
         ("UUID=1 {0}/my\\040volume/ ext4 nofail 0 2", "", True),
         ("/dev/sdb\t{0}/link\text4", "", True),
-        ("/source {0}/my\\040volume/state none bind", "/dev/sdb {0}/my\\040volume ext4", True),
-        ("/dev/sdb {0}/my\\040volume ext4", "/dev/sdb {0}/my\\040volume ext4", False),
-        ("/dev/sdb {0}/link ext4", "/dev/sdb {0}/my\\040volume ext4", False),
-        ("/dev/sdb {0}/my\\040volume ext4 x-systemd.automount", "systemd-1 {0}/my\\040volume autofs", False),
-        ("/dev/sda2 {0} ext4", "/dev/sdb {0}/my\\040volume ext4", False),
+        ("/source {0}/my\\040volume/state none bind", "8:16 / {0}/my\\040volume", True),
+        ("/dev/sdb {0}/my\\040volume ext4", "8:16 / {0}/my\\040volume", False),
+        ("/dev/sdb {0}/link ext4", "8:16 / {0}/my\\040volume", False),
+        ("/dev/sdb {0}/my\\040volume ext4 x-systemd.automount", "0:40 / {0}/my\\040volume", False),
+        ("/dev/sda2 {0} ext4", "8:16 / {0}/my\\040volume", False),
         ("  #/dev/sdb {0} ext4\n/dev/sdc {0}/my ext4\n/dev/sda3 none swap\n/dev/sda1 / ext4\nbroken", "", False),
         (None, "", False),
+        ("/dev/sdb {0}/link ext4", "8:1 {0}/my\\040volume {0}/my\\040volume", True),
+        ("/dev/sdb {0}/link ext4", "8:1 {0}/my\\040volume/state {0}/my\\040volume/state", True),
+        ("/dev/sdb {0}/link ext4", "8:16 / {0}/my\\040volume\n8:16 /state {0}/my\\040volume/state", False),
+        ("{0}/link {0}/link none bind", "8:1 {0}/my\\040volume {0}/my\\040volume", False),
     ],
-    ids=["listed", "by a link", "bind", "mounted", "mounted by a link", "automount", "container", "other entries", "no fstab"],
+    ids=[
+        *("listed", "by a link", "bind", "mounted", "mounted by a link", "automount", "container", "other entries", "no fstab"),
+        *("ReadWritePaths", "StateDirectory", "StateDirectory, mounted", "listed as bound onto itself"),
+    ],
 )
 def test_directory_on_a_listed_volume_needs_it_mounted(tmp_path, monkeypatch, fstab, mounts, refused):
     (volume := tmp_path.resolve() / "my volume").mkdir()
     (tmp_path / "link").symlink_to(volume)
-    for name, text in (("FSTAB", fstab), ("MOUNTS", f"proc /proc proc\n{mounts}")):
+    mountinfo = "".join(f"1 1 {line} rw\n" for line in ("8:1 / /", *mounts.splitlines()))
+    for name, text in (("FSTAB", fstab), ("MOUNTS", mountinfo)):
         monkeypatch.setattr(volumes, name, tmp_path / name)
         if text is not None:
             (tmp_path / name).write_text(text.format(volume.parent))
