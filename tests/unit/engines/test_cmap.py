@@ -570,10 +570,10 @@ def test_trackers_of_links_and_connections_need_a_whole_snapshot_only_when_a_lin
     for name, flags in (("stats.ipcs.", both), ("stats.knet.", both), (first, Track.MODIFY)):
         observer.track(name, flags)
     assert [poll(values), poll(values)] == [0, 0]
-    values |= {first: uint32(0), second: uint32(1)}
+    values = values | {first: uint32(0), second: uint32(1)}
     assert [poll(values), poll(values)] == [1, 0]
     assert [(event.key, event.event) for event in observer.events()] == [(first, Track.MODIFY), (second, Track.ADD)]
-    values |= {"stats.srp.mcast_tx": uint64(6)}
+    values = values | {"stats.srp.mcast_tx": uint64(6)}
     observer.track("stats.srp.mcast_tx", Track.MODIFY)
     poll(values)
     assert observer.events() == [], "that change is older than its tracker"
