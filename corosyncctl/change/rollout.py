@@ -227,8 +227,11 @@ class Rollout:
         refuse_old_release(state, leaver.name)
         refuse_proxmox(state, leaver.name)
         cluster = {_cluster_name(each.files) for each in (state, self.local) if each.files}
-        if state.node not in (None, leaver.id) or len(cluster) > 1:
-            raise Failed(f"the host that ssh reaches as {leaver.name} is another node, or belongs to another cluster")
+        if state.node not in (None, leaver.id) or len(cluster) > 1 or _has_other_peers(state, self.local, leaver):
+            raise Failed(
+                f"the host that ssh reaches as {leaver.name} is another node, or belongs to another cluster; "
+                f"to leave that host alone, add --skip {leaver.name}"
+            )
         self.leaver_states = {leaver: state}
 
     def recall_leaver(self, leaver: TargetHost) -> None:
@@ -491,6 +494,12 @@ def _skip_hint(hosts: Iterable[TargetHost]) -> str:
 
 def _needs_partner(state: State) -> str:
     return "" if state.snapshot and state.snapshot.votes and state.snapshot.votes.needed == 1 else "still needs the other node"
+
+
+def _has_other_peers(state: State, local: State, leaver: TargetHost) -> bool:
+    """Return whether the leaver's nodelist has none of the nodes that stay. Many clusters have the default name."""
+    own, staying = known_hosts(state), [host for host in known_hosts(local) if host.id != leaver.id]
+    return bool(own) and not any(one.name == other.name or one.address == other.address for one in own for other in staying)
 
 
 def _cluster_name(files: Mapping[str, str]) -> str | None:

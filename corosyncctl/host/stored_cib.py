@@ -59,7 +59,9 @@ class StoredCib:
     def is_superseded_by(self, other: StoredCib) -> bool:
         """Return whether the other is the same CIB, or a later version. A reinstalled node's empty CIB is neither."""
         is_complete = other.exists and (other.has_resources or not self.has_resources)
-        return is_complete and self.is_related_to(other) and list(other.version) >= list(self.version)
+        # One common node proves nothing: every CIB on a host names that host, and two clusters can have the same name.
+        has_same_nodes = not self.has_resources or len({*self.nodes} & {*other.nodes}) > 1 or other.names_only(self.nodes)
+        return is_complete and has_same_nodes and self.is_related_to(other) and list(other.version) >= list(self.version)
 
 
 def read() -> StoredCib:
@@ -111,8 +113,7 @@ def delete(copies: Collection[StoredCib]) -> bool:
     _require_stopped()
     for shelf in FILE.parent.parent.glob(f"{FILE.parent.name}.bak*"):
         former = _read(shelf)
-        # Every CIB here names this host, and two clusters can have the same name.
-        if any(former.is_superseded_by(copy) and len({*former.nodes} & {*copy.nodes}) > 1 for copy in copies):
+        if former.has_resources and any(map(former.is_superseded_by, copies)):
             shutil.rmtree(shelf)
     for file in (*FILE.parent.with_name("pengine").glob("pe-*"), *_files_in(FILE.parent)):
         file.unlink()

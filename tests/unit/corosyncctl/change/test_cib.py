@@ -240,6 +240,36 @@ def test_a_removed_host_keeps_only_the_last_current_copy(cluster, capsys, stayin
     assert ("because no remaining node has that version" in capsys.readouterr().out) != is_deleted
 
 
+@pytest.mark.parametrize("nodes", [(3,), (3, 7)])
+def test_a_removed_host_keeps_the_cib_of_another_cluster_with_the_same_name(cluster, nodes):
+    cluster.store({1: OWN, 3: cib(*nodes, epoch=2)})
+    assert (run(REMOVE), cluster.having("cib/*")) == (0, [1, 3])
+
+
+def test_a_removed_host_loses_its_cib_if_the_last_node_has_already_forgotten_it(cluster):
+    cluster.form(1, 2)
+    cluster.store({1: cib(1, epoch=11), 2: cib(1, 2)})
+    assert (run("node remove n2"), cluster.having("cib/*")) == (0, [1])
+
+
+@pytest.mark.parametrize("nodes", [(3,), (3, 7)])
+def test_a_removal_spares_a_host_that_now_belongs_to_another_cluster_with_the_same_name(cluster, capsys, nodes):
+    cluster.members.discard(3)
+    cluster.files[3] = file_of(*nodes)
+    assert (run(REMOVE), cluster.changes()) == (1, [])
+    assert "belongs to another cluster; to leave that host alone, add --skip n3" in capsys.readouterr().err
+    assert (run(f"{REMOVE} --skip n3"), cluster.files[3]) == (0, file_of(*nodes))
+
+
+@pytest.mark.parametrize(
+    "file", [FILE.replace("name: n", "name: old"), FILE.replace("192.0.2", "10.0.0")], ids=["names", "addresses"]
+)
+def test_a_removal_accepts_a_host_whose_file_is_out_of_date(cluster, file):
+    cluster.members.discard(3)
+    cluster.files[3] = file
+    assert (run(REMOVE), 3 in cluster.files) == (0, False)
+
+
 def test_a_removal_deletes_only_this_clusters_versions_that_were_set_aside(cluster):
     cluster.store({1: OWN, 3: OWN})
     for name, text in {"cib.bak": cib(3, 7, epoch=2), "cib.bak.2": cib(1, 3, epoch=2)}.items():
