@@ -92,11 +92,13 @@ def set_aside_foreign(rollout: Rollout, hosts: Collection[TargetHost], *, is_new
 
 def _is_at_home(rollout: Rollout, host: TargetHost, cib: StoredCib, cluster: str, nodes: Collection[str]) -> bool:
     """Return whether a host is a node of the cluster already, and has used this CIB there. It may still list a former node."""
-    if host in rollout.joiners:
+    own = rollout.states[host]
+    members = [state for each, state in rollout.states.items() if each not in rollout.joiners]
+    has_damaged_file = bool(own.files) and not known_hosts(own)
+    if host in rollout.joiners and not (has_damaged_file and members):
         return False
-    if rollout.states[host].snapshot and _runs_pacemaker(rollout.states[host]):
+    if own.snapshot and _runs_pacemaker(own):
         return True
-    members = (state for each, state in rollout.states.items() if each not in rollout.joiners)
     is_listed = all(host.name in (each.name for each in known_hosts(state)) for state in members)
     return is_listed and _may_belong_to(cib, cluster, nodes) and cib.names_any([name for name in nodes if name != host.name])
 

@@ -153,6 +153,14 @@ def test_config_sync_treats_only_a_new_node_as_joining(cluster, file, kept):
     assert (run("config sync --force"), cluster.having("cib/*")) == (0, kept)
 
 
+@pytest.mark.parametrize(("stored", "kept"), [(cib(1, 2, 3, epoch=11), [1, 3]), (cib(3, 7), [1])], ids=["own", "foreign"])
+def test_a_node_whose_damaged_file_is_repaired_keeps_the_latest_version(cluster, stored, kept):
+    cluster.members.discard(3)
+    cluster.files[3] = "totem: ["
+    cluster.store({1: OWN, 3: stored})
+    assert (run("config sync --force"), cluster.having("cib/*")) == (0, kept)
+
+
 def test_the_cib_goes_before_any_file_changes(cluster):
     cluster.store({1: OWN, 4: cib(4, 5)})
     cluster.failing = {("cib-set-aside", 4)}
