@@ -122,6 +122,14 @@ class LeaversCib:
         is_used = rollout.leaver_states and (self._cibs or any(state.has_pacemaker for state in states.values()))
         self._copies = list(_read(rollout, states).values()) if is_used else []
 
+    def announce(self) -> None:
+        """Say what ``delete`` would do, for a dry run."""
+        for host, cib in self._cibs.items():
+            if any(map(cib.is_superseded_by, self._copies)):
+                print(printable(f"The Pacemaker configuration of {host.name} would be deleted."))
+            else:
+                print(printable(f"{host.name} would keep its Pacemaker configuration: no remaining node has that version."))
+
     def delete(self) -> None:
         """Have the stopped node delete its CIB, which it does only if another node has a copy that is as recent."""
         rollout = self._rollout

@@ -336,7 +336,10 @@ def _remove(options: argparse.Namespace) -> int:
         rollout.edit(hosts, lambda file: edits.remove_node(file, leaver.name, two_node=options.two_node))
         pacemaker = Removal(rollout, hosts, leaver)
         rollout.validate()
-        rollout.apply(cib.LeaversCib(rollout, hosts).delete)
+        leavers_cib = cib.LeaversCib(rollout, hosts)
+        if options.dry_run:
+            leavers_cib.announce()
+        rollout.apply(leavers_cib.delete)
         pacemaker.finish()
         _mention_two_node(rollout)
         if device:

@@ -34,6 +34,8 @@ class StoredCib:
     version: Sequence[int] = ()
     """admin_epoch and epoch. When nodes meet, Pacemaker keeps the CIB with the highest, whichever cluster it came from."""
     has_resources: bool = False
+    secrets: Sequence[str] = ()
+    """The names of the files in which cibsecret keeps passwords outside the CIB, as RESOURCE/PARAMETER."""
 
     def may_be_named(self, cluster: str) -> bool:
         """Return whether nothing contradicts this cluster name."""
@@ -84,8 +86,14 @@ def _read(folder: Path) -> StoredCib:
                 nodes=sorted(node.get("uname", "").lower() for node in nodes),
                 version=[int(cib.get(name, 0)) for name in ("admin_epoch", "epoch")],
                 has_resources=cib.find("configuration/resources/*") is not None,
+                secrets=[f"{file.parent.name}/{file.name}" for file in secret_files()],
             )
     return StoredCib()
+
+
+def secret_files() -> list[Path]:
+    """Return the files of cibsecret."""
+    return sorted(path for path in FILE.parent.with_name("lrm").glob("secrets/*/*") if path.is_file())
 
 
 def set_aside() -> Path | None:
@@ -105,7 +113,7 @@ def delete(copies: Collection[StoredCib]) -> bool:
     """Delete the CIB, provided that one of the cluster's ``copies`` supersedes it, and return whether one does.
 
     Its backups, the scheduler's inputs, and versions that were set aside hold the fence devices' passwords too, and go with it.
-    Raises OSError, Failed.
+    So do those files of cibsecret that another node has. Raises OSError, Failed.
     """
     cib = read()
     if os.environ.get("COROSYNC_INSTANCE") or not any(map(cib.is_superseded_by, copies)):
@@ -115,7 +123,9 @@ def delete(copies: Collection[StoredCib]) -> bool:
         former = _read(shelf)
         if former.has_resources and any(map(former.is_superseded_by, copies)):
             shutil.rmtree(shelf)
-    for file in (*FILE.parent.with_name("pengine").glob("pe-*"), *_files_in(FILE.parent)):
+    shared = {name for copy in copies for name in copy.secrets}
+    secrets = (file for file in secret_files() if f"{file.parent.name}/{file.name}" in shared)
+    for file in (*secrets, *FILE.parent.with_name("pengine").glob("pe-*"), *_files_in(FILE.parent)):
         file.unlink()
     return True
 

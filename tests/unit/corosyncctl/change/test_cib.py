@@ -285,6 +285,23 @@ def test_a_removal_deletes_only_this_clusters_versions_that_were_set_aside(clust
     assert (run(REMOVE), cluster.having("cib.bak/*"), cluster.having("cib.bak.2")) == (0, [3], [])
 
 
+def test_a_removal_deletes_the_files_of_cibsecret_that_another_node_has(cluster, capsys):
+    cluster.store({1: OWN, 2: OWN, 3: OWN})
+    for node, resource in ((2, "power"), (3, "power"), (3, "unsynced")):
+        (cluster.folder(node, f"lrm/secrets/{resource}") / "password").write_text("secret")
+    assert (run(REMOVE), cluster.having("lrm/secrets/power/*"), cluster.having("lrm/secrets/unsynced/*")) == (0, [2], [3])
+    assert "lrm/secrets/unsynced/password, which no remaining node has" in capsys.readouterr().out
+
+
+def test_a_dry_run_announces_the_deletion(cluster, capsys):
+    cluster.store({1: OWN, 3: OWN})
+    assert run(f"{REMOVE} --dry-run") == 0
+    assert "The Pacemaker configuration of n3 would be deleted." in capsys.readouterr().out
+    cluster.store({3: cib(1, 2, 3, epoch=11)})
+    assert run(f"{REMOVE} --dry-run") == 0
+    assert "n3 would keep its Pacemaker configuration" in capsys.readouterr().out
+
+
 def test_a_rerun_of_an_interrupted_removal_deletes_the_cib(cluster):
     cluster.store({1: OWN, 3: OWN})
     cluster.failing = {("cib-delete", 3)}
