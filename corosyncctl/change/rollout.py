@@ -324,11 +324,20 @@ class Rollout:
     def judge(self, *, device_stopped: bool = False, new_key: bool = False) -> Verdict:
         """Ask the guard about the planned files and the leaving node."""
         keys = {host.id: all_keys_of(files) for host, files in self.files.items()}
-        switches = new_key or any(self.states[host].switches_encryption(files) for host, files in self.files.items())
+        switches = new_key or self._switches_encryption()
         steps: list[Step] = [Reconfigure(keys, self._plan(device_stopped), self.keeps_sbd_rules, switches)] if keys else []
         if self.leaver and self.leaver.name not in self._assumed_down:
             steps.append(Stop([self.leaver.id], How.REMOVE))
         return judge(facts_of(self.states | self.leaver_states), steps)
+
+    def _switches_encryption(self) -> bool:
+        """Return whether the planned files have another key, cipher or hash than the ring uses.
+
+        A node whose file has been edited by hand, and is edited again, may be returning to what is in force. The others tell.
+        """
+        running = [(self.states[host], files) for host, files in self.files.items() if self.states[host].snapshot]
+        edits = [(state.has_pending_encryption, state.changes_encryption(files)) for state, files in running]
+        return any(by_hand != planned for by_hand, planned in edits) or set(edits) == {(True, True)}
 
     def _plan(self, device_stopped: bool) -> Plan:
         known = {host.name: host.id for state in self.states.values() for host in known_hosts(state)}

@@ -12,6 +12,7 @@ from corosyncctl.change.file_keys import all_keys_of
 from corosyncctl.change.protocol import Message
 from corosyncctl.cluster.encryption import UPSTREAM_DEFAULTS
 from corosyncctl.cluster.prediction import keys_from
+from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.unconfigured import NO_FILE, REJOIN, Outline, Unconfigured
 from corosyncctl.cluster.versions import restart_pending
@@ -95,15 +96,20 @@ class State(Message):
         needs_force = bool(self.files) and not self.has_only_example
         return Unconfigured(lack, self.daemon != "stopped", needs_force=needs_force) if lack else None
 
-    def switches_encryption(self, planned: Mapping[str, str]) -> bool:
-        """Return whether these files would give the running daemon another cipher, hash or inline key than its present ones."""
+    @property
+    def has_pending_encryption(self) -> bool:
+        """Whether a reload of the present files would change the key, the cipher or the hash."""
+        return not {KEY, *(f"totem.{name}" for name in UPSTREAM_DEFAULTS)}.isdisjoint(self.pending)
+
+    def changes_encryption(self, planned: Mapping[str, str]) -> bool:
+        """Return whether these files have another cipher, hash or inline key than the present ones."""
 
         def encryption(files: Mapping[str, str]) -> list[str]:
             keys = {name: text_of(value) for name, value in all_keys_of(files).items()}
             defaults = UPSTREAM_DEFAULTS if self.encrypts_by_default or keys.get("totem.secauth") == "on" else {}
             return [keys.get(f"totem.{name}") or defaults.get(name, "none") for name in (*UPSTREAM_DEFAULTS, "key")]
 
-        return self.snapshot is not None and bool(all_keys_of(self.files)) and encryption(self.files) != encryption(planned)
+        return bool(all_keys_of(self.files)) and encryption(self.files) != encryption(planned)
 
     def file(self) -> Editor:
         """Return the file that the daemon reads. Raises Failed."""

@@ -117,7 +117,9 @@ A node with a different key from the others is cut off, so give the new one to a
 2  Copy it to {path}.new on every other node, over a secure channel, with mode 0400.
 3  Compare on every node:                   sha256sum {path}.new
 4  If all are equal, on every node:         mv {path}.new {path}
-5  On this node:                            corosyncctl reload"""
+5  On this node:                            corosyncctl reload
+
+If any node runs Corosync, keep Pacemaker in maintenance mode meanwhile, because the ring can split."""
 
 
 def _text(cmap: Cmap, key: str) -> str:

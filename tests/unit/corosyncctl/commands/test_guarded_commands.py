@@ -144,6 +144,35 @@ def test_corosync_does_not_switch_keys_under_an_active_pacemaker(
     assert bool(changes.called or cluster.changes()) != is_refused
 
 
+@pytest.mark.extensive
+@pytest.mark.parametrize(
+    ("edited", "line", "is_refused"),
+    [
+        ((1,), "config sync", True),
+        ((1, 2, 3), "config sync", True),
+        ((1, 2, 3), "config set totem.crypto_cipher=aes192", True),
+        ((2,), "config sync --force", False),
+    ],
+    ids=["here", "everywhere", "everywhere, and again", "undone"],
+)
+def test_a_cipher_that_was_edited_by_hand_is_compared_with_the_one_in_force(monkeypatch, capsys, edited, line, is_refused):
+    class Ring(Cluster):
+        def inspect(self, node, request):
+            state = super().inspect(node, request) | {"dependents": ACTIVE}
+            pending = ["totem.crypto_cipher"] * (("aes128" in self.files[node]) != ("aes128" in self.in_force))
+            return state | {"snapshot": state["snapshot"] | {"corosyncd": node != 3}, "pending": pending}
+
+    cluster = scripted(monkeypatch, Ring)
+    cluster.files |= dict.fromkeys(edited, FILE.replace("aes256", "aes128"))
+    assert main(line.split()) == is_refused
+    assert ("can split a ring with Corosync on n3" in capsys.readouterr().err) == is_refused
+
+
+def test_the_manual_steps_of_a_rotation_protect_a_ring_with_corosync(changes, capsys):
+    assert main(["key", "rotate"]) == 0
+    assert "maintenance mode" in capsys.readouterr().out
+
+
 @pytest.mark.parametrize(
     ("line", "text"),
     [("expel n2", "kill the daemon on n2"), ("quorum expect 5", "3 needed instead of 2"), ("leave", "may leave")],
