@@ -2,15 +2,17 @@
 
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from xml.etree import ElementTree
 
 import pytest
 
+from corosyncctl.host.workload import QUORUM_DELAY_SECONDS
 from corosynclab import wait_until
 from tests.interop.labs import running_lab
-from tests.interop.pacemaker_cluster import LOCATE, RESOURCE, SETTLE, TOTEM, located, pacemaker_on
+from tests.interop.pacemaker_cluster import LOCATE, MONITOR, RESOURCE, SETTLE, TOTEM, located, pacemaker_on
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(600)]
 
@@ -28,9 +30,14 @@ DEVICE = """<primitive id="power" class="stonith" type="fence_lab"><instance_att
 ALARMS = ("RESOURCE DOWN", "FAILOVER BLOCKED")
 
 
+@pytest.fixture
+def quorum():
+    return {"two_node": 1}
+
+
 @pytest.fixture(params=[(), (1, 2)], ids=["corosyncd", "Corosync"])
-def cluster(request):
-    with running_lab(2, upstream=request.param, totem=TOTEM | {"token": 3000}, quorum={"two_node": 1}) as lab:
+def cluster(request, quorum):
+    with running_lab(2, upstream=request.param, totem=TOTEM | {"token": 3000}, quorum=quorum) as lab:
         (lab.folder / "sbin").mkdir()
         (lab.folder / "sbin/fence_lab").write_text(AGENT.format(folder=lab.folder))
         (lab.folder / "sbin/fence_lab").chmod(0o755)
@@ -74,7 +81,7 @@ def without_alarm(pacemaker):
         said = [status(pacemaker)[1]]
         while not ended.is_set():
             said.append(status(pacemaker)[1])
-        return said
+        return [*said, status(pacemaker)[1]]
 
     with ThreadPoolExecutor(1) as pool:
         polls = pool.submit(poll)
@@ -105,6 +112,23 @@ def test_planned_work_and_a_failover_raise_no_alarm(cluster):
         cluster.send("node2")
         second.crash()
         wait_for(first, f"{RESOURCE} on node1")
+
+
+@pytest.mark.parametrize("quorum", [{"two_node": 0}], ids=["majority"])
+@pytest.mark.parametrize("departure", ["crash", "stop"])
+def test_quorum_that_is_gained_without_a_new_ring_raises_no_alarm(cluster, departure):
+    """The controller then stays idle for 5 s, as it does when a quorum device gives its vote late."""
+    first, second = cluster.nodes.values()
+    getattr(second, departure)()
+    if departure == "stop":
+        second.node.stop()
+    first.wait(MONITOR, lambda output: "WITHOUT quorum" in output, "the loss of quorum")
+    left = time.monotonic()
+    wait_until(lambda: time.monotonic() - left > QUORUM_DELAY_SECONDS, "an old ring")
+    first.wait("crmadmin --status node1", lambda output: "S_IDLE" in output, "an idle controller")
+    with without_alarm(first):
+        first.run("corosync-quorumtool", "-e", "1")
+        first.wait(LOCATE, lambda output: located(output) == "node1", "the failover")
 
 
 def test_the_loss_of_a_node_beside_a_standby_pages(cluster):
