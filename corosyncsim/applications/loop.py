@@ -53,10 +53,6 @@ def _preemption(busy_seconds: float) -> float:
     return min(max(SHORTEST_PREEMPTION, busy_seconds / 100), LONGEST_PREEMPTION)
 
 
-def _returncode(exiting: SystemExit) -> int:
-    return 0 if exiting.code is None else exiting.code & 0xFF if isinstance(exiting.code, int) else 1
-
-
 class Incarnation:
     """The tasks and callbacks of the test itself, or of one run of a process."""
 
@@ -186,9 +182,9 @@ class Incarnation:
         except (SystemExit, KeyboardInterrupt) as error:
             if not self._is_exit(error):
                 raise
-            if self is loop.test:
+            if self is loop.test or (isinstance(error, SystemExit) and error.code):
                 loop.fail(error, self.name)
-            self.shut_down(_returncode(error) if isinstance(error, SystemExit) else -signal.SIGINT)
+            self.shut_down(0 if isinstance(error, SystemExit) else -signal.SIGINT)
             busy = True
         finally:
             self.end_turn()

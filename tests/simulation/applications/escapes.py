@@ -115,9 +115,17 @@ def test_abrupt_exit_ends_one_process_without_cleanup(name, place, tmp_path):
 
 
 @pytest.mark.parametrize("place", PLACES)
-@pytest.mark.parametrize(("status", "returncode"), [(None, 0), (3, 3), ("message", 1)])
+@pytest.mark.parametrize("status", [3, "message"])
+def test_failing_sys_exit_fails_the_test(place, status):
+    with pytest.raises(SystemExit) as caught:
+        run_process(partial(place, partial(sys.exit, status)))
+    assert caught.value.code == status
+
+
+@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("status", [None, 0])
 @simulation
-async def test_sys_exit_ends_one_process_after_its_cleanup(simulated_cluster, place, status, returncode):
+async def test_sys_exit_ends_one_process_after_its_cleanup(simulated_cluster, place, status):
     async def main():
         atexit.register(cleaned.append, "atexit")
         atexit.unregister(atexit.register(cleaned.clear))
@@ -129,16 +137,16 @@ async def test_sys_exit_ends_one_process_after_its_cleanup(simulated_cluster, pl
 
     cleaned = []
     process = simulated_cluster(1).spawn(1, main)
-    assert (await process.wait(), process.returncode, cleaned) == (None, returncode, ["finally", "atexit"])
+    assert (await process.wait(), process.returncode, cleaned) == (None, 0, ["finally", "atexit"])
 
 
 @simulation
-@pytest.mark.parametrize("end", [_exit, sys.exit])
-async def test_former_leader_exits_and_another_leads(simulated_cluster, end):
+@pytest.mark.parametrize(("end", "status", "logged"), [(_exit, 1, "exits with status 1"), (sys.exit, 0, "exits")])
+async def test_former_leader_exits_and_another_leads(simulated_cluster, end, status, logged):
     async def main():
         async with (
             AsyncReplicatedDictionary("jobs", [1, 2, 3], create=True, state_directory="/var/lib/jobs") as jobs,
-            AsyncLock(jobs, "leader", on_lost=partial(end, 1)),
+            AsyncLock(jobs, "leader", on_lost=partial(end, status)),
         ):
             leaders.append(int(socket.gethostname().removeprefix("node")))
             await forever()
@@ -148,8 +156,8 @@ async def test_former_leader_exits_and_another_leads(simulated_cluster, end):
     await cluster.wait_until(lambda: leaders)
     cluster.partition({leaders[0]})
     await cluster.wait_until(lambda: leaders[1:] and not processes[leaders[0]].running)
-    assert [process.returncode for process in processes.values() if not process.running] == [1]
-    assert any(line.endswith("exits with status 1") for line in cluster.log())
+    assert [process.returncode for process in processes.values() if not process.running] == [status]
+    assert any(line.endswith(logged) for line in cluster.log())
 
 
 def test_failure_and_time_limit_still_count_after_an_abrupt_exit():
@@ -200,7 +208,7 @@ async def test_module_that_is_imported_late_has_the_handlers_and_the_exit_of_its
         (signal.SIG_IGN, None),
         (signal.SIG_DFL, -SIGTERM),
         (signal.default_int_handler, -SIGINT),
-        (lambda number, frame: sys.exit(number), SIGTERM),
+        (lambda number, frame: sys.exit(), 0),
         (lambda number, frame: (set_handler(number, signal.SIG_DFL), raise_signal(number)), -SIGTERM),
     ],
 )

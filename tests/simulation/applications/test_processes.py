@@ -216,6 +216,14 @@ def test_exception_in_a_process_fails_the_test(main):
     assert "seed 7 failed" in caught.value.__notes__[-1]
 
 
+def test_failing_exit_status_fails_the_test():
+    async def main():
+        sys.exit(3)
+
+    with pytest.raises(SystemExit, match="3"):
+        run_process(main)
+
+
 def test_exception_that_is_awaited_later_is_no_failure():
     async def main():
         task = asyncio.create_task(fails())
