@@ -120,7 +120,10 @@ class Incarnation:
         for pool in self.pools.all():
             pool.release_idle_workers()
         for task in self.tasks:
-            task.cancel()  # It never runs again, but a queue or lock that it shares must stop counting it as a waiter.
+            if task.done():
+                self._check_outcome(task)
+            else:
+                task.cancel()  # It never runs again, but a queue or lock that it shares must stop counting it as a waiter.
 
     def discard(self) -> None:
         """Unwind the remaining coroutines, rather than leave them to the garbage collector in the middle of a later test."""
@@ -137,6 +140,11 @@ class Incarnation:
 
     def task_ended(self, task: asyncio.Task[Any]) -> None:
         del self.tasks[task]
+        self._check_outcome(task)
+        self.exit_if_done()
+
+    def _check_outcome(self, task: asyncio.Task[Any]) -> None:
+        """Record the exception of a task that has ended. Cancelling it first would count as retrieving that."""
         retrieved = not task._log_traceback
         error = None if task.cancelled() else task._exception  # Unlike exception(), this does not count as retrieving it.
         if isinstance(error, Exception):
@@ -144,12 +152,11 @@ class Incarnation:
                 self.loop.failed_tasks.append((self.name, task))
         elif error is not None and not self._is_exit(error):  # Such as pytest's Failed, which no application expects.
             self.loop.fail(error, self.name)
-        self.exit_if_done()
 
     def shut_down(self, returncode: int, spared: asyncio.Task[Any] | None = None) -> None:
         """Cancel the tasks, as ``asyncio.run`` does at its end. The process exits when they have finished."""
         for task in self.tasks:
-            if task is not spared and (self._returncode is None or not task.cancelling()):
+            if task is not spared and not task.done() and (self._returncode is None or not task.cancelling()):
                 task.cancel()
         self._returncode = returncode or self._returncode or 0
 

@@ -171,6 +171,18 @@ def test_failure_and_time_limit_still_count_after_an_abrupt_exit():
         simulate(partial(test, forever), time_limit=5)
 
 
+@pytest.mark.parametrize("end", [int, sys.exit, abort], ids=["return", "sys.exit", "abort"])
+def test_task_that_fails_just_before_its_process_ends_fails_the_test(end):
+    async def main():
+        tasks.append(asyncio.create_task(directly({}.popitem)))
+        await asyncio.sleep(0)
+        end()
+
+    tasks = []
+    with pytest.raises(KeyError):
+        run_process(main)
+
+
 def test_abrupt_exits_are_limited():
     async def test(make):
         process = make(1).spawn(1, directly, abort)
