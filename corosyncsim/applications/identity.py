@@ -49,6 +49,9 @@ def _uname(loop: Loop, real: Callable[[], os.uname_result]) -> os.uname_result:
 class _Uname(platform.uname_result):
     """Stands in for the result that ``platform`` caches for the whole process."""
 
+    processor = ""
+    """Unknown, because ``platform`` would start a subprocess to find it."""
+
     @property
     def node(self) -> str:
         return os.uname().nodename

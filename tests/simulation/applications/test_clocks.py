@@ -198,7 +198,15 @@ def test_pid_is_real_so_that_no_library_suspects_a_fork():
 
 
 @pytest.mark.parametrize(
-    "name", [socket.gethostname, socket.getfqdn, platform.node, lambda: platform.uname().node, lambda: os.uname().nodename]
+    "name",
+    [
+        socket.gethostname,
+        socket.getfqdn,
+        platform.node,
+        lambda: platform.uname().node,
+        lambda: platform.uname()[1],
+        lambda: os.uname().nodename,
+    ],
 )
 def test_each_host_has_its_own_name(name):
     async def main():
@@ -210,6 +218,13 @@ def test_each_host_has_its_own_name(name):
 
     assert simulate(test) == ["test", "node1", "node1", "node7", "node7"]
     assert platform.node() == socket.gethostname() == Path("/proc/sys/kernel/hostname").read_text().strip()
+
+
+def test_platform_is_described_without_a_subprocess():
+    async def main():
+        return platform.processor(), platform.platform().partition("-")[0]
+
+    assert run_process(main) == ("", "Linux")
 
 
 def test_time_zone_is_utc_on_every_machine():
