@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import locale
 import os
+import socket
 import sys
+import threading
 import time
 import weakref
 from collections.abc import Callable, Iterable
@@ -107,8 +109,9 @@ def _attribute(owner: object, name: str) -> Setting:
 RECURSION_LIMIT: Final = _of_sys("setrecursionlimit")
 _LOCALE: Final = Setting(partial(locale.setlocale, locale.LC_ALL), partial(locale.setlocale, locale.LC_ALL))
 ASSIGNED: Final = [
-    _attribute(sys, name)
-    for name in ("stdin", "stdout", "stderr", "excepthook", "unraisablehook", "displayhook", "breakpointhook")
+    *(_attribute(sys, name) for name in ("stdin", "stdout", "stderr")),
+    *(_attribute(sys, name) for name in ("excepthook", "unraisablehook", "displayhook", "breakpointhook")),
+    _attribute(threading, "excepthook"),
 ]
 """These are changed without a call, so the processes share them. They are restored after the test."""
 _OF_THE_INTERPRETER: Final = (
@@ -120,6 +123,7 @@ REPLACEMENTS: Final[dict[str, Replacement]] = {
     "os._clearenv": _changing(lambda: map(Variable, os.environ)),
     **dict.fromkeys(("os.chdir", "os.fchdir"), _setter(Setting(_WorkingDirectory, lambda saved: os.chdir(saved.descriptor)))),
     "_locale.setlocale": _changing(lambda category, name=None: [] if name is None else [_LOCALE]),
+    "_socket.setdefaulttimeout": _setter(Setting(socket.getdefaulttimeout, socket.setdefaulttimeout)),
     "os.umask": _setter(Setting(_umask, os.umask)),
     **{f"sys.{name}": _setter(_of_sys(name)) for name in _OF_THE_INTERPRETER.split() if hasattr(sys, name)},
     **{f"sys.{name}": _setter(_of_sys(name), per_thread=True) for name in _OF_THE_THREAD.split()},

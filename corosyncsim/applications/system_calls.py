@@ -57,8 +57,9 @@ _WITHOUT_EFFECT: Final = {
     "faulthandler.disable": False,
     "faulthandler.unregister": False,
     "faulthandler.cancel_dump_traceback_later": None,
+    **dict.fromkeys(("gc.enable", "gc.freeze", "gc.set_threshold")),
 }
-"""The results of the calls that concern only what a simulated process cannot do, such as forking or crashing the interpreter."""
+"""The results of the calls that concern only what a simulated process cannot do: fork, crash Python, or time its collector."""
 
 
 def _refusing(name: str, reason: str, applies: Callable[..., bool] = lambda *unused, **options: is_restricted()) -> Replacement:

@@ -4,12 +4,14 @@ import asyncio
 import atexit
 import faulthandler
 import fcntl
+import gc
 import locale
 import os
 import resource
 import signal
 import socket
 import sys
+import threading
 import time
 from contextlib import suppress
 from functools import partial
@@ -36,6 +38,7 @@ def state():
         (os.getcwd(), mask, locale.setlocale(locale.LC_ALL), resource.getrlimit(resource.RLIMIT_NOFILE)),
         (sys.getrecursionlimit(), sys.getswitchinterval(), sys.get_int_max_str_digits(), sys.getprofile()),
         (sys.stdout, sys.excepthook, faulthandler.is_enabled(), atexit._ncallbacks(), sys.exception()),
+        (socket.getdefaulttimeout(), threading.excepthook, gc.get_threshold()),
     )
 
 
@@ -310,6 +313,9 @@ async def test_each_process_has_its_own_settings(simulated_cluster, name, place)
         partial(sys.setprofile, lambda *event: None),
         partial(setattr, sys, "excepthook", print),
         partial(setattr, sys, "stdout", None),
+        partial(setattr, threading, "excepthook", print),
+        partial(socket.setdefaulttimeout, 1),
+        partial(gc.set_threshold, 50_000),
         lambda: (os.chdir("/"), abort()),
     ],
 )
@@ -318,6 +324,18 @@ async def test_change_does_not_outlive_the_test(simulated_cluster, change):
     process = simulated_cluster(1).spawn(1, directly, change)
     await process.wait()
     assert process.returncode in (0, -signal.SIGABRT)
+
+
+def test_process_cannot_change_the_garbage_collection():
+    """Its timing depends on earlier tests. Libraries disable it around a large allocation, and then enable it."""
+
+    async def main():
+        gc.disable()
+        gc.enable()
+        gc.freeze()
+        return gc.isenabled(), any(each is main for each in gc.get_objects())
+
+    assert (run_process(main), gc.isenabled()) == ((False, True), True)
 
 
 def with_wrong_arguments(function):
