@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import ctypes
+import logging
 import operator
 import signal
 import sys
@@ -57,6 +58,7 @@ def _run_rest_of_test(loop: Loop) -> None:
             asyncio._leave_task(loop, task)
             stack.callback(asyncio._enter_task, loop, task)
         loop.run_test()
+    logging.disable()  # The caller is unwound next, which a real exit would not do. The end of the simulation undoes this.
 
 
 def _exit(loop: Loop, real: Callable[[int], NoReturn], status: int) -> NoReturn:

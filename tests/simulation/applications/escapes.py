@@ -6,6 +6,7 @@ import faulthandler
 import fcntl
 import gc
 import locale
+import logging
 import os
 import resource
 import signal
@@ -87,7 +88,7 @@ PLACES = [directly, in_a_callback, in_a_task, asyncio.to_thread]
 
 @pytest.mark.parametrize("place", PLACES)
 @pytest.mark.parametrize("name", ABRUPT)
-def test_abrupt_exit_ends_one_process_without_cleanup(name, place, tmp_path):
+def test_abrupt_exit_ends_one_process_without_cleanup(name, place, tmp_path, caplog):
     def end():
         try:
             raise KeyError
@@ -96,6 +97,7 @@ def test_abrupt_exit_ends_one_process_without_cleanup(name, place, tmp_path):
                 ABRUPT[name][0]()
             finally:
                 cleaned.append("finally")
+                logging.error("goodbye")
                 (tmp_path / "goodbye").write_text("")
 
     async def main():
@@ -114,7 +116,7 @@ def test_abrupt_exit_ends_one_process_without_cleanup(name, place, tmp_path):
 
     cleaned = []
     assert simulate(test) == ABRUPT[name][1]
-    assert list(tmp_path.iterdir()) == []
+    assert (list(tmp_path.iterdir()), caplog.messages) == ([], [])
 
 
 @pytest.mark.parametrize("place", PLACES)
