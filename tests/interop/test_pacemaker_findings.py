@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from corosyncctl.host.workload import QUORUM_DELAY_SECONDS
+from corosyncctl.host.controller import QUORUM_DELAY_SECONDS
 from corosynclab import wait_until
 from tests.interop.labs import running_lab
 from tests.interop.pacemaker_cluster import LOCATE, MONITOR, RESOURCE, SETTLE, TOTEM, located, pacemaker_on
