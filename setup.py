@@ -44,6 +44,13 @@ HOT = {
     "corosyncd/daemon/children": "engine_links link_polling",
     "corosyncd/daemon/engine_process": "engine_host ipc_clients",
     "corosyncd/daemon/runtime": "node",
+    # The replication library's protocol and dictionary. Modules with a class that interpreted code extends are omitted, unless
+    # that class allows it: compiled callers would skip the overrides. So are results.py and the leases, whose large
+    # integers would be rounded to floats.
+    "libcpg/replication": "core",
+    "libcpg/replication/protocol": "consensus digests divergence echo election journal log peers read_index submissions "
+    "transfer wire",
+    "libcpg/replication/state": "commands dictionary lock_table sorted_items",
 }
 
 

@@ -107,6 +107,7 @@ async def test_keys_that_outlast_an_outage_are_not_reported(simulated_cluster):
     assert (registry.owner.status.leader, registry.owner._machine.data.keys()) == (1, {"a", "b"})
 
 
+@pytest.mark.pure
 async def test_own_writes_within_a_snapshot_count(simulated_cluster, restores):
     """The owner's last batch is confirmed, but it learns so only from a snapshot in which it has been expired."""
     registry = await Registry().start(simulated_cluster)

@@ -278,6 +278,7 @@ def test_damaged_messages_change_nothing(caplog, tmp_path):
     assert len(caplog.records) == 2 * len({sender for sender, _ in seen.values()})  # One warning per peer.
 
 
+@pytest.mark.pure
 def test_limits_and_closing(monkeypatch):
     core = Core(Journal(), (1, 7), [1, 2, 3])
     outcomes = []
