@@ -35,6 +35,9 @@ _Posted = tuple[bytes, Callable[[Outcome], object], float]
 
 _REPORT_SECONDS: Final = 0.5
 """By how much a call may outlast its timeout if the replica's thread is blocked."""
+_WAKE_SECONDS: Final = 50e-6
+"""About how long a thread needs to wake, and to submit its next command."""
+_LONGEST_PAUSE: Final = 0.002
 
 # Unlike os.write, this keeps the interpreter lock, so a thread can finish a burst of submissions before the batch is formed.
 _write = ctypes.PyDLL(None)["write"]
@@ -103,6 +106,8 @@ class Replica(Generic[M]):
         self._exclusive = self._replica._exclusive = threading.RLock()
         self._inbox: deque[_Posted] = deque()
         self._wake_due = self._ended = False
+        self._woken = 0
+        """How many blocked threads have been answered since commands were last taken."""
         self._reader: int | None = None
         """The thread whose query is running."""
         self._close_error: BaseException | None = None
@@ -233,7 +238,7 @@ class Replica(Generic[M]):
     def _wait(self, command: bytes, timeout: float | None) -> bytes:
         self._check_may_wait()
         outcomes: SimpleQueue[Outcome] = SimpleQueue()
-        posted = self._post(command, outcomes.put, timeout)
+        posted = self._post(command, partial(self._answer, outcomes), timeout)
         try:
             outcome = outcomes.get(timeout=_seconds_until(posted[2]))
         except Empty:
@@ -246,6 +251,17 @@ class Replica(Generic[M]):
         if not isinstance(outcome, bytes):
             raise outcome
         return outcome
+
+    def _answer(self, outcomes: SimpleQueue[Outcome], outcome: Outcome) -> None:
+        outcomes.put(outcome)
+        self._woken += 1
+        if self._woken == 2 and not self._ended:
+            self._loop.call_soon(self._await_callers)
+
+    def _await_callers(self) -> None:
+        """Let the threads that have just been answered submit again, or they would all miss the next batch."""
+        time.sleep(min(self._woken * _WAKE_SECONDS, _LONGEST_PAUSE))
+        self._drain()
 
     def _post(self, command: bytes, done: Callable[[Outcome], object], timeout: float | None) -> _Posted:
         """Pass a command, or an empty one for a barrier, to the replica's thread."""
@@ -265,8 +281,9 @@ class Replica(Generic[M]):
             _write(self._wake_writer, b"x", 1)
 
     def _drain(self) -> None:
-        os.read(self._wake_reader, 4096)
-        self._wake_due = False
+        with suppress(BlockingIOError):
+            os.read(self._wake_reader, 4096)
+        self._wake_due, self._woken = False, 0
         core = self._replica._core
         assert core is not None
         for _ in range(len(self._inbox)):

@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
 from functools import partial
@@ -93,6 +94,26 @@ def test_lock_excludes_and_warns_without_a_directory(data, caplog):
         with pytest.raises(BadOperation):
             first.acquire()
     assert (first.held, second.acquire(DEADLINE) > token, data.items(timeout=DEADLINE)) == (False, True, {})
+
+
+def test_threads_that_are_answered_together_share_the_next_batch(data, monkeypatch):
+    def await_all(_):
+        wait_until(lambda: len(data._inbox) == 4, "a write of each thread")
+        batches.append(data._replica._core._submissions.number)
+
+    def write_twice(key):
+        for value in (b"first", b"second"):
+            data.set(key, value, DEADLINE)
+
+    batches, has_begun = [], threading.Event()
+    pauses = iter([await_all])
+    clock = SimpleNamespace(monotonic=time.monotonic, sleep=lambda _: next(pauses, int)(0))
+    monkeypatch.setattr("libcpg.replication.replica.time", clock)
+    data.submit_with_callback(write_command("gate", b""), lambda _: (has_begun.set(), await_all(0)))
+    assert has_begun.wait(DEADLINE)
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(write_twice, "abcd"))
+    assert [*batches, data._replica._core._submissions.number] == [batches[0] + step for step in range(3)]
 
 
 def test_lock_holder_is_notified_on_close(data):
