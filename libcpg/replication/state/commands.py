@@ -89,11 +89,13 @@ def decode_update(conditions: int, rest: bytes) -> tuple[dict[str, Condition], d
     items = unpack_list(rest)
     expected: dict[str, Condition] = {}
     writes: dict[str, bytes | None] = {}
-    for index, (head, body) in enumerate(zip(items[::2], items[1::2], strict=True)):
-        kind, key = head[:1], head[1:].decode()
-        value = None if kind == _NONE else body
-        if index < conditions:
-            expected[key] = NUMBER.unpack(body)[0] if kind == _REVISION else value
+    if len(items) % 2:
+        raise ValueError("an update ends with a key")
+    for index in range(0, len(items), 2):
+        head, body = items[index], items[index + 1]
+        key, value = head[1:].decode(), None if head.startswith(_NONE) else body
+        if index < 2 * conditions:
+            expected[key] = NUMBER.unpack(body)[0] if head.startswith(_REVISION) else value
         else:
             writes[key] = value
     return expected, writes
