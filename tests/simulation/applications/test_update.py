@@ -2,12 +2,12 @@
 
 import asyncio
 import random
-from contextlib import suppress
+from contextlib import aclosing, suppress
 
 import pytest
 
 from corosyncsim import simulate
-from libcpg import BadOperation, InvalidParameter, NameTooLong, NotSupported, QueueFull, TimedOut, TooBig
+from libcpg import BadOperation, InvalidParameter, LibraryError, NameTooLong, NotSupported, QueueFull, TimedOut, TooBig
 from libcpg import replication as current
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, CommandFailed, Entry, LockLost, watch
 from libcpg.replication.state import dictionary as state
@@ -173,8 +173,16 @@ async def transfers(make):
         writes = {source: b"%d" % (int(accounts[source]) - amount), target: b"%d" % (int(accounts[target]) + amount)}
         applied.append(await shared.update(writes, expected={key: accounts[key] for key in writes}))
 
+    async def connected():
+        while True:
+            shared = AsyncReplicatedDictionary("bank", [1, 2, 3], create=True, state_directory="/state")
+            with suppress(LibraryError):  # A fault can stop the daemon while the process starts.
+                await shared.connect()
+                return shared
+            await asyncio.sleep(1)
+
     async def main():
-        async with AsyncReplicatedDictionary("bank", [1, 2, 3], create=True, state_directory="/state") as shared:
+        async with aclosing(await connected()) as shared:
             await shared.update(ACCOUNTS, None, expected=dict.fromkeys(ACCOUNTS))
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(follow(await shared.watch("account/", timeout=None)))
