@@ -80,6 +80,8 @@ class AsyncReplica(Generic[M]):
             raise InvalidParameter("state_directory: expected a path or None, got an empty string")
         self._group = group_name(group)
         self._machine = machine
+        # The compiled Core accepts no other truth values.
+        create, strict_results = bool(create), None if strict_results is None else bool(strict_results)
         self._make_core = partial(
             Core, machine, replicas=replicas, create=create, failure_timeout=failure_timeout, strict_results=strict_results
         )

@@ -37,7 +37,7 @@ class _Lock:
         self._requests: LockRequests = replica._machine.requests
         self._requests.declare(has_locks=True)
         self._replica, self._name, self._on_lost = replica, name, on_lost
-        self._grace = grace
+        self._grace = None if grace is None else float(grace)  # Compiled code accepts no other kind of number.
         self._blocks: list[Block] = []
         """The open blocks. There can be several, since another task may enter one after the lock has been lost."""
         self._request: Request | None = None

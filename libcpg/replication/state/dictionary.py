@@ -108,9 +108,9 @@ class DictionaryState:
         self._staged: dict[Any, None] = {}
         """The watches that hold back changes."""
 
-    def entry(self, key: str) -> Entry | None:
+    def entry(self, key: object) -> Entry | None:
         """Return a key's Entry, or None if it is absent."""
-        if key not in self.data:
+        if not isinstance(key, str) or key not in self.data:
             return None
         place, _, revision = self.data.find(key)
         owner = self.data.owner(place)

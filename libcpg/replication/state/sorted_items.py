@@ -61,7 +61,7 @@ class SortedItems(Mapping[str, bytes]):
     def __iter__(self) -> Iterator[str]:
         return chain.from_iterable(page.keys for page in self.pages)
 
-    def __getitem__(self, key: str) -> bytes:
+    def __getitem__(self, key: object) -> bytes:
         if not isinstance(key, str) or (value := self.find(key)[1]) is None:
             raise KeyError(key)
         return value
