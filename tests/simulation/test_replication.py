@@ -117,8 +117,9 @@ def test_updates_are_linearizable(seed):
 
 @pytest.mark.extensive
 @pytest.mark.pure
-def test_half_applied_update_makes_the_history_non_linearizable():
-    assert "not linearizable" in str(Updates(1, DEFECTS["UpdateIsHalfApplied"]).run())
+@pytest.mark.parametrize("defect", ["UpdateIsHalfApplied"])
+def test_half_applied_update_makes_the_history_non_linearizable(defect):
+    assert "not linearizable" in str(Updates(1, DEFECTS[defect]).run())
 
 
 @pytest.mark.parametrize("seed", series(range(1, 30), 0, in_ci=3))
@@ -143,6 +144,7 @@ def test_simulation_fails_if_a_healthy_replica_stops(defect):
 
 
 @pytest.mark.extensive
+@pytest.mark.pure
 @pytest.mark.parametrize(
     ("defect", "problem"),
     [
@@ -156,6 +158,7 @@ def test_missing_check_lets_a_differing_replica_serve(defect, problem):
 
 
 @pytest.mark.extensive
+@pytest.mark.pure
 @pytest.mark.parametrize("defect", ["SyncIsOmitted"])
 def test_defect_with_disks_makes_the_history_non_linearizable(defect):
     def problems(seed):
@@ -166,6 +169,7 @@ def test_defect_with_disks_makes_the_history_non_linearizable(defect):
 
 
 @pytest.mark.extensive
+@pytest.mark.pure
 @pytest.mark.parametrize("defect", SEEDS_OF_DEFECTS)
 def test_defect_makes_the_history_non_linearizable(defect):
     seeds = range(SEEDS_OF_DEFECTS[defect], SEEDS_OF_DEFECTS[defect] + 500)

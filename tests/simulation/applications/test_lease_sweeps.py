@@ -32,6 +32,7 @@ def ignores_grace(self, owner, leases=LockTable.leases):
 
 
 @pytest.mark.extensive
+@pytest.mark.pure
 @pytest.mark.parametrize(
     ("defect", "sweep", "finding", "first"),
     [

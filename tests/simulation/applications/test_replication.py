@@ -102,6 +102,7 @@ def test_no_confirmed_write_is_lost(seed):
 
 
 @pytest.mark.extensive
+@pytest.mark.pure
 def test_finds_a_token_that_is_reused_after_a_release(monkeypatch):
     def thrifty(self, owner, number, release=LockTable.release):
         self.token -= self.holds(owner, number)

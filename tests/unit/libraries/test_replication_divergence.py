@@ -190,6 +190,7 @@ def test_stray_log_is_never_ready_and_is_kept(tmp_path, writes, end, restarts, s
 
 
 @pytest.mark.extensive
+@pytest.mark.pure
 def test_stray_log_that_is_too_old_to_compare_is_never_ready(tmp_path, monkeypatch, strict):
     monkeypatch.setattr(digests, "DIGEST_WINDOW", 2)
     world = fork(tmp_path, 12, World.kill, 0, strict=strict)
