@@ -31,10 +31,10 @@ def ctl(node, *words):
     return node.run(sys.executable, "-m", "corosyncctl", *words, check=False)
 
 
-def reload(lab, **sections):
+def reload(lab, *options, **sections):
     for node in lab:
         lab.configure(node, **sections)
-    done = ctl(lab[1], "reload")
+    done = ctl(lab[1], "reload", *options)
     assert done.returncode == 0, done
 
 
@@ -98,7 +98,7 @@ def test_votes(pair):
             ({"quorum": {"expected_votes": 7}}, 4),
             ({"quorum": {"two_node": 1}}, 1),
         ):
-            reload(pair, **sections)
+            reload(pair, "--force", **sections)  # Such large steps cost quorum, so the guard would refuse them.
             wait_until(lambda needed=needed: votequorum.getinfo().quorum == needed, f"a quorum of {needed}", pair.logs)
 
 
