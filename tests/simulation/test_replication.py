@@ -177,6 +177,7 @@ def test_defect_makes_the_history_non_linearizable(defect):
 
 
 @pytest.mark.parametrize("core_class", [Core, DEFECTS["LongestLogWins"]])
+@pytest.mark.pure
 def test_longer_log_of_an_earlier_epoch_must_lose(core_class):
     """Few random schedules come to this."""
     world = World(5, core_class=core_class)

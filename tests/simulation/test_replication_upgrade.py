@@ -51,6 +51,7 @@ def test_older_replica_is_refused_once(machine, body, caplog):
     assert states(world) == [State.READY] * 3
 
 
+@pytest.mark.pure
 def test_replica_that_needs_a_later_version_is_refused(caplog):
     world = World(3, machine=Journal)
     world[3].core._report_trailer = lambda: wire.ANNOUNCEMENT[:-4] + (wire.VERSION + 1).to_bytes(4, "little")
@@ -58,6 +59,7 @@ def test_replica_that_needs_a_later_version_is_refused(caplog):
     assert caplog.text.count("on node 3, whose library is too new") == 2
 
 
+@pytest.mark.pure
 def test_previous_release_neither_acknowledges_nor_applies_an_update_that_reaches_it():
     """That happens if it joins between the submitter's check and the leader's message."""
     world = World(3, machine=ManagedState, old=[3])

@@ -49,6 +49,7 @@ def test_revisions_rise_even_if_they_are_unknown(monkeypatch, forced):
         assert revisions == sorted(set(revisions))
 
 
+@pytest.mark.pure
 def test_remembered_deletions_are_limited(monkeypatch):
     monkeypatch.setattr(dictionary_state, "DELETIONS_LIMIT", 1000)
     state = ManagedState()
