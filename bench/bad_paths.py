@@ -55,7 +55,10 @@ def _transfer(sender: Cpg, receiver: Cpg, size: int, limit: float) -> float | No
 
 
 def lossy_link(packages: Path, sched_rr: str, *, upstream: bool) -> str:
-    """Return the seconds from the onset of 20 % loss on link 0 until latency is normal for ``CLEAN_MESSAGES`` in a row."""
+    """Return the seconds from the onset of 20 % loss on link 0 until latency is normal for ``CLEAN_MESSAGES`` in a row.
+
+    This needs a fast, idle machine. Otherwise some messages take longer than ``CLEAN`` even without loss.
+    """
     with _lab(packages, sched_rr, upstream=upstream, links=2) as lab, _clients(lab) as (sender, receiver):
         for node in lab:
             node.faults.drop(200, link=0)

@@ -1,4 +1,4 @@
-"""The accepted differences from Corosync. docs/internals/comparison.md has the same list, and a test compares the two.
+"""The accepted differences from Corosync. docs/internals/verification.md names them, and a test compares the two.
 
 Each accepts only certain metrics, and only in a run that shows its cause. None accepts an evicted bystander.
 """

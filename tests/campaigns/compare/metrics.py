@@ -1,8 +1,8 @@
 """Computes the compared metrics from the observers' events, without using any daemon code.
 
-Besides the metrics in docs/internals/comparison.md, two only serve to excuse an excess of two quorums. "Old quorum" is the time
-in which a losing node still reports the quorum from before its interruption. "Undue overlap" is the time with two quorums, unless
-``token`` and ``consensus`` have run out and the loser merely reports its old quorum.
+Two of them only serve to excuse an excess of two quorums. "Old quorum" is the time in which a losing node still reports the
+quorum from before its interruption. "Undue overlap" is the time with two quorums, unless ``token`` and ``consensus`` have run
+out and the loser merely reports its old quorum.
 """
 
 from __future__ import annotations
@@ -29,17 +29,29 @@ class Metric(StrEnum):
     """The values are the keys in the results file."""
 
     TWO_QUORUMS = "two quorums"
+    """The time in which two nodes report quorum and one has excluded the other."""
     UNDUE_OVERLAP = "undue overlap"
     OLD_QUORUM = "old quorum"
     NO_QUORUM = "no quorum"
+    """The time in which no node has a working quorum."""
     QUORUM_LOSSES = "quorum losses"
+    """How often a node loses quorum before a fault of its own explains that."""
     STALL = "stall"
+    """The longest time in which a node delivers nothing while its probe is outstanding."""
     BLOCKED_CALL = "blocked call"
+    """The longest ``votequorum_getinfo``, as sbd would call it."""
     RECOVERY = "recovery"
+    """The time from the end of the last fault until all nodes deliver in one quorate ring."""
     EVICTIONS = "evictions"
+    """Nodes dropped without a crash, a restart or an interruption of ``token`` plus ``consensus``.
+
+    It includes nodes that a broken path leaves alone while another keeps quorum, and any second node that one fault costs.
+    The removal of a crashed daemon never counts, even if Corosync's would have rejoined in time.
+    """
     BYSTANDERS = "bystanders"
     """Evictions of nodes that no fault has struck, which Corosync's eviction of a faulty node must not offset."""
     THROUGHPUT = "throughput"
+    """The messages that the slowest node delivers before the first fault."""
 
 
 Figures = Mapping[Metric, float]

@@ -1,4 +1,16 @@
-"""Enumerates every single fault at every node of two small clusters, with the default settings."""
+"""Enumerates every single fault at every node of two small clusters, with the default settings.
+
+A scenario is named ``FAULT.CLUSTER.NODE``. In its ``.fenced`` variant, a node loses power 5 s after a quorate node has dropped
+it, even if it has rejoined, and stays off. A quorum that lasts less than 0.1 s fences nobody.
+
+Where an engine or the fork server fails, Corosync's whole daemon does. Some of the simulator's faults are only approximated: a
+crash at a chosen step by one under load, a clock jump by freezing the daemon, and a rebuilt socket by rejecting packets for a
+moment.
+
+``list-missing.device.2`` can fail with about 4 s more without quorum. Depending on when the device last polled, Corosync's node
+2 then has quorum from a device that it has declared lost (docs/protocol/services.md §8 P14). corosyncd does not count that
+vote.
+"""
 
 from __future__ import annotations
 

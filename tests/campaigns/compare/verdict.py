@@ -1,9 +1,13 @@
-"""Decides whether corosyncd did worse than upstream. The manual repeats the tolerances, and a test compares the two.
+"""Decides whether corosyncd did worse than upstream.
 
-Repetition does not remove one race. With a quorum device, a fault soon after a restart can give each daemon a different order of
-events: corosyncd rejoins sooner, so it may be a member when its peer hangs, and then waits for corosync-qnetd to drop that peer.
-Corosync waits equally long if the peer hangs a little later, which a ``Control`` run shows. Read the logs of the seeds that it
-excuses after a change to startup or joining.
+An excess is excused if the run shows an accepted difference, or if Corosync avoided two quorums only by having none. It is also
+excused if Corosync does as badly without a crash that kills only an engine of corosyncd. The summary prints every excuse. Where
+the timer profiles promise to survive an interruption, they must also evict no more nodes than Corosync's default timers.
+
+Repetition does not remove one race. With a quorum device, a fault soon after a restart can give each daemon a different order
+of events: corosyncd rejoins sooner, so it may be a member when its peer hangs, and then waits for corosync-qnetd to drop that
+peer. Corosync waits equally long if the peer hangs a little later, which a ``Control`` run shows. Read the logs of the seeds
+that it excuses after a change to startup or joining.
 """
 
 from __future__ import annotations

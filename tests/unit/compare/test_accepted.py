@@ -43,10 +43,9 @@ def judge(folder, case):
 
 
 def test_the_manual_lists_the_same_differences():
-    page = (Path(__file__).parents[3] / "docs/internals/comparison.md").read_text()
-    section = page.split("## Accepted differences\n")[1].split("\n## ")[0]
-    assert re.findall(r"^- \*\*(.+?)\.\*\*", section, re.MULTILINE) == list(ACCEPTED)
-    assert section.count("\n- ") == len(ACCEPTED) == 4
+    page = (Path(__file__).parents[3] / "docs/internals/verification.md").read_text()
+    section = page.split("### Comparison with Corosync\n")[1].split("\n## ")[0]
+    assert re.findall(r"\*(\w[^*]+)\*", section) == [name.lower() for name in ACCEPTED]
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,6 @@
 """The comparison's verdicts and its scenario generator."""
 
 from itertools import pairwise
-from pathlib import Path
 
 import pytest
 
@@ -89,12 +88,8 @@ def test_a_pass_on_an_overloaded_host_is_doubtful():
     assert not is_doubtful([overloaded, run()])
 
 
-def test_the_manual_states_every_tolerance():
-    rows = (Path(__file__).parents[3] / "docs/internals/comparison.md").read_text().splitlines()
+def test_every_metric_has_a_tolerance_unless_it_only_excuses():
     assert set(Metric) - set(TOLERANCES) == {Metric.UNDUE_OVERLAP, Metric.OLD_QUORUM}
-    for metric, (absolute, unit, percent) in TOLERANCES.items():
-        (row,) = (row for row in rows if row.startswith(f"| {metric} |"))
-        assert row.endswith(f"| {absolute:g} {unit} + {percent} % |" if absolute else "| none |")
 
 
 @pytest.mark.parametrize(

@@ -100,8 +100,6 @@ def test_a_name_selects_one_thing():
     assert all(list(steps) == [name] for name, steps in CAMPAIGNS.items() if name in all_steps())
 
 
-@pytest.mark.parametrize(("heading", "steps"), [("The gate", GATE), ("Campaigns", CAMPAIGNS)])
-def test_the_manual_describes_each_step_of_the_gate_and_each_campaign_once(heading, steps):
-    section = (ROOT / "docs/internals/verification.md").read_text().split(f"### {heading}\n")[1].split("\n#")[0]
-    first_column = "".join(re.findall(r"^\|[^|]*", section, re.MULTILINE))
-    assert sorted(re.findall("`(.*?)`", first_column)) == sorted(steps)
+def test_the_manual_says_when_to_run_each_campaign():
+    section = (ROOT / "CONTRIBUTING.md").read_text().split("### Campaigns\n")[1].split("\n#")[0]
+    assert re.findall(r"^\| `(.*?)` \|", section, re.MULTILINE) == list(CAMPAIGNS)
