@@ -24,12 +24,11 @@ sync
 """
 
 
-class Cluster:
-    def __init__(self, layout, folder):
-        self.layout, self.folder = LAYOUTS[layout], folder
-        self.nodes = self.layout.nodes
+class Hosts:
+    """The hosts of a rack, whatever they run."""
 
-    # Hosts
+    def __init__(self, nodes, folder):
+        self.nodes, self.folder = nodes, folder
 
     def rack(self, method, *arguments):
         return rack.request(self.folder, method, *arguments)
@@ -66,6 +65,22 @@ class Cluster:
             print(f"[exit status {status} after {time.time() - began:.0f} s]\n", file=file)
         return status, output
 
+    def history(self, start=0):
+        return History.read(self.folder / "history", start)
+
+    def fence_requests(self):
+        """Return the targets of the fencing that Pacemaker or DLM has requested."""
+        return re.findall(r"Requesting peer fencing \(\w+\) targeting (\w+)", (self.folder / "consoles").read_text())
+
+    def wait(self, probe, what):
+        return wait_until(probe, what, lambda: f"The logs are in {self.folder}.", WAIT_SECONDS, interval=0.5)
+
+
+class Cluster(Hosts):
+    def __init__(self, layout, folder):
+        self.layout = LAYOUTS[layout]
+        super().__init__(self.layout.nodes, folder)
+
     # Setting up
 
     def start(self, daemon, build=None):
@@ -101,16 +116,6 @@ class Cluster:
 
     # Observing
 
-    def history(self, start=0):
-        return History.read(self.folder / "history", start)
-
-    def fence_requests(self):
-        """Return the targets of the fencing that Pacemaker or DLM has requested."""
-        return re.findall(r"Requesting peer fencing \(\w+\) targeting (\w+)", (self.folder / "consoles").read_text())
-
-    def wait(self, probe, what):
-        return wait_until(probe, what, lambda: f"The logs are in {self.folder}.", WAIT_SECONDS, interval=0.5)
-
     def wait_serving(self, nodes=None):
         """Wait until each of the nodes has written again, and return the one that runs the service."""
         nodes, start = set(nodes or self.nodes), len(self.history())
@@ -145,7 +150,7 @@ class Cluster:
 @contextlib.contextmanager
 def started(layout, folder, daemon="corosyncd", build=None):
     """Boot a cluster in an empty folder, with the checkout's daemon or Debian's "corosync"."""
-    with rack.running(folder):
+    with rack.running(folder, image.disk()):
         cluster = Cluster(layout, folder)
         cluster.start(daemon, build)
         yield cluster

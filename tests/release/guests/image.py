@@ -1,30 +1,49 @@
-"""The guests' software. Their disk image is cached, and its virtual environment runs a copy of the checkout outside it."""
+"""The guests' software, as two cached disk images.
+
+The usual one has the cluster stack, and a virtual environment that runs a copy of the checkout outside it. The bare one leaves
+the installation to the test.
+"""
 
 import os
 import shutil
 from pathlib import Path
 
 from tests.release import packages
-from tests.release.cache import cached_by, copy_source, debian, shell
+from tests.release.cache import cached, cached_by, copy_source, debian, shell
 
 FILES = Path(__file__).with_name("files")
 UML_ROOT = Path(os.environ.get("UML_ROOT") or "/")
 """Where the package user-mode-linux is installed or unpacked."""
 KERNEL = UML_ROOT / "usr/bin/linux.uml"
+BASE = ("systemd-sysv", "udev", "dbus", "kmod", "iproute2", "procps", "openssh-server", "python3")
 PACKAGES = (
-    *("systemd-sysv", "udev", "dbus", "kmod", "iproute2", "iputils-ping", "procps", "psmisc", "openssh-server"),
+    *BASE,
+    *("iputils-ping", "psmisc"),
     *("corosync", "corosync-qdevice", "corosync-qnetd", "pacemaker", "pacemaker-cli-utils", "resource-agents"),
     *("sbd", "dlm-controld", "gfs2-utils"),
     *(f"python3-{name}" for name in ("cryptography", "lz4", "rich", "setproctitle", "uvloop", "yaml", "zstandard")),
 )
 BUILD = """
 cp -a "$ROOT" root
-cp -a "$ENVIRONMENT" root/opt/corosyncd
+[ -z "$ENVIRONMENT" ] || cp -a "$ENVIRONMENT" root/opt/corosyncd
 cp -aT "$UML"/usr/lib/uml/modules root/usr/lib/modules
 cp -a "$FILES" root/tmp/files
-chroot root env --chdir /tmp/files ./prepare
+chroot root env --chdir /tmp/files "./prepare-$KIND"
 mke2fs -q -t ext4 -d root disk 3G
 rm -r root
+"""
+STOCK = """
+cp -a "$BASE" root
+DEBIAN_FRONTEND=noninteractive unshare --pid --kill-child --mount-proc --root root sh -ec '
+mkdir -p /srv/debian/partial
+cd /srv/debian
+apt-get update
+apt-get install --yes --download-only -o Dir::Cache::Archives=/srv/debian $NAMES
+apt-get install --yes $(ls lib*.deb python3*.deb | cut -d_ -f1)
+apt-ftparchive packages . >Packages
+apt-get clean
+rm -r /var/lib/apt/lists/*
+'
 """
 COMPILE = """
 unshare --mount sh -ec 'mount --bind . "$ROOT/mnt"; chroot "$ROOT" python3 -m compileall -q -d /src /mnt'
@@ -36,17 +55,29 @@ def root_file_system():
 
 
 def disk():
-    """Return the image from which every guest boots. Debian's Corosync is installed, and no cluster service is enabled."""
-    root, environment = root_file_system(), packages.virtual_environment()
-    files = [path.read_text() for path in sorted(FILES.iterdir())]
+    """Return the usual image. Debian's Corosync is installed, and no cluster service is enabled."""
+    environment = packages.virtual_environment()
     libraries = sorted(path.name for path in environment.glob("lib/*/site-packages/*.dist-info"))
-    recipe = BUILD, PACKAGES, files, libraries, KERNEL.stat().st_mtime
-    return (
-        cached_by(
-            "guest-disk", recipe, lambda to: shell(BUILD, cwd=to, ROOT=root, ENVIRONMENT=environment, FILES=FILES, UML=UML_ROOT)
-        )
-        / "disk"
-    )
+    return _disk("cluster", root_file_system(), (PACKAGES, libraries), environment)
+
+
+def bare_disk(names):
+    """Return an image whose apt source has only these packages and their dependencies, including those of our package.
+
+    The libraries among the dependencies are already installed, because a guest would need many minutes to unpack them.
+    """
+    depends = shell('dpkg-deb --field "$PACKAGE" Depends', PACKAGE=packages.current_package())
+    names = " ".join(sorted({*names, *(each.split()[0] for each in depends.split(","))}))
+    base = debian("bare", packages.RELEASE, (*BASE, "apt-utils"))
+    return _disk("bare", cached("guest-stock", STOCK, BASE=base, NAMES=names) / "root", (BASE, STOCK, names))
+
+
+def _disk(kind, root, contents, environment=""):
+    def fill(folder):
+        shell(BUILD, cwd=folder, KIND=kind, ROOT=root, ENVIRONMENT=environment, FILES=FILES, UML=UML_ROOT)
+
+    files = [path.read_text() for path in sorted(FILES.iterdir())]
+    return cached_by(f"guest-disk-{kind}", (BUILD, contents, files, KERNEL.stat().st_mtime), fill) / "disk"
 
 
 def export_source(to, build=None):

@@ -2,6 +2,7 @@
 
 Host N has the addresses 10.0.0.N and 10.0.1.N for the cluster, and 10.0.2.N for requests to and from the rack. /dev/ubdb to
 /dev/ubdd are shared disks, and /lab is the rack's folder. A host that resets stays off, and keeps its disk.
+Its BMC, once started, is at 10.0.2.(100 + N).
 
 A request is a line with a JSON array: a method of Rack, and its arguments.
 """
@@ -46,6 +47,7 @@ class Rack:
         self._disk = f"/proc/{os.getpid()}/fd/{os.open(disk, os.O_RDONLY)}"  # Another run may replace the cached file.
         self._powered = {}
         """The kernel of each host that is on, and the thread that waits for its exit."""
+        self._bmcs = {}
         for name in SHARED_DISKS:
             with (folder / name).open("wb") as shared:
                 shared.truncate(SHARED_BYTES)
@@ -110,6 +112,29 @@ class Rack:
     def fence(self, victim, host):
         self.record(host, "fences", victim)
         self.off(victim)
+
+    def start_bmc(self, host, user, password):
+        address = f"10.0.2.{100 + HOSTS[host]}"
+        execute("ip", "-batch", "-", stdin=f"link set lo up\naddress replace {address}/24 dev switch2\n")
+        command = [
+            "/usr/bin/python3",
+            "-P",
+            Path(__file__).with_name("bmc.py"),
+            self._folder / "rack",
+            host,
+            address,
+            user,
+            password,
+        ]
+        self._bmcs[host] = bmc = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
+        with bmc.stdout:
+            if bmc.stdout.readline() != b"ready\n":
+                raise LabError("the BMC did not start; it needs python3-pyghmi")
+
+    def stop_bmc(self, host):
+        bmc = self._bmcs.pop(host)
+        bmc.kill()
+        bmc.wait()
 
     def cut(self, host):
         """Drop the host's cluster traffic at the switches. Its carrier stays up."""
@@ -187,9 +212,9 @@ def request(folder, method, *arguments):
 
 
 @contextlib.contextmanager
-def running(folder):
-    """Run a rack in an empty folder. Afterwards the disks are deleted, and the logs remain."""
-    command = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child", sys.executable, "-m", __name__, folder, image.disk()]
+def running(folder, disk):
+    """Run a rack in an empty folder, whose hosts boot from an image. Afterwards their disks are deleted, and the logs remain."""
+    command = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child", sys.executable, "-m", __name__, folder, disk]
     try:
         with subprocess.Popen(
             command, cwd=CHECKOUT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
