@@ -139,7 +139,7 @@ def reader(fence, tmp_path):
 
 @pytest.mark.parametrize("fence", [POWER, SBD], ids=["power", "sbd"])
 def test_the_service_survives_the_loss_of_either_host(reader, fence):
-    *install, prepare, create, enable, fence2, fence1, service, doctor, curl, confirm = blocks(fence)
+    *install, prepare, create, enable, fence2, fence1, service, doctor, curl = blocks(fence)
     for block in install:
         reader.follow(block)
     assert reader.history().owners("service")[-1] == set()
@@ -164,7 +164,7 @@ def test_the_service_survives_the_loss_of_either_host(reader, fence):
     if fence == POWER:
         search = "grep -rlFf /lab/password /etc /root /var/lib/pacemaker /var/log | xargs stat -c '%a %n'"
         assert reader.each(search) == ["600 /root/bmc-password"] * 2
-        lose_the_bmc_too(reader, curl, confirm)
+        lose_the_bmc_too(reader, curl)
     else:
         time.sleep(TIMEOUTS.watchdog + 5)  # No watchdog may be running out.
     history = reader.history(installed)
@@ -184,19 +184,17 @@ def pull_the_plugs(reader, doctor, curl):
         assert reader.answer(curl) == PEER[lost]
 
 
-def lose_the_bmc_too(reader, curl, confirm):
-    """The service stays down until the reader confirms the fence."""
-    if reader.answer(curl) != "node1":
-        reader.run("node1", "crm --wait resource move web node1; crm resource clear web")
-    assert reader.answer(curl) == "node1"
-    reader.resets.append("node1")
-    reader.rack("stop_bmc", "node1")
-    reader.rack("off", "node1")
-    advice = confirm.script.splitlines()[-1]
-    reader.wait(lambda: reader.succeeds("node2", f"corosyncctl status 2>&1 | grep -F '{advice}'"), "the failure of the fence")
+def lose_the_bmc_too(reader, curl):
+    """The service stays down until the reader confirms the fence, as ``status`` advises."""
+    lost = reader.answer(curl)
+    reader.resets.append(lost)
+    reader.rack("stop_bmc", lost)
+    reader.rack("off", lost)
+    confirm = f"stonith_admin --confirm {lost}"
+    reader.wait(lambda: reader.succeeds(PEER[lost], f"corosyncctl status 2>&1 | grep '{confirm}'"), "the failure of the fence")
     assert reader.answer(curl) is None
-    reader.follow(confirm)
-    assert reader.wait(lambda: reader.answer(curl), "the service") == "node2"
+    reader.run(PEER[lost], confirm)
+    assert reader.wait(lambda: reader.answer(curl), "the service") == PEER[lost]
 
 
 def test_the_timeouts_of_sbd_are_those_of_the_manual():
