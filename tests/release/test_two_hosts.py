@@ -27,7 +27,7 @@ NODES = ("node1", "node2")
 PEER = dict(zip(NODES, reversed(NODES), strict=True))
 POWER, SBD = "Power fence", "sbd"
 PASSWORD = "it's a $ecret"
-TIMEOUTS = SbdTimeouts.documented("`standard` with a device")
+TIMEOUTS = SbdTimeouts.documented("`standard` with a quorum device")
 NEW_HOST = """
 echo "127.0.1.1 $HOSTNAME" >>/etc/hosts  # As Debian's installer does.
 cp -r /lab/dist /root

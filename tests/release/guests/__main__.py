@@ -1,4 +1,7 @@
-"""Keep a cluster of guests up for experiments. Its folder has the consoles and the history, and is /lab in every guest."""
+"""Keep a cluster of guests up for experiments. Its folder has the consoles and the history, and is /lab in every guest.
+
+With GUESTS=FOLDER in their environment, the tests use that cluster instead of booting one.
+"""
 
 import argparse
 import contextlib

@@ -13,7 +13,10 @@ from tests.release.cache import cached, cached_by, copy_source, debian, shell
 
 FILES = Path(__file__).with_name("files")
 UML_ROOT = Path(os.environ.get("UML_ROOT") or "/")
-"""Where the package user-mode-linux is installed or unpacked."""
+"""Where the package user-mode-linux is installed or unpacked.
+
+Linux 7.2 is about twice as fast as Debian 12's 6.1, which also panics with "ptrace set fp regs failed" on a Xeon with AMX.
+"""
 KERNEL = UML_ROOT / "usr/bin/linux.uml"
 BASE = ("systemd-sysv", "udev", "dbus", "kmod", "iproute2", "procps", "openssh-server", "python3")
 PACKAGES = (

@@ -70,7 +70,7 @@ class Layout(NamedTuple):
 
 LAYOUTS = {
     "three-sbd": Layout(("node1", "node2", "node3"), False, SbdTimeouts.documented("`standard`")),
-    "two-sbd": Layout(("node1", "node2"), True, SbdTimeouts.documented("`standard` with a device")),
+    "two-sbd": Layout(("node1", "node2"), True, SbdTimeouts.documented("`standard` with a quorum device")),
     "three-power": Layout(("node1", "node2", "node3"), False, None),
     "two-power": Layout(("node1", "node2"), True, None),
     "two-node": Layout(("node1", "node2"), False, None),

@@ -37,7 +37,7 @@ def test_bounds_are_those_of_the_checker(name):
 @pytest.mark.parametrize("device", [0.0, SYNC_TIMEOUT])
 @pytest.mark.parametrize("name", PROFILES)
 def test_sbd_timeouts_follow_the_rules(name, device):
-    *_, watchdog, reaction, bound, total, chosen = numbers("sbd", f"`{name}`" + " with a device" * bool(device))
+    *_, watchdog, reaction, bound, total, chosen = numbers("sbd", f"`{name}`" + " with a quorum device" * bool(device))
     assert watchdog >= timing(name).round + 4
     assert watchdog > device
     assert (watchdog, chosen) == advised_timeouts(Timers(round(timing(name).round * 1000), bool(device), 0, SYNC_TIMEOUT_MS))
