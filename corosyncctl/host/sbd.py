@@ -5,6 +5,7 @@ from __future__ import annotations
 import platform
 import re
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 from corosyncctl.cluster.programs import NoReply, output_of
@@ -20,7 +21,7 @@ _DEFAULT_TIMEOUT: Final = "15" if platform.machine().startswith("s390") else "5"
 
 def read() -> Sbd | None:
     """Return sbd's settings, or None if it neither runs nor starts with the daemon."""
-    running, file = sbd_processes.inquisitor() is not None, next((each for each in FILES if each.exists()), None)
+    running, file = sbd_processes.inquisitor() is not None, _file()
     try:
         running = running or init_system.is_active(SERVICE)
         if not (running or (file and init_system.is_enabled(SERVICE))):
@@ -42,6 +43,16 @@ def read() -> Sbd | None:
         return Sbd(running, diskless, header.get("watchdog"), outdated, header.get("msgwait"))
     timeout = options.get("-1") or variables.get("SBD_WATCHDOG_TIMEOUT") or _DEFAULT_TIMEOUT
     return Sbd(running, diskless, seconds_of(timeout), outdated)
+
+
+def node_name() -> str | None:
+    """Return the name by which sbd looks for this node in Pacemaker, or None if its file cannot be read."""
+    settings = read_settings(_file())
+    return settings.options.get("-n", platform.node()) if settings else None
+
+
+def _file() -> Path | None:
+    return next((each for each in FILES if each.exists()), None)
 
 
 def _header(disks: list[str]) -> dict[str, int]:

@@ -109,6 +109,10 @@ class Commands(Suite):
 class TestThreeWithSbd(Commands):
     layout = "three-sbd"
 
+    def test_doctor_reports_a_host_name_that_sbd_would_not_find(self, cluster):
+        _, output = cluster.enter("unshare --uts sh -c 'hostname node1.example.com; corosyncctl doctor'")
+        assert "FAIL sbd sbd looks for the node node1.example.com instead of node1" in " ".join(output.split())
+
     def test_node_remove_and_add(self, cluster, admin):
         admin.is_refused("corosyncctl node remove node3", "corosyncctl stop node3")
         admin.does("corosyncctl stop node3", serving=TWO)

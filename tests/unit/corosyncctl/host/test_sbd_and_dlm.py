@@ -50,6 +50,14 @@ def test_sbd_is_read_as_it_reads_its_settings(read_sbd, text, disks, expected):
     assert read_sbd(text, disks) == expected
 
 
+@pytest.mark.parametrize(
+    ("text", "expected"), [("", os.uname().nodename), ('SBD_OPTS="-v -n db1"', "db1"), ("SBD_OPTS=-n", None)]
+)
+def test_sbd_takes_the_host_s_name_unless_it_is_given_one(read_sbd, text, expected):
+    read_sbd(text)
+    assert sbd.node_name() == expected
+
+
 def test_an_edit_after_the_start_of_sbd_is_not_taken_to_be_in_force(read_sbd):
     assert read_sbd("SBD_WATCHDOG_TIMEOUT=35", edited=200).outdated
     assert read_sbd("SBD_DEVICE=/dev/sdb", edited=200).diskless
