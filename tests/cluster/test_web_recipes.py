@@ -1,6 +1,11 @@
-"""The recipes of docs/examples/web.py, under uvicorn with two workers on each node."""
+"""The recipes of docs/examples/web.py, under uvicorn with two workers on each node.
+
+The test supervises the workers itself, so that each has its own socket. With ``--workers``, uvicorn would replace one that is
+killed during a health check only after that check's timeout, and a short timeout kills workers that start slowly.
+"""
 
 import http.client
+import itertools
 import os
 import re
 import signal
@@ -11,7 +16,6 @@ from contextlib import closing
 import pytest
 
 from corosynclab import DEADLINE, wait_until
-from libcpg import Cpg
 
 
 def request(path, method="GET", body=None):
@@ -28,10 +32,13 @@ def test_one_worker_schedules_and_caches_follow_writes(expendable, tmp_path, mon
     lab, database = expendable, tmp_path / "greeting"
     monkeypatch.setenv("STATE_DIRECTORY", str(tmp_path))
     database.write_text("first")
-    sockets = {node.number: tmp_path / f"{node.number}.socket" for node in lab}
-    for number, path in sockets.items():
-        options = "--workers", "2", "--uds", path, "--no-access-log", "--timeout-worker-healthcheck", int(DEADLINE)
-        lab[number].popen(sys.executable, "-m", "uvicorn", "docs.examples.web:app", *options)
+    sockets, serial = {}, itertools.count()
+
+    def start_worker(node):
+        path = tmp_path / f"{next(serial)}.socket"
+        process = node.popen(sys.executable, "-m", "uvicorn", "docs.examples.web:app", "--uds", path, "--no-access-log")
+        sockets[process.pid] = path
+        wait_until(lambda: said(f"running on unix socket {re.escape(str(path))}"), "a worker", lab.logs)
 
     def said(pattern):
         return [(node, *map(int, each.groups())) for node in lab for each in re.finditer(pattern, str(node.program_logs(999)))]
@@ -40,24 +47,32 @@ def test_one_worker_schedules_and_caches_follow_writes(expendable, tmp_path, mon
         found = sorted(said(r"worker (\d+) schedules with token (\d+)"), key=lambda each: each[2])
         return len(found) == count and found
 
-    def workers_have_joined():
-        with lab[1].connect(Cpg, timeout=DEADLINE) as cpg:
-            return len(cpg.membership("web cache")) == 6
-
     def answers():
-        return {request(path) for path in sockets.values() for _ in range(10)}
+        return [request(path) for path in sockets.values()]
+
+    def all_workers_cache():
+        before = answers()
+        database.write_text(f"unannounced {next(serial)}")
+        return answers() == before
+
+    def write(value):
+        """Write through the oldest worker, which is on node 1."""
+        return request(next(iter(sockets.values())), "PUT", value) == value
 
     def check_caches(value):
-        wait_until(workers_have_joined, "the workers", lab.logs)
-        wait_until(lambda: request(sockets[1], "PUT", value) == value, "a write", lab.logs)
-        wait_until(lambda: answers() == {value}, "the invalidation", lab.logs)
+        wait_until(all_workers_cache, "every worker to cache", lab.logs)
+        wait_until(lambda: write(value), "a write", lab.logs)
+        wait_until(lambda: set(answers()) == {value}, "the invalidation", lab.logs)
 
-    ((_, worker, _),) = wait_until(lambda: schedulers(1), "a scheduler", lab.logs)
+    for node in lab:
+        start_worker(node)
+        start_worker(node)
+    ((node, worker, _),) = wait_until(lambda: schedulers(1), "a scheduler", lab.logs)
     check_caches(b"second")
-    database.write_text("unannounced")
-    assert b"second" in answers()
 
     os.kill(worker, signal.SIGKILL)
+    del sockets[worker]
+    start_worker(node)
     node, worker, _ = wait_until(lambda: schedulers(2), "a successor", lab.logs)[-1]
     check_caches(b"third")
 
@@ -80,7 +95,7 @@ def test_one_worker_schedules_and_caches_follow_writes(expendable, tmp_path, mon
 
     lab.cut(3)
     lab[1].wait_members([1, 2])
-    assert request(sockets[1], "PUT", b"fifth") == b"fifth"
-    wait_until(lambda: answers() == {b"fifth"}, "the node that is cut off to drop its cache", lab.logs)
-    assert request(sockets[1], "PUT", b"sixth") == b"sixth"
-    wait_until(lambda: answers() == {b"sixth"}, "a write during the partition", lab.logs)
+    assert write(b"fifth")
+    wait_until(lambda: set(answers()) == {b"fifth"}, "the node that is cut off to drop its cache", lab.logs)
+    assert write(b"sixth")
+    wait_until(lambda: set(answers()) == {b"sixth"}, "a write during the partition", lab.logs)
