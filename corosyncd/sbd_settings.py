@@ -20,9 +20,14 @@ class SbdSettings(NamedTuple):
     disks: list[str]
 
 
+def find_file() -> Path | None:
+    """Return this host's file, whose place depends on the distribution."""
+    return next(filter(os.path.exists, FILES), None)
+
+
 def names_a_disk() -> bool:
     """Return whether this host's file is known to name a disk."""
-    settings = read_settings(next(filter(os.path.exists, FILES), None))
+    settings = read_settings(find_file())
     return bool(settings and settings.disks)
 
 

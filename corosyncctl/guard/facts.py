@@ -88,6 +88,10 @@ class Pacemaker:
     cache_unknown: bool = False
     """Whether the controller did not list its cache, so that ``remembered`` may be incomplete."""
 
+    def exempts_from_watchdog(self, name: str) -> bool:
+        """Return whether a fence_watchdog device omits this node, so that Pacemaker never assumes that it has reset itself."""
+        return bool(self.watchdog_nodes) and name.lower() not in self.watchdog_nodes
+
 
 @dataclass(frozen=True)
 class Forecast:

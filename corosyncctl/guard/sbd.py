@@ -167,8 +167,7 @@ def _need_for_sbd(node: Node, cib: Dependents) -> str:
     """Return why Pacemaker must not run on this node without sbd; "" if it may."""
     if cib is node.dependents:  # Only a live CIB is searched for exemptions, and the node has run with this one before.
         return ""
-    limited_to = cib.pacemaker.watchdog_nodes if cib.pacemaker else ()
-    if limited_to and node.name.lower() not in limited_to:
+    if cib.pacemaker and cib.pacemaker.exempts_from_watchdog(node.name):
         return ""
     if _duration(cib, FENCE_TIMEOUT):  # See pcmk__valid_fencing_watchdog_timeout.
         return f"so Pacemaker would exit there, because {cib.property_name(FENCE_TIMEOUT)} is set"

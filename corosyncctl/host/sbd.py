@@ -5,15 +5,15 @@ from __future__ import annotations
 import platform
 import re
 from contextlib import suppress
-from pathlib import Path
 from typing import Final
 
+from corosyncctl.cluster import units
 from corosyncctl.cluster.programs import NoReply, output_of
 from corosyncctl.guard.facts import Sbd
 from corosyncctl.guard.sbd import seconds_of
 from corosyncctl.host import init_system
 from corosyncd import sbd_processes
-from corosyncd.sbd_settings import FILES, read_settings
+from corosyncd.sbd_settings import find_file, read_settings
 
 SERVICE: Final = "sbd"
 _DEFAULT_TIMEOUT: Final = "15" if platform.machine().startswith("s390") else "5"
@@ -21,7 +21,7 @@ _DEFAULT_TIMEOUT: Final = "15" if platform.machine().startswith("s390") else "5"
 
 def read() -> Sbd | None:
     """Return sbd's settings, or None if it neither runs nor starts with the daemon."""
-    running, file = sbd_processes.inquisitor() is not None, _file()
+    running, file = sbd_processes.inquisitor() is not None, find_file()
     try:
         running = running or init_system.is_active(SERVICE)
         if not (running or (file and init_system.is_enabled(SERVICE))):
@@ -46,13 +46,15 @@ def read() -> Sbd | None:
 
 
 def node_name() -> str | None:
-    """Return the name by which sbd looks for this node in Pacemaker, or None if its file cannot be read."""
-    settings = read_settings(_file())
+    """Return the name by which sbd looks for this node in Pacemaker, or None if that is not known.
+
+    sbd overwrites its command line, so the name comes from its file. A drop-in for its unit could override that.
+    """
+    shown = units.show([f"{SERVICE}.service"], "ExecStart", "Environment")
+    if any(re.search(r"[\s=]-[A-Za-z]*n", value) for unit in shown for value in unit.values()):
+        return None
+    settings = read_settings(find_file())
     return settings.options.get("-n", platform.node()) if settings else None
-
-
-def _file() -> Path | None:
-    return next((each for each in FILES if each.exists()), None)
 
 
 def _header(disks: list[str]) -> dict[str, int]:

@@ -4,9 +4,10 @@ import os
 
 import pytest
 
+from corosyncctl.cluster import units
 from corosyncctl.guard.facts import Dlm, Sbd
 from corosyncctl.host import dlm, init_system, sbd
-from corosyncd import sbd_processes
+from corosyncd import sbd_processes, sbd_settings
 
 
 def write(folder, files):
@@ -18,7 +19,7 @@ def write(folder, files):
 @pytest.fixture
 def read_sbd(tmp_path, monkeypatch):
     monkeypatch.setattr(init_system, "is_active", lambda _: True)
-    monkeypatch.setattr(sbd, "FILES", [tmp_path / "sbd"])
+    monkeypatch.setattr(sbd_settings, "FILES", [tmp_path / "sbd"])
     monkeypatch.setattr(sbd_processes, "PID_FILE", tmp_path / "pid")
     monkeypatch.setattr(sbd_processes, "PROCESSES", tmp_path)
     monkeypatch.setattr(sbd, "output_of", lambda *_: "Timeout (watchdog) : 20\nTimeout (msgwait)  : 40\n")
@@ -50,10 +51,27 @@ def test_sbd_is_read_as_it_reads_its_settings(read_sbd, text, disks, expected):
     assert read_sbd(text, disks) == expected
 
 
+def unit(arguments="$SBD_OPTS", environment=""):
+    """Return sbd's unit as systemctl shows it."""
+    command = f"{{ path=/usr/sbin/sbd ; argv[]=/usr/sbin/sbd {arguments} -p /run/sbd.pid watch ; ignore_errors=no }}"
+    return [{"ExecStart": command, "Environment": environment}]
+
+
 @pytest.mark.parametrize(
-    ("text", "expected"), [("", os.uname().nodename), ('SBD_OPTS="-v -n db1"', "db1"), ("SBD_OPTS=-n", None)]
+    ("text", "shown", "expected"),
+    [
+        ("", unit(), os.uname().nodename),
+        ("", [], os.uname().nodename),
+        ("", unit("-w /dev/watchdog-new"), os.uname().nodename),
+        ('SBD_OPTS="-v -n db1"', unit(), "db1"),
+        ("SBD_OPTS=-n", unit(), None),
+        ("", unit("$SBD_OPTS -n db1"), None),
+        ("", unit("-vndb1"), None),
+        ("", unit(environment='"SBD_OPTS=-n db1"'), None),
+    ],
 )
-def test_sbd_takes_the_host_s_name_unless_it_is_given_one(read_sbd, text, expected):
+def test_sbd_takes_the_host_s_name_unless_it_is_given_one(read_sbd, monkeypatch, text, shown, expected):
+    monkeypatch.setattr(units, "show", lambda *_: shown)
     read_sbd(text)
     assert sbd.node_name() == expected
 
