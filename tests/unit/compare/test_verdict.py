@@ -92,6 +92,20 @@ def test_every_metric_has_a_tolerance_unless_it_only_excuses():
     assert set(Metric) - set(TOLERANCES) == {Metric.UNDUE_OVERLAP, Metric.OLD_QUORUM}
 
 
+def test_no_tolerance_changes_unnoticed():
+    assert {metric: (each.absolute, each.percent) for metric, each in TOLERANCES.items()} == {
+        "two quorums": (1, 10),
+        "no quorum": (2, 10),
+        "quorum losses": (0, 0),
+        "stall": (1.5, 15),
+        "blocked call": (1, 10),
+        "recovery": (3, 25),
+        "evictions": (0, 0),
+        "bystanders": (0, 0),
+        "throughput": (2, 30),
+    }
+
+
 @pytest.mark.parametrize(
     ("timers", "mbit", "outages", "expected"),
     [
