@@ -93,9 +93,14 @@ def test_one_worker_schedules_and_caches_follow_writes(expendable, tmp_path, mon
     assert len(said("schedules with")) > 3
     assert not said("restarting the scheduler")
 
+    stale = set(answers())
     lab.cut(3)
     lab[1].wait_members([1, 2])
     assert write(b"fifth")
     wait_until(lambda: set(answers()) == {b"fifth"}, "the node that is cut off to drop its cache", lab.logs)
     assert write(b"sixth")
     wait_until(lambda: set(answers()) == {b"sixth"}, "a write during the partition", lab.logs)
+
+    lab.heal()
+    wait_until(all_workers_cache, "every worker to cache again", lab.logs)
+    assert stale.isdisjoint(answers())
