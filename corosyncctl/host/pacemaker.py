@@ -148,12 +148,16 @@ def parse(cib: Element, monitor: Element, dc: str, idle: bool, cache: str) -> Pa
         roles=roles(monitor),
         failures=failures(monitor),
         guests=_guests(monitor),
-        watchdog_nodes=_watchdog_nodes(cib),
+        watchdog_nodes=_watchdog_nodes(cib, monitor),
         cache_unknown=not cache,
     )
 
 
-def _watchdog_nodes(cib: Element) -> list[str]:
+def _watchdog_nodes(cib: Element, monitor: Element) -> list[str]:
+    """If the device is disabled, the fencer returns to its built-in one, which covers every node."""
+    devices = monitor.iterfind("resources//resource[@resource_agent='stonith:fence_watchdog']")
+    if any(each.get("target_role", "").lower() == "stopped" for each in devices):
+        return []
     device = _pairs(cib, "configuration/resources//primitive[@type='fence_watchdog']/instance_attributes")
     return re.findall(r"[^\s,;]+", device.get("pcmk_host_list", "").lower())
 

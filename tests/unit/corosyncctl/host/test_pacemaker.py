@@ -63,7 +63,9 @@ def test_property_sets_have_pacemakers_precedence(sets, winner):
     assert parsed(configuration=f"<crm_config>{blocks}</crm_config>").properties == {"p": str(winner)}
 
 
-def test_a_watchdog_device_limits_the_nodes_that_need_sbd():
+@pytest.mark.parametrize(("role", "expected"), [("", ["a", "b", "c"]), ("Started", ["a", "b", "c"]), ("Stopped", [])])
+def test_an_enabled_watchdog_device_limits_the_nodes_that_need_sbd(role, expected):
+    status = f'<resources><resource id="watchdog" resource_agent="stonith:fence_watchdog" target_role="{role}"/></resources>'
     hosts = '<instance_attributes><nvpair name="pcmk_host_list" value="A, b;c"/></instance_attributes>'
     device = f'<resources><primitive id="watchdog" type="fence_watchdog">{hosts}</primitive></resources>'
-    assert parsed(configuration=device).watchdog_nodes == ["a", "b", "c"]
+    assert parsed(status, device).watchdog_nodes == expected
