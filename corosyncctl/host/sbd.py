@@ -46,15 +46,16 @@ def read() -> Sbd | None:
 
 
 def node_name() -> str | None:
-    """Return the name by which sbd looks for this node in Pacemaker, or None if that is not known.
-
-    sbd overwrites its command line, so the name comes from its file. A drop-in for its unit could override that.
-    """
-    shown = units.show([f"{SERVICE}.service"], "ExecStart", "Environment")
-    if any(re.search(r"[\s=]-[A-Za-z]*n", value) for unit in shown for value in unit.values()):
-        return None
+    """Return the name by which sbd looks for this node in Pacemaker, or None if its file cannot be read."""
     settings = read_settings(find_file())
     return settings.options.get("-n", platform.node()) if settings else None
+
+
+def has_edited_unit() -> bool:
+    """Return whether sbd's unit may override its file. sbd overwrites its command line, so its process does not tell."""
+    shown = units.show([f"{SERVICE}.service"], "FragmentPath", "DropInPaths")
+    paths = " ".join(value for unit in shown for value in unit.values()).split()
+    return any(path.startswith(("/etc/", "/run/")) and f"/{SERVICE}.service" in path for path in paths)
 
 
 def _header(disks: list[str]) -> dict[str, int]:

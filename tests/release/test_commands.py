@@ -110,8 +110,17 @@ class TestThreeWithSbd(Commands):
     layout = "three-sbd"
 
     def test_doctor_reports_a_host_name_that_sbd_would_not_find(self, cluster):
-        _, output = cluster.enter("unshare --uts sh -c 'hostname node1.example.com; corosyncctl doctor'")
-        assert "FAIL sbd sbd looks for the node node1.example.com instead of node1" in " ".join(output.split())
+        def doctor():
+            _, output = cluster.enter("unshare --uts sh -c 'hostname node1.example.com; corosyncctl doctor'")
+            return " ".join(output.split())
+
+        assert "FAIL sbd sbd looks for the node node1.example.com instead of node1" in doctor()
+        folder = "/run/systemd/system/sbd.service.d"
+        cluster.run("node1", f"mkdir {folder}; echo '[Service]' >{folder}/own.conf; systemctl daemon-reload")
+        try:
+            assert "UNKNOWN sbd unless its edited systemd unit passes the name" in doctor()
+        finally:
+            cluster.run("node1", f"rm -r {folder}; systemctl daemon-reload")
 
     def test_node_remove_and_add(self, cluster, admin):
         admin.is_refused("corosyncctl node remove node3", "corosyncctl stop node3")

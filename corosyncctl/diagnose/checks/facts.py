@@ -138,6 +138,8 @@ class Facts:
     dependents: Dependents = field(default_factory=Dependents)
     sbd_name: str | None = None
     """The name by which sbd looks for this node in Pacemaker; None without sbd, or if that is not known."""
+    sbd_unit_edited: bool = False
+    """Whether sbd's unit could give it another name."""
     workload: Workload | None = None
     """None unless Pacemaker runs on this host."""
 
@@ -171,6 +173,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         fencing_watchdog=above.proxmox_ha,
         dependents=above,
         sbd_name=sbd.node_name() if above.sbd else None,
+        sbd_unit_edited=above.sbd is not None and sbd.has_edited_unit(),
         workload=case.workload,
         restart=restart_policy.find(),
         has_service=restart_policy.has_service(),

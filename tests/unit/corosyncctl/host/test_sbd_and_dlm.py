@@ -51,29 +51,27 @@ def test_sbd_is_read_as_it_reads_its_settings(read_sbd, text, disks, expected):
     assert read_sbd(text, disks) == expected
 
 
-def unit(arguments="$SBD_OPTS", environment=""):
-    """Return sbd's unit as systemctl shows it."""
-    command = f"{{ path=/usr/sbin/sbd ; argv[]=/usr/sbin/sbd {arguments} -p /run/sbd.pid watch ; ignore_errors=no }}"
-    return [{"ExecStart": command, "Environment": environment}]
+@pytest.mark.parametrize(
+    ("text", "expected"), [("", os.uname().nodename), ('SBD_OPTS="-v -n db1"', "db1"), ("SBD_OPTS=-n", None)]
+)
+def test_sbd_takes_the_host_s_name_unless_it_is_given_one(read_sbd, text, expected):
+    read_sbd(text)
+    assert sbd.node_name() == expected
 
 
 @pytest.mark.parametrize(
-    ("text", "shown", "expected"),
+    ("fragment", "drop_ins", "expected"),
     [
-        ("", unit(), os.uname().nodename),
-        ("", [], os.uname().nodename),
-        ("", unit("-w /dev/watchdog-new"), os.uname().nodename),
-        ('SBD_OPTS="-v -n db1"', unit(), "db1"),
-        ("SBD_OPTS=-n", unit(), None),
-        ("", unit("$SBD_OPTS -n db1"), None),
-        ("", unit("-vndb1"), None),
-        ("", unit(environment='"SBD_OPTS=-n db1"'), None),
+        ("/lib/systemd/system/sbd.service", "", False),
+        ("/usr/lib/systemd/system/sbd.service", "/usr/lib/systemd/system/service.d/10-timeout-abort.conf", False),
+        ("/lib/systemd/system/sbd.service", "/etc/systemd/system/service.d/all.conf", False),
+        ("/lib/systemd/system/sbd.service", "/lib/systemd/system/service.d/a /run/systemd/system/sbd.service.d/b", True),
+        ("/etc/systemd/system/sbd.service", "", True),
     ],
 )
-def test_sbd_takes_the_host_s_name_unless_it_is_given_one(read_sbd, monkeypatch, text, shown, expected):
-    monkeypatch.setattr(units, "show", lambda *_: shown)
-    read_sbd(text)
-    assert sbd.node_name() == expected
+def test_only_the_administrator_s_files_for_sbd_count_as_edits(monkeypatch, fragment, drop_ins, expected):
+    monkeypatch.setattr(units, "show", lambda *_: [{"FragmentPath": fragment, "DropInPaths": drop_ins}])
+    assert sbd.has_edited_unit() == expected
 
 
 def test_an_edit_after_the_start_of_sbd_is_not_taken_to_be_in_force(read_sbd):
