@@ -48,12 +48,13 @@ def key_file_of(path: str, suffix: str = "") -> str:
     return KEY_FILE
 
 
-def _default_file(config: str) -> str:
-    """Return the path at which to create a configuration on this host."""
+def _default_file(config: str, installed: str | None) -> str:
+    """Return the path at which to create a configuration on this host, whose init system starts the daemon ``installed``."""
     path = source.choose(config)[0]
     if not config and path in source.DEFAULT_FILES and is_packaged_example(path):
         path = source.DEFAULT_FILES[0]
-    if config or (versions.has_corosyncd() and not (path in source.DEFAULT_FILES and programs.needing_corosync_conf())):
+    needs_conf = (installed or "").startswith(versions.UPSTREAM) or programs.needing_corosync_conf()
+    if config or (versions.has_corosyncd() and not (path in source.DEFAULT_FILES and needs_conf)):
         return path
     return source.DEFAULT_FILES[1]
 
@@ -78,7 +79,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
         snapshot=snapshot,
         node=snapshot.node if snapshot else loaded.local.node_id if loaded.local else None,
         files={path: text for path in paths if (text := read_text(path)) is not None},
-        default_file=_default_file(config),
+        default_file=_default_file(config, installed),
         errors=[str(each) for each in loaded.errors],
         pending=[*pending.refused, *(each.name for each in pending.at_once)],
         needs_restart=[each.name for each in pending.after_restart],

@@ -150,7 +150,7 @@ def _provide(rollout: Rollout, host: TargetHost, path: str, text: str, options: 
     yaml_path, conf_path = source.DEFAULT_FILES
     targets = existing or [state.default_file]
     if not options.config and state.default_file in source.DEFAULT_FILES:
-        if _needing_corosync_conf(rollout):
+        if state.default_file == conf_path or _needing_corosync_conf(rollout):
             targets = [conf_path]
             rollout.superseded[host] = [yaml_path]
         elif path == conf_path and not existing:

@@ -65,7 +65,7 @@ def test_a_chosen_file_wins_and_is_not_replaced_unasked(etc, capsys):
     assert sorted(os.listdir(etc)) == ["corosync.conf", "corosync.yaml.bak"]
 
 
-def setup(monkeypatch, tools, *options, files=None, has_only_example=False):
+def setup(monkeypatch, tools, *options, files=None, has_only_example=False, default=0):
     """Run ``setup`` on two stopped hosts, of which the second has ``tools``. Return the write requests."""
     written = {}
 
@@ -73,7 +73,7 @@ def setup(monkeypatch, tools, *options, files=None, has_only_example=False):
         if operation.name == "write":
             written.update({host.name: request for host, request in requests.items()})
         state = {"version": "", "daemon": "stopped", "snapshot": None, "node": None, "files": files or {}, "proxmox": False}
-        state |= {"default_file": source.DEFAULT_FILES[0], "key_file": "key", "key_digest": None}
+        state |= {"default_file": source.DEFAULT_FILES[default], "key_file": "key", "key_digest": None}
         state |= {name: [] for name in ("errors", "pending", "needs_restart")}
         state |= {"how": "started", "has_only_example": has_only_example, "dependents": {}}
         return {host: decode(operation.reply, state | {"needing_corosync_conf": tools * (host.id == 2)}) for host in requests}
@@ -100,18 +100,26 @@ def test_setup_considers_every_node(etc, monkeypatch, capsys, tools, chosen, nam
     assert notice in capsys.readouterr().out
 
 
-def test_setup_with_force_moves_another_cluster_s_yaml_aside(etc, monkeypatch):
+@pytest.mark.parametrize(("tools", "default"), [(["pcs"], 0), ([], 1)], ids=["pcs", "Corosync"])
+def test_setup_with_force_moves_another_cluster_s_yaml_aside(etc, monkeypatch, tools, default):
     (etc / "corosync.yaml").write_text(old := "totem: {cluster_name: old}\n")
-    request = setup(monkeypatch, ["pcs"], "--force", files={f"{etc}/corosync.yaml": old})["n1"]
+    request = setup(monkeypatch, tools, "--force", files={f"{etc}/corosync.yaml": old}, default=default)["n1"]
     del request.files["key"]
     agent._write("", request)
     assert sorted(os.listdir(etc)) == ["corosync.conf", "corosync.yaml.bak"]
 
 
 def test_config_sync_gives_a_host_with_pcs_a_corosync_conf(etc):
-    assert inspection._default_file("") == f"{etc}/corosync.yaml"
+    assert inspection._default_file("", None) == f"{etc}/corosync.yaml"
     install(etc, "pcs")
-    assert (inspection._default_file(""), inspection._default_file("chosen.yaml")) == (f"{etc}/corosync.conf", "chosen.yaml")
+    assert inspection._default_file("", None) == f"{etc}/corosync.conf"
+    assert inspection._default_file("chosen.yaml", None) == "chosen.yaml"
+
+
+@pytest.mark.parametrize(("installed", "name"), [("Corosync 3.1.7", "corosync.conf"), ("corosyncd 3.0.0", "corosync.yaml")])
+def test_a_host_gets_a_file_that_its_init_system_s_daemon_can_read(etc, installed, name):
+    assert inspection._default_file("", installed) == f"{etc}/{name}"
+    assert inspection._default_file("chosen.yaml", installed) == "chosen.yaml"
 
 
 @pytest.fixture
@@ -138,9 +146,17 @@ def test_convert_replaces_a_packaged_example_but_nothing_else(etc, example):
 @pytest.mark.extensive
 @pytest.mark.parametrize(("tools", "name"), [([], "corosync.yaml"), (["pcs"], "corosync.conf")])
 def test_setup_needs_no_force_for_a_packaged_example(etc, example, monkeypatch, tools, name):
-    assert inspection._default_file("") == f"{etc}/corosync.yaml"
+    assert inspection._default_file("", None) == f"{etc}/corosync.yaml"
     written = setup(monkeypatch, tools, files={str(example): EXAMPLE}, has_only_example=True)
     assert list(written["n1"].files) == ["key", f"{etc}/{name}"]
+
+
+def test_setup_replaces_a_packaged_example_beside_another_cluster_s_yaml(etc, example, monkeypatch):
+    (etc / "corosync.yaml").write_text(old := "totem: {cluster_name: old}\n")
+    request = setup(monkeypatch, ["pcs"], "--force", files={f"{etc}/corosync.yaml": old})["n1"]
+    del request.files["key"]
+    agent._write("", request)
+    assert "cluster_name: cluster" in example.read_text()
 
 
 def test_removed_node_cannot_fall_back_on_the_example(etc, example, monkeypatch):
