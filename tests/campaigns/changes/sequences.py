@@ -124,6 +124,7 @@ class Administrator:
         def record():
             self.world.clusters = [each for each in self.world.clusters if each is cluster or each.members != [host]]
             self.world.blank.discard(host)
+            self.world.newcomers.add(host)
             cluster.members = [*cluster.members, *[host] * (host not in cluster.members)]
 
         self._shell(host, "systemctl", "stop", "corosync")

@@ -38,6 +38,8 @@ class World:
         self.clusters = []
         self.blank = set()
         """The members that have been reinstalled, and not added again."""
+        self.newcomers = set()
+        """The members that have been added, and have not yet received their cluster's CIB."""
         self.outcomes = []
         self._judged_fences = 0
 
@@ -99,15 +101,22 @@ class World:
         for host in pacemakers:
             wait_until(lambda host=host: is_settled(host), f"Pacemaker on {host}", timeout=SETTLE_SECONDS, interval=1)
         self._check_records(may_fence_stopped)
-        for host in pacemakers:
-            cluster, found = self.cluster_of(host), services_in(ElementTree.fromstring(host.run("cibadmin", "--query")))
-            assert found == ({cluster.service} if cluster.has_service else set()), f"{host} has the resources {sorted(found)}"
+        self.check_services({host: services_in(ElementTree.fromstring(host.run("cibadmin", "--query"))) for host in pacemakers})
         for host in (host for host, units in running.items() if "corosync" in units):
             cluster, keys = self.cluster_of(host), host.run("/usr/sbin/corosync-cmapctl", "nodelist.node", "totem.cluster_name")
             names = set(re.findall(r"name \(str\) = (\S+)", keys))
             assert names == {cluster.name, *map(str, cluster.members)}, f"the daemon on {host} runs as {sorted(names)}"
         for cluster in (each for each in self.clusters if each.has_service):
             wait_until(lambda cluster=cluster: self.holders(cluster), f"a stored CIB with {cluster.service}")
+
+    def check_services(self, services):
+        """Check the resources of each running Pacemaker. A newcomer has none until it meets an established member."""
+        self.newcomers -= {host for host, found in services.items() if found}
+        for host, found in services.items():
+            cluster = self.cluster_of(host)
+            has_source = any(each in services and each not in self.newcomers for each in cluster.members)
+            expected = {cluster.service} if cluster.has_service and has_source else set()
+            assert found == expected, f"{host} has the resources {sorted(found)}"
 
     def holders(self, cluster):
         return [host for host in cluster.members if cluster.service in services_in(host.stored_cib())]
