@@ -61,10 +61,10 @@ class Cpg(BlockingLibrary[Event], SessionProperties):
     def join(self, group: Group) -> None:
         """Join a group. The join is complete when a ConfigurationChange lists this process as joined.
 
-        With corosyncd, a connection can join again once its leave has been delivered. Corosync needs a new connection.
+        With corosyncd, a connection can join again once you have read the event of its leave. Corosync needs a new connection.
 
-        C: cpg_join. Raises NameTooLong, Exist (already a member), TryAgain (synchronising, or an earlier leave is pending), Busy,
-        LibraryError.
+        C: cpg_join. Raises NameTooLong, Exist (already a member, or the leave is unread), TryAgain (synchronising, or another
+        connection's leave is pending), Busy, LibraryError.
         """
         self._run(self._session.join(group))
 

@@ -62,6 +62,7 @@ FLOW_CONTROL_DISABLED: Final = 0
 """The only state that cpg_flow_control_state_get returns."""
 
 _SECOND_GROUP: Final = "this connection has already joined a group; leave that, or open one connection per group"
+_LEAVE_UNREAD: Final = "read this connection's events up to its own leave first, or open a new connection"
 _SAME_PID: Final = (
     "another connection with this pid is in the group on this node; "
     "a process can join only once, and containers that share a daemon need distinct pids (--pid=host)"
@@ -87,6 +88,10 @@ class Session:
         self.safe_delivery: bool | None = None
         self._in_group = False
         self._join_unanswered = False
+        self._has_group_events = False
+        """Whether events of a group can still come. That holds from a join until the application has read its own leave."""
+        self._own_place: tuple[int, int] | None = None
+        """The node id and pid of this member, which its first configuration change lists as joined."""
         self._warned = False
         self._transitional: TransitionalConfiguration | None = None
         """The last transitional configuration reported. The daemon repeats it before each message that it applies to."""
@@ -111,15 +116,24 @@ class Session:
         if isinstance(event, ConfigurationChange):
             if self._join_unanswered:
                 self._join_unanswered, self._in_group = False, True
+            if self._own_place is None and event.joined:
+                self._has_group_events, self._own_place = True, (event.joined[0].nodeid, event.joined[0].pid)
             for address in event.left:
                 self.assembly.discard(address.nodeid, address.pid)
+                if (address.nodeid, address.pid) == self._own_place:
+                    self._has_group_events, self._own_place = False, None
         return event
 
     def join(self, group: Group) -> Operation[None]:
-        """Join a group, retrying while an earlier join or leave is in progress."""
+        """Join a group. Raises Exist while events of an earlier membership are unread.
+
+        The daemon refuses that too, but cannot see the events that the library has read ahead.
+        """
         request = messages.JoinRequest(
             group_name(group), self._pid or current_system.get().getpid(), self.flags | SAFE_DELIVERY_FLAG
         )
+        if self._has_group_events and not self._in_group:
+            raise Exist(f"joining {group!r}", _LEAVE_UNREAD)
         try:
             response = yield from _retry(request, Busy, BUSY_RETRIES)
         except (TimedOut, GeneratorExit):
@@ -128,7 +142,7 @@ class Session:
         except Exist:
             raise Exist(f"joining {group!r}", _SECOND_GROUP if self._in_group or self._join_unanswered else _SAME_PID) from None
         self.safe_delivery = offers_safe_delivery(response)
-        self._join_unanswered, self._in_group = False, True
+        self._join_unanswered, self._in_group, self._has_group_events = False, True, True
 
     def warn_unless_safe(self) -> None:
         """Warn the caller of a public method, once per connection, if the daemon does not implement safe delivery."""

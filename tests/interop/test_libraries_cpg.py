@@ -8,7 +8,18 @@ from pathlib import Path
 
 import pytest
 
-from coroipc.errors import BadHandle, Exist, Interrupted, InvalidParameter, LibraryError, NoSections, NotExist, TooBig, TryAgain
+from coroipc.errors import (
+    BadHandle,
+    Exist,
+    Interrupted,
+    InvalidParameter,
+    LibraryError,
+    NoSections,
+    NotExist,
+    Status,
+    TooBig,
+    TryAgain,
+)
 from coroipc.library import Dispatch, call
 from corosynclab import DEADLINE, Lab, wait_until
 from devtools.lab.shaping import compile_program
@@ -355,3 +366,9 @@ def test_replicated_state_survives_a_rolling_restart(clients: Clients) -> None:
         replicas[node].close()
         replicas[node] = clients.open(ReplicatedDictionary, "rolling", NODES, node=node, state_directory=None)
         assert replicas[node].items(timeout=DEADLINE) == items
+
+
+def test_the_calls_of_pmxcfs_never_get_an_event_from_before_its_leave(lab: Lab, tmp_path: Path) -> None:
+    program = compile_program(Path(__file__).with_name("rejoin.c"), tmp_path, "cpg")
+    statuses = [Status(int(line)) for line in lab[1].run(program).stdout.split()]
+    assert statuses == [Status.EXIST, Status.EXIST, Status.EXIST if lab[1].upstream else Status.OK]

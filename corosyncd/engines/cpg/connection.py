@@ -1,8 +1,8 @@
 """A client's group membership state, and the requests that each state allows.
 
-The tables follow docs/protocol/client-api.md §3.3 and docs/protocol/services.md §3.2, with one difference that no client can
-depend on: once its leave is delivered, a connection may join again. Upstream never resets the state, so a second join always
-fails. While the leave is in flight, a join returns BUSY, which the C library retries.
+The tables follow docs/protocol/client-api.md §3.3 and docs/protocol/services.md §3.2. Upstream never resets the state, so a
+second join always fails. Here a connection may join again once the client has read its own leave. Before that it gets EXIST, as
+it does upstream, because it would take the unread events for those of the new membership. pmxcfs reconnects after that error.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ JOIN: Final = {
     State.UNJOINED: Status.OK,
     State.JOIN_STARTED: Status.EXIST,
     State.JOINED: Status.EXIST,
-    State.LEAVE_STARTED: Status.BUSY,
+    State.LEAVE_STARTED: Status.EXIST,
 }
 """The status of a join request, by state."""
 
@@ -64,6 +64,8 @@ class CpgConnection:
     """The number of configuration changes sent to the client."""
     transitions_at_first: int = 0
     """The value of ``transitions`` when the client started its current fragmented message."""
+    events_since_leave: int | None = None
+    """The number of events sent to the client after its own leave. None unless it has left, and not joined since."""
     buffers: Buffers = field(default_factory=Buffers)
     iterations: dict[int, Iterator[IterationNextResponse | None]] = field(default_factory=dict)
     next_iteration: int = 1

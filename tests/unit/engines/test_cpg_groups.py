@@ -72,7 +72,7 @@ def program_in(cluster: Cluster, state: State, pid: int = 100) -> Program:
         (State.UNJOINED, Status.OK),
         (State.JOIN_STARTED, Status.EXIST),
         (State.JOINED, Status.EXIST),
-        (State.LEAVE_STARTED, Status.BUSY),
+        (State.LEAVE_STARTED, Status.EXIST),
     ],
 )
 @pytest.mark.parametrize("group", [b"g", b"other"])
@@ -124,15 +124,27 @@ def test_a_leave_of_another_group_is_refused_and_changes_nothing(alone: Cluster)
     assert program.leave() == Status.OK
 
 
-def test_a_connection_may_join_again_after_its_leave_came_round(alone: Cluster) -> None:
+@pytest.mark.parametrize("group", [b"g", b"other"])
+def test_a_connection_may_join_again_only_when_it_has_read_its_leave(alone: Cluster, group: bytes) -> None:
     program = program_in(alone, State.LEAVE_STARTED)
     alone.run()
-    assert program.join(b"other") == Status.OK
+    assert program.join(group) == Status.EXIST
+    assert program.events() == [change(b"g", [], left=[(1, 100, 2)])]
+    assert program.join(group) == Status.OK
     alone.run()
-    assert program.events() == [
-        change(b"g", [], left=[(1, 100, 2)]),
-        change(b"other", [(1, 100)], joined=[(1, 100, 1)]),
-    ]
+    assert program.events() == [change(group, [(1, 100)], joined=[(1, 100, 1)])]
+
+
+@pytest.mark.parametrize(("has_read_leave", "answer"), [(True, Status.OK), (False, Status.EXIST)])
+def test_unread_rings_after_the_leave_do_not_decide_a_join(alone: Cluster, has_read_leave: bool, answer: Status) -> None:
+    program = program_in(alone, State.LEAVE_STARTED)
+    alone.run()
+    if has_read_leave:
+        program.events()
+    alone.form([1])
+    alone.form([1])
+    assert program.join() == answer
+    assert [type(event) for event in program.events()][-2:] == [TotemConfiguration] * 2
 
 
 def test_the_same_pid_and_group_on_another_connection_exists(alone: Cluster) -> None:

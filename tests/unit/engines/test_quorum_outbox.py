@@ -40,11 +40,11 @@ class Tracker:
 )
 def test_the_decision_waits_for_as_long_as_the_list_is_unread(members, transitional):
     dlm = Tracker()
-    dlm.host.unread.add(dlm.client)
     dlm.form(*members, transitional=transitional)
+    for _ in range(3000):
+        (token,) = dlm.host.timers
+        dlm.host.expire(dlm.engine, token)
     assert dlm.received() == [LIST]
-    assert not any(dlm.tick() for _ in range(3000))
-    dlm.host.unread.clear()
     assert dlm.tick() == []
     assert list(dlm.host.timers.values()) == [dlm.host.clock + DISPATCH_SECONDS]
     assert dlm.tick() == [DECISION]

@@ -11,7 +11,18 @@ import pytest
 import libcpg
 import libcpg.messages as cpg
 import libcpg.session
-from coroipc.errors import Busy, Interrupted, InvalidParameter, LibraryError, NameTooLong, NoSections, NotExist, Status, TryAgain
+from coroipc.errors import (
+    Busy,
+    Exist,
+    Interrupted,
+    InvalidParameter,
+    LibraryError,
+    NameTooLong,
+    NoSections,
+    NotExist,
+    Status,
+    TryAgain,
+)
 from coroipc.layouts import decode, encode, status_response
 from coroipc.library import Call
 from libcpg.assembly import Assembly
@@ -33,6 +44,25 @@ def test_join_and_leave_are_repeated_while_busy(daemon: Daemon) -> None:
     assert daemon.ids() == [0, 0, 0, 1, 1]
     assert decode(cpg.JoinRequest, daemon.requests[0]) == cpg.JoinRequest(b"group", os.getpid(), 1 | SAFE_DELIVERY_FLAG)
     assert len(daemon.pauses) == 3
+
+
+def test_a_connection_cannot_join_until_the_application_has_read_its_own_leave() -> None:
+    """The daemon cannot tell, because the library reads events ahead. Another node's process has the same pid here."""
+    session = libcpg.session.Session(pid=7)
+    own, other = cpg.Address(1, 7), cpg.Address(2, 7)
+
+    def succeed(operation):
+        next(operation)
+        with pytest.raises(StopIteration):
+            operation.send(status_response(0))
+
+    succeed(session.join("group"))
+    succeed(session.leave("group"))
+    for left, joined in (((), (own,)), ((), (other,)), ((other,), ()), ((own,), ())):
+        with pytest.raises(Exist, match="up to its own leave"):
+            next(session.join("another"))
+        session.event(encode(cpg.ConfigurationChange(b"group", (), left, joined)))
+    succeed(session.join("another"))
 
 
 def test_busy_for_too_long_is_raised(daemon: Daemon) -> None:
