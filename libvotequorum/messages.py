@@ -33,6 +33,9 @@ QDEVICE_NAME_SIZE: Final = 255
 """The size of a quorum device's name field, including the NUL (VOTEQUORUM_QDEVICE_MAX_NAME_LEN)."""
 EXTRA_INFO_SIZE: Final = 4096
 """The maximum size of a quorum device's extra information in bytes (VOTEQUORUM_QDEVICE_EXTRA_NODEINFO_MAXSIZE)."""
+C_LIBRARY: Final = "libvotequorum.so.8"
+C_EXTRA_INFO_FUNCTION: Final = "votequorum_set_qdevice_extra_info"
+"""A C library without this function predates Corosync 3.2, and fails on an ``ExtraInfoNotification``."""
 PackedData = Annotated[bytes, ListField(number_of_elements("I"), 1, bytes, bytes)]
 """Length-prefixed bytes, without padding."""
 

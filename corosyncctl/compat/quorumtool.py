@@ -23,6 +23,7 @@ from corosyncd import UPSTREAM_RELEASE
 from libcmap import Cmap
 from libquorum import Provider, Quorum, QuorumNotification, Track
 from libvotequorum import ExtraInfoNotification, Info, InfoFlag, Votequorum
+from libvotequorum.messages import C_EXTRA_INFO_FUNCTION, C_LIBRARY
 
 if TYPE_CHECKING:
     from libcfg import Cfg
@@ -290,7 +291,7 @@ def _has_old_library() -> bool:
     import ctypes  # Slow to import.
 
     try:
-        return not hasattr(ctypes.CDLL("libvotequorum.so.8"), "votequorum_set_qdevice_extra_info")
+        return not hasattr(ctypes.CDLL(C_LIBRARY), C_EXTRA_INFO_FUNCTION)
     except OSError:
         return False
 

@@ -72,12 +72,13 @@ def _is_wrapped(texts: Sequence[str], width: int) -> bool:
 
 
 def _is_cut(texts: Sequence[str], width: int) -> bool:
-    """Return whether different messages all end at one column, regardless of their words."""
+    """Return whether different messages all end at one column, regardless of their words, and without a pager's mark."""
     if width > _WIDEST_SCREEN:
         return False
     if _is_wrapped(texts, width) and any(len(line) < width - 1 for line, _ in _breaks(texts)):
         return False
-    messages = {re.sub(r"\b[\da-f]+\b|\d", "", text.partition(": ")[2] or text) for text in texts if len(text) == width}
+    widest = [text for text in texts if len(text) == width and not text.endswith(">")]
+    messages = {re.sub(r"\b[\da-f]+\b|\d", "", text.partition(": ")[2] or text) for text in widest}
     # Lines that differ only in a name have the same beginning or the same end.
     beginnings, ends = {text[:25] for text in messages}, {text[-10:] for text in messages}
     return min(len(beginnings), len(ends)) > _COINCIDENCE

@@ -33,6 +33,10 @@ class Machine:
         """The load average over fifteen minutes."""
         raise OSError("no machine")
 
+    def library_has(self, library: str, function: str) -> bool:
+        """Return whether an installed C library, given by its soname, has a function."""
+        raise OSError("no machine")
+
     def open_watchdog(self, path: str) -> Watchdog:
         """Open a watchdog device, which starts its timer."""
         raise OSError("no machine")

@@ -301,8 +301,9 @@ def test_check_accepts_only_own_daemon_on_port(node: Node) -> None:
     node.wait_members({1})
 
 
-def test_version_matches_upstream_format(node: Node) -> None:
-    told = command(node, "-v")
+@pytest.mark.parametrize("option", ["-v", "-version"])
+def test_version_matches_upstream_format(node: Node, option: str) -> None:
+    told = command(node, option)
     assert told.returncode == 0
     assert told.stdout.startswith("Corosync Cluster Engine, version '3.1.")
 

@@ -14,7 +14,7 @@ from corosyncctl.diagnose.analysis.chain import moment
 from corosyncctl.diagnose.analysis.past import NO_PAST, Past
 from corosyncctl.diagnose.analysis.wording import findings_of, label
 from corosyncctl.diagnose.history.clocks import zone_difference
-from corosyncctl.diagnose.history.event import Event
+from corosyncctl.diagnose.history.event import Event, departures_listed
 from corosyncctl.diagnose.history.explanation import Evidence, Explanation
 from corosyncctl.diagnose.history.outages import Outage
 from corosyncctl.diagnose.history.quorum_losses import QuorumLoss
@@ -112,8 +112,19 @@ def of_past(case: Case, what: str, past: Past) -> str:
     span = f" The relevant lines run from {moment(min(times))} to {moment(max(times))}." if times else ""
     if any(each.name in ("token_lost", "leave_not_received") for _, each in past.timeline) and not what:
         span = f" The ring was disrupted, but no line lists the members that left.{span}"
-    headline = f"No departure or fence{what and ' of '}{what} is recorded.{span}"
+    headline = (not what and _departure_without_ring(case)) or f"No departure or fence{what and ' of '}{what} is recorded.{span}"
     return f"{headline}\n\n{_timeline(case, past.timeline)}" if past.timeline else headline
+
+
+def _departure_without_ring(case: Case) -> str:
+    """Report the last departure in an excerpt that has the quorum service's list of departed nodes, but no new ring."""
+    events = [event for record in case.history.values() for event in record]
+    lists = [event for event in events if departures_listed(event)]
+    if not lists or any(event.ring for event in events):
+        return ""
+    last = max(lists, key=lambda event: event.time)
+    names = listed(map(case.name, sorted(departures_listed(last))))
+    return f"{names} left at {moment(last.time)}. Telling why needs the line 'A new membership', which is missing or cut short."
 
 
 def of_quorum_loss(case: Case, loss: QuorumLoss | None, past: Past) -> str:

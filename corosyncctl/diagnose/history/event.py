@@ -37,6 +37,7 @@ KINDS: Final = {
 }
 """The kind under which an event is listed. Any other event is listed under its subsystem."""
 _MEMBERS: Final = re.compile(r"\s*(?:Sync m|M)embers\[(\d{1,5})\]:((?: \d{1,10})+)\s*")
+_LEFT: Final = re.compile(r"\s*Sync left\[(\d{1,5})\]:((?: \d{1,10})+)\s*")
 _IMPLIED: Final = re.compile(
     r"^(?:Corosync Cluster Engine exiting|A new membership \S+ was formed\.|A processor failed, forming new configuration\.?"
     r"|Token has not been received in|Killed by node|Node(?! \d+ (?:\(this node\) )?is (?:no longer )?quarantined)"
@@ -142,6 +143,15 @@ def members_changed(ring: Event) -> tuple[set[int], set[int]]:
 
 def members_listed(each: Event) -> set[int]:
     """Return the members, if the event lists all of them."""
-    match = None if each.name else _MEMBERS.fullmatch(each.text)
+    return _nodes_listed(_MEMBERS, each)
+
+
+def departures_listed(each: Event) -> set[int]:
+    """Return the nodes that left, if the event is the quorum service's complete list of them."""
+    return _nodes_listed(_LEFT, each)
+
+
+def _nodes_listed(pattern: re.Pattern[str], each: Event) -> set[int]:
+    match = None if each.name else pattern.fullmatch(each.text)
     nodes = set(map(int, match[2].split())) if match else set()
     return nodes if match and len(nodes) == int(match[1]) else set()

@@ -89,6 +89,9 @@ class LocalMachine(Machine):
     def load_15min(self) -> float:
         return os.getloadavg()[2]
 
+    def library_has(self, library: str, function: str) -> bool:
+        return hasattr(ctypes.CDLL(library), function)
+
     def open_watchdog(self, path: str) -> Watchdog:
         return WatchdogDevice(path, self._marker)
 

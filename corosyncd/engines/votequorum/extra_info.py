@@ -1,4 +1,4 @@
-"""Opaque data that each node's quorum device shares with the other nodes. Upstream added it after 3.1.10.
+"""Opaque data that each node's quorum device shares with the other nodes. Upstream added it in 3.2.
 
 Source: docs/protocol/services.md §4.1 and §9.
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import cached_property
 
 from coroipc.errors import Status
 from coroipc.layouts import encode
@@ -15,14 +16,15 @@ from corosyncd.engines.votequorum import wire
 from corosyncd.engines.votequorum.vote_count import QuorumNotifier, VoteCount
 from corosyncd.engines.votequorum.votes import NodeFlag
 from libvotequorum import messages
-from libvotequorum.messages import EXTRA_INFO_SIZE
+from libvotequorum.messages import C_EXTRA_INFO_FUNCTION, C_LIBRARY, EXTRA_INFO_SIZE
 
 
 class ExtraInfo:
     """Stores each node's data, serves the requests that set and get it, and sends its notifications.
 
     The notification makes ``votequorum_dispatch`` fail in 3.1.10 and earlier. It is therefore sent only to clients that have used
-    one of the requests, or to all once the local device has set data, which shows that this host's library is recent enough.
+    one of the requests, or to all if this host's C library is known to be recent: the installed one is, or the local device has
+    set data.
     """
 
     def __init__(self, host: Host, vote_count: VoteCount, notifier: QuorumNotifier, own: bytes) -> None:
@@ -86,8 +88,15 @@ class ExtraInfo:
         self._aware.discard(client)
 
     def _notify(self, client: Client, context: int, node_id: int, data: bytes) -> None:
-        if self._all_aware or client in self._aware:
+        if self._all_aware or client in self._aware or self._has_recent_library:
             self._host.notify(client, encode(messages.ExtraInfoNotification(context, node_id, data)))
+
+    @cached_property
+    def _has_recent_library(self) -> bool:
+        try:
+            return self._host.machine.library_has(C_LIBRARY, C_EXTRA_INFO_FUNCTION)
+        except OSError:
+            return False
 
     def _store(self, node_id: int, data: bytes) -> None:
         self._data[node_id] = data

@@ -69,6 +69,16 @@ def test_a_client_whose_library_may_not_know_the_event_does_not_get_it(cluster, 
     assert events == [(new, messages.ExtraInfoNotification(7, 1, b"x"))]
 
 
+@pytest.mark.parametrize("is_recent", [True, False])
+def test_a_client_that_only_tracks_gets_the_event_if_the_installed_library_knows_it(cluster, monkeypatch, is_recent):
+    monkeypatch.setattr(cluster[2].host.machine, "library_has", lambda _library, _function: is_recent)
+    ask(cluster, 2, messages.TrackstartRequest(7, messages.Track.CHANGES_ONLY))
+    events = []
+    monkeypatch.setattr(cluster[2].host, "notify", lambda _client, event: events.append(messages.decode_event(event)))
+    ask(cluster, 1, messages.SetExtraInfoRequest(b"x"))
+    assert events == ([messages.ExtraInfoNotification(7, 1, b"x")] if is_recent else [])
+
+
 def test_a_client_that_starts_tracking_gets_the_present_data(cluster, monkeypatch):
     ask(cluster, 1, messages.SetExtraInfoRequest(b"x"))
     events = []

@@ -336,6 +336,28 @@ def test_context_lines_of_grep_are_read(explain):
     assert summary(explain({"paste": "".join(f"messages-12-{line}" for line in FENCED)})).endswith(REASON)
 
 
+STATUS_LINES = (
+    "[KNET  ] link: host: 1 link: 0 is down",
+    "[KNET  ] host: host: 1 (passive) best link: 0 (pri: 1), and it has no active links any more",
+    "[TOTEM ] A processor failed, forming new configuration: token timed out (3000ms), waiting 3600ms for consensus.",
+    "[QUORUM] Sync members[1]: 2",
+    "[QUORUM] Sync left[1]: 1",
+    "[TOTEM ] A new membership (2.2d) was formed. Members left: 1",
+    "[TOTEM ] Failed to receive the leave message. failed: 1",
+    "[QUORUM] This node is within the non-primary component and will NOT provide any services.",
+    "[MAIN  ] Completed service synchronization, ready to provide service.",
+)
+
+
+@pytest.mark.parametrize(("narrower", "answer"), [(0, "stopped responding"), (3, "which is missing or cut short")])
+def test_a_pasted_status_shows_who_left_at_any_width_of_the_pager(explain, narrower, answer):
+    lines = [f"Jun 02 09:00:00 fir corosync[812]:   {text}" for text in STATUS_LINES]
+    width = len(lines[5]) - narrower
+    output = summary(explain({"paste": "\n".join(line if len(line) <= width else f"{line[: width - 1]}>" for line in lines)}))
+    assert output.startswith("node 1 left at")
+    assert answer in output
+
+
 @pytest.mark.parametrize("rest", [lambda _: "", lambda _: ">", lambda text: f"\n{text}"], ids=["cut", "pager", "terminal"])
 def test_damaged_lines_are_reported_and_not_used(explain, rest):
     lines = (line[:115] + rest(line[115:]) if len(line) > 115 else line for line in map(str.rstrip, FENCED))
