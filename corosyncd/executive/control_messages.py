@@ -39,8 +39,14 @@ class ControlMessages:
         if engine.synchronised and self._in_sync():
             return batch
         place = self._state.ring.delivered
-        self.waiting += [(place, engine, message) for message in batch if message[1] in engine.control_messages]
-        return [message for message in batch if message[1] not in engine.control_messages]
+        others = []
+        for message in batch:
+            kind = engine.control_messages.get(message[1])
+            if kind is None or (kind == Unconfirmed.REPEATED_TO_SENDER and message[0] != self._node_id):
+                others.append(message)
+            else:
+                self.waiting.append((place, engine, message))
+        return others
 
     def ring_advanced(self) -> None:
         """Deliver the messages that have now been confirmed."""

@@ -337,6 +337,11 @@ class Supervision:
             self._await_final_messages()
 
     @property
+    def stopping(self) -> bool:
+        """Whether a shutdown has begun."""
+        return self._stopping is not None
+
+    @property
     def leaving(self) -> bool:
         """Whether the node is shutting down and waiting for its final messages to be sent."""
         return self._leave_at is not None

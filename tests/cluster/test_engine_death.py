@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from functools import partial
@@ -251,3 +253,19 @@ def test_third_engine_crash_stops_the_node(local_cluster) -> None:
     assert node.wait_end() == 15
     assert node.logged("engine cpg died 3 times within 60 s")
     assert (node.run_dir / "corosync.pid").exists()
+
+
+@pytest.mark.extensive
+def test_a_peer_tells_a_fatal_exit_from_a_clean_stop(local_cluster) -> None:
+    lab = local_cluster(3)
+    crash_three_times(lab[1], "quorum")
+    assert lab[1].wait_end() == 15
+    lab[3].wait_members({2, 3})
+    assert lab[2].stop() == 0
+    lab[3].wait_members({3})
+    lab[3].wait_logged("Node 2 was shut down by sysadmin")
+    assert not lab[3].logged("Node 1 was shut down")
+    status = lab[3].run(sys.executable, "-m", "corosyncctl", "status", "--json", check=False)
+    found = {tuple(finding["nodes"]): finding for finding in json.loads(status.stdout)["diagnosis"]}
+    assert (found[1,]["id"], found[2,]["id"]) == ("daemon-down", "daemon-stopped")
+    assert "its daemon left the ring" in found[1,]["summary"]

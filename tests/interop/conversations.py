@@ -1,7 +1,7 @@
 """Requests with special values: 0, -1, an empty name, the node's own id, unknown nodes, flags, types, handles and requests.
 
 Each conversation uses one connection to one service of a single node with id 1; ``answers`` runs it. Requests that the C library
-rejects locally are omitted. So is an unknown flag of ``corosync_cfg_try_shutdown``, which makes upstream shut down.
+rejects locally are omitted. So is an unknown flag of ``corosync_cfg_try_shutdown``, which shuts either daemon down.
 """
 
 from __future__ import annotations

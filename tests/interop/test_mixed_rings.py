@@ -131,9 +131,13 @@ def test_a_node_of_ours_that_leaves_in_order_costs_nobody_a_token_timeout(ring: 
     with group("leaving", ring, program) as members:
         leaving, others = split(members, node)
         before = [statistic(ring[number], TOKENS_LOST) for number in rest]
+        announcement = f"Node {node.number} was shut down by sysadmin"
+        announced = {number: ring[number].logged(announcement) for number in rest}
         send(members, 0)
         others[0].wait_messages(COUNT)
         assert node.stop() == 0
+        for number in rest:
+            ring[number].wait_logged(announcement, announced[number] + 1)
         for member in leaving:
             assert member.wait_lost() == "lost 2"
         wait_delivered(others, 0)

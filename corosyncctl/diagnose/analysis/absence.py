@@ -24,7 +24,15 @@ from corosyncctl.tool import listed
 
 BRIEF: Final = timedelta(seconds=10)
 """The longest interval between a node's departure and an event that is taken to explain it, such as its last error."""
-EXITS: Final = (Cause.STOPPED, Cause.KILLED, Cause.ENDED, Cause.DAEMON_FAILED, Cause.START_FAILED, Cause.CONFIG_VERSION)
+EXITS: Final = (
+    Cause.STOPPED,
+    Cause.LEFT,
+    Cause.KILLED,
+    Cause.ENDED,
+    Cause.DAEMON_FAILED,
+    Cause.START_FAILED,
+    Cause.CONFIG_VERSION,
+)
 _ORDERLY: Final = (Cause.STOPPED, Cause.KILLED)
 _SYMPTOMS: Final = (
     Cause.SILENCE,
@@ -342,7 +350,7 @@ def _quarantined(case: Case, found: Explanation) -> Explanation:
 
 
 def _blame_quarantine(case: Case, found: Explanation, node: int, cause: str, peer: int) -> Explanation:
-    guessed_stop = found.cause is Cause.STOPPED and found.confidence is not Confidence.CERTAIN
+    guessed_stop = found.cause in (Cause.STOPPED, Cause.LEFT) and found.confidence is not Confidence.CERTAIN
     half_heard = found.cause in (Cause.FIREWALL, Cause.VACANT_ADDRESS) and cause == "lossy"
     if found.cause not in _SYMPTOMS and not guessed_stop and not half_heard:
         return found

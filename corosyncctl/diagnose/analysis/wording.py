@@ -45,6 +45,7 @@ _RESTARTED: Final = f"{STILL_DOWN}; a firewall, or a different port, key or node
 _UNRECORDED: Final = "the cause above; a cause that only the node's own log shows"
 WORDS: Final = {
     Cause.STOPPED: Words("daemon-stopped", "it was shut down cleanly", "{remedy}"),
+    Cause.LEFT: Words("daemon-down", "its daemon left the ring", _LOG, "the daemon was stopped; it exited after an error"),
     Cause.KILLED: Words(
         "daemon-killed",
         "{culprits} killed its daemon ({detail})",
@@ -184,6 +185,7 @@ _PORT_CLOSED: Final = Words(
 _FASTEST_REBOOT: Final = timedelta(seconds=10)
 _LABELS: Final = {
     Cause.STOPPED: "clean stop",
+    Cause.LEFT: "left the ring",
     Cause.KILLED: "expelled",
     Cause.DAEMON_FAILED: "daemon died",
     Cause.HOST_FAILED: "host reset",
@@ -202,8 +204,8 @@ _SEQUELS: Final = {
 _OTHER_SEQUEL: Final = "The daemon of {} then failed, or its host was reset."
 _AFTER_STOP: Final = "Unless the reset was intended, check for an armed watchdog: stop sbd or Proxmox HA along with the daemon."
 _SHARED: Final = "Check first what all nodes share: the switch, the VLAN, or a firewall rule that every host has received."
-_NO_FAILURES: Final = (Cause.STOPPED, Cause.ENDED, Cause.UNKNOWN, Cause.UNRESPONSIVE, Cause.JOINING)
-_ORDERLY: Final = (Cause.STOPPED, Cause.KILLED)
+_NO_FAILURES: Final = (Cause.STOPPED, Cause.LEFT, Cause.ENDED, Cause.UNKNOWN, Cause.UNRESPONSIVE, Cause.JOINING)
+_ORDERLY: Final = (Cause.STOPPED, Cause.LEFT, Cause.KILLED)
 _NEED_SYNC: Final = (Cause.CONFIG_VERSION, Cause.NODE_LIST, Cause.SETTINGS)
 _DEPARTURES: Final = (*EXITS, Cause.HOST_FAILED, Cause.NOT_SCHEDULED, Cause.NETWORK, Cause.SILENCE, Cause.BROKEN_PAIR)
 """The causes that are events, as opposed to lasting states."""

@@ -11,7 +11,7 @@ when the node fell silent. The first of these that applies gives the cause:
 6. a kill, a shutdown or an exit that the witnesses were told of (``_by_witnesses``);
 7. the daemon's death, or else the fencing of a member, as other programs logged it (``failures``, ``fencing``);
 8. a start without an exit: a reset after a sign of a boot, a crash within one boot, and otherwise an end without a record;
-9. silence, if the node left without notice.
+9. a leave without a reason, or silence if the node left without notice.
 
 Otherwise the cause is unknown. Whatever ended the node's run later is the sequel, and never replaces the cause.
 One exception: a fence that was complete before a node lost contact is the likely reason for that, as in fabric fencing.
@@ -172,7 +172,7 @@ def _with_boot(incidents: Incidents, found: Explanation) -> Explanation:
     """Add a boot during the absence of a node whose record does not show how it left."""
     boots = incidents.named(BOOTED, found.silent or found.time, found.back or found.time + RESET_WINDOW)
     own = [line for line in boots if line[0] == found.node][:1]
-    if not own or found.cause in (Cause.STOPPED, Cause.HOST_FAILED, Cause.UNKNOWN):
+    if not own or found.cause in (Cause.STOPPED, Cause.LEFT, Cause.HOST_FAILED, Cause.UNKNOWN):
         return found
     return replace(found, then=_explained(found.node, Cause.HOST_FAILED, Confidence.LIKELY, own)).citing(*own)
 
@@ -289,7 +289,7 @@ def _with_sequel(records: Records, own: Break, found: Explanation) -> Explanatio
     if _has_rebooted(events, end) and then.cause is not Cause.STOPPED:
         then = replace(then, cause=Cause.HOST_FAILED)
     is_repeat = then.cause is found.cause or (then.cause is Cause.ENDED and found.cause in (Cause.DAEMON_FAILED, Cause.KILLED))
-    if not is_repeat and found.cause not in (Cause.STOPPED, Cause.HOST_FAILED):
+    if not is_repeat and found.cause not in (Cause.STOPPED, Cause.LEFT, Cause.HOST_FAILED):
         found = replace(found, then=then)
     if found.cause is Cause.HOST_FAILED and found.at:  # A fence that an earlier departure caused can strike after the rejoin.
         first = bisect_left(events, found.at - _PENDING_FENCE, hi=own.place, key=lambda each: each.time)
@@ -442,7 +442,7 @@ def _by_witnesses(incidents: Incidents, separation: _Separation, node: int) -> E
     if separation.announced is None:
         return Explanation(node)
     if separation.announced:
-        return Explanation(node, Cause.STOPPED, Confidence.LIKELY)
+        return Explanation(node, Cause.LEFT, Confidence.LIKELY)
     return Explanation(node, Cause.SILENCE, Confidence.LIKELY, may_have_exited=separation.since == separation.ring.time)
 
 

@@ -16,6 +16,8 @@ class Cause(Enum):
     """The reason why a node left or is missing."""
 
     STOPPED = "stopped"
+    LEFT = "left"
+    """The daemon left the ring without announcing a shutdown. It does that after a fatal error, and Corosync also on SIGTERM."""
     KILLED = "killed"
     DAEMON_FAILED = "daemon failed"
     HOST_FAILED = "host failed"

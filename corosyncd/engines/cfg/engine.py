@@ -62,7 +62,7 @@ class CfgEngine(Engine):
         flow_controlled=frozenset(
             set(Request) - {Request.GET_NODE_ADDRS, Request.LOCAL_GET, Request.REOPEN_LOG_FILES, Request.NODE_STATUS_GET}
         ),
-        control_messages={Function.KILL_NODE: Unconfirmed.REPEATED_TO_MEMBER, Function.SHUTDOWN: Unconfirmed.REPEATED},
+        control_messages={Function.KILL_NODE: Unconfirmed.REPEATED_TO_MEMBER, Function.SHUTDOWN: Unconfirmed.REPEATED_TO_SENDER},
         tracked=("cfg.", "nodelist.", "runtime.members.", "totem.", CPG_DEATHS, RELOAD_ERROR, RELOAD_REPORTS, RESOLVED),
     )
 
@@ -236,8 +236,6 @@ class CfgEngine(Engine):
     # Shutdown requests and the shutdown vote.
 
     def _try_shutdown(self, connection: CfgConnection, request: messages.TryShutdownRequest) -> bytes | None:
-        if request.flags not in set(ShutdownFlag):
-            return status_response(Response.TRY_SHUTDOWN, Status.INVALID_PARAM)
         if request.flags == ShutdownFlag.IMMEDIATE:
             self._announce_shutdown()
             return status_response(Response.TRY_SHUTDOWN)
@@ -259,8 +257,9 @@ class CfgEngine(Engine):
         self.host.notify(voter, encode(messages.ShutdownRequested(vote.flags)))
 
     def _replyto_shutdown(self, connection: CfgConnection, request: messages.ReplytoShutdownRequest) -> bytes:
-        if self._vote is None or not self._vote.answer(connection.client, request.agree):
+        if self._vote is None:
             return status_response(Response.REPLYTO_SHUTDOWN, Status.ACCESS)
+        self._vote.answer(connection.client, request.agree)
         self._count_votes()
         return status_response(Response.REPLYTO_SHUTDOWN)
 

@@ -1,6 +1,6 @@
 """The shutdown vote, in which clients that track shutdown can veto stopping this node.
 
-Unlike Corosync, it ignores duplicate replies and replies from clients that were not asked.
+Duplicate replies and those of clients that were not asked do not count. Corosync counts them, so that they can outvote a veto.
 
 Source: corosync_cfg_try_shutdown(3), docs/protocol/client-api.md §6 (shutdown handshake).
 """
@@ -25,13 +25,10 @@ class Vote:
         """Add a voter whose reply is required."""
         self._answers.setdefault(voter, None)
 
-    def answer(self, voter: Client, agrees: bool) -> bool:
-        """Record a voter's first reply. Return False if the client is not a voter."""
-        if voter not in self._answers:
-            return False
-        if self._answers[voter] is None:
+    def answer(self, voter: Client, agrees: bool) -> None:
+        """Record a voter's first reply."""
+        if voter in self._answers and self._answers[voter] is None:
             self._answers[voter] = agrees
-        return True
 
     def expire(self) -> None:
         """Count all missing replies as vetoes."""

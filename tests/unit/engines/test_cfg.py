@@ -434,8 +434,11 @@ def test_immediate_asks_nobody(node: Node, program: Program) -> None:
     assert announced(node)
 
 
-def test_unknown_flags_are_invalid(node: Node, program: Program) -> None:
-    assert program.status(encode(TryShutdownRequest(3))) == Status.INVALID_PARAM
+def test_unknown_flags_are_a_request_that_a_tracker_can_veto(node: Node, program: Program) -> None:
+    tracker = Program(node).track()
+    assert program.answers(encode(TryShutdownRequest(3))) == []
+    assert tracker.reply(False) == Status.OK
+    assert program.late() == [Status.BUSY]
     assert not announced(node)
 
 
@@ -530,11 +533,12 @@ def test_a_vote_ends_when_its_requester_goes(node: Node, program: Program) -> No
     assert node.host.responses == []
 
 
-def test_a_reply_without_a_vote_or_without_being_asked_is_refused(node: Node, program: Program) -> None:
+def test_a_reply_without_a_vote_is_refused_and_an_unasked_one_does_not_count(node: Node, program: Program) -> None:
     assert program.reply(True) == Status.ACCESS
     Program(node).track()
     Program(node).answers(encode(TryShutdownRequest(0)))
-    assert program.reply(True) == Status.ACCESS
+    assert program.reply(True) == Status.OK
+    assert not announced(node)
 
 
 def test_a_second_reply_does_not_count(node: Node, program: Program) -> None:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import pytest
+
+from corosyncd.engines.cfg.wire import Function
 from corosyncd.executive.actions import Exit
 from corosyncd.link.messages import Unconfirmed
 from corosyncd.log.event import LogEvent
@@ -123,3 +126,20 @@ def test_a_node_that_stops_waits_until_the_others_have_the_proof_of_its_last_ord
     cluster.settle()
     assert node.ring.left
     assert [action.status for action in node.actions if isinstance(action, Exit)] == [0]
+
+
+def test_only_the_sender_waits_for_the_proof_of_a_message_that_concerns_nobody_else() -> None:
+    cluster, node, cfg = two_nodes()
+    node.executive.engines["cfg"].control_messages = {OTHER: Unconfirmed.REPEATED_TO_SENDER}
+    deliver(cluster, 1, OTHER)
+    deliver(cluster, 2, OTHER)
+    assert [source for source, _function, _body in cfg.delivered] == [2]
+
+
+@pytest.mark.parametrize(("status", "announcements"), [(0, 1), (15, 0)])
+def test_only_a_requested_stop_is_announced(status: int, announcements: int) -> None:
+    cluster, node, _cfg = two_nodes()
+    for _ in range(2):
+        node.executive.shutdown("a reason", node.now, status)
+    cluster.settle()
+    assert functions(cluster.nodes[1].engines["cfg"]) == [Function.SHUTDOWN] * announcements

@@ -34,17 +34,17 @@ def test_only_a_clean_shutdown_is_a_planned_stop(monkeypatch):
     def ring(age, text):
         return age, text.replace("(1.", f"(1.{1000 - age}")
 
-    stop = [ring(800, LEFT), ring(700, BACK)]
+    stop = [(800, "node_shut_down", {"node": 3}), ring(800, LEFT), ring(700, BACK)]
     silence = [ring(600, LEFT), (600, UNANNOUNCED), ring(500, BACK)]
     crash = [(400, "peer_exited", {"node": 3}), ring(400, LEFT), ring(300, BACK)]
-    events = record((901, START), ring(900, ALL), *stop, *silence, *crash, ring(200, LEFT))
+    events = record((901, START), ring(900, ALL), *stop, *silence, *crash, ring(200, LEFT))  # The last is a fatal exit.
     monkeypatch.setattr(overview, "recent", lambda _: events)
     sampler = Sampler()
     sampler.state_directory = "unused"
     for each in (each for each in events if each.ring):
         members = frozenset({1, 2, 3}).difference(each.fields["left"])
         sampler.memberships.append(Membership(each.time.timestamp() - 0.1, members, True))
-    assert overview.as_json(sampler, READING)["stopped"] == [[], [3], [], [], [], [], [], [3]]
+    assert overview.as_json(sampler, READING)["stopped"] == [[], [3], [], [], [], [], [], []]
 
 
 def test_the_page_lists_a_links_warning_last_and_a_cause_before_its_consequence(monkeypatch):
