@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import hashlib
 import io
+import json
 import os
+import subprocess
 import sys
 from pathlib import Path
 
@@ -14,8 +16,10 @@ from coroipc.handshake import debian_address
 from coroipc.server.local_group import MONITOR_GROUP
 from corosyncctl.__main__ import main
 from corosyncctl.change.conversion import convert
+from corosyncctl.change.protocol import PROTOCOL
 from corosyncctl.commands import install as install_command
 from corosyncctl.commands.install import COMMANDS, Item, items, next_steps, package_of
+from corosyncd import VERSION
 from corosyncd.config import packaged_example
 from tests.support.packaged_example import EXAMPLE
 from tests.unit.corosyncctl.scripted_cluster import FILE
@@ -50,8 +54,9 @@ def test_a_strict_umask_does_not_hide_the_files_from_other_users(tmp_path):
         assert main(["install", "--root", str(tmp_path), "--yes"]) == 0
     finally:
         assert os.umask(before) == 0o077
-    modes = {(path.is_dir(), path.stat().st_mode & 0o777) for path in tmp_path.rglob("*") if not path.is_symlink()}
+    modes = {(path.is_dir(), path.stat().st_mode & 0o777) for path in tmp_path.rglob("*") if path.parent.name != "sbin"}
     assert modes == {(True, 0o755), (False, 0o644)}
+    assert {path.stat().st_mode & 0o777 for path in tmp_path.glob("usr/sbin/*")} == {0o755}
 
 
 @pytest.mark.extensive
@@ -81,13 +86,35 @@ def test_without_a_terminal_the_error_names_the_option(tmp_path, monkeypatch, ca
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_link_to_an_older_environment_is_replaced(tmp_path: Path) -> None:
-    link = tmp_path / "corosyncctl"
-    link.symlink_to("/opt/old/bin/corosyncctl")
-    item = Item(link, Path("/opt/new/bin/corosyncctl"))
+def test_a_link_to_an_older_environment_is_replaced_without_writing_through_it(tmp_path: Path) -> None:
+    script, link = tmp_path / "bin/corosyncctl", tmp_path / "corosyncctl"
+    script.parent.mkdir()
+    script.write_text("old")
+    link.symlink_to(script)
+    item = Item(link, "new")
     assert item.is_ours()
     item.put()
-    assert link.readlink() == Path("/opt/new/bin/corosyncctl")
+    assert (link.is_symlink(), link.read_text(), script.read_text()) == (False, "new", "old")
+
+
+@pytest.mark.extensive
+def test_the_commands_and_their_children_ignore_the_python_of_their_caller(tmp_path: Path) -> None:
+    assert main(["install", "--root", str(tmp_path), "--yes"]) == 0
+    (tmp_path / "argparse.py").write_text("raise SystemExit(9)")
+    foreign = os.environ | {"PYTHONHOME": str(tmp_path), "PYTHONPATH": str(tmp_path), "PYTHONVERBOSE": "1"}
+
+    def run(name, *words):
+        command = [tmp_path / "usr/sbin" / name, *words]
+        return subprocess.run(command, env=foreign, capture_output=True, text=True, timeout=60, check=False)
+
+    for name in COMMANDS:
+        done = run(name, "-v" if name in ("corosync", "corosyncd") else "-h")
+        assert (name, done.returncode, done.stderr) == (name, 0, "")
+    # Without a running daemon, the agent starts the installed one to learn its version.
+    request = json.dumps({"protocol": PROTOCOL, "installed": True})
+    agent = [tmp_path / "usr/sbin/corosyncctl", "--instance", "absent", "agent", "inspect"]
+    reply = subprocess.run(agent, input=request, env=foreign, capture_output=True, text=True, timeout=60, check=True)
+    assert json.loads(reply.stdout)["installed"] == f"corosyncd {VERSION}"
 
 
 @pytest.mark.extensive
