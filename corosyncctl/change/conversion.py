@@ -11,7 +11,6 @@ from typing import NamedTuple
 
 from corosyncctl.change.file_keys import all_keys_of
 from corosyncctl.change.files import read_text, replace_file
-from corosyncctl.cluster.encryption import UPSTREAM_DEFAULTS, encrypts_by_default
 from corosyncctl.tool import Failed
 from corosyncd.config import conf_file, knet, rules, schema, source
 from corosyncd.config.differences import comparable, differences
@@ -34,7 +33,7 @@ class Converted(NamedTuple):
 
 
 def convert(path: str, *, on_this_host: bool = True) -> Converted:
-    """Convert a file to the other format. ``on_this_host`` also consults the daemon, the addresses and the key file."""
+    """Convert a file to the other format. ``on_this_host`` also consults the addresses and the key file."""
     from corosyncd.config import yaml_file  # Imported lazily, so that reading corosync.conf does not need PyYAML.
 
     problems = Problems()
@@ -44,14 +43,13 @@ def convert(path: str, *, on_this_host: bool = True) -> Converted:
     notes = Problems()
     from_conf = path in problems.corosync_confs
     document = read_document(tree, problems)
+    if on_this_host:
+        knet.check_stated(document)
+    if unclear := [error for error in problems.errors if knet.is_unclear(error)]:
+        return Converted("", unclear, [])
     tree = _converted(tree, "", notes)
     if from_conf:
-        if knet.used(document) and on_this_host and encrypts_by_default(document.values):
-            added = {name: value for name, value in UPSTREAM_DEFAULTS.items() if f"totem.{name}" not in document.values}
-            tree = _with_totem(tree, added)
-            for name, value in added.items():
-                notes.warning(tree.place, f"totem.{name}", f"the running Corosync encrypts by default: added '{value}'")
-        elif knet.used(document) and not knet.ENCRYPTION_KEYS & document.values.keys():
+        if knet.used(document) and not knet.ENCRYPTION_KEYS & document.values.keys():
             tree = _with_totem(tree, {"crypto_cipher": "none"})
             message = "the ring is not encrypted, which YAML must state explicitly: added 'none'"
             notes.warning(tree.place, "totem.crypto_cipher", message)

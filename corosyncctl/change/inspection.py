@@ -15,7 +15,6 @@ from corosyncctl.change.files import digest, is_private, read_text
 from corosyncctl.change.protocol import PROXMOX_FILE
 from corosyncctl.change.state import State
 from corosyncctl.cluster import programs, restart_record, versions
-from corosyncctl.cluster.encryption import encrypts_by_default
 from corosyncctl.cluster.pacemaker_presence import runs_pacemaker
 from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, DryRun, predict
@@ -65,7 +64,8 @@ def inspect(config: str, request: operations.Inspect) -> State:
     if snapshot and not request.details:  # A change must find the same file whether or not the daemon is running.
         config = source.specified(config) or snapshot.config_file
     paths = [path for path in source.choose(config) if path]
-    loaded = load(config, hint=str(snapshot.node) if snapshot else "", host=portable.host_facts())
+    host = replace(portable.host_facts(), starts_corosync=lambda: versions.starts_corosync(snapshot))
+    loaded = load(config, hint=str(snapshot.node) if snapshot else "", host=host)
     pending = DryRun()
     if snapshot and request.compare:
         with time_limit(PREDICT_SECONDS):
@@ -93,7 +93,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
         has_only_example=not config and paths == [source.DEFAULT_FILES[1]] and is_packaged_example(paths[0]),
         dependents=dependents.read() if request.details or request.dependents else None,
         restart_unfinished=restart_record.is_pending(config),
-        encrypts_by_default=request.details and encrypts_by_default(dict(loaded.keys)),
+        unclear_encryption=loaded.unclear_encryption,
         private=is_private(paths[0]),
         cloud=cloud.provider(),
         workload=workload.read() if request.workload and snapshot and runs_pacemaker() else None,

@@ -10,7 +10,6 @@ from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import NODES, addresses_of, name_of, settings_of
 from corosyncctl.change.file_keys import all_keys_of
 from corosyncctl.change.protocol import Message
-from corosyncctl.cluster.encryption import UPSTREAM_DEFAULTS
 from corosyncctl.cluster.prediction import keys_from
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.snapshot import Snapshot
@@ -21,6 +20,7 @@ from corosyncctl.guard.facts import Dependents, Node, Nodes
 from corosyncctl.host.stored_cib import StoredCib
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed
+from corosyncd.config.knet import SECAUTH
 from corosyncd.icmap.values import text_of
 
 
@@ -67,8 +67,8 @@ class State(Message):
     restart_unfinished: bool = False
     uptime: float = 0
     """The seconds since the host booted."""
-    encrypts_by_default: bool = False
-    """Whether Corosync encrypts without being told to. It is reported with the details."""
+    unclear_encryption: str = ""
+    """Why corosyncd would refuse the file for not telling whether to encrypt, although Corosync may run with it."""
     private: bool = False
     """Whether the configuration is closed to other users."""
     cloud: str = ""
@@ -99,15 +99,15 @@ class State(Message):
     @property
     def has_pending_encryption(self) -> bool:
         """Whether a reload of the present files would change the key, the cipher or the hash."""
-        return not {KEY, *(f"totem.{name}" for name in UPSTREAM_DEFAULTS)}.isdisjoint(self.pending)
+        return not {KEY, "totem.crypto_cipher", "totem.crypto_hash"}.isdisjoint(self.pending)
 
     def changes_encryption(self, planned: Mapping[str, str]) -> bool:
         """Return whether these files have another cipher, hash or inline key than the present ones."""
 
         def encryption(files: Mapping[str, str]) -> list[str]:
             keys = {name: text_of(value) for name, value in all_keys_of(files).items()}
-            defaults = UPSTREAM_DEFAULTS if self.encrypts_by_default or keys.get("totem.secauth") == "on" else {}
-            return [keys.get(f"totem.{name}") or defaults.get(name, "none") for name in (*UPSTREAM_DEFAULTS, "key")]
+            defaults = SECAUTH if keys.get("totem.secauth") == "on" else {}
+            return [keys.get(name) or defaults.get(name, "none") for name in (*SECAUTH, "totem.key")]
 
         return bool(all_keys_of(self.files)) and encryption(self.files) != encryption(planned)
 

@@ -11,7 +11,6 @@ from typing import Any, Final
 
 from corosyncctl.change import portable
 from corosyncctl.change.options import add_common_arguments
-from corosyncctl.cluster.encryption import STATE_IT, UNSTATED, encrypts_by_default
 from corosyncctl.cluster.in_force import in_force, quorum_contradiction
 from corosyncctl.commands import new_cluster
 from corosyncctl.tool import aligned, counted, printable
@@ -19,7 +18,7 @@ from corosyncd.config import redaction, source
 from corosyncd.config.differences import Difference, comparable, differences
 from corosyncd.config.document import read_document
 from corosyncd.config.load import load
-from corosyncd.config.problems import STATUS_CONFIGURATION, Problem, Problems
+from corosyncd.config.problems import Problem, Problems
 
 BAD: Final = 1
 """Exit status: a file has errors, files differ, or something was refused."""
@@ -74,9 +73,6 @@ def _check(options: argparse.Namespace) -> int:
     if not errors and (contradiction := quorum_contradiction(loaded)):
         errors = [Problem(file, 0, 0, "quorum", "", "", contradiction, 20)]
     warnings = loaded.warnings
-    if is_isolated := not errors and encrypts_by_default(dict(loaded.keys)):
-        errors = [Problem(file, 0, 0, "totem.crypto_cipher", "", "aes256", f"{UNSTATED}. {STATE_IT}", STATUS_CONFIGURATION)]
-        warnings = [each for each in warnings if each.key != "totem.crypto_cipher"]
     if options.json:
         described = {"errors": [asdict(each) for each in errors], "warnings": [asdict(each) for each in warnings]}
         print(json.dumps({"schema": 1, "file": file, **described}))
@@ -84,8 +80,7 @@ def _check(options: argparse.Namespace) -> int:
     _print_problems(warnings, " (warning)")
     _print_problems(errors)
     if errors:
-        result = "corosyncd would be isolated" if is_isolated else "the daemon would not start, and a reload would be refused"
-        print(f"{counted(len(errors), 'error')}: {result}")
+        print(f"{counted(len(errors), 'error')}: the daemon would not start, and a reload would be refused")
         return BAD
     warned = f", {counted(len(loaded.warnings), 'warning')}" if loaded.warnings else ""
     print(f"{file} is valid: {counted(len(loaded.nodes), 'node')}{warned}")

@@ -93,12 +93,13 @@ def _rotatable(config: str) -> tuple[str, Outcome, list[str]]:
     """Return the key file, the configuration and its pending edits. Raises Failed if the key cannot be rotated."""
     with time_limit(ANSWER_SECONDS), Cmap() as cmap, Cfg() as cfg:
         own = cfg.local_nodeid()
-        if _text(cmap, "totem.crypto_hash") in ("", "none") and _text(cmap, "totem.secauth") != "on":
-            raise Failed("this ring is not encrypted, so it has no key to change")
+        is_encrypted = _text(cmap, "totem.crypto_hash") not in ("", "none") or _text(cmap, "totem.secauth") == "on"
         path = _text(cmap, "totem.keyfile") or KEY_FILE
         if _text(cmap, "totem.key"):
             raise Failed("the key is set in the configuration itself, as totem.key; change it there, on every node, and reload")
     loaded = load(config, hint=str(own), host=portable.host_facts())
+    if not is_encrypted:
+        raise Failed(loaded.unclear_encryption or "this ring is not encrypted, so it has no key to change")
     with time_limit(PREDICT_SECONDS):
         pending = predict(loaded)
     if pending.refused:

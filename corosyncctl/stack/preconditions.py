@@ -8,7 +8,6 @@ from typing import Final
 
 from corosyncctl.change.edits import settings_of, shared_settings
 from corosyncctl.change.state import State
-from corosyncctl.cluster.encryption import STATE_IT, UNSTATED
 from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack.operations import PACEMAKER, Stack
@@ -55,8 +54,6 @@ def require_resources(stacks: Stacks, names: Collection[str]) -> None:
 def require_rejoin(stacks: Stacks, host: TargetHost, others: Collection[TargetHost]) -> None:
     """Require that a node's file and key would let it join the ``others``, which are running or about to start."""
     state = stacks[host].state
-    if (state.installed or "").startswith("corosyncd"):
-        require_stated_encryption({each: stacks[each] for each in (host, *others)})
     reason = state.errors[0].rstrip(".") if state.errors else _not_in_force(host, state)
     for other in (each for each in others if each != host):
         reason = reason or _disagreement(state, other, stacks[other].state)
@@ -67,9 +64,10 @@ def require_rejoin(stacks: Stacks, host: TargetHost, others: Collection[TargetHo
 
 
 def require_stated_encryption(stacks: Stacks) -> None:
-    """Require that corosyncd would encrypt as the running Corosync does."""
-    if names := [host.name for host, stack in stacks.items() if stack.state.encrypts_by_default]:
-        raise Failed(f"on {listed(names)}, {UNSTATED}. {STATE_IT} {_ANYWAY}")
+    """Require that every node's file tells whether to encrypt, so that corosyncd could start with it."""
+    for host, stack in stacks.items():
+        if reason := stack.state.unclear_encryption:
+            raise Failed(f"the command might install corosyncd, which would not start on {host.name}: {reason}. {_ANYWAY}")
 
 
 def _not_in_force(host: TargetHost, state: State) -> str:

@@ -11,14 +11,21 @@ from importlib.util import find_spec
 from typing import Final
 
 from corosyncd.config.document import Document
+from corosyncd.config.problems import Problem
 from corosyncd.extras import how_to_install
 from corosyncd.knet import compression, crypto
 from corosyncd.knet.key import KEY_FILE, LARGEST_KEY, SMALLEST_KEY, erase
 
 NODE_ID_LIMIT: Final = 1 << 16
 ENCRYPTION_KEYS: Final = frozenset(("totem.crypto_cipher", "totem.crypto_hash", "totem.secauth"))
-"""If none of these is set, a corosync.conf is unencrypted and a YAML file is rejected."""
-_SPELLINGS: Final = {"aes-128-cbc": "aes128", "aes-192-cbc": "aes192", "aes-256-cbc": "aes256"}
+"""If none of these is set, a YAML file is rejected. So is a corosync.conf that has a key; without one, it is unencrypted."""
+SECAUTH: Final = {"totem.crypto_cipher": "aes256", "totem.crypto_hash": "sha256"}
+"""The defaults that ``secauth: on`` sets."""
+_UNSTATED: Final = (
+    "there is a key, but the file does not say whether to encrypt, and Corosync's default depends on its version. To encrypt, as "
+    "3.2 does, add 'crypto_cipher: aes256' and 'crypto_hash: sha256' to the totem section on every node. To run in clear, as 3.1 "
+    "does, add 'crypto_cipher: none'"
+)
 _OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 
 
@@ -29,10 +36,9 @@ def used(document: Document) -> bool:
 
 def encryption(document: Document) -> tuple[str, str]:
     """Return the cipher and the hash. ``secauth: on`` makes them default to aes256 and sha256."""
-    text = document.text
-    cipher, digest = ("aes256", "sha256") if text("totem.secauth") == "on" else ("none", "none")
-    cipher = text("totem.crypto_cipher", cipher)
-    return _SPELLINGS.get(cipher, cipher), text("totem.crypto_hash", digest)
+    defaults = SECAUTH if document.text("totem.secauth") == "on" else {}
+    cipher, digest = (document.text(key, defaults.get(key, "none")) for key in SECAUTH)
+    return cipher, digest
 
 
 def check(document: Document) -> None:
@@ -47,7 +53,7 @@ def check(document: Document) -> None:
     elif cipher != "none" and digest == "none":
         message = f"{cipher} needs a hash; add 'crypto_hash: sha256'"
         document.error("totem.crypto_hash", message, "sha256, sha384, sha512", found=digest)
-    elif digest == "none":
+    elif digest == "none" and not any(map(is_unclear, document.problems.errors)):
         message = "the ring's packets are not encrypted: any host on this network can read and forge them"
         document.warning("totem.crypto_cipher", message, found="none")
     if document.text("totem.knet_compression_model") == "lzo2":
@@ -56,6 +62,27 @@ def check(document: Document) -> None:
         key = f"totem.interface.{link}.knet_transport"
         if document.text(key, "udp") != "udp":
             document.error(key, "SCTP links are not supported; remove this key, on every node", "udp")
+
+
+def check_stated(document: Document) -> None:
+    """Refuse a corosync.conf that has a key available, and leaves the cipher to Corosync's default.
+
+    That default is aes256 in 3.2, and none in 3.1 and in some builds of 3.2. A guess would either isolate the node, or silently
+    turn encryption off. The package's preinst has the same rule.
+    """
+    is_stated = (
+        any(key in document.values or document.problems.refused(key) for key in ("totem.crypto_cipher", "totem.secauth"))
+        or document.text("totem.crypto_hash") == "none"
+    )
+    if is_stated or not document.is_corosync_conf or not used(document):
+        return
+    if {"totem.key", "totem.keyfile"} & document.values.keys() or os.path.exists(KEY_FILE):
+        document.error("totem.crypto_cipher", _UNSTATED, "aes256, aes192, aes128, none")
+
+
+def is_unclear(error: Problem) -> bool:
+    """Return whether an error means that the file does not tell whether to encrypt. Corosync may well run with that file."""
+    return error.key == "totem.secauth" or error.message == _UNSTATED
 
 
 def check_libraries(document: Document) -> None:

@@ -48,6 +48,8 @@ class HostFacts:
     group_id: Callable[[str], int] = lambda name: grp.getgrnam(name).gr_gid
     state_directory: Callable[[], str] = default_state_directory
     check_libraries: Callable[[Document], None] = knet.check_libraries
+    starts_corosync: Callable[[], bool] = lambda: False
+    """Whether the file is for Corosync, which has a default for encryption. See ``Outcome.unclear_encryption``."""
 
 
 THIS_HOST = HostFacts()
@@ -77,7 +79,11 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
         problems.warning(Place(path), "", f"this is the corosync package's unedited example: {advice}")
     _read_users_directory(document, path)
     grant(document, {"uid": host.user_id, "gid": host.group_id})
+    knet.check_stated(document)
     rules.check(document, nodes_on_link_0(document))
+    unclear = [error for error in problems.errors if knet.is_unclear(error)]
+    if unclear and host.starts_corosync():
+        problems.errors = [error for error in problems.errors if error not in unclear]
     if knet.used(document):
         host.check_libraries(document)
     state_directory = document.text("system.state_dir") or host.state_directory()
@@ -111,6 +117,7 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
         knet_key=key,
         awaited=problems.awaited,
         unresolved=unresolved,
+        unclear_encryption=str(unclear[0]) if unclear else "",
     )
 
 

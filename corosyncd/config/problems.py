@@ -102,6 +102,8 @@ class Outcome:
     """At startup only: errors that may resolve themselves. If they leave ``local`` unset, the daemon waits."""
     unresolved: list[UnresolvedLink] = field(default_factory=list)
     """At startup only: the links that ``nodes`` lacks. A node without any resolved link is absent from ``nodes``."""
+    unclear_encryption: str = ""
+    """Why the file does not tell whether to encrypt. That is also among the ``errors``, unless the host starts Corosync."""
 
     @property
     def knet(self) -> KnetSettings:

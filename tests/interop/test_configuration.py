@@ -42,7 +42,6 @@ ACCEPTED = {
     "an unknown key": totem("foo: 1"),
     "an unknown section": GOOD + "foo {\n  a: 1\n}\n",
     "a number with zeros and a sign": totem("token: +01000"),
-    "secauth with a wrong word": totem("secauth: yes"),
     "a wrong word for a flag": totem("block_unlisted_ips: maybe"),
     "a dotted section": TOTEM + "}\n" + NODES.replace("nodelist {\n  node {", "nodelist.node {")[:-2],
     "a section twice": GOOD + "totem {\n  token: 1000\n}\n",

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from corosyncctl.cluster.encryption import STATE_IT, UNSTATED
 from corosyncctl.cluster.quarantine import UNSTABLE_FAULTS
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, retransmit_share
 from corosyncctl.cluster.verdict import verdict
@@ -293,10 +292,10 @@ def losses(facts: Facts) -> Result:
 
 def encryption(facts: Facts) -> Result:
     """Without encryption, anyone with access to the ring's network can read all messages, and stop every node with one packet."""
+    if facts.unclear_encryption:
+        return Result(Severity.WARN, "corosyncd would not start with this file", facts.unclear_encryption)
     if facts.unknown:
         return Result(Severity.SKIP, facts.unknown)
-    if facts.encrypts_by_default:
-        return Result(Severity.WARN, UNSTATED, STATE_IT)
     if facts.encrypted and facts.running and _runs_unencrypted(facts):
         return Result(
             Severity.WARN, "the file asks for encryption, but the running ring has none", "See the check configuration."

@@ -20,7 +20,6 @@ from typing import Any, Final, NamedTuple
 from corosyncctl.change import portable
 from corosyncctl.cluster import programs, versions
 from corosyncctl.cluster.confinement import Confinement, confinement
-from corosyncctl.cluster.encryption import encrypts_by_default
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.units import Dependent, restarting_dependents
 from corosyncctl.cluster.workload import Workload
@@ -80,8 +79,8 @@ class Facts:
     """The file's warnings, except the one about missing encryption."""
     transport: str = "knet"
     encrypted: bool = True
-    encrypts_by_default: bool = False
-    """Whether the running Corosync uses a cipher that the file does not name."""
+    unclear_encryption: str = ""
+    """Why the file does not tell whether to encrypt."""
     node_count: int = 3
     token: float = 3.65
     consensus: float = 4.38
@@ -167,7 +166,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         file=source.choose(path)[0],
         written={name: value.python() for name, value in loaded.keys},
         warnings=tuple(str(each) for each in loaded.warnings if each.key != "totem.crypto_cipher"),
-        encrypts_by_default=snapshot is not None and encrypts_by_default(dict(loaded.keys)),
+        unclear_encryption=loaded.unclear_encryption,
         clock_kept=ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(512)) != _TIME_ERROR,
         shared_memory=_free("/dev/shm") or 0,
         fencing_watchdog=above.proxmox_ha,

@@ -27,7 +27,7 @@ def host_facts(snapshot: Snapshot | None) -> HostFacts:
         if versions.has_corosyncd() and (snapshot.corosyncd if snapshot else "corosyncd" in (versions.installed(None) or "")):
             THIS_HOST.check_libraries(document)
 
-    return HostFacts(check_libraries=check_libraries)
+    return HostFacts(check_libraries=check_libraries, starts_corosync=lambda: versions.starts_corosync(snapshot))
 
 
 def daemon_errors(errors: Iterable[object], *, privileged: bool) -> list[str]:

@@ -135,7 +135,6 @@ def test_without_a_word_about_encryption_the_ring_is_not_encrypted(tmp_path: Pat
 @pytest.mark.parametrize(
     ("file", "gist"),
     [
-        (conf("  secauth: yes\n"), 'totem.secauth: expected one of: on, off, got "yes"'),
         (conf("  block_unlisted_ips: true\n"), 'totem.block_unlisted_ips: expected one of: yes, no, got "true"'),
         (conf("  window_size: 5000\n"), "totem.window_size: The window_size parameter (5000 frames) must be between 1 and 2048"),
         (conf("  token {\n    a: 1\n  }\n"), 'totem.token: expected a value, or a list of values, got "a section"'),

@@ -187,7 +187,7 @@ def test_other_keys_of_totem(line: str, key: str, value: Value, tmp_path: Path) 
         ("ip_dscp: 64", "a number from 0 to 63 (decimal, 0x hexadecimal, 0 octal), or one of: cs0 to cs7, af11 to af43, ef"),
         ("ip_version: ipv5", "one of: ipv4, ipv6, ipv4-6, ipv6-4"),
         ("link_mode: Passive", "one of: passive, active, rr"),
-        ("crypto_cipher: des", "one of: none, aes256, aes192, aes128, aes-256-cbc, aes-192-cbc, aes-128-cbc"),
+        ("crypto_cipher: des", "one of: none, aes256, aes192, aes128"),
         ("crypto_hash: crc", "one of: none, md5, sha1, sha256, sha384, sha512"),
         ("crypto_model: own", "one of: nss, openssl, gcrypt"),
         ("knet_compression_model: none", "one of: zlib, lz4, lz4hc, lzo2, lzma, bzip2, zstd"),

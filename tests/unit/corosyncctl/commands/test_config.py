@@ -217,7 +217,8 @@ def test_what_cluster_managers_write_has_known_keys_and_survives_yaml_and_back(t
     assert load_text(tmp_path, back.text, name="corosync.conf").keys == loaded.keys
 
 
-def test_a_word_that_yaml_would_take_for_something_else_is_quoted(tmp_path: Path) -> None:
+def test_a_word_that_yaml_would_take_for_something_else_is_quoted(tmp_path: Path, key: Path) -> None:
+    key.unlink()
     (tmp_path / "a.conf").write_text("totem {\n  cluster_name: true\n  x: # no comment\n  y: - a\n  z:\n  token: 010\n}\n")
     assert convert(str(tmp_path / "a.conf")).text == (
         "totem:\n  cluster_name: 'true'\n  x: '# no comment'\n  y: '- a'\n  z:\n  token: 010\n  crypto_cipher: none\n"
@@ -230,7 +231,8 @@ def test_true_and_false_become_the_words_of_their_keys(tmp_path: Path) -> None:
     assert text == "totem {\n  block_unlisted_ips: yes\n  cluster_name: true\n}\n\nquorum {\n  two_node: 1\n}\n"
 
 
-def test_what_cannot_be_carried_over_is_told(tmp_path: Path) -> None:
+def test_what_cannot_be_carried_over_is_told(tmp_path: Path, key: Path) -> None:
+    key.unlink()
     (tmp_path / "a.yaml").write_text("# x\ntotem: {cluster_name: 'a{b', key: ' x', crypto_cipher: none, version: 2}\n")
     converted = convert(str(tmp_path / "a.yaml"))
     assert converted.text == "totem {\n  crypto_cipher: none\n  version: 2\n}\n"
@@ -239,12 +241,12 @@ def test_what_cannot_be_carried_over_is_told(tmp_path: Path) -> None:
         "a.yaml:2:23: totem.cluster_name: corosync.conf cannot hold a value with '{'; it is omitted",
         "a.yaml:2:35: totem.key: corosync.conf cannot hold a value with leading or trailing whitespace; it is omitted",
     ]
-    (tmp_path / "a.conf").write_text("totem {\n  secauth: yes\n  version: 2\n}\n")
+    (tmp_path / "a.conf").write_text("totem {\n  block_unlisted_ips: maybe\n  version: 2\n}\n")
     converted = convert(str(tmp_path / "a.conf"))
     assert converted.text == "totem:\n  version: 2\n  crypto_cipher: none\n"
     assert [note.removeprefix(f"{tmp_path}/") for note in converted.notes] == [
         "a.conf:1:1: totem.crypto_cipher: the ring is not encrypted, which YAML must state explicitly: added 'none'",
-        'a.conf:2:12: totem.secauth: "yes" has no effect and is omitted',
+        'a.conf:2:23: totem.block_unlisted_ips: "maybe" has no effect and is omitted',
     ]
 
 
@@ -349,7 +351,8 @@ def test_diff_compares_what_files_say(
     assert json.loads(capsys.readouterr().out)["differences"]["totem.join"] == ["", "60"]
 
 
-def test_convert_says_when_the_result_would_not_start(tmp_path: Path) -> None:
+def test_convert_says_when_the_result_would_not_start(tmp_path: Path, key: Path) -> None:
+    key.unlink()
     nodes = "".join(f"node {{\nnodeid: {node}\nring0_addr: 10.0.0.{node}\n}}\n" for node in (1, 2, 3))
     quorum = "quorum {\nprovider: corosync_votequorum\ntwo_node: 1\nauto_tie_breaker: 1\n}\n"
     (tmp_path / "a.conf").write_text(f"totem {{\nversion: 2\ncluster_name: c\n}}\nnodelist {{\n{nodes}}}\n{quorum}")

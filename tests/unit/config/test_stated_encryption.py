@@ -1,0 +1,87 @@
+"""A corosync.conf whose author may expect encryption never runs in clear, and the package refuses the same files."""
+
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from corosyncctl.change.conversion import convert
+from corosyncd.config import knet
+from corosyncd.config.load import THIS_HOST, load
+
+FUNCTIONS = Path(__file__).parents[3] / "packaging/debian/functions.sh"
+REST = "nodelist {\n  node {\n    ring0_addr: 127.0.0.1\n    nodeid: 1\n  }\n}\nquorum {\n  provider: corosync_votequorum\n}\n"
+NEVER, WITH_A_KEY, ALWAYS = "never", "with a key", "always"
+REFUSED = {
+    "": WITH_A_KEY,
+    "crypto_hash: sha256": WITH_A_KEY,
+    "crypto_model: openssl": WITH_A_KEY,
+    "transport: knet": WITH_A_KEY,
+    "# crypto_cipher: none": WITH_A_KEY,
+    "interface {\n  linknumber: 0\n  crypto_cipher: none\n}": WITH_A_KEY,
+    "keyfile: /no/such/key": ALWAYS,
+    f"key: {'k' * 128}": ALWAYS,
+    "secauth: yes": ALWAYS,
+    "secauth: no": ALWAYS,
+    "secauth: On": ALWAYS,
+    "secauth: yes\ntransport: udpu": ALWAYS,
+    "crypto_cipher: aes-128-cbc\ncrypto_hash: sha256": ALWAYS,
+    "secauth: on": NEVER,
+    "\tsecauth :\toff \r": NEVER,
+    "crypto_cipher: none": NEVER,
+    "crypto_hash: none": NEVER,
+    "crypto_cipher: none\ncrypto_hash: sha256": NEVER,
+    "interface {\n  linknumber: 0\n}\ncrypto_cipher: aes256\ncrypto_hash: sha256": NEVER,
+    "transport: udpu": NEVER,
+}
+"""When a file is refused, by the settings of its totem section."""
+
+
+@pytest.fixture
+def key(tmp_path, monkeypatch):
+    path = tmp_path / "authkey"
+    path.write_bytes(bytes(256))
+    path.chmod(0o400)
+    monkeypatch.setattr(knet, "KEY_FILE", str(path))
+    return path
+
+
+def written(folder, settings):
+    path = folder / "corosync.conf"
+    path.write_text(f"totem {{\n  version: 2\n{settings}\n}}\n{REST}")
+    return str(path)
+
+
+@pytest.mark.parametrize("has_key", [True, False])
+@pytest.mark.parametrize("settings", REFUSED)
+def test_the_daemon_and_the_package_refuse_the_same_files(tmp_path, key, settings, has_key):
+    if not has_key:
+        key.unlink()
+    path = written(tmp_path, settings)
+    is_refused = REFUSED[settings] == ALWAYS or (REFUSED[settings] == WITH_A_KEY and has_key)
+    assert any(error.key in ("totem.crypto_cipher", "totem.secauth") for error in load(path).errors) == is_refused
+    script = '. "$1"; CONFIGURATION=$2 KEY=$3 YAML=$2.absent; refuse_unclear_encryption'
+    preinst = subprocess.run(["sh", "-ec", script, "sh", FUNCTIONS, path, key], capture_output=True, text=True, check=False)
+    assert (preinst.returncode, preinst.stderr.startswith("corosyncd: ")) == (int(is_refused), is_refused)
+
+
+def test_the_refusal_shows_both_choices_and_does_not_call_the_ring_unencrypted(tmp_path, key):
+    loaded = load(written(tmp_path, ""))
+    (error,) = loaded.errors
+    assert "'crypto_cipher: aes256' and 'crypto_hash: sha256'" in error.message
+    assert "'crypto_cipher: none'" in error.message
+    assert loaded.warnings == []
+
+
+@pytest.mark.parametrize("settings", ["", "secauth: yes"])
+def test_the_file_is_no_error_on_a_host_that_starts_corosync(tmp_path, key, settings):
+    loaded = load(written(tmp_path, settings), host=replace(THIS_HOST, starts_corosync=lambda: True))
+    assert loaded.errors == []
+    assert loaded.unclear_encryption
+
+
+@pytest.mark.parametrize("settings", ["", "secauth: yes"])
+def test_a_conversion_does_not_decide_it(tmp_path, key, settings):
+    converted = convert(written(tmp_path, settings))
+    assert (converted.text, len(converted.errors)) == ("", 1)
