@@ -1,4 +1,4 @@
-"""The real pmxcfs on three booted machines, with pvecm's configuration: faults, reloads and migration while every node writes.
+"""The real pmxcfs on booted machines, with pvecm's configuration: faults, reloads and migration while every node writes.
 
 Each test's temporary directory receives the journals and the lists of acknowledged writes.
 """
@@ -42,7 +42,7 @@ def hosts(images, daemons, tmp_path):
 @pytest.fixture
 def pvecm(hosts):
     pvecm = Pvecm(hosts)
-    pvecm.form_cluster(ALL)
+    pvecm.form_cluster(list(hosts.machines))
     return pvecm
 
 
@@ -113,6 +113,26 @@ def test_no_acknowledged_write_is_lost(fault, hosts, pvecm, writes):
         pvecm.wait_settled()
         writes.wait_progress(ALL)
     assert writes.lost() == []
+
+
+@pytest.mark.parametrize("daemons", [["corosyncd"] * 6], ids=["six"])
+def test_every_node_writes_again_after_a_split_of_three_against_three(hosts, pvecm, writes):
+    """A write that is delivered without quorum makes each pmxcfs leave its group, and join again on the same connection."""
+    halves = ([1, 2, 3], [4, 5, 6])
+    hosts.network.partition(halves)
+    for half in halves:
+        hosts.wait_view(half, quorate=False)
+    for number in hosts.machines:
+        hosts.wait(lambda number=number: leaves(hosts, number), f"pmxcfs to leave its group on pve{number}")
+    hosts.network.partition([hosts.machines])
+    pvecm.wait_settled()
+    writes.wait_progress(hosts.machines)
+    assert [leaves(hosts, number) for number in hosts.machines] == [1] * 6
+
+
+def leaves(hosts, number):
+    """Return how often a host's pmxcfs has left the group of its database."""
+    return hosts.journal(number, "--unit=pve-cluster").count("[dcdb] crit: leaving CPG group")
 
 
 def test_restarting_the_services_loses_no_write(hosts, pvecm, writes):
