@@ -18,7 +18,7 @@ class OutcomeUnknown(TimedOut):
 class StateLost(FailedOperation):
     """So many replicas have restarted that the state may have been lost. The command was not applied."""
 
-    advice = "call force_recovery() to continue from the newest surviving state, or at the first start pass create=True"
+    advice = "at the first start, pass create=True; otherwise force_recovery() continues, but may lose confirmed commands"
 
 
 class CommandFailed(FailedOperation):

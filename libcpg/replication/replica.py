@@ -69,7 +69,8 @@ class Replica(Generic[M]):
         """Join the group without waiting for the other replicas. If the daemon restarts later, the replica reconnects.
 
         Raises Exist (this node already runs a replica of the group), InvalidParameter, LibraryError, TimedOut, AccessDenied, and
-        OSError, NotSupported or BadOperation for the state directory.
+        OSError, NotSupported or BadOperation for the state directory. While it loads that, it also raises any exception of
+        ``restore``, and one of ``apply`` that the command did not raise when it was first applied.
 
         :param group: Name of the process group that the replicas share.
         :param machine: The StateMachine, in its initial state.

@@ -10,6 +10,7 @@ from typing import Final
 
 from coroipc.errors import BadOperation
 from libcpg.replication.disk.file_names import has_own_files, service_name, set_aside, traces
+from libcpg.replication.disk.replay import replay
 from libcpg.replication.disk.rows import STRICT_VERSION, VERSION, VERSIONS, Row
 from libcpg.replication.disk.storage_v1 import EarlierFiles, sync_directory
 from libcpg.replication.disk.volumes import check_mounted
@@ -19,9 +20,10 @@ from libcpg.replication.protocol.log import Log, logger
 from libcpg.session import Group, group_name
 
 _REPLAY_DIFFERS: Final = (
-    "replaying the log has not given the recorded results. The log is kept until other replicas supply the state. If they cannot "
-    "and apply() is unchanged, call force_recovery() on one replica while all are running: that keeps every confirmed command. "
-    "If apply() has changed, start the previous version of the application instead, and close it cleanly"
+    "replaying the log has not given the recorded results. The log is kept until other replicas supply the state. If apply() or "
+    "anything that it uses has changed, start the previous version of the application, and close it cleanly. If only its results "
+    "vary, call force_recovery() on one replica while all are running. That accepts the replay, so a confirmed command that has "
+    "had another effect this time is lost"
 )
 
 
@@ -109,7 +111,9 @@ class StateDirectory:
 
     def _mark_stale(self, reason: str) -> None:
         logger.error(
-            "this replica's database %s, so it does not count until it fetches the state or a recovery is forced", reason
+            "this replica's database %s, so it does not count until it fetches the state. "
+            "A forced recovery can continue from it, but loses any confirmed commands that it lacks",
+            reason,
         )
         last = self._rows[-1]
         record = _successor(last.record)._replace(vote=last.record.vote._replace(history=0))
@@ -130,7 +134,7 @@ class StateDirectory:
         """Restore the state, once. Return the promised epoch, the history and the log epoch.
 
         The history is 0 if the state may be stale, or if the replay differs. In the latter case, a change of the list raises
-        BadOperation.
+        BadOperation. Also raises any exception of ``restore``, and one of ``apply`` that the command did not raise before.
         """
         rows, self._rows = self._rows, []
         if self._snapshot:
@@ -140,9 +144,7 @@ class StateDirectory:
             log.restore(base, self._snapshot, rows[0].record.digests)
             for entry in entries:
                 log.append(entry)
-            log.apply_up_to(rows[-1].record.commit)
-            recorded = self._stored.digests
-            self.replay_differs = bool(recorded) and recorded[-1] != log.full_digests.latest
+            self.replay_differs = not replay(log, [row.record for row in rows])
         if not self.replay_differs:
             return self._vote
         if self.former_replicas:

@@ -57,7 +57,7 @@ class EarlierFiles:
         identity = repr((self._stem, sorted(replicas))).encode()
         if seal != sha256(b"%d%b%b" % (self._snapshot.stat().st_ctime_ns, data[: _FRAME.size], identity)).digest():
             history = 0
-            logger.warning("%s may be stale, so only force_recovery() would continue from it", self._snapshot)
+            logger.warning("%s may be stale; force_recovery() would use it, and may lose confirmed commands", self._snapshot)
         end = _SNAPSHOT.size + size
         entries = unpack_list(bytes(body[_SNAPSHOT.size : end]))
         return Record(Vote(max(promised, epoch), history, log_epoch), commit, commit + 1, entries, bytes(body[end:]))

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
-from libcpg.replication.protocol.log import Log, logger
+from libcpg.replication.protocol.log import CommandPosition, Log, logger
 from libcpg.replication.protocol.transfer import Sizes
 
 _ROW_OVERHEAD: Final = 100
@@ -45,6 +45,8 @@ class Record(NamedTuple):
     needs_sync: bool = True
     """False if the record only adds the digest of entries that are on disk already."""
     is_strict_service: bool = False
+    failures: Sequence[CommandPosition] | None = None
+    """The commands since the previous record's ``commit`` in which ``apply`` raised an exception; None if that is unknown."""
 
     @classmethod
     def of_state(cls, vote: Vote, log: Log) -> Record:
@@ -140,6 +142,9 @@ class DiskJournal(Journal):
         self._votes = 0
         self._needs_snapshot = self._busy = False
         self._retry_at = -math.inf
+        self._failures: list[CommandPosition] = []
+        """The commands that have failed since the last record."""
+        log.on_failure = lambda position, error: self._failures.append(position)
 
     @property
     def acknowledged(self) -> int:
@@ -177,12 +182,14 @@ class DiskJournal(Journal):
         log = self._log
         # A vote goes to disk together with the whole log that it describes. A disk that lags too far needs a snapshot as well.
         if self._needs_snapshot or self._written < log.base:
+            self._failures.clear()  # They may belong to a log that has been replaced.
             return Record.of_state(vote, log)
         entries = log.after(self._written, sys.maxsize if self.held else _RECORD_LIMIT)
         last = self._written + len(entries)
         commit = min(log.commit, last)
         digests = () if (digest := log.full_digests.at(commit)) is None else (digest,)
-        record = Record(vote, commit, self._written + 1, entries, None, digests, None, self._needs_sync, log.is_strict_service)
+        first, failures = self._written + 1, [position for position in self._failures if position[0] <= commit]
+        record = Record(vote, commit, first, entries, None, digests, None, self._needs_sync, log.is_strict_service, failures)
         step = self._sizes.part + 2 * record.size  # The compaction must outpace the log.
         if self._part is not None:
             return record._replace(part=Part(self._part.state, self._part.end, self._part.end + step))
@@ -208,6 +215,7 @@ class DiskJournal(Journal):
         if self.failed:
             logger.warning("this replica can write to its state directory again")
         self.failed, self._commit = False, record.commit
+        self._failures = [position for position in self._failures if position[0] > record.commit]
         if record.part is not None and not record.part.is_last:
             self._part = record.part
         snapshot = record.part.state.snapshot if record.part is not None and not record.part.start else record.snapshot

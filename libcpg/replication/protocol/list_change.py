@@ -12,7 +12,8 @@ from libcpg.replication.protocol.wire import CHANGE, FORMER
 
 _CHANGING_LIST: Final = (
     "the list of replicas has changed, and the service resumes once all of them run, among them at least half of the former list "
-    "with their state. If that cannot be, go back to the former list, recover there, and change one replica at a time"
+    "with their state. If that cannot be, go back to the former list, and change one replica at a time. "
+    "Forcing a recovery there may lose confirmed commands"
 )
 
 

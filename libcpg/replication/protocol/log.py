@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import struct
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from io import SEEK_END, BytesIO
 from itertools import islice, pairwise
@@ -38,6 +38,9 @@ MAKE_STRICT: Final = b"\0libcpg.replication\0make_strict\0\xd1\x5e\x8c\x07"
 """The command that makes a service strict after its entry. The state machine does not see it."""
 _SNAPSHOT: Final = struct.Struct("<IQ")
 """A snapshot's header: the full digest and the size of the session list. That list and the state machine's data follow."""
+
+CommandPosition = tuple[int, int]
+"""The index of an entry, and the offset of a command in it."""
 
 
 @mypyc_attr(native_class=False)
@@ -102,6 +105,8 @@ class Log:
         """Whether CHAIN_ENTRIES has been applied."""
         self._host_faults = 0
         """The number of commands in the current entry that this host could not execute."""
+        self.on_failure: Callable[[CommandPosition, Exception], object] = lambda position, error: None
+        """Called with each exception of ``apply``."""
         self.sessions: dict[int, Session] = {}
         self._machine: Any = machine  # Compiled code would otherwise check the types of its results.
         self._applied: deque[bytes] = deque()
@@ -166,7 +171,7 @@ class Log:
             self._host_faults, self._makes_strict = 0, False
             # An empty command is a read barrier, or has been withdrawn.
             bounds = command_bounds(entry, ENTRY.size)
-            results = [self._apply(entry[start:end]) if start < end else b"" for start, end in pairwise(bounds)]
+            results = [self._apply(entry[start:end], start) if start < end else b"" for start, end in pairwise(bounds)]
             if bounds[-1] < len(entry):
                 self.last_of_version_3 = self.commit + 1
             self.sessions[node] = Session(incarnation, number, results)
@@ -256,7 +261,7 @@ class Log:
             digest = crc32(ENTRY.pack(node, incarnation, number), digest)
         return digest
 
-    def _apply(self, command: bytes) -> bytes:
+    def _apply(self, command: bytes, offset: int) -> bytes:
         if command == MAKE_STRICT:
             self._makes_strict = True
             return b""
@@ -267,6 +272,7 @@ class Log:
         except Exception as error:
             # Report a failure rather than stopping: otherwise one bad command would stop every replica and lose the state.
             logger.debug("apply() raised an exception", exc_info=True)
+            self.on_failure((self.commit + 1, offset), error)
             if _is_host_fault(error):
                 self._host_faults += 1
             text = type(error).__name__

@@ -8,6 +8,7 @@ their results, which is compared without the library's digests:
   both report it; strict replicas do not serve then.
 - No healthy replica stops.
 - A replica that restarts with state has the results that it had before, and after a clean close it replays nothing.
+- A start fails only if a command that had a result now raises an exception.
 - The remedies in the manual bring back every replica.
 """
 
@@ -173,7 +174,13 @@ class Deployments:
 
     def _start(self, *nodes):
         for node in sorted(set(nodes) - self.world.processes.keys()):
-            self.world.start(node)
+            try:
+                self.world.start(node)
+            except TypeError:
+                self.counts["starts that failed"] += 1
+                if (results := self._results.get(node)) and set(results) <= {b"-", b"0"}:
+                    self._problems.append(f"node {node} has not replayed a command that failed before")
+                continue
             process = self.world[node]
             self.counts["replays that differed"] += process.storage.replay_differs
             if process.core.has_state and differ(process.state.results, self._results.get(node, [])):

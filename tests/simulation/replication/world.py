@@ -44,9 +44,23 @@ class Process:
         self.state = world.observed(machine)()
         self._unsynced = None
         self.storage = directory(world.directory, world.group, node, world.nodes) if world.directory else None
-        self.core = core_class(
+        try:
+            self.core = self._open(core_class, create)
+        except Exception:
+            self.power_off()
+            raise
+        self.queued = 0
+        self.inbox = deque()
+        self.connected = True
+        self.view = None
+        self.paused_until = self.congested_until = self.disconnected_until = self.disk_full_until = 0.0
+        self._due = None
+
+    def _open(self, core_class, create):
+        world = self.world
+        return core_class(
             self.state,
-            (node, self.pid),
+            (self.node, self.pid),
             world.nodes,
             create=create,
             failure_timeout=world.failure_timeout,
@@ -57,12 +71,6 @@ class Process:
             clock=lambda: BEGINNING + world.now,
             **{} if world.strict is DEFAULT else {"strict_results": world.strict},
         )
-        self.queued = 0
-        self.inbox = deque()
-        self.connected = True
-        self.view = None
-        self.paused_until = self.congested_until = self.disconnected_until = self.disk_full_until = 0.0
-        self._due = None
 
     @property
     def impaired_until(self):

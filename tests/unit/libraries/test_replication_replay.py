@@ -1,0 +1,135 @@
+"""A start raises the exception of a replayed command, if and only if that command did not raise one before."""
+
+import errno
+import sqlite3
+from contextlib import closing
+from itertools import count
+
+import pytest
+
+from libcpg import TryAgain
+from libcpg.replication import CommandFailed, State
+from libcpg.replication.protocol.log import MAKE_STRICT
+from libcpg.replication.protocol.transfer import Sizes
+from tests.simulation.replication.steps import Journal, begin, data, read, restart, states, submit
+from tests.simulation.replication.world import TINY, World
+
+WRITERS = pytest.mark.parametrize("old", [(), {1}], ids=["today", "2.0.0"])
+NUMBERS = count()
+
+
+class Varying(Journal):
+    """No result is ever repeated."""
+
+    def apply(self, command):
+        return super().apply(command) + b" %d" % next(NUMBERS)
+
+
+def failing(base, error):
+    class Failing(base):
+        def apply(self, command):
+            if command == b"fragile":
+                raise error
+            return super().apply(command)
+
+    return Failing
+
+
+def crashed(directory, machine, batches, old=(), **options):
+    """Return a world whose one replica was killed after these batches of commands."""
+    world = World(1, machine=machine, directory=directory, sizes=Sizes(), old=old, **options)
+    assert world.run(5, world.ready)
+    for batch in batches:
+        outcomes = [begin(world, 1, command) for command in batch]
+        world.run(0.1)
+        assert all(outcomes)
+    world.kill(1)
+    world.old.clear()
+    return world
+
+
+def rows(directory):
+    with closing(sqlite3.connect(directory / "group.1.db")) as database:
+        return [database.execute(f"SELECT * FROM {table}").fetchall() for table in ("snapshot", "journal")]
+
+
+@WRITERS
+@pytest.mark.parametrize("error", [ModuleNotFoundError("gone"), KeyError("key"), OSError(errno.EIO, "disk"), TryAgain()])
+def test_new_exception_stops_the_start_and_keeps_the_log(tmp_path, old, error):
+    world = crashed(tmp_path, Journal, [[b"bad"], [b"first", b"fragile"], [b"last"]], old)
+    before, world.machine = rows(tmp_path), failing(Journal, error)
+    with pytest.raises(type(error)) as caught:
+        world.start(1)
+    assert (caught.value, rows(tmp_path)) == (error, before)
+    world.machine, world.old = Journal, set(old)
+    world.start(1)
+    assert (read(world, 1), data(world)) == (b"", [[b"first", b"fragile", b"last"]])
+
+
+@WRITERS
+def test_new_exception_is_found_behind_results_that_vary(tmp_path, old):
+    world = crashed(tmp_path, Varying, [[b"first"], [b"bad"], [b"fragile"]], old)
+    world.machine = failing(Varying, ImportError())
+    with pytest.raises(ImportError):
+        world.start(1)
+
+
+@WRITERS
+def test_new_exception_is_found_before_the_service_became_strict(tmp_path, old):
+    world = crashed(tmp_path, Journal, [[b"fragile"], [MAKE_STRICT]], old)
+    world.machine = failing(Journal, ImportError())
+    with pytest.raises(ImportError):
+        world.start(1)
+
+
+def test_new_exception_is_told_from_an_old_one_in_its_batch(tmp_path):
+    world = crashed(tmp_path, Journal, [[b"bad", b"fragile", b"bad"]])
+    world.machine = failing(Journal, ImportError())
+    with pytest.raises(ImportError):
+        world.start(1)
+
+
+@pytest.mark.parametrize(("writer", "reader"), [((), ()), ({1}, ()), ((), {1})], ids=["today", "upgrade", "rollback"])
+def test_command_that_raised_before_replays(tmp_path, writer, reader):
+    world = crashed(tmp_path, Journal, [[b"bad"], [b"first", b"bad", b"last"], [b"bad"]], writer)
+    world.old = set(reader)
+    world.start(1)
+    assert (read(world, 1), data(world)) == (b"", [[b"first", b"last"]])
+
+
+@pytest.mark.parametrize(
+    ("old", "batches"),
+    [((), [[b"first", b"bad", b"last"]]), ({1}, [[b"first"], [b"bad"], [b"last"]])],
+    ids=["today", "2.0.0"],
+)
+def test_command_that_raised_before_replays_among_results_that_vary(tmp_path, old, batches):
+    world = crashed(tmp_path, Varying, batches, old)
+    world.start(1)
+    assert states(world) == [State.DIVERGED]
+    world[1].core.force_recovery()
+    assert (read(world, 1), data(world)) == (b"", [[b"first", b"last"]])
+
+
+def test_results_that_varied_before_the_service_became_strict_do_not_count(tmp_path):
+    world = crashed(tmp_path, Varying, [[b"first", b"bad"], [MAKE_STRICT]])
+    world.start(1)
+    assert states(world) == [State.READY]
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize("seed", range(8))
+def test_failures_stay_recorded_through_compactions_transfers_and_failed_writes(tmp_path, seed):
+    world = World(3, seed, machine=Journal, directory=tmp_path, sizes=TINY)
+    random = world.random
+    world.sync_seconds = lambda node: random.uniform(0, 0.03)
+    for _ in range(150):
+        node, choice = random.choice(world.nodes), random.random()
+        for _ in range(random.randint(1, 3)):
+            begin(world, node, random.choice((b"bad", b"good")), timeout=1)
+        world.run(random.choice((0.005, 0.05)))
+        if choice < 0.1:
+            world.start(node)
+        elif choice < 0.13:
+            world[node].disk_full_until = world.now + 0.2
+    restart(world)
+    assert isinstance(submit(world, 1, b"bad"), CommandFailed)
