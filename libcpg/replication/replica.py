@@ -182,7 +182,8 @@ class Replica(Generic[M]):
     def force_recovery(self) -> None:
         """Continue from the newest state among the replicas present, or from the initial state if they have none.
 
-        Confirmed commands may be lost. Raises BadOperation unless the state is LOST, WAITING or DIVERGED.
+        Confirmed commands may be lost. Raises BadOperation unless the state is LOST, WAITING or DIVERGED, and if it would
+        have to choose between a backup and another state.
         """
         core = self._replica._open_core()
         with self._exclusive:

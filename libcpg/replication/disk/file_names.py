@@ -19,6 +19,8 @@ FILES_EXAMINED: Final = 10_000
 """The most files of a directory among which a replica without state looks for traces of its service."""
 _OWN_ENDINGS: Final = ("db", "db-wal", "db-shm", "db-journal", "db-serial", "epoch", "epoch.new", "snapshot")
 _PAGE: Final = 4096
+_BACKUP_START: Final = re.compile(rb"SQLite format 3\0..\x01\x01|\x1f\x8b|BZh|\xfd7zXZ|\x28\xb5\x2f\xfd|PK\x03\x04", re.DOTALL)
+"""How a database without a write-ahead log begins, or a file from gzip, bzip2, xz, zstd or zip."""
 
 
 def service_name(group: bytes) -> str:
@@ -55,6 +57,16 @@ def traces(folder: Path, service: str, node: int) -> list[str]:
     with os.scandir(folder) as entries:
         others = [each for each in islice(entries, FILES_EXAMINED) if each.name not in own]
     return sorted(each.name for each in others if by_name.fullmatch(each.name) or _has_state_of(each, service))
+
+
+def looks_like_backup(folder: Path, name: str) -> bool:
+    """Return whether one of the ``traces`` is a backup, even a damaged or compressed one, rather than a replica's own file."""
+    path = folder / name
+    with suppress(OSError):
+        if path.is_file() and not Path(f"{path}-wal").exists():  # Closing a database that is in use would drop its locks.
+            with open(path, "rb", buffering=0) as file:
+                return _BACKUP_START.match(file.read(_PAGE)) is not None
+    return False
 
 
 def _named_after(service: str) -> str:

@@ -9,7 +9,7 @@ import struct
 from typing import Final, NamedTuple
 
 from libcpg.replication.protocol.journal import Record, Vote
-from libcpg.replication.protocol.wire import pack_list, unpack_list
+from libcpg.replication.protocol.wire import Origin, pack_list, unpack_list
 
 VERSION: Final = 4
 """Differs from version 3 only in that the log and the snapshot may have ``log.CHAIN_ENTRIES`` and entry digests."""
@@ -27,6 +27,8 @@ _USED: Final = 1
 _LISTS_FAILURES: Final = 2
 """A _FAILURE for each of the record's failures precedes its one digest. Releases up to 3.0.0 ignore all but that digest."""
 _FAILURE: Final = struct.Struct("<QI")
+_ORIGIN_SHIFT: Final = 2
+"""The Origin is in the bits above those flags."""
 
 
 class Row(NamedTuple):
@@ -36,11 +38,12 @@ class Row(NamedTuple):
     """The replica list under which the promise was made."""
     logged_with: tuple[int, ...]
     """The replica list under which the log was written."""
+    origin: int = Origin.OWN
 
     def encode(self) -> bytes:
         record = self.record
         digests, *lists = (struct.pack(f"<{len(each)}I", *each) for each in (record.digests, self.voted_with, self.logged_with))
-        flags, failures = _USED if self.used else 0, b""
+        flags, failures = (_USED | self.origin << _ORIGIN_SHIFT) if self.used else 0, b""
         if self.used and record.failures is not None and len(record.digests) == 1:
             flags |= _LISTS_FAILURES
             failures = b"".join(_FAILURE.pack(*position) for position in record.failures)
@@ -56,4 +59,4 @@ class Row(NamedTuple):
             rest, failures = rest[-4:], list(_FAILURE.iter_unpack(rest[:-4]))
         digests, voted_with, logged_with = (struct.unpack(f"<{len(each) // 4}I", each) for each in (rest, voted, logged))
         record = Record(Vote(*vote), commit, first, entries, digests=digests, failures=failures)
-        return cls(record, bool(flags & _USED), voted_with, logged_with)
+        return cls(record, bool(flags & _USED), voted_with, logged_with, flags >> _ORIGIN_SHIFT)

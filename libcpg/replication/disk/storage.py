@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from coroipc.errors import BadOperation
-from libcpg.replication.disk.file_names import has_own_files, service_name, set_aside, traces
+from libcpg.replication.disk.file_names import has_own_files, looks_like_backup, service_name, set_aside, traces
 from libcpg.replication.disk.replay import replay
 from libcpg.replication.disk.rows import STRICT_VERSION, VERSION, VERSIONS, Row
 from libcpg.replication.disk.storage_v1 import EarlierFiles, sync_directory
@@ -17,6 +17,7 @@ from libcpg.replication.disk.volumes import check_mounted
 from libcpg.replication.disk.write_ahead_log import is_stray, stored_stamp
 from libcpg.replication.protocol.journal import Record, Vote
 from libcpg.replication.protocol.log import Log, logger
+from libcpg.replication.protocol.wire import Origin
 from libcpg.session import Group, group_name
 
 _REPLAY_DIFFERS: Final = (
@@ -53,6 +54,9 @@ class StateDirectory:
         last = self._rows[-1]
         self.find_traces = partial(traces, folder, service, node)
         """Returns the files that seem to have the service's state, although this replica cannot use them."""
+        self.looks_like_backup = partial(looks_like_backup, folder)
+        self.origin = last.origin
+        """The Origin of the state."""
         self.used = last.used or bool(self.find_traces())
         """Whether anything shows that the service has run before."""
         self._stored = _successor(last.record)
@@ -100,8 +104,8 @@ class StateDirectory:
             else:
                 self._database = Database.create(path, VERSIONS, row.record.snapshot or b"", row.encode())
         # The ledger is synced before the first vote, and only a backup has no stamp.
-        elif (stamp is None or not earlier.exists) and self._rows[-1].record.vote.history:
-            self._mark_stale("is a backup")
+        elif (stamp is None or not earlier.exists) and ((vote := self._rows[-1].record.vote).history or vote.log_epoch):
+            self._mark_stale("is a backup", Origin.BACKUP if stamp is None else Origin.COPY)
         # Version 2.0.0 does not take over a backup that it has restored.
         elif has_stray_log or self._database.owner not in (owner, Owner(service, 0), None):
             self._mark_stale("has been replaced by another")
@@ -109,7 +113,7 @@ class StateDirectory:
             self._mark_stale("may have lost its last writes, according to the -serial file")
         self._database.take_over(owner)
 
-    def _mark_stale(self, reason: str) -> None:
+    def _mark_stale(self, reason: str, origin: Origin = Origin.OWN) -> None:
         logger.error(
             "this replica's database %s, so it does not count until it fetches the state. "
             "A forced recovery can continue from it, but loses any confirmed commands that it lacks",
@@ -117,7 +121,7 @@ class StateDirectory:
         )
         last = self._rows[-1]
         record = _successor(last.record)._replace(vote=last.record.vote._replace(history=0))
-        self._rows.append(last._replace(record=record, used=True))
+        self._rows.append(last._replace(record=record, used=True, origin=max(origin, last.origin)))
         self._database.append(self._rows[-1].encode())
 
     def _under_this_list(self, last: Row) -> Vote:
@@ -166,7 +170,8 @@ class StateDirectory:
         if former:  # The state remains complete as of the former list, until the new list's leader replaces it.
             record = record._replace(vote=record.vote._replace(history=self._stored.vote.history))
         used = self.used or bool(record.vote.log_epoch)
-        row = Row(record, used, self._replicas, former or self._replicas)
+        origin = Origin.OWN if record.vote.history else self.origin
+        row = Row(record, used, self._replicas, former or self._replicas, origin)
         if record.snapshot is not None:
             self._database.replace(record.snapshot, row.encode())
             self.replay_differs = False
@@ -180,7 +185,7 @@ class StateDirectory:
         if record.vote.log_epoch and not self._stored.vote.log_epoch:  # Or a copy without the write-ahead log would look new.
             self._database.checkpoint()
         self._stored = _successor(record)
-        self.used, self.former_replicas = used, former
+        self.used, self.former_replicas, self.origin = used, former, origin
 
     def promise(self, epoch: int) -> None:
         """Store a promise, and nothing else."""

@@ -60,6 +60,7 @@ ANNOUNCEMENT: Final = CHECKPOINT.pack(_VERSION_INDEX, VERSION) + CHECKPOINT.pack
 _TRACES_INDEX: Final = _VERSION_INDEX + 2
 TRACES: Final = CHECKPOINT.pack(_TRACES_INDEX, 0)
 """In a REPORT: the sender has no state, but files that seem to have some, such as a damaged backup."""
+_ORIGIN_INDEX: Final = _VERSION_INDEX + 3
 _NEEDS_VERSION_3: Final = b"\3"
 """Follows the list of an entry that has a ``Version3Command``.
 
@@ -95,6 +96,15 @@ class Kind(IntEnum):
     """An ENTRY that identifies a batch of reads."""
     READ_REPLY = 7
     """The same."""
+
+
+class Origin(IntEnum):
+    """Where a replica's state comes from, until it is part of a history again. The values are also stored."""
+
+    OWN = 0
+    COPY = 1
+    """A replica's database, without its other files."""
+    BACKUP = 2
 
 
 class Report(NamedTuple):
@@ -155,13 +165,16 @@ class Published(NamedTuple):
     leases: list[LeaseItem]
     body: bytes
     has_traces: bool = False
+    origin: int = 0
+    """The Origin of the sender's state or, if it has none, of its traces."""
 
     @classmethod
     def decode(cls, sender: Report, body: bytes) -> Published:
         """Raises MALFORMED."""
         if not body.startswith(REPORT_PREFIX):
             return cls(sender.history, 0, 0, [], [], [], body)
-        version, oldest, full, entries, leases, has_traces = 0, 0, [], [], [], False
+        version, oldest, full, entries, leases = 0, 0, [], [], []
+        has_traces, origin = False, 0
         for index, digest in CHECKPOINT.iter_unpack(body[len(REPORT_PREFIX) :]):
             if index >= _ENTRY_DIGEST:
                 entries.append((index - _ENTRY_DIGEST, digest))
@@ -173,9 +186,11 @@ class Published(NamedTuple):
                 oldest = digest
             elif index == _TRACES_INDEX:
                 has_traces = True
+            elif index == _ORIGIN_INDEX:
+                origin = digest
             else:
                 full.append((index, digest))
-        return cls(sender.history, version, oldest, full, entries, leases, body, has_traces)
+        return cls(sender.history, version, oldest, full, entries, leases, body, has_traces, origin)
 
 
 def _lease_item(index: int, subject: int) -> LeaseItem:
@@ -185,6 +200,10 @@ def _lease_item(index: int, subject: int) -> LeaseItem:
 def unpack_lease_items(data: bytes) -> list[LeaseItem]:
     """Raises MALFORMED."""
     return [_lease_item(*each) for each in CHECKPOINT.iter_unpack(data)]
+
+
+def pack_origin(origin: int) -> bytes:
+    return CHECKPOINT.pack(_ORIGIN_INDEX, origin)
 
 
 def pack_checkpoints(checkpoints: Iterable[Checkpoint]) -> bytes:

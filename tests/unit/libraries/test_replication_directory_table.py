@@ -207,6 +207,89 @@ def test_recovery_on_another_node_gives_the_backup_or_is_refused(sources, tmp_pa
     assert (world.states(), recover(world, 3)) == ([], BACKUP if db == "backup" else "refused")
 
 
+def alone(db):
+    return Row(db, "absent", "absent", "absent")
+
+
+def start_with(rows, sources, root):
+    """Start the replicas of those nodes that have a row."""
+    world = Hosts(root, seed=3)
+    for node, row in zip(NODES, rows, strict=True):
+        world.kill(node)
+        world.lay_out(node, files_of(row or Row(), node, sources))
+        if row:
+            world.start(node)
+    assert world.states() == []
+    return world
+
+
+@pytest.mark.parametrize("overlooked", [Row(), Row(*["old"] * 4), alone("old")], ids=["newer", "older", "another copy"])
+@pytest.mark.parametrize("db", BACKUPS)
+def test_recovery_does_not_choose_between_a_backup_and_an_overlooked_directory(sources, tmp_path, db, overlooked):
+    world = start_with([alone(db), alone("absent"), overlooked], sources, tmp_path)
+    for _ in range(2):
+        for node in NODES:
+            with pytest.raises(BadOperation, match="directory of node 3 is not empty"):
+                world[node].core.force_recovery()
+        world[1].storage.promise(100)  # This writes the ledger, whose absence has given the backup away.
+        world.start(1)
+        assert world.states() == []
+    world.kill(3)
+    world.lay_out(3, {})
+    world.start(3)
+    assert (world.states(), recover(world)) == ([], BACKUP if db == "backup" else "refused")
+
+
+def test_recovery_does_not_choose_between_a_copied_database_and_an_overlooked_directory(sources, tmp_path):
+    world = start_with([alone("old"), Row(), alone("absent")], sources, tmp_path)
+    with pytest.raises(BadOperation, match="node 1 has a backup, but the state directory of node 2 is not empty"):
+        world[3].core.force_recovery()
+
+
+@pytest.mark.parametrize("db", BACKUPS)
+def test_recovery_gives_the_other_state_once_the_backup_is_moved_away(sources, tmp_path, db):
+    world = start_with([alone(db), alone("absent"), Row(*["old"] * 4)], sources, tmp_path)
+    world.kill(1)
+    world.lay_out(1, {})
+    world.start(1)
+    assert (world.states(), recover(world)) == ([], OLD)
+
+
+def test_overlooked_directory_that_arrives_during_a_recovery_is_not_chosen(sources, tmp_path):
+    world = start_with([alone("backup"), None, alone("absent")], sources, tmp_path)
+    world[1].core.force_recovery()
+    world.pause(1, 0.1)
+    world.start(2)
+    assert (world.states(), recover(world)) == ([], "refused")
+
+
+@pytest.mark.parametrize(
+    ("rows", "state"),
+    [
+        ([alone("backup")] * 3, BACKUP),
+        ([alone("backup"), alone("misnamed backup"), Row("cut", "absent")], BACKUP),
+        ([Row(), Row("cut", "absent"), Row("cut", "absent")], CONFIRMED),
+        ([Row(), Row(serial="absent"), Row(serial="absent")], CONFIRMED),
+    ],
+    ids=["one backup everywhere", "a backup and unusable files", "damaged databases", "stale databases"],
+)
+def test_recovery_without_a_choice_is_not_refused(sources, tmp_path, rows, state):
+    assert recover(start_with(rows, sources, tmp_path)) == state
+
+
+def test_restored_state_is_no_longer_a_backup(sources, tmp_path):
+    world = start_with([alone("backup"), alone("absent"), alone("absent")], sources, tmp_path)
+    assert recover(world) == BACKUP
+    world.kill(1)
+    submit(world, 2, b"later")
+    files = world.end("closed")
+    for node in (1, 3):
+        world.lay_out(node, {ending: data for ending, data in files[node].items() if ending != "db-serial"})
+    for node in NODES:
+        world.start(node)
+    assert (world.states(), recover(world)) == ([], [*BACKUP, b"later"])
+
+
 @pytest.mark.exhaustive
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("db", CONDITIONS + BACKUPS)
