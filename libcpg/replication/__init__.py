@@ -7,6 +7,8 @@ Example::
         print(settings.get("colour"))
 """
 
+import sys
+
 from libcpg.replication.async_replica import AsyncReplica
 from libcpg.replication.core import Core
 from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedDictionary
@@ -47,3 +49,5 @@ __all__ = [
 
 for _name in __all__:  # Tracebacks and pickles then name a path that is stable.
     globals()[_name].__module__ = __name__
+for _name in ("dictionary_state", "lock_table"):  # Stored pickles of Entry, Change and Holder name these, up to 2.0.0.
+    sys.modules[f"{__name__}.{_name}"] = sys.modules[__name__]

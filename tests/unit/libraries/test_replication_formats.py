@@ -1,16 +1,19 @@
 """State directories of every stored format open whole. The samples were written by the releases that introduced them."""
 
+import pickle
 import shutil
 import sqlite3
 import struct
+import subprocess
+import sys
 from contextlib import closing
 from hashlib import sha256
 from pathlib import Path
 
 import pytest
 
-from libcpg import NotSupported
-from libcpg.replication import Diverged, Entry, Holder, State
+from libcpg import BadOperation, NotSupported
+from libcpg.replication import Change, Diverged, Entry, Holder, State
 from libcpg.replication.protocol.transfer import Sizes
 from libcpg.replication.upkeep.managed_state import ManagedState
 from tests.simulation.replication.steps import Journal, ask, data, formed, read, restart, states, watch_stops
@@ -118,6 +121,56 @@ def test_copied_directories_of_version_1_are_imported_whole(tmp_path):
     world.run(2)
     assert ask(world, 1, "job").token > 1 << 40
     assert data(world) == [{"büro": b"new"}] * 3
+
+
+PICKLED = [Entry(b"value", 7, None), Change("key", b"new", b"old", 8), Holder(1, 1 << 50)]
+
+
+class Pickles(Journal):
+    def apply(self, command):
+        return super().apply(command if command == b"bad" else pickle.loads(command))
+
+    def snapshot(self):
+        return pickle.dumps(self.data)
+
+    def restore(self, snapshot):
+        self.data = pickle.loads(snapshot)
+
+
+@pytest.mark.parametrize("source", ["killed", "backup"])
+@pytest.mark.parametrize("release", ["2.0.0", "3.0.0"])
+def test_pickles_of_earlier_releases_load(tmp_path, release, source):
+    """The killed replica has PICKLED in its snapshot, and again in its log, beside a command that has failed."""
+    shutil.unpack_archive(DATA / f"replication-pickles-{release}.tar.gz", tmp_path)
+    world = World(1, machine=Pickles, directory=tmp_path / source, create=False)
+    if source == "backup":
+        assert states(world) == [State.LOST]
+        world[1].core.force_recovery()
+    assert read(world, 1) == b""
+    assert [(type(each), each) for each in world[1].state.data] == [(type(each), each) for each in PICKLED * 2]
+
+
+@pytest.mark.extensive
+def test_pickle_of_2_0_0_loads_before_the_library_is_imported(tmp_path):
+    shutil.unpack_archive(DATA / "replication-pickles-2.0.0.tar.gz", tmp_path)
+    program = "import pickle, sys; print(pickle.load(sys.stdin.buffer))"
+    output = subprocess.check_output([sys.executable, "-c", program], input=(tmp_path / "pickle").read_bytes(), timeout=60)
+    assert output.decode().strip() == repr(PICKLED)
+
+
+def test_lists_of_failures_and_the_mark_of_a_backup_open(tmp_path):
+    """Node 1 has a restored backup, and has voted since. Node 2 was killed, and one command of its last batch has failed."""
+    shutil.unpack_archive(DATA / "replication-marks-5.tar.gz", tmp_path)
+
+    class OtherResults(Journal):
+        def apply(self, command):
+            return b"now " + super().apply(command)
+
+    world = World(3, seed=2, machine=OtherResults, directory=tmp_path, create=False)
+    assert (states(world)[1], data(world)) == (State.DIVERGED, [[b"saved"], [b"saved", b"first", b"last"], []])
+    assert world[2].storage.has_small_tokens
+    with pytest.raises(BadOperation, match="node 1 has a backup"):
+        world[2].core.force_recovery()
 
 
 def test_later_format_is_refused(tmp_path):
