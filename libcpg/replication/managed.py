@@ -84,6 +84,11 @@ class Managed:
         """Return the longest recorded lease of the locks that a node holds or awaits, or 0."""
         return 0.0
 
+    @property
+    def has_small_tokens(self) -> bool:
+        """Whether a state from ``create`` would issue higher fencing tokens than this one has."""
+        return True
+
     def create(self, microseconds: int) -> None:
         """Prepare the initial state of a service, which may have run before."""
 

@@ -2,6 +2,9 @@
 
 A forced recovery continues from the newest log. An operator who has put a backup into a directory wants that instead, unless the
 backup is a leftover. The library cannot tell which, so it refuses wherever the choice would matter.
+
+After a total loss, fencing tokens start from the clock, as those of a new service do. But releases up to 3.0.0 have scaled some
+services' tokens far beyond that, so they are scaled again if a directory may belong to such a service.
 """
 
 from __future__ import annotations
@@ -33,7 +36,16 @@ class Directories:
         trailer = wire.TRACES if self.traces else b""
         if origin := self._origin(self._node, own):
             trailer += wire.pack_origin(origin)
+        if self._storage is not None and self._storage.has_small_tokens and own.flags & wire.RESTARTED and not own.log_epoch:
+            trailer += wire.SMALL_TOKENS
         return trailer
+
+    def may_have_scaled_tokens(self, reports: Reports) -> bool:
+        """Return whether replicas without state may have belonged to a service with scaled tokens."""
+        small = {node for node, each in self._peers.published.items() if each.has_small_tokens}
+        if self._storage is not None and self._storage.has_small_tokens:
+            small.add(self._node)
+        return any(report.flags & wire.RESTARTED for node, report in reports.items() if node not in small)
 
     def explain_loss(self, reports: Reports) -> None:
         if problem := self.obstacle(reports):

@@ -50,7 +50,9 @@ class StateDirectory:
         """Whether ``load`` has computed other results than the recorded ones, and no snapshot has replaced them since."""
         earlier = EarlierFiles(folder, f"{service}.{node}", VERSION)
         self._open(folder, service, node, earlier)
-        self._earlier: EarlierFiles | None = earlier
+        self._earlier, self._has_written = earlier, False
+        self.has_small_tokens = earlier.has_small_tokens
+        """Whether the service's fencing tokens are unscaled. ``write`` keeps this in the ledger, which outlasts the database."""
         last = self._rows[-1]
         self.find_traces = partial(traces, folder, service, node)
         """Returns the files that seem to have the service's state, although this replica cannot use them."""
@@ -159,9 +161,10 @@ class StateDirectory:
     def write(self, record: Record) -> None:
         """Store a record, and sync it if it needs that. This blocks; it may run in any thread, one call at a time."""
         self._database.check_files()
-        if self._earlier is not None:  # Until the first vote, the import can be repeated, such as with a corrected list.
-            self._earlier.retire()
-            self._earlier = None
+        # Until the first vote, the import can be repeated, such as with a corrected list.
+        if not self._has_written or self.has_small_tokens != self._earlier.has_small_tokens:
+            self._earlier.retire(has_small_tokens=self.has_small_tokens)
+            self._has_written = True
         if record.is_strict_service:
             self._database.raise_version(STRICT_VERSION)
         if self.replay_differs and record.snapshot is None:  # Only the promise is new, so the previous code can still resume.

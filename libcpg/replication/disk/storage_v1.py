@@ -1,7 +1,8 @@
 """Reads version 1 of a state directory: a ledger with the highest epoch promised, and a snapshot from the last clean close.
 
 The snapshot is current only while the ledger holds its seal, a hash of the file's identity and change time and of the replica
-list. Later versions leave a ledger that holds only their version number, which makes earlier releases refuse the directory.
+list. Later versions leave a ledger with their version number, which makes earlier releases refuse the directory, and with the
+range of the service's fencing tokens.
 """
 
 from __future__ import annotations
@@ -22,6 +23,8 @@ _FRAME: Final = struct.Struct("<4sI32s")
 """The header of a stored record: the magic number, the format version, and the SHA-256 of the version and the rest."""
 _LEDGER: Final = struct.Struct("<Q32s")
 """The ledger's contents: the promised epoch and the snapshot's seal."""
+_SMALL_TOKENS: Final = b"small tokens".ljust(32, b"\0")
+"""In place of the seal: the service's fencing tokens come from the clock, unscaled."""
 _SLOTS: Final = (0, 4096)
 """The offsets of the ledger's two copies."""
 _SNAPSHOT: Final = struct.Struct("<5Q")
@@ -43,6 +46,8 @@ class EarlierFiles:
         copies = (self._unframe(b"RSME", data[at : at + _FRAME.size + _LEDGER.size]) for at in _SLOTS)
         self.version, self._body = next(filter(None, copies), (0, memoryview(bytes(_LEDGER.size))))
         """The format of the directory; 0 if the ledger is missing or damaged."""
+        self.has_small_tokens = not self.exists or _LEDGER.unpack(self._body)[1] == _SMALL_TOKENS
+        """False if the service may have issued scaled tokens. Releases up to 3.0.0 did not record that."""
 
     def read(self, replicas: Collection[int]) -> Record | None:
         """Return what the files of version 1 hold, if anything. The history is 0 if the state may be stale."""
@@ -62,10 +67,10 @@ class EarlierFiles:
         entries = unpack_list(bytes(body[_SNAPSHOT.size : end]))
         return Record(Vote(max(promised, epoch), history, log_epoch), commit, commit + 1, entries, bytes(body[end:]))
 
-    def retire(self) -> None:
+    def retire(self, *, has_small_tokens: bool) -> None:
         """Replace the ledger with one of the current version, and delete the snapshot."""
-        if self.version != self._current:
-            body = bytes(_LEDGER.size)
+        if (self.version, self.has_small_tokens) != (self._current, has_small_tokens):
+            body = _LEDGER.pack(0, _SMALL_TOKENS if has_small_tokens else b"")
             frame = _FRAME.pack(b"RSME", self._current, sha256(self._current.to_bytes(4, "little") + body).digest()) + body
             temporary = self._ledger.with_name(f"{self._ledger.name}.new")
             with open(temporary, "wb", opener=lambda name, flags: os.open(name, flags | os.O_NOFOLLOW, 0o600)) as file:
@@ -75,6 +80,7 @@ class EarlierFiles:
             sync_directory(self._ledger.parent)  # The database's name must be on disk before the only other copy goes.
             temporary.replace(self._ledger)
             sync_directory(self._ledger.parent)
+            self.version, self.has_small_tokens = self._current, has_small_tokens
         self._snapshot.unlink(missing_ok=True)
 
     def _unframe(self, magic: bytes, data: bytes) -> tuple[int, memoryview] | None:

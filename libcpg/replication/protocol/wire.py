@@ -61,6 +61,9 @@ _TRACES_INDEX: Final = _VERSION_INDEX + 2
 TRACES: Final = CHECKPOINT.pack(_TRACES_INDEX, 0)
 """In a REPORT: the sender has no state, but files that seem to have some, such as a damaged backup."""
 _ORIGIN_INDEX: Final = _VERSION_INDEX + 3
+_SMALL_TOKENS_INDEX: Final = _VERSION_INDEX + 4
+SMALL_TOKENS: Final = CHECKPOINT.pack(_SMALL_TOKENS_INDEX, 0)
+"""In a REPORT: the sender has lost its state, but nothing in its directory points to scaled fencing tokens."""
 _NEEDS_VERSION_3: Final = b"\3"
 """Follows the list of an entry that has a ``Version3Command``.
 
@@ -167,6 +170,7 @@ class Published(NamedTuple):
     has_traces: bool = False
     origin: int = 0
     """The Origin of the sender's state or, if it has none, of its traces."""
+    has_small_tokens: bool = False
 
     @classmethod
     def decode(cls, sender: Report, body: bytes) -> Published:
@@ -174,7 +178,7 @@ class Published(NamedTuple):
         if not body.startswith(REPORT_PREFIX):
             return cls(sender.history, 0, 0, [], [], [], body)
         version, oldest, full, entries, leases = 0, 0, [], [], []
-        has_traces, origin = False, 0
+        has_traces, origin, has_small_tokens = False, 0, False
         for index, digest in CHECKPOINT.iter_unpack(body[len(REPORT_PREFIX) :]):
             if index >= _ENTRY_DIGEST:
                 entries.append((index - _ENTRY_DIGEST, digest))
@@ -188,9 +192,11 @@ class Published(NamedTuple):
                 has_traces = True
             elif index == _ORIGIN_INDEX:
                 origin = digest
+            elif index == _SMALL_TOKENS_INDEX:
+                has_small_tokens = True
             else:
                 full.append((index, digest))
-        return cls(sender.history, version, oldest, full, entries, leases, body, has_traces, origin)
+        return cls(sender.history, version, oldest, full, entries, leases, body, has_traces, origin, has_small_tokens)
 
 
 def _lease_item(index: int, subject: int) -> LeaseItem:

@@ -39,6 +39,10 @@ class ManagedState(DictionaryState, Managed):
         self.lost_keys.before_expiry(owner, self.ephemeral)
         super()._expire(owner)
 
+    @property
+    def has_small_tokens(self) -> bool:
+        return self.exact_tokens
+
     def create(self, microseconds: int) -> None:
         DictionaryState.apply(self, _UPGRADE)
         self.exact_tokens = True

@@ -93,3 +93,41 @@ def test_existing_tokens_do_not_fall_when_the_database_is_lost(tmp_path):
     world.run(0.1)
     restore_three(world, {ledger: ledger.read_bytes()})
     assert token(world) > before
+
+
+def lose(world, pattern):
+    """Delete these files of every replica, force a recovery, and return the next token."""
+    restart(world, ())
+    for file in world.directory.glob(pattern):
+        file.unlink()
+    restart(world)
+    force(world)
+    return token(world)
+
+
+@pytest.mark.parametrize("old", [(), (1, 2, 3)], ids=["new", "upgraded"])
+def test_tokens_rise_and_stay_exact_through_total_losses(tmp_path, old):
+    world = World(3, machine=ManagedState, directory=tmp_path, old=old)
+    tokens = [token(world)]
+    world.old.clear()
+    restart(world)
+    tokens += [token(world), lose(world, "*.db*"), lose(world, "*.db*"), lose(world, "*")]
+    assert sorted(set(map(float, tokens))) == tokens
+    assert tokens[-1] < 1 << 53
+
+
+@pytest.mark.parametrize("has_run", [False, True], ids=["before the upgrade", "after it"])
+def test_tokens_that_an_earlier_total_loss_has_scaled_rise_through_the_next(tmp_path, has_run):
+    world = World(3, machine=ManagedState, directory=tmp_path, old=(1, 2, 3))
+    token(world)
+    tokens = [lose(world, "*.db*")]
+    world.old.clear()
+    if has_run:
+        world.erase(2)
+        restart(world)
+        tokens.append(token(world))
+        world.run(1)
+        world.erase(1), world.erase(3)  # Only the new directory of node 2 is left to tell.
+    tokens += [lose(world, "*.db*"), lose(world, "*.db*")]
+    assert sorted(set(tokens)) == tokens
+    assert tokens[0] > 1 << 53
