@@ -32,7 +32,7 @@ class ResultsAlwaysCount(Core):
 class ReplayIsTrusted(Core):
     def __init__(self, *arguments, storage=None, **options):
         if storage:
-            storage._stored = storage._stored._replace(digests=())
+            storage._rows[1:] = [row._replace(record=row.record._replace(digests=())) for row in storage._rows[1:]]
         super().__init__(*arguments, storage=storage, **options)
 
 
