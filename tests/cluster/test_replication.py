@@ -4,12 +4,13 @@ import asyncio
 import os
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from corosynclab import DEADLINE, wait_until
+from corosynclab import DEADLINE, Lab, wait_until
 from libcpg import BadHandle, BadOperation, Cpg, Exist, InheritedConnection, InvalidParameter, LibraryError
 from libcpg.replication import AsyncReplicatedDictionary, Change, NotApplied, OutcomeUnknown, Replica, ReplicatedDictionary, State
 from libcpg.replication.state.commands import write_command
@@ -47,11 +48,20 @@ def test_restarted_replica_recovers_large_state(start):
     assert restarted.status.epoch > epoch
 
 
-def test_example_in_the_manual(cluster, tmp_path):
+@pytest.mark.extensive
+def test_example_in_the_manual_ends_on_all_three_nodes(tmp_path):
     page = (Path(__file__).parents[2] / "docs/howto/replication.md").read_text()
-    example = page.partition("```python\n")[2].partition("```")[0].replace("[1, 2, 3]", "[1]")
-    command = sys.executable, "-c", example.replace("/var/lib/jobs", str(tmp_path))
-    assert [cluster[1].run(*command).stdout.count("copying block") for _ in range(2)] == [3, 0]
+    example = page.partition("```python\n")[2].partition("```")[0]
+
+    def run(node):
+        return node.run(sys.executable, "-c", example.replace("/var/lib/jobs", str(tmp_path / str(node.number))))
+
+    with Lab(3) as lab, ThreadPoolExecutor(3) as pool:
+        lab.start()
+        for blocks in ([0, 0, 3], [0, 0, 0]):
+            results = list(pool.map(run, lab))
+            assert [each.returncode for each in results] == [0] * 3
+            assert sorted(each.stdout.count("copying block") for each in results) == blocks
 
 
 def test_threads_increment_without_losing_updates(start):
