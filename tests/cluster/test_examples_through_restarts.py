@@ -66,7 +66,7 @@ simple.main()
 
 
 def test_guarded_writes_of_the_guide_work_through_a_rolling_restart(expendable):
-    (example,) = [each for each in blocks("docs/howto/replication.md") if "lock=token" in each]
+    (example,) = [each for each in blocks("docs/howto/replication.md") if "pool.submit" in each]
     with ExitStack() as stack, ThreadPoolExecutor(1) as pool:
         replicas = [
             stack.enter_context(node.connect(ReplicatedDictionary, "jobs", [1, 2, 3], create=True, state_directory=None))
