@@ -11,6 +11,13 @@ from corosyncd.totem.config import DEFAULTS
 from corosynclab import Lab, Node
 from corosynclab.lab import merged
 from corosynclab.overrides import NO_REAL_TIME
+from corosynclab.waiting import execute
+
+
+def upstream_is_3_2() -> bool:
+    """Return whether the installed Corosync is 3.2 or later, as under devtools/with-corosync."""
+    version = re.search(r"version '(\d+)\.(\d+)", execute("/usr/sbin/corosync", "-v").stdout)
+    return tuple(map(int, version.groups())) >= (3, 2)
 
 
 def new_lab(nodes: int, **options: Any) -> Lab:

@@ -15,6 +15,7 @@ HEADERS = ("cpg", "cmap", "cfg", "quorum", "votequorum", "sam")
 INCLUDE = Path("/usr/include/corosync")
 PAGE = Path(__file__).resolve().parents[2] / "docs/reference/c_functions.md"
 NOTHING = "—"
+NEW_IN_3_2 = {"votequorum_model_initialize", "votequorum_get_qdevice_extra_info", "votequorum_set_qdevice_extra_info"}
 
 _COMMENT = re.compile(r"/\*.*?\*/|//[^\n]*", re.DOTALL)
 _DIRECTIVE = re.compile(r"^[ \t]*#(?:[^\n]*\\\n)*[^\n]*$", re.MULTILINE)
@@ -78,7 +79,7 @@ def test_every_function_of_the_header_has_its_row(name: str) -> None:
 
 def test_the_page_invents_no_function_and_has_each_once() -> None:
     listed = [row.function for row in ROWS]
-    assert sorted(listed) == sorted(set().union(*headers().values()))
+    assert sorted(listed) == sorted(NEW_IN_3_2.union(*headers().values()))
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.function)

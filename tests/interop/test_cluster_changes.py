@@ -174,4 +174,4 @@ def test_mixed_cluster_keeps_each_format(tmp_path):
             contents = b"".join(archive.extractfile(member).read() for member in archive if member.isfile())
         assert cluster[1].key_file.read_bytes()[:32] not in contents
     explained = execute(sys.executable, "-m", "corosyncctl", "explain", "--report", str(bundle)).stdout
-    assert re.match("node2 left at .*: it was shut down cleanly", explained)
+    assert re.match("node2 left at .*: its daemon left the ring", explained)  # Corosync does not announce a SIGTERM.

@@ -13,6 +13,7 @@ import pytest
 from corosyncd.config.load import load
 from corosynclab import Lab, Node
 from corosynclab.lab import corosync_conf
+from tests.interop.labs import upstream_is_3_2
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
@@ -90,7 +91,8 @@ def test_corosyncd_accepts_what_corosync_accepts(text: str, accepted: bool, tmp_
     file = tmp_path / "corosync.conf"
     file.write_bytes(text.encode("utf-8", "surrogateescape"))
     done = subprocess.run(["corosync", "-t", "-f", "-c", str(file)], capture_output=True, timeout=60, check=False)
-    assert (done.returncode == 0) is accepted, done.stderr
+    only_3_2_refuses = text == ACCEPTED["no key"] and upstream_is_3_2()
+    assert (done.returncode == 0) is (accepted and not only_3_2_refuses), done.stderr
     assert (load(str(file)).errors == []) is accepted
 
 

@@ -39,6 +39,7 @@ from libcpg import (
 from libcpg.messages import Fragment, PartialMcastRequest
 from libcpg.replication import ReplicatedDictionary
 from tests.interop.clients import NODES, OURSELVES, SHORT, Clients, event_of, joined, persist
+from tests.interop.labs import upstream_is_3_2
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
@@ -303,11 +304,20 @@ def _until(member: Cpg, last: bytes) -> list[Deliver]:
         delivered.append(event)
 
 
+@pytest.fixture
+def zero_copy(lab: Lab) -> None:
+    if lab[1].upstream and upstream_is_3_2():
+        pytest.skip("Corosync 3.2 has no zero-copy buffers")
+
+
 def test_the_c_library_sends_from_its_buffers(lab: Lab, tmp_path: Path) -> None:
+    if upstream_is_3_2():
+        pytest.skip("the C library of Corosync 3.2 has no zero-copy buffers")
     program = compile_program(Path(__file__).with_name("zero_copy.c"), tmp_path, "cpg")
     assert lab[1].run(program).stdout == ZERO_COPY_TRANSCRIPT
 
 
+@pytest.mark.usefixtures("zero_copy")
 def test_our_library_sends_from_its_buffers_to_every_node(clients: Clients) -> None:
     members = [joined(clients, "buffers", node=node) for node in NODES]
     sender = members[0]
@@ -328,6 +338,7 @@ def test_our_library_sends_from_its_buffers_to_every_node(clients: Clients) -> N
         assert (len(second.data), second.data[:4], second.data[-4:]) == (ATOMIC_MESSAGE_LIMIT, b"head", b"tail")
 
 
+@pytest.mark.usefixtures("zero_copy")
 def test_a_program_in_no_group_is_told_so(clients: Clients) -> None:
     cpg = clients.open(Cpg)
     buffer = cpg.zero_copy_allocate(64)

@@ -13,7 +13,7 @@ import pytest
 from corosynclab import DEADLINE, Lab, Node
 from corosynclab.overrides import SHORT_TOKEN
 from libquorum import QuorumNotification
-from tests.interop.labs import new_lab
+from tests.interop.labs import new_lab, upstream_is_3_2
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(240)]
 
@@ -90,7 +90,7 @@ def test_a_node_keeps_quorum_by_the_device_s_vote_when_the_other_is_killed(lab: 
 
 def test_quorumtool_spares_a_device_that_cannot_take_extra_info(lab: Lab) -> None:
     done = lab[1].run(sys.executable, "-m", "corosyncctl.compat.quorumtool", "-X", "text", check=False)
-    assert (done.returncode, "corosync-qdevice would exit" in done.stderr) == (1, True)
+    assert (done.returncode, "corosync-qdevice would exit" in done.stderr) == ((0, False) if upstream_is_3_2() else (1, True))
 
 
 def test_of_two_halves_the_device_gives_its_vote_to_one(lab: Lab) -> None:

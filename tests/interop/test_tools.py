@@ -21,7 +21,7 @@ from corosyncd import VERSION
 from corosynclab import DEADLINE, Lab, Node, wait_until
 from libvotequorum import ExpectedVotesNotification, Track, Votequorum
 from tests.interop.clients import NODES
-from tests.interop.labs import running_lab
+from tests.interop.labs import running_lab, upstream_is_3_2
 from tests.interop.tool_output import CFG, CMAP, CPG, QUORUM, dump, mask
 from tests.interop.transcripts import Member
 
@@ -221,6 +221,8 @@ def same(node: Node, *commands: str) -> None:
 
 @pytest.mark.parametrize("command", [each for each in COMMANDS if not each.endswith(OWN_WORDS)], ids=lambda command: command[:60])
 def test_the_commands_of_both_projects_say_the_same(pair: Pair, command: str) -> None:
+    if command == f"{QUORUM} -V" and upstream_is_3_2():
+        pytest.skip("our commands report the version of the distribution's Corosync")
     same(pair.upstream[1], command)
 
 
@@ -475,9 +477,11 @@ def test_the_monitor_of_quorum_shows_the_present_state_at_once(pair: Pair) -> No
 
 ONLY_COROSYNCD = {
     r"runtime\.daemon\.(version|config_file)": "the running version and file, for the diagnosis",
-    r"runtime\.config\.totem\.interface\.\d\.mcastport": "knet's ports, which are newer than 3.1.7",
     r"system\.(log|run|state)_dir$": "the lab gives our nodes folders of their own by name, upstream ones by mounts",
-    r"runtime\.services\.votequorum\.4\.": "the quorum device's extra information, which is newer than 3.1.7",
+}
+NEWER_THAN_3_1_7 = {
+    r"runtime\.config\.totem\.interface\.\d\.mcastport": "knet's ports",
+    r"runtime\.services\.votequorum\.4\.": "the quorum device's extra information",
 }
 ONLY_COROSYNCD_STATISTICS = {
     r"stats\.srp\.dropped\.": "frames and messages that were dropped, by reason",
@@ -506,9 +510,13 @@ def without(keys: dict[str, tuple[str, str]], exceptions: dict[str, str]) -> dic
     return {key: entry for key, entry in keys.items() if not any(re.match(pattern, key) for pattern in exceptions)}
 
 
+def lacking_upstream() -> dict[str, str]:
+    return ONLY_COROSYNCD if upstream_is_3_2() else ONLY_COROSYNCD | NEWER_THAN_3_1_7
+
+
 def test_the_maps_have_the_same_keys_types_and_values(pair: Pair) -> None:
     upstream = dump(pair.upstream[1])
-    corosyncd = without(dump(pair.corosyncd[1]), ONLY_COROSYNCD)
+    corosyncd = without(dump(pair.corosyncd[1]), lacking_upstream())
     assert {key: kind for key, (kind, _) in corosyncd.items()} == {key: kind for key, (kind, _) in upstream.items()}
     assert without(corosyncd, COUNTERS) == without(upstream, COUNTERS)
     assert list(corosyncd) == list(upstream), "the order of the keys"
@@ -525,7 +533,7 @@ def test_a_reload_says_the_same_and_leaves_the_same_map(pair: Pair) -> None:
     upstream, corosyncd = pair.both(lambda node: run(node, (CFG, "-R")))
     assert corosyncd == upstream
     after_upstream = without(dump(pair.upstream[1]), COUNTERS)
-    after_corosyncd = without(dump(pair.corosyncd[1]), ONLY_COROSYNCD | COUNTERS | RELOADED)
+    after_corosyncd = without(dump(pair.corosyncd[1]), lacking_upstream() | COUNTERS | RELOADED)
     assert after_corosyncd == after_upstream
 
 
