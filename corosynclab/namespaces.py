@@ -3,6 +3,9 @@
 Each node has its own network, /run, /etc/corosync, /var/lib/corosync and /var/log/corosync. The switch is also a namespace, which
 isolates the lab from the host's network and firewall. Addresses are 10.82.LAB.NODE on link 0, 10.83.LAB.NODE on link 1, and so
 on. All of a node's links share one cable.
+
+The nodes share this machine's kernel, which Pacemaker reboots when it panics. So a node's programs lack both means to do that:
+the capability CAP_SYS_BOOT, and /proc/sysrq-trigger.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from typing import IO, Any, Final
 from corosynclab.processes import remove_shared_files
 from corosynclab.waiting import LabError, execute
 
-PROGRAMS: Final = ("ip", "nft", "unshare", "nsenter", "corosync", "corosync-quorumtool", "corosync-cmapctl", "corosync-cfgtool")
+PROGRAMS: Final = ("ip", "nft", "unshare", "nsenter", "setpriv", "corosync", "corosync-quorumtool", "corosync-cmapctl", "corosync-cfgtool")
 LABS: Final = range(1, 255)
 PORT: Final = 5405
 """The default of totem.interface.mcastport."""
@@ -93,6 +96,7 @@ class Namespaces:
         script += "".join(f"mount --bind {folder / name} {to} && " for name, to in binds.items())
         # DNS is unreachable here, and upstream's daemon would wait 6 s or more for it at each start and reload.
         script += "echo 'hosts: files' >/run/nsswitch.conf && mount --bind /run/nsswitch.conf /etc/nsswitch.conf && "
+        script += "{ test ! -e /proc/sysrq-trigger || mount --bind /dev/null /proc/sysrq-trigger; } && "
         unshare = ("unshare", "--mount", "--propagation", "private")
         holder = subprocess.Popen(
             ["ip", "netns", "exec", namespace, *unshare, "sh", "-c", f"{script} echo ready && exec sleep infinity"],
@@ -152,7 +156,8 @@ class Namespaces:
 
     def enter(self, number: int, command: Sequence[str], folder: Path) -> list[str]:
         """Return a command line that runs ``command`` in the node's namespaces, with ``folder`` as its working directory."""
-        return ["nsenter", f"--target={self._holders[number].pid}", "--mount", "--net", f"--wd={folder}", "--", *command]
+        nsenter = ("nsenter", f"--target={self._holders[number].pid}", "--mount", "--net", f"--wd={folder}")
+        return ["setpriv", "--bounding-set=-sys_boot", "--", *nsenter, "--", *command]
 
     @contextlib.contextmanager
     def inside(self, number: int) -> Iterator[None]:

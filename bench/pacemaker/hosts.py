@@ -50,9 +50,7 @@ export HOME=/run XDG_RUNTIME_DIR=/run SYSTEMD_UNIT_PATH={folder}/units LAB_FOLDE
 export PCMK_logfile=/var/log/corosync/pacemaker.log
 # The hosts see all of the machine's processes, and must not wait for an sbd among them.
 export SBD_SYNC_RESOURCE_STARTUP=no
-# Pacemaker reboots the machine when it panics, by either of these means.
-[ ! -e /proc/sysrq-trigger ] || mount --bind /dev/null /proc/sysrq-trigger
-exec setpriv --bounding-set -sys_boot /lib/systemd/systemd --user --unit=basic.target --log-target=console
+exec /lib/systemd/systemd --user --unit=basic.target --log-target=console
 """
 RESET = """
 umount --lazy /dev/shm /sys/fs/cgroup /usr/sbin /usr/lib/ocf/resource.d/heartbeat

@@ -32,6 +32,14 @@ def test_a_daemon_that_is_still_starting_leaves_no_blackbox(interrupted, monkeyp
     assert shared_files_of([daemon.pid]) == []
 
 
+def test_a_node_lacks_the_means_to_reboot_this_machine():
+    """Pacemaker tries both when it panics. The test only looks, since a failure would otherwise reboot the machine."""
+    with Lab(1, namespaces=True) as lab:
+        privileges = lab[1].run("setpriv", "--dump", "--dump").stdout
+        assert ("sys_admin" in privileges, "sys_boot" in privileges) == (True, False)
+        lab[1].run("sh", "-c", "test ! -e /proc/sysrq-trigger || test /proc/sysrq-trigger -ef /dev/null")
+
+
 def test_network_faults_overlap_and_revert_independently():
     with Lab(3, namespaces=True) as lab, ExitStack() as stack:
         sockets = {}
