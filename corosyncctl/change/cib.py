@@ -7,16 +7,16 @@ A joining host's CIB is therefore set aside, and a removed host's is deleted, un
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from itertools import combinations
+from itertools import combinations, permutations
 from typing import NamedTuple
 
 from corosyncctl.change import operations
 from corosyncctl.change.editor import editor
-from corosyncctl.change.edits import NODES, TOTEM, name_of
+from corosyncctl.change.edits import NODES, name_of
 from corosyncctl.change.protocol import Message
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.change.state import State, known_hosts
-from corosyncctl.host.stored_cib import StoredCib
+from corosyncctl.host.stored_cib import FILE, StoredCib
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed, printable
 
@@ -26,11 +26,12 @@ Cibs = Mapping[TargetHost, StoredCib]
 class Destination(NamedTuple):
     """The cluster that some hosts join."""
 
-    name: str
     nodes: Collection[str]
     """The names of all its nodes, including the joining ones."""
     cibs: Cibs
     """The CIBs of the nodes that it already has."""
+    returning: Collection[TargetHost] = ()
+    """The joining hosts that its files already list."""
     has_unseen_node: bool = False
 
 
@@ -49,20 +50,25 @@ def foreign_to_new(cibs: Cibs, cluster: Destination) -> list[TargetHost]:
                     f"{one.name} and {other.name} have the Pacemaker resources of different clusters, and only one would "
                     "survive. Set up the hosts of the one to keep, and add the others with corosyncctl node add"
                 )
-    return [host for host, cib in cibs.items() if host not in fitting or not all(map(cib.is_related_to, in_use.values()))]
+
+    def conflicts(host: TargetHost) -> bool:
+        return any(other != host and not cibs[host].is_related_to(cib) for other, cib in in_use.items())
+
+    return [host for host in cibs if host not in fitting or conflicts(host)]
 
 
 def foreign_to_existing(cibs: Cibs, cluster: Destination) -> list[TargetHost]:
     """Return the hosts whose CIB an existing cluster must not use: all, unless it may be the last copy of the cluster's own."""
-    own = [cib for cib in cluster.cibs.values() if cib.has_resources or cib.may_be_named(cluster.name)]
+    own = [cib for cib in cluster.cibs.values() if not cib.is_blank]
     if cluster.has_unseen_node or any(cib.has_resources for cib in own):
         return list(cibs)
 
-    def is_last_copy(cib: StoredCib) -> bool:
-        is_better = not own or (cib.has_resources and cib.names_any([host.name for host in cluster.cibs]))
-        return is_better and _may_belong_to(cib, cluster.name, cluster.nodes) and cib.names_only(cluster.nodes)
+    def is_last_copy(host: TargetHost, cib: StoredCib) -> bool:
+        names_peer = cib.names_any([name for name in cluster.nodes if name != host.name])
+        is_better = (cib.has_resources and names_peer) if own else (names_peer or host in cluster.returning)
+        return is_better and _may_have_run_on(host, cib) and cib.names_only(cluster.nodes)
 
-    return [host for host, cib in cibs.items() if not is_last_copy(cib)]
+    return [host for host, cib in cibs.items() if not is_last_copy(host, cib)]
 
 
 def set_aside_foreign(rollout: Rollout, hosts: Collection[TargetHost], *, is_new: bool = False) -> None:
@@ -71,15 +77,21 @@ def set_aside_foreign(rollout: Rollout, hosts: Collection[TargetHost], *, is_new
     ``is_new`` says that the command sets the cluster up. Raises Failed.
     """
     file = editor(*next(iter(next(iter(rollout.files.values())).items())))
-    name, nodes = file.get(TOTEM, "cluster_name") or "", [name_of(node) for node in file.sections(NODES)]
+    nodes = [name_of(node) for node in file.sections(NODES)]
     cibs = _read(rollout, {host: rollout.states[host] for host in hosts})
-    cibs = {host: cib for host, cib in cibs.items() if not _is_at_home(rollout, host, cib, name, nodes)}
+    cibs = {host: cib for host, cib in cibs.items() if not _is_at_home(rollout, host, cib, nodes)}
     if not cibs:
         return
     members = {host: state for host, state in rollout.states.items() if host not in cibs and host not in rollout.joiners}
-    cluster = Destination(name, nodes, _read(rollout, members), bool(rollout.unaccounted))
-    is_new = is_new and not any(members[host].snapshot for host in cluster.cibs)
-    foreign = sorted((foreign_to_new if is_new else foreign_to_existing)(cibs, cluster))
+    returning = [host for host in cibs if _is_listed(rollout, host)]
+    cluster = Destination(nodes, _read(rollout, members), returning, bool(rollout.unaccounted))
+    if is_new and not any(members[host].snapshot for host in cluster.cibs):
+        foreign = sorted(foreign_to_new(cibs, cluster))
+        _refuse_to_drop_resources({**cluster.cibs, **cibs}, foreign, rollout.states, nodes)
+    else:
+        foreign = sorted(foreign_to_existing(cibs, cluster))
+        if not any(map(_runs_pacemaker, members.values())):
+            _refuse_to_drop_latest({host: cibs[host] for host in foreign if host in returning}, cluster)
     if running := [host.name for host in foreign if _runs_pacemaker(rollout.states[host])]:
         raise Failed(f"Pacemaker is running on {listed(running)} for another cluster; stop it first: systemctl stop pacemaker")
     if foreign and rollout.dry_run:
@@ -90,21 +102,66 @@ def set_aside_foreign(rollout: Rollout, hosts: Collection[TargetHost], *, is_new
             rollout.step("cib", operations.SET_CIB_ASIDE, dict.fromkeys(foreign, Message()), lambda reply: reply.how)
 
 
-def _is_at_home(rollout: Rollout, host: TargetHost, cib: StoredCib, cluster: str, nodes: Collection[str]) -> bool:
+def _refuse_to_drop_resources(
+    cibs: Cibs, foreign: Collection[TargetHost], states: Mapping[TargetHost, State], nodes: Collection[str]
+) -> None:
+    """Raise Failed if the hosts come from one cluster, and none would keep the latest version of its resources.
+
+    Two related CIBs show that they do. If only one host has resources, as after the loss of its only peer, its nodelist does.
+    """
+    in_use = {host: cib for host, cib in sorted(cibs.items()) if cib.has_resources}
+    kept = [cib for host, cib in in_use.items() if host not in foreign]
+    attested = {one for one, other in permutations(in_use, 2) if in_use[one].is_related_to(in_use[other])}
+    for host, cib in in_use.items():
+        if host in foreign and not any(map(cib.is_superseded_by, kept)):
+            former_nodes = [] if states[host].has_only_example else [node.name for node in known_hosts(states[host])]
+            if host in attested or (len(in_use) == 1 and cib.names_any(former_nodes)):
+                raise Failed(dropped_resources(host.name, cib, nodes))
+
+
+def dropped_resources(host: str, cib: StoredCib, nodes: Collection[str]) -> str:
+    """Return why a host's CIB cannot be used with this new nodelist, and what to do."""
+    absent = [name for name in cib.nodes if name not in map(str.lower, nodes)]
+    owner = f"a cluster with {listed(absent)}" if absent else "another cluster"
+    return (
+        f"{host} has the Pacemaker resources of {owner}, and the new nodelist would lose them. To keep them, change the nodes "
+        f"with corosyncctl node remove and node add. To start without them, first empty {FILE.parent} on each host"
+    )
+
+
+def _refuse_to_drop_latest(cibs: Cibs, cluster: Destination) -> None:
+    """Raise Failed if a returning host may have run Pacemaker last. One from a cluster with the same nodes looks the same."""
+    copies = [cib for cib in cluster.cibs.values() if cib.has_resources]
+    for host, cib in cibs.items():
+        is_own = cib.has_resources and cib.names_only(cluster.nodes) and any(map(cib.is_related_to, copies))
+        if is_own and not any(map(cib.is_superseded_by, copies)):
+            raise Failed(
+                f"{host.name} has a later Pacemaker configuration than the other nodes. If that is this cluster's, first copy "
+                f"this node's Corosync configuration there; otherwise empty {FILE.parent} there"
+            )
+
+
+def _is_at_home(rollout: Rollout, host: TargetHost, cib: StoredCib, nodes: Collection[str]) -> bool:
     """Return whether a host is a node of the cluster already, and has used this CIB there. It may still list a former node."""
     own = rollout.states[host]
-    members = [state for each, state in rollout.states.items() if each not in rollout.joiners]
     has_damaged_file = bool(own.files) and not known_hosts(own)
-    if host in rollout.joiners and not (has_damaged_file and members):
+    if host in rollout.joiners and not (has_damaged_file and rollout.states.keys() - rollout.joiners):
         return False
     if own.snapshot and _runs_pacemaker(own):
         return True
-    is_listed = all(host.name in (each.name for each in known_hosts(state)) for state in members)
-    return is_listed and _may_belong_to(cib, cluster, nodes) and cib.names_any([name for name in nodes if name != host.name])
+    names_peer = cib.names_any([name for name in nodes if name != host.name])
+    return _is_listed(rollout, host) and names_peer and _may_have_run_on(host, cib)
 
 
-def _may_belong_to(cib: StoredCib, cluster: str, nodes: Collection[str]) -> bool:
-    return cib.is_related_to(StoredCib(cluster=cluster, nodes=[name.lower() for name in nodes]))
+def _may_have_run_on(host: TargetHost, cib: StoredCib) -> bool:
+    """Return whether the host can have used this CIB under its present name. In Debian's example, every host is node1."""
+    return not cib.nodes or cib.names_any([host.name])
+
+
+def _is_listed(rollout: Rollout, host: TargetHost) -> bool:
+    """Return whether every node that the cluster already has lists this host."""
+    members = (state for member, state in rollout.states.items() if member not in rollout.joiners)
+    return all(host.name in (node.name for node in known_hosts(state)) for state in members)
 
 
 def _runs_pacemaker(state: State) -> bool:

@@ -136,7 +136,9 @@ def facts_of(states: Mapping[TargetHost, State]) -> Nodes:
     for host, state in states.items():
         keys = keys_from(state.voting) if state.voting else all_keys_of(state.files)
         dependents = state.dependents or Dependents()
-        nodes[host.id] = Node(host.name, state.daemon != "stopped", state.snapshot, keys, dependents, state.daemon == "hung")
+        is_running, is_hung = state.daemon != "stopped", state.daemon == "hung"
+        has_blank_cib = state.cib is not None and state.cib.is_blank
+        nodes[host.id] = Node(host.name, is_running, state.snapshot, keys, dependents, is_hung, has_blank_cib)
     return nodes
 
 

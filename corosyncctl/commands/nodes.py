@@ -15,7 +15,7 @@ from corosyncctl.change.edits import NODES, QUORUM, TOTEM, addresses_of, copy_fo
 from corosyncctl.change.new_key import KEY_BYTES
 from corosyncctl.change.options import add_common_arguments, add_outage_argument
 from corosyncctl.change.rollout import Rollout
-from corosyncctl.change.state import State, facts_of, known_hosts
+from corosyncctl.change.state import State, known_hosts
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.timers import PROFILES, Profile, choose_profile
 from corosyncctl.commands import new_cluster
@@ -247,8 +247,7 @@ def _is_outside_pacemaker(rollout: Rollout, joiner: TargetHost) -> bool:
     for state in others.values():
         if state.dependents and (view := state.dependents.pacemaker):
             return joiner.id not in view.nodes or not view.nodes[joiner.id].online
-    nodes = facts_of(others)
-    return any(state.has_pacemaker and not nodes[host.id].has_foreign_cib for host, state in others.items())
+    return any(state.has_pacemaker and not (state.cib and state.cib.is_blank) for state in others.values())
 
 
 def _require_one_ring(rollout: Rollout, joiner: TargetHost) -> None:
@@ -327,9 +326,11 @@ def _remove(options: argparse.Namespace) -> int:
             if former := _find(options.node, (replace(each, files=each.previous_files) for each in rollout.states.values())):
                 rollout.recall_leaver(former)
                 rollout.obey(rollout.judge())
-                Removal(rollout, hosts, former).finish()
+                pacemaker = Removal(rollout, hosts, former)
+                pacemaker.finish()
                 if device:
                     device.follow(hosts, options.algorithm)
+                pacemaker.require_complete()
                 return conclude(options, f"{options.node} has already been removed.", changed=rollout.begun)
             names = [host.name for host in rollout.local.hosts()]
             raise Failed(f"unknown node {options.node}; the nodes are {listed(names, len(names))}")
@@ -350,7 +351,9 @@ def _remove(options: argparse.Namespace) -> int:
             steps = "disable its daemon and Pacemaker, and remove their configurations"
         print(printable(f"{leaver.name} was not reached: before it starts again, {steps}."))
     key = "It still has the cluster's key; see corosyncctl key rotate." if rollout.leaver_has_key else "No key is left on it."
-    return conclude(options, f"{leaver.name} was removed. {key}")
+    status = conclude(options, f"{leaver.name} was removed. {key}")
+    pacemaker.require_complete()
+    return status
 
 
 def _find(name: str, states: Iterable[State]) -> TargetHost | None:

@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from corosyncctl.cluster.prediction import Keys
 from corosyncctl.cluster.snapshot import Snapshot
-from corosyncd.icmap.values import text_of
 
 
 @dataclass(frozen=True)
@@ -193,12 +192,13 @@ class Node(NamedTuple):
     """The quorum settings and timers in force or, on a stopped node, in its file."""
     dependents: Dependents
     hung: bool = False
+    has_blank_cib: bool = False
+    """Whether its CIB has neither a resource nor a second node, like the one that Debian's package leaves."""
 
     @property
-    def has_foreign_cib(self) -> bool:
-        """Whether the node's CIB names another cluster, like the example that Debian's package leaves."""
-        cluster = self.view.cluster if self.view else text_of(self.keys.get("totem.cluster_name"))
-        return self.dependents.cluster_property("cluster-name") not in (None, "", cluster)
+    def is_new(self) -> bool:
+        """Whether the node has no CIB that a cluster has used."""
+        return self.dependents.properties is None or self.has_blank_cib
 
 
 Nodes = Mapping[int, Node]

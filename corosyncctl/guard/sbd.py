@@ -145,22 +145,15 @@ def _governing_cib(nodes: Nodes, node: Node) -> Dependents:
     for other in (each.dependents for each in nodes.values()):
         if other.pacemaker:
             return other
-    for other in (each.dependents for each in nodes.values() if not each.has_foreign_cib):
-        if other.sbd and other.properties and _is_new(node, other):
-            return other
-    return node.dependents
-
-
-def _is_new(node: Node, cib: Dependents) -> bool:
-    """Return whether a node has no CIB of this cluster. Debian's package leaves one of its example cluster."""
-    return node.dependents.cluster_property("cluster-name") != cib.cluster_property("cluster-name")
+    established = (other.dependents for other in nodes.values() if other.dependents.sbd and not other.is_new)
+    return next(established, node.dependents) if node.is_new else node.dependents
 
 
 def _lacks_disk(node: Node, sbd: Sbd, cib: Dependents) -> bool:
     """Return whether a new node would miss a fence by disk. Debian's package enables sbd without one."""
     if cib.sbd is None or cib.sbd.msgwait is None or _duration(cib, FENCE_TIMEOUT):
         return False
-    return sbd.diskless and sbd.msgwait is None and cib.is_on("stonith-enabled") and _is_new(node, cib)
+    return sbd.diskless and sbd.msgwait is None and cib.is_on("stonith-enabled") and node.is_new
 
 
 def _need_for_sbd(node: Node, cib: Dependents) -> str:
@@ -172,7 +165,7 @@ def _need_for_sbd(node: Node, cib: Dependents) -> str:
     if _duration(cib, FENCE_TIMEOUT):  # See pcmk__valid_fencing_watchdog_timeout.
         return f"so Pacemaker would exit there, because {cib.property_name(FENCE_TIMEOUT)} is set"
     # An established node without sbd is taken to have another fence device.
-    if cib.sbd and cib.is_on("stonith-enabled") and _is_new(node, cib):
+    if cib.sbd and cib.is_on("stonith-enabled") and node.is_new:
         return "so it might run resources although it cannot be fenced"
     return ""
 

@@ -24,11 +24,12 @@ FILE: Final = Path(PACEMAKER_CIB)
 
 @dataclass(frozen=True)
 class StoredCib:
-    """What identifies a CIB. The default stands for none."""
+    """What identifies a CIB. The default stands for none.
+
+    Its cluster-name does not: Pacemaker writes that property only once, so it outlives a renaming, and Debian's example cluster.
+    """
 
     exists: bool = False
-    cluster: str = ""
-    """The cluster's name; empty until Pacemaker has run on this CIB."""
     nodes: Sequence[str] = ()
     """The names of the cluster nodes, in lower case."""
     version: Sequence[int] = ()
@@ -37,9 +38,10 @@ class StoredCib:
     secrets: Sequence[str] = ()
     """The names of the files in which cibsecret keeps passwords outside the CIB, as RESOURCE/PARAMETER."""
 
-    def may_be_named(self, cluster: str) -> bool:
-        """Return whether nothing contradicts this cluster name."""
-        return self.cluster == cluster or "" in (self.cluster, cluster)
+    @property
+    def is_blank(self) -> bool:
+        """Whether the CIB has neither a resource nor a second node, like the one that Debian's package leaves."""
+        return self.exists and not self.has_resources and len(self.nodes) < 2
 
     def names_any(self, nodes: Collection[str]) -> bool:
         """Return whether the CIB has one of these nodes."""
@@ -52,18 +54,16 @@ class StoredCib:
     def is_related_to(self, other: StoredCib) -> bool:
         """Return whether the two can be versions of one cluster's CIB.
 
-        The same nodes outweigh different names: after a cluster has been renamed, Pacemaker updates the name only by chance.
+        One common node proves nothing: every CIB on a host names that host, and Debian's example names node1 on all.
         """
-        if len(self.nodes) > 1 and set(self.nodes) == set(other.nodes):
-            return True
-        return self.may_be_named(other.cluster) and (not self.nodes or not other.nodes or self.names_any(other.nodes))
+        return not self.nodes or not other.nodes or len({*self.nodes} & {*other.nodes}) > 1
 
     def is_superseded_by(self, other: StoredCib) -> bool:
         """Return whether the other is the same CIB, or a later version. A reinstalled node's empty CIB is neither."""
         is_complete = other.exists and (other.has_resources or not self.has_resources)
-        # One common node proves nothing: every CIB on a host names that host, and two clusters can have the same name.
-        has_same_nodes = not self.has_resources or len({*self.nodes} & {*other.nodes}) > 1 or other.names_only(self.nodes)
-        return is_complete and has_same_nodes and self.is_related_to(other) and list(other.version) >= list(self.version)
+        has_shrunk = other.names_only(self.nodes)
+        is_same_cluster = self.is_related_to(other) or has_shrunk or (self.is_blank and self.names_any(other.nodes))
+        return is_complete and is_same_cluster and list(other.version) >= list(self.version)
 
 
 def read() -> StoredCib:
@@ -82,7 +82,6 @@ def _read(folder: Path) -> StoredCib:
             nodes = (node for node in cib.iterfind("configuration/nodes/node[@uname]") if node.get("type") != "remote")
             return StoredCib(
                 exists=True,
-                cluster=pacemaker.properties(cib).get("cluster-name", ""),
                 nodes=sorted(node.get("uname", "").lower() for node in nodes),
                 version=[int(cib.get(name, 0)) for name in ("admin_epoch", "epoch")],
                 has_resources=cib.find("configuration/resources/*") is not None,
@@ -121,7 +120,8 @@ def delete(copies: Collection[StoredCib]) -> bool:
     _require_stopped()
     for shelf in FILE.parent.parent.glob(f"{FILE.parent.name}.bak*"):
         former = _read(shelf)
-        if former.has_resources and any(map(former.is_superseded_by, copies)):
+        # A further node marks the CIB of another cluster that had some of the same hosts.
+        if former.has_resources and former.names_only(cib.nodes) and any(map(former.is_superseded_by, copies)):
             shutil.rmtree(shelf)
     shared = {name for copy in copies for name in copy.secrets}
     secrets = (file for file in secret_files() if f"{file.parent.name}/{file.name}" in shared)

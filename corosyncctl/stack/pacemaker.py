@@ -9,9 +9,10 @@ from xml.etree import ElementTree
 
 from corosyncctl.change.operations import Done
 from corosyncctl.change.protocol import Message
-from corosyncctl.cluster.programs import PACEMAKER_CIB, run
+from corosyncctl.cluster.programs import PACEMAKER_CIB, brief, run
+from corosyncctl.host import stored_cib
 from corosyncctl.host.forecast import forecast
-from corosyncctl.host.pacemaker import TOOL_SECONDS, is_responding, is_running, properties, read_cib
+from corosyncctl.host.pacemaker import TOOL_SECONDS, is_responding, is_running, read_cib
 from corosyncctl.stack import node_cache, operations
 from corosyncctl.tool import Failed, printable
 
@@ -40,25 +41,39 @@ def _forget(_config: str, request: operations.Forget) -> Done:
         return Done("asked Pacemaker to remove the node")
     if is_running():  # It would overwrite the file.
         raise Failed("Pacemaker is running but does not respond; see crm_mon -1")
-    entry = f"configuration/nodes/node[@id='{request.node}']"
-    if _is_stored(entry, request.cluster):
+    was_stored = _is_stored(request)
+    output = ""
+    for entry in _entries(request):
         # Pacemaker's tools update the file's signature too.
-        _tool("env", f"CIB_file={PACEMAKER_CIB}", "cibadmin", "--delete-all", "--force", f"--xpath=/cib/{entry}")
-        if _is_stored(entry, request.cluster):
-            raise Failed(f"node {request.node} is still in {PACEMAKER_CIB}")
-    return Done("Pacemaker is stopped, and its CIB no longer has the node")
+        command = ("env", f"CIB_file={PACEMAKER_CIB}", "cibadmin", "--delete-all", "--force", f"--xpath={entry}")
+        _, output = run(*command, seconds=2 * TOOL_SECONDS)
+    if _is_stored(request):
+        reason = printable(brief(output)) or "the node is still in it, or in the backup that replaces it"
+        raise Failed(
+            f"could not edit {PACEMAKER_CIB}, so Pacemaker would fence the node: {reason}. If this cluster no longer uses "
+            "Pacemaker, empty that directory"
+        )
+    return Done(f"Pacemaker is stopped, and {'its CIB no longer has' if was_stored else 'has no CIB with'} the node")
 
 
-def _is_stored(entry: str, cluster: str) -> bool:
-    """Return whether the CIB file has this entry, and belongs to this cluster."""
+def _is_stored(request: operations.Forget) -> bool:
+    """Return whether Pacemaker would start with the node. Without a CIB file, it starts from a backup."""
+    return bool(_entries(request)) or stored_cib.read().names_any([request.name])
+
+
+def _entries(request: operations.Forget) -> list[str]:
+    """Return the XPath of each entry that the CIB file has for the node."""
     if not os.path.exists(PACEMAKER_CIB):
-        return False
+        return []
     try:
         cib = ElementTree.fromstring(Path(PACEMAKER_CIB).read_bytes())
     except ElementTree.ParseError as error:
         raise Failed(f"{PACEMAKER_CIB} cannot be parsed: {error}") from None
-    name = properties(cib).get("cluster-name", cluster)
-    return name == cluster and cib.find(entry) is not None
+    return [
+        f"/cib/configuration/nodes/node[@id='{node.get('id')}']"
+        for node in cib.iterfind("configuration/nodes/node")
+        if node.get("id") == str(request.node) or (request.name and node.get("uname", "").lower() == request.name.lower())
+    ]
 
 
 HANDLERS: Final = (

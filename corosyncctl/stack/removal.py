@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from corosyncctl.change.edits import TOTEM
+from corosyncctl.change.command import Halted
 from corosyncctl.change.protocol import HostFailure
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack import operations
 from corosyncctl.stack.cluster import QUICK, Cluster
+from corosyncctl.tool import listed
 
 
 class Removal:
@@ -18,9 +19,13 @@ class Removal:
     def __init__(self, rollout: Rollout, hosts: Collection[TargetHost], leaver: TargetHost) -> None:
         """Inspect Pacemaker on the ``hosts`` that stay."""
         self._leaver = leaver
-        self._request = operations.Forget(leaver.id, rollout.local.file().get(TOTEM, "cluster_name") or "")
+        self._request = operations.Forget(leaver.id, leaver.name)
         self._cluster = None
-        if any(rollout.states[host].has_pacemaker for host in hosts):
+        self._unedited: list[str] = []
+        states = [rollout.states[host] for host in hosts]
+        cibs = [state.cib for state in states if state.cib and state.cib.exists and not state.cib.is_blank]
+        self._is_in_use = bool(cibs)
+        if any(state.has_pacemaker for state in states) or any(cib.names_any([leaver.name]) for cib in cibs):
             rollout.agents.use_own_copy()
             self._cluster = Cluster(rollout, hosts)
 
@@ -39,6 +44,17 @@ class Removal:
         else:
             requests = dict.fromkeys(cluster.stacks, self._request)
             cluster.rollout.step("pacemaker", operations.FORGET, requests, lambda reply: reply.how)
+            if self._is_in_use:
+                self._unedited = [name for name in cluster.rollout.unaccounted if name != self._leaver.name]
+
+    def require_complete(self) -> None:
+        """Raise Halted if ``finish`` has had to edit the CIB files, and has missed a node's. That one may be the latest."""
+        if self._unedited:
+            leaver, skipped = self._leaver.name, listed(self._unedited)
+            raise Halted(
+                f"the CIB on {skipped} was not edited, so Pacemaker could fence {leaver}. Before Pacemaker starts there, run "
+                f"corosyncctl config sync, and then corosyncctl node remove {leaver} again"
+            )
 
     def _remove_online(self, cluster: Cluster, running: Collection[TargetHost]) -> None:
         """Repeat the removal until no node knows the leaver twice in a row: a controller that still does writes it back."""

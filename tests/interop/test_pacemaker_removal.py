@@ -12,7 +12,7 @@ from tests.interop.pacemaker_cluster import MONITOR, online
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
-FORGET = "from corosyncctl.stack import operations, pacemaker; pacemaker._forget('', operations.Forget(2, ''))"
+FORGET = "from corosyncctl.stack import operations, pacemaker; pacemaker._forget('', operations.Forget(2))"
 
 
 def test_one_request_removes_a_node_from_a_controller_that_is_slower_than_its_client():

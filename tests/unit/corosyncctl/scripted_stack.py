@@ -24,6 +24,7 @@ class Stacks(Cluster):
         self.dc, self.stops, self.commands, self.failing_command, self.rejected = 1, [], [], set(), set()
         self.most_down, self.interrupt_at, self.interrupt_after = 0, None, False
         self.dependents, self.fences, self.failures, self.forecast = {}, {}, [], {}
+        self.cibs = {}
         self.candidates = {("web", False): [1, 2, 3]}
         """The nodes that the scheduler would choose for each resource and role, in order of preference."""
         self.broken = set()
@@ -49,6 +50,7 @@ class Stacks(Cluster):
         if state["pending"] == ["nodelist"] and settings_of(PATH, self.files[node]) == settings_of(PATH, self.in_force):
             state["pending"] = []  # The order of the nodes does not matter.
         state["dependents"] = {"pacemaker": self.pacemaker(node)} | self.dependents.get(node, {})
+        state["cib"] = self.cibs.get(node, {})
         return state | {"version": version, "installed": self.installed[node], "has_pacemaker": True}
 
     def stack_inspect(self, node, request):

@@ -1,5 +1,8 @@
 """What the commands do with the CIB of a host that joins or leaves. The hosts are scripted, but their CIBs are real files."""
 
+import shutil
+from unittest.mock import Mock
+
 import pytest
 
 from corosyncctl.__main__ import main
@@ -82,6 +85,7 @@ def cluster(monkeypatch, tmp_path):
         return made.ask(*arguments)
 
     monkeypatch.setattr(hosts.Agents, "ask", ask)
+    monkeypatch.setattr("corosyncctl.commands.nodes.Removal", Mock())
     monkeypatch.setattr(stored_cib.pacemaker, "is_running", lambda: False)
     return made
 
@@ -100,7 +104,9 @@ JOINING = {
     "one with other nodes, for a cluster without a CIB": ({}, cib(4, 5), True),
     "the last copy": ({}, cib(1, 2, 3, 4), False),
     "the last copy, from before a renaming": ({}, cib(1, 2, 3, 4, name="old"), False),
-    "the last copy, beside the example's": ({1: EXAMPLE}, cib(4), False),
+    "the last copy, beside the example's": ({1: EXAMPLE}, cib(1, 4, name="debian"), False),
+    "a namesake's, for a cluster without a CIB": ({}, cib(4), True),
+    "the example's with resources, for a cluster without a CIB": ({}, cib(1), True),
     "the last copy, beside a reinstalled node's": ({1: cib(1, 2, 3, resources=False)}, cib(1, 2, 3, 4), False),
 }
 
@@ -143,6 +149,28 @@ def test_a_stopped_node_that_is_added_again_keeps_the_latest_version(cluster):
     assert (run("node add n3=192.0.2.3,198.51.100.3"), cluster.having("cib/*")) == (0, [1, 3])
 
 
+def test_a_stopped_node_that_is_added_again_keeps_the_only_resources(cluster):
+    cluster.members.discard(3)
+    cluster.store({1: EXAMPLE, 3: cib(3)})
+    assert (run("node add n3=192.0.2.3,198.51.100.3"), cluster.having("cib/*")) == (0, [1, 3])
+
+
+@pytest.mark.parametrize(
+    ("stored", "is_running", "is_refused"),
+    [(cib(1, 2, 3, epoch=11), False, True), (cib(1, 2, 3, epoch=11), True, False), (OWN, False, False), (EXAMPLE, False, False)],
+    ids=["later", "later than a live one", "the same", "the example's"],
+)
+def test_a_node_that_has_lost_its_file_does_not_lose_the_latest_version(cluster, capsys, stored, is_running, is_refused):
+    cluster.members.discard(3)
+    del cluster.files[3]
+    cluster.store({1: OWN, 3: stored})
+    inspect = cluster.inspect
+    cluster.inspect = lambda node, request: inspect(node, request) | {"dependents": {"pacemaker_silent": is_running and node < 3}}
+    assert run("node add n3=192.0.2.3,198.51.100.3") == is_refused
+    assert cluster.having("cib/*") == ([1, 3] if is_refused else [1])
+    assert ("n3 has a later Pacemaker configuration" in capsys.readouterr().err) == is_refused
+
+
 @pytest.mark.parametrize(
     ("file", "kept"), [(None, [1]), (FILE.replace("name: test", "name: old"), [1, 3])], ids=["new", "renamed"]
 )
@@ -182,7 +210,10 @@ def test_a_host_whose_pacemaker_still_runs_is_refused(cluster, capsys):
 
 NEW = {
     "a removed host": (setup_of(1), {1: OWN}, []),
-    "two removed hosts": (setup_of(1, 2, name="other"), {1: OWN, 2: OWN}, []),
+    "hosts from two clusters": (setup_of(1, 2), {1: cib(1, 7), 2: cib(2, 8)}, []),
+    "two hosts of a cluster without resources": (setup_of(1, 2), dict.fromkeys((1, 2), cib(1, 2, 3, resources=False)), []),
+    "a host with an earlier version": (setup_of(1, 2), {1: cib(1, 2, epoch=11), 2: OWN}, [1]),
+    "one host with resources, and the example": (setup_of(1, 2), {1: cib(1, name="debian"), 2: EXAMPLE}, [1]),
     "its own hosts": (setup_of(1, 2, 3), {1: OWN, 2: OWN, 3: OWN}, [1, 2, 3]),
     "its own hosts, under another name": (setup_of(1, 2, 3, name="other"), {1: OWN, 3: OWN}, [1, 3]),
     "its own hosts, after a renaming": (setup_of(1, 2, 3), {1: OWN, 3: cib(1, 2, 3, name="old")}, [1, 3]),
@@ -198,6 +229,27 @@ def test_setup_keeps_only_a_cib_of_its_own_hosts(cluster, line, cibs, kept):
     assert (cluster.having("cib/*"), cluster.having("cib.bak/cib.xml")) == (kept, sorted(cibs.keys() - kept))
 
 
+DROPPING = {
+    "one host of three is replaced": (setup_of(1, 2, 4), {1: OWN, 2: OWN}),
+    "one host of two is replaced": (setup_of(1, 4), {1: cib(1, 2), 4: EXAMPLE}),
+    "a host is dropped": (setup_of(1, 2, name="other"), {1: OWN, 2: OWN}),
+    "a stale entry": (setup_of(1, 2, 3, 4), dict.fromkeys((1, 2, 3), cib(1, 2, 3, 9))),
+    "the spare has resources": (setup_of(1, 2, 4), {1: OWN, 2: OWN, 4: cib(4, epoch=99)}),
+    "only an earlier version fits": (setup_of(1, 2, 4), {1: cib(1, 2, epoch=9), 2: OWN}),
+}
+
+
+@pytest.mark.parametrize(("line", "cibs"), DROPPING.values(), ids=DROPPING)
+def test_setup_does_not_drop_the_resources_of_the_cluster_that_its_hosts_come_from(cluster, capsys, line, cibs):
+    cluster.members, cluster.in_force = set(), ""
+    cluster.store(cibs)
+    assert (run(line), cluster.changes()) == (1, [])
+    assert "corosyncctl node remove and node add" in capsys.readouterr().err
+    for node in cibs:
+        shutil.rmtree(cluster.folder(node))
+    assert run(line) == 0
+
+
 def test_an_interrupted_setup_keeps_every_version_of_the_cib(cluster):
     cluster.files, cluster.members, cluster.in_force = {}, set(), ""
     cluster.store({1: OWN, 2: cib(1, 2, 3, epoch=11)})
@@ -207,7 +259,7 @@ def test_an_interrupted_setup_keeps_every_version_of_the_cib(cluster):
     assert (run(setup_of(1, 2, 3, name="other")), cluster.having("cib/*")) == (0, [1, 2])
 
 
-@pytest.mark.parametrize("other", [cib(2), cib(1, 2, name="staging")], ids=["other nodes", "other name"])
+@pytest.mark.parametrize("other", [cib(2), cib(1, 2, name="staging")], ids=["other nodes", "one common node"])
 def test_setup_does_not_choose_between_two_clusters(cluster, capsys, other):
     cluster.files, cluster.members = {}, set()
     cluster.store({1: cib(1), 2: other})
@@ -223,6 +275,16 @@ def test_config_new_sets_aside_the_resources_of_other_nodes(cluster, monkeypatch
     line = f"config new n1=192.0.2.1 --key-file {tmp_path}/key"
     assert (run(f"{line} --output {tmp_path}/draft.yaml"), cluster.having("cib/*")) == (0, [1])
     assert (run(line), cluster.having("cib/*")) == (0, kept)
+
+
+def test_config_new_does_not_drop_the_resources_of_the_configured_cluster(cluster, monkeypatch, tmp_path, capsys):
+    monkeypatch.setattr(source, "DEFAULT_FILES", (f"{tmp_path}/corosync.yaml", f"{tmp_path}/corosync.conf"))
+    (tmp_path / "corosync.yaml").write_text(FILE)
+    cluster.store({1: OWN})
+    cluster.enter(1)
+    assert run(f"config new --force n1=192.0.2.1 n2=192.0.2.2 --key-file {tmp_path}/key") == 1
+    assert (cluster.having("cib/*"), (tmp_path / "corosync.yaml").read_text()) == ([1], FILE)
+    assert "a cluster with n3" in capsys.readouterr().err
 
 
 STAYING = {
@@ -278,9 +340,10 @@ def test_a_removal_accepts_a_host_whose_file_is_out_of_date(cluster, file):
     assert (run(REMOVE), 3 in cluster.files) == (0, False)
 
 
-def test_a_removal_deletes_only_this_clusters_versions_that_were_set_aside(cluster):
+@pytest.mark.parametrize("nodes", [(3, 7), (1, 3, 7)])
+def test_a_removal_deletes_only_this_clusters_versions_that_were_set_aside(cluster, nodes):
     cluster.store({1: OWN, 3: OWN})
-    for name, text in {"cib.bak": cib(3, 7, epoch=2), "cib.bak.2": cib(1, 3, epoch=2)}.items():
+    for name, text in {"cib.bak": cib(*nodes, epoch=2), "cib.bak.2": cib(1, 3, epoch=2)}.items():
         (cluster.folder(3, name) / "cib.xml").write_text(text)
     assert (run(REMOVE), cluster.having("cib.bak/*"), cluster.having("cib.bak.2")) == (0, [3], [])
 

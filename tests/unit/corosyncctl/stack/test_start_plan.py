@@ -9,6 +9,8 @@ WATCHDOG = {"stonith-watchdog-timeout": "40"}
 DISKLESS = {"sbd": {"timeout": 15}}
 DISK = {"sbd": {"diskless": False, "timeout": 15, "msgwait": 30}}
 EXAMPLE = {"stored_properties": {"cluster-name": "debian"}}
+EXAMPLE_CIB = {"exists": True, "nodes": ["node1"]}
+USED_CIB = {"exists": True, "nodes": ["n1", "n2", "n3"], "has_resources": True}
 
 
 @pytest.fixture
@@ -84,19 +86,25 @@ def test_giving_up_a_restart_reports_that_pacemaker_stays_stopped(cluster):
         ({}, DISK, {"sbd": {"timeout": 15, "running": False}}, "has no disk"),
         ({}, DISK, DISK, ""),
         ({"properties": WATCHDOG}, DISK, DISKLESS, ""),
-        ({}, DISK, {"stored_properties": {"cluster-name": "debian"}}, "cannot be fenced"),
+        ({}, DISK, EXAMPLE, "cannot be fenced"),
         ({}, DISK, {"stored_properties": {}}, ""),
+        ({"properties": {"cluster-name": "new"}}, DISK, {"stored_properties": {"cluster-name": "old"}}, ""),
     ],
 )
 def test_pacemaker_starts_only_with_the_sbd_that_the_cluster_needs(cluster, capsys, view, others, own, reason):
     cluster.reported_by_pacemaker, cluster.dependents = view, {1: others, 2: others, 3: own}
+    cluster.cibs[3] = EXAMPLE_CIB if own is EXAMPLE else USED_CIB if "stored_properties" in own else {}
     assert (main(["start", "n3"]), cluster.services[3]) == ((1, []) if reason else (0, ["pacemaker"]))
     assert reason in capsys.readouterr().err
 
 
-def test_a_new_node_of_a_stopped_cluster_needs_sbd_too(cluster, capsys):
+@pytest.mark.parametrize("name", ["test", "debian"])
+@pytest.mark.parametrize("has_example", [False, True])
+def test_a_new_node_of_a_stopped_cluster_needs_sbd_too(cluster, capsys, name, has_example):
     stop_all(cluster)
-    cluster.dependents = {node: {"sbd": {"timeout": 15, "running": False}, "stored_properties": WATCHDOG} for node in (1, 2)}
+    established = {"sbd": {"timeout": 15, "running": False}, "stored_properties": WATCHDOG | {"cluster-name": name}}
+    cluster.dependents = {1: established, 2: established, 3: EXAMPLE if has_example else {}}
+    cluster.cibs = {1: USED_CIB, 2: USED_CIB, 3: EXAMPLE_CIB if has_example else {}}
     assert (main(["start", "--all"]), cluster.changes()) == (1, [])
     assert "n3 has no sbd" in capsys.readouterr().err
 
@@ -113,12 +121,14 @@ def test_a_new_nodes_example_cib_does_not_govern_the_others(cluster):
     stop_all(cluster)
     established = {"stored_properties": {}}
     cluster.dependents = {1: established, 2: established, 3: EXAMPLE | {"sbd": {"timeout": 15, "running": False}}}
+    cluster.cibs[3] = EXAMPLE_CIB
     assert (main(["start", "--all"]), cluster.services) == (0, ONLINE)
 
 
-def test_node_add_ignores_a_pacemaker_that_is_merely_installed(cluster, capsys):
+@pytest.mark.parametrize(("cib", "is_used"), [(EXAMPLE_CIB, False), (USED_CIB, True)])
+def test_node_add_mentions_a_stopped_pacemaker_only_if_it_has_been_used(cluster, capsys, cib, is_used):
     cluster.services = {node: [] for node in (1, 2, 3, 4)}
     cluster.installed[4], cluster.version[4] = OLD, OLD
-    cluster.dependents = dict.fromkeys((1, 2, 3), EXAMPLE)
+    cluster.dependents, cluster.cibs = dict.fromkeys((1, 2, 3), EXAMPLE), dict.fromkeys((1, 2, 3), cib)
     assert main(["node", "add", "n4=192.0.2.4,198.51.100.4"]) == 0
-    assert "Pacemaker" not in capsys.readouterr().out
+    assert ("Pacemaker" in capsys.readouterr().out) == is_used
