@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from corosyncctl.cluster.prediction import Keys
 from corosyncctl.cluster.snapshot import Snapshot
+
+_RENAMING_VERSION: Final = (3, 0, 2)
 
 
 @dataclass(frozen=True)
@@ -118,6 +121,12 @@ class Sbd:
     outdated: bool = False
     """Whether the configuration has been edited since sbd started, so that ``timeout`` may not be in force."""
     msgwait: int | None = None
+    name: str | None = None
+    """The name by which its file has it look for its node, in Pacemaker and on its disks; None if that is not known."""
+    name_may_be_new: bool = False
+    """Whether that name is not the host's, and may have been put into the file since sbd started."""
+    unit_edited: bool = False
+    """Whether its systemd unit could give it another name."""
 
 
 @dataclass(frozen=True)
@@ -163,11 +172,18 @@ class Dependents:
         return self.pacemaker.properties if self.pacemaker else self.stored_properties
 
     def property_name(self, name: str) -> str:
-        """Return this CIB's name for a property. Pacemaker 3.0.2 has renamed stonith-* to fencing-*, and prefers the new name."""
-        known, renamed = self.properties or {}, name.replace("stonith-", "fencing-")
+        """Return this CIB's name for a property.
+
+        Pacemaker 3.0.2 has renamed stonith-* and fence-* to fencing-*, and prefers the new name. Earlier versions ignore it.
+        The designated controller, whose version the CIB records, is the oldest.
+        """
+        known, renamed = self.properties or {}, re.sub(r"^(stonith|fence)-", "fencing-", name)
+        version = tuple(int(part) for part in re.findall(r"\d+", known.get("dc-version", ""))[:3])
+        if version and version < _RENAMING_VERSION:
+            return name
         if renamed in known:
             return renamed
-        if name not in known and any(each.startswith("fencing-") for each in known):
+        if name not in known and (version or any(other.startswith("fencing-") for other in known)):
             return renamed
         return name
 

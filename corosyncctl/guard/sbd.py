@@ -20,11 +20,13 @@ from corosyncctl.guard.steps import Continue, How, Reconfigure, Start, Step, Sto
 from corosyncctl.guard.verdict import Verdict
 from corosyncctl.guard.vote_change import TWO_NODE
 from corosyncctl.tool import listed
+from corosyncd.config.resolver import is_numeric
 from corosyncd.icmap.values import integer_of
 
 FENCE_TIMEOUT: Final = "stonith-watchdog-timeout"
 REQUEST_TIMEOUT: Final = "stonith-timeout"
 """If a lone survivor's fence request expires before the reset is assumed, it starts again, and never succeeds."""
+REACTION: Final = "fence-reaction"
 DEFAULT_REQUEST_SECONDS: Final = 60
 RECONNECT_SECONDS: Final = 4
 """How long Pacemaker can need to reconnect after an engine failure."""
@@ -48,14 +50,16 @@ def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
     """Add this party's findings to the verdict."""
     if isinstance(step, Start):
         for number in step.nodes:
-            _check_joining(nodes, nodes[number], number in step.pacemaker, verdict)
+            _check_joining(nodes, number, number in step.pacemaker, verdict)
         return
     for number, node in nodes.items():
         if (sbd := node.dependents.sbd) is None:
             continue
         match step:
             case Continue():
+                _check_name(number, node, sbd, verdict)
                 _check_start(node, sbd, node.dependents, verdict)
+                _check_reaction(number, node, sbd, verdict)
                 verdict.warnings += (text for _, text in _broken_rules(node, sbd, node.keys))
             case Reconfigure() if number in step.keys:
                 _check_change(node, sbd, step.keys[number], verdict)
@@ -63,6 +67,7 @@ def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
             case Stop() if number not in step.nodes:
                 _check_survivor(nodes, number, step.nodes, step.how is How.REMOVE and verdict.stand_alone, verdict)
             case Stop(how=How.RESTART):
+                _check_name(number, node, sbd, verdict)
                 _check_start(node, sbd, node.dependents, verdict)
 
 
@@ -121,8 +126,72 @@ def _distrust(cib: Dependents, sbd: Sbd, timers: Timers) -> str:
     )
 
 
-def _check_joining(nodes: Nodes, node: Node, starts_pacemaker: bool, verdict: Verdict) -> None:
+def name_fault(number: int, node: Node, sbd: Sbd, cib: Dependents, *, is_fence: bool = False) -> str:
+    """Return why sbd's file keeps it from fencing its node, and the remedy; "" if it does not, or nothing relies on that.
+
+    sbd feeds the watchdog for ever if Pacemaker has no node of its name, and the name also selects its slot on a disk.
+    """
+    name = _name_in_pacemaker(number, node, cib)
+    # Pacemaker calls a node by its host's name if the nodelist has only an address.
+    if sbd.name is None or sbd.name.lower() == name.lower() or is_numeric(name) or not (is_fence or _is_fence(name, sbd, cib)):
+        return ""
+    return f"sbd looks for the node {sbd.name} instead of {name}, and so cannot fence it. Set -n {name} in SBD_OPTS on that host"
+
+
+def _name_in_pacemaker(number: int, node: Node, cib: Dependents) -> str:
+    return cib.pacemaker.nodes[number].name if cib.pacemaker and number in cib.pacemaker.nodes else node.name
+
+
+def _is_fence(name: str, sbd: Sbd, cib: Dependents) -> bool:
+    """Return whether the other nodes rely on sbd to reset this one. Debian's package enables it beside a power fence too."""
+    return sbd.msgwait is not None or not sbd.diskless or _is_assumed_to_reset(name, cib)
+
+
+def _is_assumed_to_reset(name: str, cib: Dependents) -> bool:
+    return bool(_duration(cib, FENCE_TIMEOUT)) and not (cib.pacemaker and cib.pacemaker.exempts_from_watchdog(name))
+
+
+def _check_name(number: int, node: Node, sbd: Sbd, verdict: Verdict) -> None:
+    if not sbd.unit_edited and (fault := name_fault(number, node, sbd, node.dependents)):
+        verdict.refuse(f"{fault}, and run corosyncctl restart {node.name}", forceable=True)
+
+
+def _check_name_at_start(number: int, node: Node, sbd: Sbd, cib: Dependents, verdict: Verdict) -> None:
+    """A new cluster starts before its fencing is configured, so an enabled sbd is then taken to be its fence."""
+    is_new_cluster = node.is_new and cib is node.dependents
+    fault = name_fault(number, node, sbd, cib, is_fence=is_new_cluster)
+    stop_first = f"run corosyncctl stop {node.name} before you start it"
+    if fault and sbd.unit_edited:
+        verdict.warnings.append(f"unless its edited systemd unit passes the name, {fault}")
+    elif fault:
+        then = f", and {stop_first}" if sbd.running else ""
+        alternative = ". If sbd is not to be the fence, disable it instead" if is_new_cluster else ""
+        verdict.refuse(f"{fault}{then}{alternative}", forceable=True)
+    elif sbd.name_may_be_new and (is_new_cluster or _is_fence(node.name, sbd, cib)):
+        text = f"sbd's file on {node.name} was edited after sbd started, so it may still look for the host's name"
+        verdict.refuse(f"{text}; {stop_first}", forceable=True)
+
+
+def _check_reaction(number: int, node: Node, sbd: Sbd, verdict: Verdict) -> None:
+    """Pacemaker never cancels its wait for a watchdog. A node that rejoins meanwhile is not reset, and only hears of its fence.
+
+    By default, Pacemaker then exits there and leaves the resources running, until the watchdog expires after all.
+    """
+    cib = node.dependents
+    relies_on_watchdog = sbd.diskless and _is_assumed_to_reset(_name_in_pacemaker(number, node, cib), cib)
+    if relies_on_watchdog and (cib.cluster_property(REACTION) or "").lower() != "panic":
+        name = cib.property_name(REACTION)
+        verdict.refuse(
+            f"{name} is not panic, so a service can run twice after a short network outage. "
+            f"Run crm_attribute --name {name} --update panic"
+        )
+
+
+def _check_joining(nodes: Nodes, number: int, starts_pacemaker: bool, verdict: Verdict) -> None:
+    node = nodes[number]
     sbd, cib = node.dependents.sbd, _governing_cib(nodes, node)
+    if sbd and starts_pacemaker:
+        _check_name_at_start(number, node, sbd, cib, verdict)
     if sbd and starts_pacemaker and _lacks_disk(node, sbd, cib):
         verdict.refuse(
             f"sbd has no disk on {node.name}, which might run resources although it cannot be fenced. Configure sbd there as on "

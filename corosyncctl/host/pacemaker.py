@@ -154,11 +154,11 @@ def parse(cib: Element, monitor: Element, dc: str, idle: bool, cache: str) -> Pa
 
 
 def _watchdog_nodes(cib: Element, monitor: Element) -> list[str]:
-    """If the device is disabled, the fencer returns to its built-in one, which covers every node."""
-    devices = monitor.iterfind("resources//resource[@resource_agent='stonith:fence_watchdog']")
+    """If the device is disabled, or its id is not "watchdog", the fencer uses its built-in one, which covers every node."""
+    devices = monitor.iterfind("resources//resource[@id='watchdog'][@resource_agent='stonith:fence_watchdog']")
     if any(each.get("target_role", "").lower() == "stopped" for each in devices):
         return []
-    device = _pairs(cib, "configuration/resources//primitive[@type='fence_watchdog']/instance_attributes")
+    device = _pairs(cib, "configuration/resources//primitive[@id='watchdog'][@type='fence_watchdog']/instance_attributes")
     return re.findall(r"[^\s,;]+", device.get("pcmk_host_list", "").lower())
 
 

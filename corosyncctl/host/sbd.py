@@ -38,17 +38,14 @@ def read() -> Sbd | None:
             usable = sbd_processes.watched_disks(int(sbd_processes.PID_FILE.read_text())) if disks else 0
     # One of two disks is enough. With -z, the cluster's health counts even if the disks work.
     diskless = usable < (2 if len(disks) > 2 else 1) or "-z" in options
+    name = options.get("-n", platform.node())
     if disks:
         header = _header(disks)
-        return Sbd(running, diskless, header.get("watchdog"), outdated, header.get("msgwait"))
-    timeout = options.get("-1") or variables.get("SBD_WATCHDOG_TIMEOUT") or _DEFAULT_TIMEOUT
-    return Sbd(running, diskless, seconds_of(timeout), outdated)
-
-
-def node_name() -> str | None:
-    """Return the name by which sbd looks for this node in Pacemaker, or None if its file cannot be read."""
-    settings = read_settings(find_file())
-    return settings.options.get("-n", platform.node()) if settings else None
+        timeout, msgwait = header.get("watchdog"), header.get("msgwait")
+    else:
+        timeout, msgwait = seconds_of(options.get("-1") or variables.get("SBD_WATCHDOG_TIMEOUT") or _DEFAULT_TIMEOUT), None
+    name_may_be_new = outdated and name.lower() != platform.node().lower()
+    return Sbd(running, diskless, timeout, outdated, msgwait, name, name_may_be_new, has_edited_unit())
 
 
 def has_edited_unit() -> bool:

@@ -33,7 +33,7 @@ from corosyncctl.diagnose.collect.unit_settings import UnitSetting, first_enable
 from corosyncctl.diagnose.model.case import Case, Network, Peer
 from corosyncctl.diagnose.model.findings import Finding
 from corosyncctl.guard.facts import Dependents
-from corosyncctl.host import dependents, sbd
+from corosyncctl.host import dependents
 from corosyncctl.tool import printable
 from corosyncd.config import source
 from corosyncd.config.addresses import interface_of
@@ -135,10 +135,6 @@ class Facts:
     """None if the cluster has no quorum device, or no daemon responds."""
     network: Network = Network(duplicates={})  # noqa: RUF009  # It is immutable.
     dependents: Dependents = field(default_factory=Dependents)
-    sbd_name: str | None = None
-    """The name by which sbd looks for this node in Pacemaker; None without sbd, or if that is not known."""
-    sbd_unit_edited: bool = False
-    """Whether sbd's unit could give it another name."""
     workload: Workload | None = None
     """None unless Pacemaker runs on this host."""
 
@@ -171,8 +167,6 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         shared_memory=_free("/dev/shm") or 0,
         fencing_watchdog=above.proxmox_ha,
         dependents=above,
-        sbd_name=sbd.node_name() if above.sbd else None,
-        sbd_unit_edited=above.sbd is not None and sbd.has_edited_unit(),
         workload=case.workload,
         restart=restart_policy.find(),
         has_service=restart_policy.has_service(),

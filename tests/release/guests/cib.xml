@@ -4,6 +4,8 @@
       <cluster_property_set id="cib-bootstrap-options">
         <nvpair id="watchdog" name="stonith-watchdog-timeout" value="{stonith_watchdog_timeout}"/>
         <nvpair id="fencing" name="stonith-timeout" value="{stonith_timeout}"/>
+        <!-- This reboots the kernel that Pacemaker runs on, so it must stay out of containers and namespaces. -->
+        <nvpair id="reaction" name="fence-reaction" value="panic"/>
         <!-- GFS2 cannot be unmounted without quorum. -->
         <nvpair id="freeze" name="no-quorum-policy" value="freeze"/>
         <!-- The load average of a guest says nothing about its capacity. -->

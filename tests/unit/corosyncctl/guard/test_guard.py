@@ -191,4 +191,63 @@ def test_a_fence_must_not_time_out_before_the_watchdog_is_assumed_to_have_fired(
 )
 def test_a_remedy_names_the_property_that_the_cib_uses(properties, remedy):
     nodes = cluster(2, keys=DEVICE, sbd=Sbd(timeout=35), pacemaker=replace(ONLINE, properties=properties))
-    assert remedy in judge(nodes, [Continue()]).lines()[-1]
+    assert any(remedy in line for line in judge(nodes, [Continue()]).lines())
+
+
+OLD_PACEMAKER, NEW_PACEMAKER = {"dc-version": "3.0.1-3.el10-6a90427"}, {"dc-version": "3.0.2-1b364506e8"}
+WATCHDOG = {"stonith-watchdog-timeout": "40"}
+DISK = Sbd(diskless=False, timeout=15, msgwait=30)
+
+
+@pytest.mark.parametrize(
+    ("properties", "advised"),
+    [
+        ({}, "fence-reaction"),
+        ({"fence-reaction": "Panic"}, ""),
+        ({"stonith-watchdog-timeout": "0"}, ""),
+        (OLD_PACEMAKER | {"fencing-reaction": "panic"}, "fence-reaction"),
+        (NEW_PACEMAKER, "fencing-reaction"),
+        (NEW_PACEMAKER | {"fence-reaction": "panic"}, ""),
+        (NEW_PACEMAKER | {"fencing-reaction": "panic"}, ""),
+        (NEW_PACEMAKER | {"fence-reaction": "panic", "fencing-reaction": "stop"}, "fencing-reaction"),
+    ],
+)
+def test_diskless_sbd_needs_a_node_to_panic_when_it_hears_of_its_fence(properties, advised):
+    nodes = cluster(sbd=Sbd(timeout=15), pacemaker=replace(ONLINE, properties=WATCHDOG | properties))
+    expect(judge(nodes, [Continue()]), advised and f"--name {advised} --update panic")
+    expect(judge(nodes, [Start([1], [1]), Stop([1], How.RESTART)]), "")
+
+
+def test_sbd_with_a_disk_needs_no_panic():
+    expect(judge(cluster(sbd=DISK, pacemaker=replace(ONLINE, properties=WATCHDOG)), [Continue()]), "")
+
+
+@pytest.mark.parametrize(
+    ("sbd", "properties", "reason"),
+    [
+        (Sbd(timeout=15, name="n1.example.com"), WATCHDOG, "looks for the node n1.example.com instead of n1"),
+        (Sbd(timeout=15, name="n2"), WATCHDOG, "Set -n n1 in SBD_OPTS"),
+        (replace(DISK, name="n1.example.com"), {}, "instead of n1"),
+        (Sbd(timeout=15, name="n1.example.com"), None, "If sbd is not to be the fence, disable it"),
+        (Sbd(timeout=15, name="n1", name_may_be_new=True), WATCHDOG, "edited after sbd started"),
+        (Sbd(timeout=15, name="N1"), WATCHDOG, ""),
+        (Sbd(timeout=15), WATCHDOG, ""),  # An earlier release has reported it.
+        (Sbd(timeout=15, name="n1.example.com", unit_edited=True), WATCHDOG, ""),
+        (Sbd(timeout=15, name="n1.example.com"), {}, ""),  # Debian enables sbd beside a power fence.
+    ],
+)
+def test_pacemaker_starts_only_if_sbd_knows_the_node_s_name(sbd, properties, reason):
+    nodes = cluster(sbd=sbd, stored_properties=properties)
+    expect(judge(nodes, [Start([1], [1])]), reason)
+    expect(judge(nodes, [Start([1])]), "")
+
+
+@pytest.mark.parametrize(("name", "reason"), [("n1", ""), ("renamed", "looks for the node renamed instead of n1")])
+def test_a_restart_does_not_give_sbd_a_name_that_pacemaker_lacks(name, reason):
+    nodes = cluster(sbd=Sbd(timeout=15, name=name, name_may_be_new=True), pacemaker=replace(ONLINE, properties=WATCHDOG))
+    expect(judge(nodes, [Stop([1], How.RESTART)]), reason)
+
+
+def test_an_address_is_not_the_name_that_sbd_must_know():
+    nodes = cluster(sbd=Sbd(timeout=15, name="n1"), stored_properties=WATCHDOG)
+    expect(judge(nodes | {1: nodes[1]._replace(name="192.0.2.1")}, [Start([1], [1])]), "")

@@ -69,3 +69,9 @@ def test_an_enabled_watchdog_device_limits_the_nodes_that_need_sbd(role, expecte
     hosts = '<instance_attributes><nvpair name="pcmk_host_list" value="A, b;c"/></instance_attributes>'
     device = f'<resources><primitive id="watchdog" type="fence_watchdog">{hosts}</primitive></resources>'
     assert parsed(status, device).watchdog_nodes == expected
+
+
+def test_a_watchdog_device_with_another_id_exempts_no_node():
+    hosts = '<instance_attributes><nvpair name="pcmk_host_list" value="a"/></instance_attributes>'
+    device = f'<resources><primitive id="dog" type="fence_watchdog">{hosts}</primitive></resources>'
+    assert parsed(configuration=device).watchdog_nodes == []

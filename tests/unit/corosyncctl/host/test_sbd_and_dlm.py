@@ -1,6 +1,7 @@
 """Reading sbd and DLM from a host's files."""
 
 import os
+from dataclasses import replace
 
 import pytest
 
@@ -22,6 +23,7 @@ def read_sbd(tmp_path, monkeypatch):
     monkeypatch.setattr(sbd_settings, "FILES", [tmp_path / "sbd"])
     monkeypatch.setattr(sbd_processes, "PID_FILE", tmp_path / "pid")
     monkeypatch.setattr(sbd_processes, "PROCESSES", tmp_path)
+    monkeypatch.setattr(units, "show", lambda *_: [])
     monkeypatch.setattr(sbd, "output_of", lambda *_: "Timeout (watchdog) : 20\nTimeout (msgwait)  : 40\n")
 
     def read(text, disks=0, *, edited=0):
@@ -48,15 +50,21 @@ def read_sbd(tmp_path, monkeypatch):
     ],
 )
 def test_sbd_is_read_as_it_reads_its_settings(read_sbd, text, disks, expected):
-    assert read_sbd(text, disks) == expected
+    assert read_sbd(text, disks) == replace(expected, name=os.uname().nodename)
 
 
 @pytest.mark.parametrize(
     ("text", "expected"), [("", os.uname().nodename), ('SBD_OPTS="-v -n db1"', "db1"), ("SBD_OPTS=-n", None)]
 )
 def test_sbd_takes_the_host_s_name_unless_it_is_given_one(read_sbd, text, expected):
-    read_sbd(text)
-    assert sbd.node_name() == expected
+    assert read_sbd(text).name == expected
+
+
+@pytest.mark.parametrize(
+    ("name", "edited", "expected"), [("db1", 200, True), ("db1", 0, False), (os.uname().nodename, 200, False)]
+)
+def test_a_name_that_was_added_under_a_running_sbd_may_not_be_in_force(read_sbd, name, edited, expected):
+    assert read_sbd(f'SBD_OPTS="-n {name}"', edited=edited).name_may_be_new == expected
 
 
 @pytest.mark.parametrize(
