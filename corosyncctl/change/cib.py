@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping
 from itertools import combinations, permutations
 from typing import NamedTuple
 
-from corosyncctl.change import operations
+from corosyncctl.change import operations, pacemaker_files
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import NODES, name_of
 from corosyncctl.change.protocol import Message
@@ -71,17 +71,23 @@ def foreign_to_existing(cibs: Cibs, cluster: Destination) -> list[TargetHost]:
     return [host for host, cib in cibs.items() if not is_last_copy(host, cib)]
 
 
-def set_aside_foreign(rollout: Rollout, hosts: Collection[TargetHost], *, is_new: bool = False) -> None:
-    """Set aside the CIBs that these hosts must not bring into the cluster. Call it between ``validate`` and ``apply``.
+def admit(rollout: Rollout, hosts: Collection[TargetHost], *, is_new: bool = False) -> None:
+    """Set aside the CIBs that these hosts must not bring along, and give Pacemaker's key to those without resources.
 
-    ``is_new`` says that the command sets the cluster up. Raises Failed.
+    Call it between ``validate`` and ``apply``. ``is_new`` says that the command sets the cluster up. Raises Failed.
     """
+    cibs = _read(rollout, {host: rollout.states[host] for host in hosts})
+    foreign = _set_aside_foreign(rollout, cibs, is_new)
+    established = [host for host, cib in cibs.items() if cib.has_resources and host not in foreign]
+    pacemaker_files.provide_key(rollout, [host for host in hosts if host not in established])
+
+
+def _set_aside_foreign(rollout: Rollout, stored: Cibs, is_new: bool) -> list[TargetHost]:
     file = editor(*next(iter(next(iter(rollout.files.values())).items())))
     nodes = [name_of(node) for node in file.sections(NODES)]
-    cibs = _read(rollout, {host: rollout.states[host] for host in hosts})
-    cibs = {host: cib for host, cib in cibs.items() if not _is_at_home(rollout, host, cib, nodes)}
+    cibs = {host: cib for host, cib in stored.items() if not _is_at_home(rollout, host, cib, nodes)}
     if not cibs:
-        return
+        return []
     members = {host: state for host, state in rollout.states.items() if host not in cibs and host not in rollout.joiners}
     returning = [host for host in cibs if _is_listed(rollout, host)]
     cluster = Destination(nodes, _read(rollout, members), returning, bool(rollout.unaccounted))
@@ -100,6 +106,7 @@ def set_aside_foreign(rollout: Rollout, hosts: Collection[TargetHost], *, is_new
         rollout.begun = True
         with rollout.agents.own_copy_on(_outdated(rollout.states)):
             rollout.step("cib", operations.SET_CIB_ASIDE, dict.fromkeys(foreign, Message()), lambda reply: reply.how)
+    return foreign
 
 
 def _refuse_to_drop_resources(
@@ -203,11 +210,5 @@ def _outdated(states: Mapping[TargetHost, State]) -> list[TargetHost]:
 
 def _read(rollout: Rollout, states: Mapping[TargetHost, State]) -> dict[TargetHost, StoredCib]:
     """Return the CIBs of those hosts that have one."""
-    cibs = {host: state.cib for host, state in states.items()}
-    if outdated := _outdated(states):
-        with rollout.agents.own_copy_on(outdated):
-            for host, state in rollout.agents.states(outdated, compare=False, dependents=True).items():
-                if isinstance(state, str):
-                    raise Failed(f"cannot look for a Pacemaker configuration on {host.name}: {state}")
-                cibs[host] = state.cib
-    return {host: cib for host, cib in cibs.items() if cib and cib.exists}
+    current = {**states, **rollout.agents.states_from_own_copy(_outdated(states))}
+    return {host: state.cib for host, state in current.items() if state.cib and state.cib.exists}

@@ -41,8 +41,10 @@ def digest(path: str) -> str | None:
     return None if data is None else hashlib.sha256(data).hexdigest()
 
 
-def replace_file(path: str, data: bytes, mode: int | None = None, *, backup: bool = True) -> None:
-    """Replace a file atomically, keeping its owner and, by default, its mode. ``backup`` keeps the old file as FILE.bak.
+def replace_file(
+    path: str, data: bytes, mode: int | None = None, *, backup: bool = True, owner: tuple[int, int] | None = None
+) -> None:
+    """Replace a file atomically, by default keeping its mode, user and group. ``backup`` keeps the old file as FILE.bak.
 
     A file or a backup with an inline key is never left open to other users.
     """
@@ -61,6 +63,8 @@ def replace_file(path: str, data: bytes, mode: int | None = None, *, backup: boo
                     Path(f"{target}.bak").unlink(missing_ok=True)
                     target.chmod(_safe_mode(stat.S_IMODE(old.st_mode), target.read_bytes()))
                     os.link(target, f"{target}.bak")
+            if owner:
+                os.fchown(descriptor, *owner)
             os.fchmod(descriptor, _safe_mode(mode or 0o644, data))
             file.write(data)
             file.flush()

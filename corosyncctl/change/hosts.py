@@ -91,6 +91,16 @@ class Agents:
         replies = self.ask(INSPECT, dict.fromkeys(hosts, Inspect(**options)))
         return {host: reply.reason if isinstance(reply, HostFailure) else reply for host, reply in replies.items()}
 
+    def states_from_own_copy(self, hosts: Collection[TargetHost]) -> dict[TargetHost, State]:
+        """Return the states, with their dependents, of hosts whose corosyncctl is too old to report something. Raises Failed."""
+        found = {}
+        with self.own_copy_on(hosts):
+            for host, state in self.states(hosts, compare=False, dependents=True).items() if hosts else ():
+                if isinstance(state, str):
+                    raise Failed(f"cannot look for Pacemaker's files on {host.name}: {state}")
+                found[host] = state
+        return found
+
     def local_state(self, *, details: bool = False) -> State:
         """Return this host's state, without comparing its file with its daemon. Raises Failed."""
         state = self.states([THIS_HOST], compare=False, details=details)[THIS_HOST]

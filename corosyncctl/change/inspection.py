@@ -20,7 +20,7 @@ from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, DryRun, predict
 from corosyncctl.cluster.snapshot import Hung, Snapshot, take, take_probed, time_limit
 from corosyncctl.cluster.uptime import uptime
-from corosyncctl.host import cloud, dependents, stored_cib, workload
+from corosyncctl.host import cloud, dependents, pacemaker_files, stored_cib, workload
 from corosyncctl.tool import Failed
 from corosyncd.config import source
 from corosyncd.config.load import USERS_DIRECTORY, load
@@ -98,6 +98,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
         cloud=cloud.provider(),
         workload=workload.read() if request.workload and snapshot and runs_pacemaker() else None,
         cib=stored_cib.read() if request.details or request.dependents else None,
+        pacemaker_files=pacemaker_files.read() if request.details or request.dependents else None,
     )
     return _with_details(state, paths) if request.details else state
 

@@ -87,6 +87,8 @@ class Rollout:
 
         They get their files last, so that they cannot vote early.
         """
+        self.added: TargetHost | None = None
+        """The joining host of ``node add``, which is marked for its first ``start``."""
         self.leaver: TargetHost | None = None
         """The node that is being removed."""
         self.leaver_failure = ""
@@ -357,16 +359,17 @@ class Rollout:
             device_stopped=device_stopped,
         )
 
-    def apply(self, on_retired: Callable[[], None] = lambda: None) -> None:
+    def apply(self, *on_retired: Callable[[], None]) -> None:
         """Make the validated change. A dry run does nothing.
 
-        ``on_retired`` is called once the leaving node has stopped. The files still list it then, so a rerun reaches it again.
+        ``on_retired`` are called once the leaving node has stopped. The files still list it then, so a rerun reaches it again.
         """
         assert self._validated
         if not self.dry_run:
             if self.leaver and not self.leaver_failure:
                 self._retire(self.leaver)
-                on_retired()
+                for clean_up in on_retired:
+                    clean_up()
             self._write(host for host in self.files if host not in self.joiners)
             self._reload()
             self._write(self.joiners)
@@ -399,9 +402,8 @@ class Rollout:
         is_private = any(state.private for host, state in self.states.items() if host.local)
         for host in sorted(hosts):
             private = is_private and (host in self.joiners or (self.copies_local_file and not self.states[host].private))
-            if files := uploads(
-                self.states[host], self.files[host], self.keys.get(host), self.users.get(host, {}), private=private
-            ):
+            key, users, is_added = self.keys.get(host), self.users.get(host, {}), host == self.added
+            if files := uploads(self.states[host], self.files[host], key, users, private=private, is_added=is_added):
                 requests[host] = operations.Write(files, self.superseded.get(host, []), self._backup)
         self.begun |= bool(requests)
         if requests:

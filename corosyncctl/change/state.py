@@ -17,6 +17,7 @@ from corosyncctl.cluster.unconfigured import NO_FILE, REJOIN, Outline, Unconfigu
 from corosyncctl.cluster.versions import restart_pending
 from corosyncctl.cluster.workload import Workload
 from corosyncctl.guard.facts import Dependents, Node, Nodes
+from corosyncctl.host.pacemaker_files import PacemakerFiles
 from corosyncctl.host.stored_cib import StoredCib
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed
@@ -77,6 +78,8 @@ class State(Message):
     """Pacemaker's resources. They are reported on request, if it is running."""
     cib: StoredCib | None = None
     """The CIB on the host's disk. It is reported with the dependents, except by 2.0.0 and earlier."""
+    pacemaker_files: PacemakerFiles | None = None
+    """Pacemaker's key and the like. They are reported with the dependents, except by 3.0.0 and earlier."""
 
     @property
     def outdated(self) -> bool:

@@ -6,6 +6,7 @@ import base64
 import hashlib
 import os
 from collections.abc import Mapping
+from typing import Final
 
 from corosyncctl.change.files import PRIVATE
 from corosyncctl.change.operations import Upload
@@ -13,17 +14,22 @@ from corosyncctl.change.state import State
 from corosyncd.config.load import USERS_DIRECTORY
 from corosyncd.config.redaction import holds_key
 
+ADDED_MARK: Final = ".corosyncctl.added"
+"""An empty file beside the configuration, from ``node add`` until ``start``. Unlike Pacemaker, DLM leaves no trace of a start."""
+
 
 def uploads(
-    state: State, planned: Mapping[str, str], key: bytes | None, users: Mapping[str, str], *, private: bool
+    state: State, planned: Mapping[str, str], key: bytes | None, users: Mapping[str, str], *, private: bool, is_added: bool
 ) -> dict[str, Upload]:
-    """Return the files that a host needs, by path, in installation order: uidgid.d, the key, then the changed configuration.
+    """Return the files that a host needs, by path, in installation order, which has the changed configuration last.
 
     The configuration is closed to other users if ``private`` is set, or if it gains an inline key.
     """
-    files = {}
+    files, folder = {}, os.path.dirname(next(iter(planned)))
+    if is_added:
+        files[os.path.join(folder, ADDED_MARK)] = _upload(b"", None)
     for name, text in users.items():
-        path = os.path.join(os.path.dirname(next(iter(planned))), USERS_DIRECTORY, name)
+        path = os.path.join(folder, USERS_DIRECTORY, name)
         files[path] = _upload(text.encode(errors="surrogateescape"), _digest(state.users.get(name)))
     if key is not None:
         files[state.key_file] = _upload(key, state.key_digest, 0o400)

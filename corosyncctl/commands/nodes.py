@@ -8,7 +8,7 @@ import os
 from collections.abc import Iterable
 from dataclasses import replace
 
-from corosyncctl.change import cib, edits
+from corosyncctl.change import cib, edits, pacemaker_files
 from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import NODES, QUORUM, TOTEM, addresses_of, copy_for, name_of, settings_of, shared_settings
@@ -26,6 +26,7 @@ from corosyncctl.compat.conventions import LARGEST_U32
 from corosyncctl.device.clients import Clients
 from corosyncctl.guard.verdict import Harm
 from corosyncctl.guard.vote_change import TWO_NODE
+from corosyncctl.host.pacemaker_files import KEY_FILE as PACEMAKER_KEY_FILE
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack.removal import Removal
 from corosyncctl.tool import Failed, counted, listed, printable
@@ -94,7 +95,7 @@ def _setup(options: argparse.Namespace) -> int:
         holders.sort(key=lambda host: rollout.states[host].daemon != "running")
         _provide_key(rollout, hosts, rollout.fetch_key(holders[0]) if holders else os.urandom(KEY_BYTES), options.force)
         rollout.validate()
-        cib.set_aside_foreign(rollout, hosts, is_new=True)
+        cib.admit(rollout, hosts, is_new=True)
         rollout.apply()
         if not options.dry_run:
             rollout.start(hosts)
@@ -201,6 +202,7 @@ def _add(options: argparse.Namespace) -> int:
         rollout.inspect([joiner], key_file=local.key_file)
         path, text = next(iter(rollout.files[hosts[0]].items()))
         _provide(rollout, joiner, path, text, options)
+        rollout.added = joiner if joiner in rollout.joiners else None
         rollout.set_version(version := edits.version_of(path, text), bool(version))
         if local.key_digest:
             if KEY in rollout.states[hosts[0]].pending:
@@ -213,7 +215,8 @@ def _add(options: argparse.Namespace) -> int:
             print(f"{new.name} gets its vote once it has joined, so that {hosts[0].name} keeps quorum.")
             rollout.files[hosts[0]] = {path: _with_vote(editor(path, text), new.name, 0).text for path, text in final.items()}
         rollout.validate()
-        cib.set_aside_foreign(rollout, [joiner])
+        cib.admit(rollout, [joiner])
+        pacemaker_files.mention_others(rollout, joiner)
         rollout.apply()
         rollout.files[hosts[0]] = final
         if running and not options.dry_run:
@@ -221,7 +224,7 @@ def _add(options: argparse.Namespace) -> int:
             rollout.wait_connected([*running, joiner])
             if in_two_steps:
                 rollout.inspect([*hosts, joiner])
-                rollout.joiners, rollout.keys, rollout.users = set(), {}, {}
+                rollout.joiners, rollout.keys, rollout.users, rollout.added = set(), {}, {}, None
                 rollout.validate()
                 rollout.apply()
         _mention_format(rollout, [joiner])
@@ -236,7 +239,7 @@ def _conclude_addition(options: argparse.Namespace, rollout: Rollout, joiner: Ta
     message = f"{joiner.name} is {state}, with node id {joiner.id}."
     if _is_outside_pacemaker(rollout, joiner):
         message += (
-            " It has not joined Pacemaker. Once it can be fenced and has the resources' software, "
+            " It has not joined Pacemaker. Once it can be fenced, and has the resources' software and files, "
             f"run corosyncctl start {joiner.name}"
         )
     return conclude(options, message, changed=rollout.begun)
@@ -337,10 +340,11 @@ def _remove(options: argparse.Namespace) -> int:
         rollout.edit(hosts, lambda file: edits.remove_node(file, leaver.name, two_node=options.two_node))
         pacemaker = Removal(rollout, hosts, leaver)
         rollout.validate()
-        leavers_cib = cib.LeaversCib(rollout, hosts)
+        leavers_cib, leavers_key = cib.LeaversCib(rollout, hosts), pacemaker_files.LeaversKey(rollout, hosts)
         if options.dry_run:
             leavers_cib.announce()
-        rollout.apply(leavers_cib.delete)
+            leavers_key.announce()
+        rollout.apply(leavers_cib.delete, leavers_key.delete)
         pacemaker.finish()
         _mention_two_node(rollout)
         if device:
@@ -348,9 +352,14 @@ def _remove(options: argparse.Namespace) -> int:
     if rollout.leaver_failure:
         steps = "disable its daemon and remove its configuration"
         if any(rollout.states[host].has_pacemaker for host in hosts):
-            steps = "disable its daemon and Pacemaker, and remove their configurations"
+            steps = "disable its daemon and Pacemaker, and remove their configurations and keys"
         print(printable(f"{leaver.name} was not reached: before it starts again, {steps}."))
-    key = "It still has the cluster's key; see corosyncctl key rotate." if rollout.leaver_has_key else "No key is left on it."
+    if rollout.leaver_has_key:
+        key = "It still has the cluster's key; see corosyncctl key rotate."
+    elif leavers_key.is_kept:
+        key = f"It keeps only {PACEMAKER_KEY_FILE}, which no remaining node has."
+    else:
+        key = "No key is left on it."
     status = conclude(options, f"{leaver.name} was removed. {key}")
     pacemaker.require_complete()
     return status

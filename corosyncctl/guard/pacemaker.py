@@ -14,7 +14,7 @@ from corosyncctl.tool import counted, listed
 def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
     """Add this party's findings to the verdict."""
     if isinstance(step, Start):
-        _check_start(nodes, step.nodes, verdict)
+        _check_start(nodes, step, verdict)
     elif isinstance(step, Reconfigure) and step.changes_encryption:
         _check_encryption(nodes, verdict)
     elif isinstance(step, Stop):
@@ -164,13 +164,13 @@ def _check_encryption(nodes: Nodes, verdict: Verdict) -> None:
         )
 
 
-def _check_start(nodes: Nodes, starting: Collection[int], verdict: Verdict) -> None:
+def _check_start(nodes: Nodes, step: Start, verdict: Verdict) -> None:
     """Refuse to gain quorum without a node that is up but stopped: Pacemaker and DLM fence a node that they have not seen."""
-    running = [number for number, node in nodes.items() if node.running or number in starting]
+    running = [number for number, node in nodes.items() if node.running or number in step.nodes]
     unseen = _unseen(nodes, running)
     if not unseen:
         return
-    if not any(_fences_at_start(nodes[number].dependents) for number in running):
+    if not step.new_dlm and not any(_fences_at_start(nodes[number].dependents) for number in running):
         return
     if _enables_fencing(nodes, running):
         verdict.refuse(

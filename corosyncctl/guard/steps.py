@@ -46,6 +46,8 @@ class Start:
     nodes: Collection[int]
     pacemaker: Collection[int] = ()
     """Those of them on which Pacemaker starts."""
+    new_dlm: Collection[int] = ()
+    """Those on which DLM starts although it has not been enabled."""
 
 
 @dataclass(frozen=True)

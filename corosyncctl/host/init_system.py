@@ -67,11 +67,15 @@ def active(services: Sequence[str]) -> list[str]:
 
 
 def is_enabled(service: str) -> bool | None:
-    """Return whether a service starts at boot; None if that is not known."""
+    """Return whether a service starts at boot; None if that is not known, or the service does not exist."""
     if _is_systemd():
         return {"enabled": True, "disabled": False}.get(_systemctl("is-enabled", service))
     status, output = _openrc("rc-update", "show")
-    return None if status else service in (line.partition("|")[0].strip() for line in output.splitlines())
+    if status:
+        return None
+    if service in (line.partition("|")[0].strip() for line in output.splitlines()):
+        return True
+    return False if has(service) else None
 
 
 def is_masked(service: str) -> bool:

@@ -17,7 +17,18 @@ from corosyncctl.guard.verdict import Refused
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack import attributes, checks, operations, preconditions
 from corosyncctl.stack.cluster import FOR_GUARD, Cluster
-from corosyncctl.stack.operations import DAEMON, DEVICE, DLM, PACEMAKER, PACEMAKER_SECONDS, Record, Services, Stack, Stage
+from corosyncctl.stack.operations import (
+    DAEMON,
+    DEVICE,
+    DLM,
+    PACEMAKER,
+    PACEMAKER_SECONDS,
+    Record,
+    Services,
+    Stack,
+    Stage,
+    in_start_order,
+)
 from corosyncctl.stack.resources import Lost
 from corosyncctl.tool import Failed, listed, printable
 
@@ -62,14 +73,15 @@ def _record(stack: Stack, purpose: str) -> Record:
     has_device = bool(view and view.votes and view.votes.device is not None)
     services = [*[DEVICE] * has_device, *stack.services]
     if earlier := stack.unfinished:
-        return replace(earlier, purpose=purpose, stage=Stage.STOPPING, services=_in_order([*earlier.services, *services]))
+        return replace(earlier, purpose=purpose, stage=Stage.STOPPING, services=in_start_order([*earlier.services, *services]))
     return Record(
-        purpose, Stage.STOPPING, _in_order(services), stack.enabled, _faults(view) if view else [], daemon=stack.state.version
+        purpose,
+        Stage.STOPPING,
+        in_start_order(services),
+        stack.enabled,
+        _faults(view) if view else [],
+        daemon=stack.state.version,
     )
-
-
-def _in_order(services: Sequence[str]) -> list[str]:
-    return list(dict.fromkeys([*(name for name in (DEVICE, DLM, PACEMAKER) if name in services), *services]))
 
 
 def stop(cluster: Cluster, hosts: Collection[TargetHost], step: Stop) -> None:
@@ -133,6 +145,18 @@ def run(cluster: Cluster, host: TargetHost, command: operations.Command) -> None
     if problem:
         raise Failed(f"the step 'run' failed on {host.name}")
     cluster.reinspect()
+
+
+def enable(cluster: Cluster, services: Mapping[TargetHost, Sequence[str]]) -> None:
+    """Have these services start at boot, and say so. That ends the time in which a host counts as just added."""
+    cluster.rollout.agents.lock.verify()
+    requests = {host: Services(names) for host, names in services.items()}
+    for host, reply in cluster.rollout.agents.ask(operations.ENABLE, requests).items():
+        if isinstance(reply, HostFailure):
+            raise Failed(f"{host.name}: {reply.reason}")
+        if services[host]:
+            cluster.rollout.begun = True
+            print(printable(f"Enabled {listed(services[host])} at boot on {host.name}."), flush=True)
 
 
 def bring_up(

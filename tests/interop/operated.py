@@ -90,6 +90,8 @@ def operated(nodes=3, spare=0, links=2, upstream=(), totem=None, **sections):
             node.run("sh", "-ec", "cp -a /etc/default /run/default; mount --bind /run/default /etc/default")
             # Commands set a joining host's CIB aside, and must not find this host's.
             node.run("sh", "-ec", "test ! -d /var/lib/pacemaker/cib || mount -t tmpfs tmpfs /var/lib/pacemaker/cib")
+            # They also replace and delete Pacemaker's key.
+            node.run("sh", "-ec", "test ! -d /etc/pacemaker || mount -t tmpfs -o mode=755 tmpfs /etc/pacemaker")
             # This host's cloud provider must not choose the timers of setup.
             node.run("sh", "-ec", "test ! -d /sys/class/dmi || mount -t tmpfs tmpfs /sys/class/dmi")
         yield Operated(lab)

@@ -18,7 +18,7 @@ from corosyncctl.commands import administration, dry_run, key, key_rotation, loc
 from corosyncctl.commands import map as map_command
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.guard.facts import Dependents, Sbd
-from corosyncctl.host import cloud, stored_cib
+from corosyncctl.host import cloud, pacemaker_files, stored_cib
 from corosyncctl.logs import system_log
 from corosyncctl.ssh import TargetHost
 from tests.unit.corosyncctl.scripted_cluster import FILE, PATH, Cluster, scripted
@@ -46,7 +46,8 @@ def no_default_key(monkeypatch):
 
 @pytest.fixture(autouse=True)
 def no_cib(monkeypatch):
-    """Keep the commands from moving or deleting this machine's CIB."""
+    """Keep the commands from moving or deleting this machine's CIB, and Pacemaker's key."""
+    monkeypatch.setattr(pacemaker_files, "KEY_FILE", Path("/nonexistent/pacemaker/authkey"))
     monkeypatch.setattr(stored_cib, "FILE", Path("/nonexistent/cib/cib.xml"))
 
 

@@ -71,7 +71,7 @@ class Cluster:
 
     def inspect(self, node, _request):
         state = {"version": f"corosyncd {VERSION}", "daemon": "stopped", "snapshot": None, "node": node, "default_file": PATH}
-        state |= {"dependents": {}, "cib": {}}
+        state |= {"dependents": {}, "cib": {}, "pacemaker_files": {}}
         if node in self.members:
             voting = keys_of({PATH: self.in_force})
             state |= {"daemon": "running", "snapshot": self.view(node, voting).as_json()}

@@ -3,6 +3,7 @@
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import NODES, settings_of
 from corosyncctl.change.file_keys import keys_of
+from corosyncctl.change.uploads import ADDED_MARK
 from corosyncctl.tool import Failed
 from corosyncd import OLDEST_RELEASE, VERSION
 from tests.unit.corosyncctl.scripted_cluster import PATH, Cluster
@@ -10,6 +11,7 @@ from tests.unit.corosyncctl.scripted_cluster import PATH, Cluster
 OLD, NEW = f"corosyncd {OLDEST_RELEASE}", f"corosyncd {VERSION}"
 UPGRADE = ["restart", "--all", "--run", NEW]
 READDRESS = ["node", "set", "n2=192.0.2.22,198.51.100.22"]
+MARK = f"/etc/corosync/{ADDED_MARK}"
 ONLINE = {node: ["pacemaker"] for node in (1, 2, 3)}
 
 
@@ -24,7 +26,7 @@ class Stacks(Cluster):
         self.dc, self.stops, self.commands, self.failing_command, self.rejected = 1, [], [], set(), set()
         self.most_down, self.interrupt_at, self.interrupt_after = 0, None, False
         self.dependents, self.fences, self.failures, self.forecast = {}, {}, [], {}
-        self.cibs = {}
+        self.cibs, self.at_boot = {}, {}
         self.candidates = {("web", False): [1, 2, 3]}
         """The nodes that the scheduler would choose for each resource and role, in order of preference."""
         self.broken = set()
@@ -55,7 +57,8 @@ class Stacks(Cluster):
 
     def stack_inspect(self, node, request):
         stack = {"state": self.inspect(node, request), "services": self.services[node], "configured": ["pacemaker"]}
-        stack |= {"record": self.records.get(node), "enabled": True}
+        stack |= {"record": self.records.get(node), "enabled": True, "at_boot": self.at_boot.get(node, {})}
+        stack["just_added"] = MARK in self.written.get(node, {})
         return stack | self.reported.get(node, {})
 
     def pacemaker(self, viewer):
@@ -124,6 +127,11 @@ class Stacks(Cluster):
                 self.services[node].append(name)
                 self._note_standby(node)
         return {"how": "started"}
+
+    def stack_enable(self, node, request):
+        self.at_boot[node] = self.at_boot.get(node, {}) | dict.fromkeys(request["names"], True)
+        self.written.get(node, {}).pop(MARK, None)
+        return {}
 
     def _note_standby(self, node):
         if (self.permanent[node] | self.transient[node]).get("standby") != "on":

@@ -251,3 +251,9 @@ def test_a_restart_does_not_give_sbd_a_name_that_pacemaker_lacks(name, reason):
 def test_an_address_is_not_the_name_that_sbd_must_know():
     nodes = cluster(sbd=Sbd(timeout=15, name="n1"), stored_properties=WATCHDOG)
     expect(judge(nodes | {1: nodes[1]._replace(name="192.0.2.1")}, [Start([1], [1])]), "")
+
+
+def test_a_new_node_s_dlm_would_fence_the_nodes_that_stay_stopped():
+    nodes = cluster(stopped=[1, 2, 3])
+    expect(judge(nodes, [Start([1, 2])]), "")
+    expect(judge(nodes, [Start([1, 2], new_dlm=[2])]), "would fence n3")

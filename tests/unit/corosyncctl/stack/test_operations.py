@@ -14,6 +14,7 @@ from corosyncctl.change import inspection
 from corosyncctl.change.codec import encode
 from corosyncctl.change.operations import Inspect
 from corosyncctl.change.protocol import Message
+from corosyncctl.change.uploads import ADDED_MARK
 from corosyncctl.cluster import restart_record
 from corosyncctl.guard.facts import Pacemaker, PacemakerNode, Role
 from corosyncctl.host import dlm, init_system, pacemaker, shutdown
@@ -177,3 +178,16 @@ def test_hidden_daemon_is_taken_for_that_of_the_running_unit(monkeypatch, tmp_pa
         assert shutdown._is_in_unit(connection) is is_unit
         monkeypatch.setattr(shutdown, "SYSTEMD_DIRECTORY", tmp_path / "absent")
         assert not shutdown._is_in_unit(connection)
+
+
+def test_enabling_ends_the_time_in_which_a_host_is_just_added(host, monkeypatch):
+    config, enabled = f"{host}/corosync.yaml", {"pacemaker": False}
+    monkeypatch.setattr(inspection, "inspect", lambda *_: Mock(daemon="running", files={}))
+    monkeypatch.setattr(init_system, "is_enabled", enabled.get)
+    monkeypatch.setattr(init_system, "enable", enabled.__setitem__)
+    (host / ADDED_MARK).touch()
+    before = node._inspect(config, Inspect(details=True))
+    node._enable(config, Services(["pacemaker"]))
+    after = node._inspect(config, Inspect(details=True))
+    assert [(stack.just_added, stack.at_boot) for stack in (before, after)] == [(True, {"pacemaker": False}), (False, enabled)]
+    assert enabled == {"pacemaker": True}

@@ -132,3 +132,52 @@ def test_node_add_mentions_a_stopped_pacemaker_only_if_it_has_been_used(cluster,
     cluster.dependents, cluster.cibs = dict.fromkeys((1, 2, 3), EXAMPLE), dict.fromkeys((1, 2, 3), cib)
     assert main(["node", "add", "n4=192.0.2.4,198.51.100.4"]) == 0
     assert ("Pacemaker" in capsys.readouterr().out) == is_used
+
+
+ENABLED, DISABLED = {"pacemaker": True}, {"pacemaker": False}
+
+
+@pytest.mark.parametrize(
+    ("others", "cib", "is_enabled"),
+    [
+        ((ENABLED, ENABLED), {}, True),
+        ((ENABLED, DISABLED), EXAMPLE_CIB, True),
+        ((DISABLED, DISABLED), {}, False),
+        ((DISABLED, {}), {}, False),
+        ((ENABLED, ENABLED), USED_CIB, False),
+    ],
+)
+def test_only_the_first_start_enables_pacemaker_unless_the_others_have_it_disabled(cluster, capsys, others, cib, is_enabled):
+    cluster.at_boot, cluster.cibs[3] = dict(enumerate((*others, DISABLED), 1)), cib
+    assert (main(["start", "n3", "--dry-run"]), cluster.changes()) == (0, [])
+    assert ("This would enable pacemaker at boot on n3" in capsys.readouterr().out) == is_enabled
+    assert (main(["start", "n3"]), cluster.at_boot[3]) == (0, {"pacemaker": is_enabled})
+    output = capsys.readouterr().out
+    assert ("Enabled pacemaker at boot on n3" in output) == is_enabled
+    assert ("does not start at boot on n3" in output) == (not is_enabled and cib is not USED_CIB)
+
+
+@pytest.mark.parametrize("has_daemon_enabled", [True, False])
+def test_a_new_cluster_starts_pacemaker_at_boot_if_it_starts_the_daemon(cluster, has_daemon_enabled):
+    stop_all(cluster)
+    cluster.at_boot = dict.fromkeys((1, 2, 3), DISABLED)
+    cluster.reported = {node: cluster.reported.get(node, {}) | {"enabled": has_daemon_enabled} for node in (1, 2, 3)}
+    assert main(["start", "--all"]) == 0
+    assert cluster.at_boot == {node: {"pacemaker": has_daemon_enabled} for node in (1, 2, 3)}
+
+
+def test_an_interrupted_first_start_has_already_enabled_pacemaker(cluster):
+    cluster.at_boot, cluster.failing = {3: DISABLED}, {("stack-start", 3)}
+    assert (main(["start", "n3"]), cluster.at_boot[3]) == (1, ENABLED)
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize(("others", "own", "follows"), [(True, False, True), (False, False, False), (True, None, False)])
+def test_an_added_node_follows_the_others_dlm_once(cluster, others, own, follows):
+    cluster.services[4], cluster.installed[4], cluster.version[4] = [], OLD, OLD
+    cluster.reported[4], cluster.permanent[4], cluster.transient[4] = {"configured": []}, {}, {}
+    cluster.at_boot = {1: {"dlm": others}, 4: {} if own is None else {"dlm": own}}
+    assert main(["node", "add", "n4=192.0.2.4,198.51.100.4"]) == main(["start", "n4"]) == 0
+    assert (cluster.services[4] == ["dlm"], bool(cluster.at_boot[4].get("dlm"))) == (follows, follows)
+    cluster.services[4], cluster.at_boot[4] = [], {"dlm": False}
+    assert (main(["start", "n4"]), cluster.services[4], cluster.at_boot[4]) == (0, [], {"dlm": False})
