@@ -156,9 +156,9 @@ def _check_name(number: int, node: Node, sbd: Sbd, verdict: Verdict) -> None:
         verdict.refuse(f"{fault}, and run corosyncctl restart {node.name}", forceable=True)
 
 
-def _check_name_at_start(number: int, node: Node, sbd: Sbd, cib: Dependents, verdict: Verdict) -> None:
+def _check_name_at_start(nodes: Nodes, number: int, sbd: Sbd, cib: Dependents, verdict: Verdict) -> None:
     """A new cluster starts before its fencing is configured, so an enabled sbd is then taken to be its fence."""
-    is_new_cluster = node.is_new and cib is node.dependents
+    node, is_new_cluster = nodes[number], all(other.is_new for other in nodes.values())
     fault = name_fault(number, node, sbd, cib, is_fence=is_new_cluster)
     stop_first = f"run corosyncctl stop {node.name} before you start it"
     if fault and sbd.unit_edited:
@@ -191,7 +191,7 @@ def _check_joining(nodes: Nodes, number: int, starts_pacemaker: bool, verdict: V
     node = nodes[number]
     sbd, cib = node.dependents.sbd, _governing_cib(nodes, node)
     if sbd and starts_pacemaker:
-        _check_name_at_start(number, node, sbd, cib, verdict)
+        _check_name_at_start(nodes, number, sbd, cib, verdict)
     if sbd and starts_pacemaker and _lacks_disk(node, sbd, cib):
         verdict.refuse(
             f"sbd has no disk on {node.name}, which might run resources although it cannot be fenced. Configure sbd there as on "

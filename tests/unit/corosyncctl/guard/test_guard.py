@@ -248,6 +248,11 @@ def test_a_restart_does_not_give_sbd_a_name_that_pacemaker_lacks(name, reason):
     expect(judge(nodes, [Stop([1], How.RESTART)]), reason)
 
 
+def test_a_new_node_s_sbd_is_not_taken_for_the_fence_of_an_established_cluster():
+    new = cluster(sbd=Sbd(timeout=15, name="n1.example.com"))[1]
+    expect(judge(cluster(stored_properties={}) | {1: new}, [Start([1], [1])]), "")
+
+
 def test_an_address_is_not_the_name_that_sbd_must_know():
     nodes = cluster(sbd=Sbd(timeout=15, name="n1"), stored_properties=WATCHDOG)
     expect(judge(nodes | {1: nodes[1]._replace(name="192.0.2.1")}, [Start([1], [1])]), "")
