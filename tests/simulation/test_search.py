@@ -39,6 +39,13 @@ def belief(node, begins, ends, members, quorate=True):
     return Belief(node, begins, ends, quorate, (min(members), begins), frozenset(members))
 
 
+@pytest.mark.parametrize(("cuts", "seconds"), [(["cut 1 3"], 20), (["cut 1 2", "cut 2 3"], 5)])
+def test_without_a_healthy_node_the_one_that_keeps_quorum_longest_counts(cuts, seconds):
+    plan = world(*cuts).plan
+    beliefs = [belief(node, 10, 10 + lost, (node,), quorate=False) for node, lost in {1: 5, 2: 20, 3: 8}.items()]
+    assert impact_of(Observed(beliefs, {1: [], 2: [], 3: []}), plan, healthy_nodes(plan)).inquorate == seconds
+
+
 def test_impact_of_an_eviction():
     plan = world("@2s loss 3 percent=60").plan
     beliefs = [belief(node, 0, 10, (1, 2, 3)) for node in (1, 2)] + [belief(node, 10, 40, (1, 2)) for node in (1, 2)]

@@ -44,7 +44,7 @@ class Impact(NamedTuple):
     evictions: int = 0
     """How often a running node was evicted."""
     inquorate: float = 0.0
-    """The longest total time for which a healthy node had no quorum."""
+    """The longest total time for which a healthy node had no quorum. If no node is healthy, the shortest."""
     two_quorums: float = 0.0
     """The longest time for which a running node kept its quorum beside a newer one that lacked it."""
     stall: float = 0.0
@@ -65,9 +65,12 @@ class Impact(NamedTuple):
 
 def healthy_nodes(plan: Plan) -> set[int]:
     """Return the nodes that no fault singles out. Nobody is to blame for delay, or for a fault of a site or the network."""
+    return set(plan.node_ids) - _sick(plan) or set(plan.node_ids) - _stops(plan).keys()
+
+
+def _sick(plan: Plan) -> set[int]:
     blamed = [fault for fault in plan.faults if fault.kind == faults.NOT_TRANSITIVE or len(fault.nodes) == 1]
-    sick = {node for fault in blamed if fault.kind != faults.DELAY for node in fault.struck(plan.node_ids)}
-    return set(plan.node_ids) - sick or set(plan.node_ids) - _stops(plan).keys()
+    return {node for fault in blamed if fault.kind != faults.DELAY for node in fault.struck(plan.node_ids)}
 
 
 def impact_of(observed: Observed, plan: Plan, healthy: Collection[int]) -> Impact:
@@ -81,10 +84,12 @@ def impact_of(observed: Observed, plan: Plan, healthy: Collection[int]) -> Impac
     outages = [_union([*stalls[node], *spans(node, quorate=False)]) for node in healthy]
     evicted = Counter(node for _, node in evictions(beliefs)) - _stops(plan)
     excused = {node for time, node in evictions(beliefs) if node in evicted and _was_useless(plan, node, time)}
+    # If the faults blame every node, one of them must give up quorum for the others' sake.
+    worst_or_best = min if _sick(plan) >= set(plan.node_ids) else max
     return Impact(
         harmed=len(harmed(beliefs, healthy)),
         evictions=evicted.total(),
-        inquorate=max((_length(spans(node, quorate=False)) for node in healthy), default=0.0),
+        inquorate=worst_or_best((_length(spans(node, quorate=False)) for node in healthy), default=0.0),
         two_quorums=_two_quorums([belief for belief in beliefs if belief.quorate], plan),
         stall=max((end - start for each in outages for start, end in each), default=0.0),
         stalled=max(map(_length, outages), default=0.0),
