@@ -17,7 +17,7 @@ from tests.release.steps import CAMPAIGNS, GATE, NOT_IN_DEBIAN, VARIABLES, all_s
 pytestmark = pytest.mark.extensive
 
 ROOT = Path(__file__).parents[3]
-NOT_TESTS = {"tests.release", "tests.mutation", "tests.release.samples", "tests.release.guests"}
+NOT_TESTS = {"tests.release", "tests.release.samples", "tests.release.guests"}
 """The gate itself, a tool whose output needs judgement, the generator of the manual's samples, and the lab of guest kernels."""
 PINNING = {"tests.unit.project.test_public_api", "tests.unit.project.test_released_options", "tests.cluster.test_stability"}
 """``make pin`` runs these as scripts."""
