@@ -24,7 +24,17 @@ from typing import IO, Any, Final
 from corosynclab.processes import remove_shared_files
 from corosynclab.waiting import LabError, execute
 
-PROGRAMS: Final = ("ip", "nft", "unshare", "nsenter", "setpriv", "corosync", "corosync-quorumtool", "corosync-cmapctl", "corosync-cfgtool")
+PROGRAMS: Final = (
+    "ip",
+    "nft",
+    "unshare",
+    "nsenter",
+    "setpriv",
+    "corosync",
+    "corosync-quorumtool",
+    "corosync-cmapctl",
+    "corosync-cfgtool",
+)
 LABS: Final = range(1, 255)
 PORT: Final = 5405
 """The default of totem.interface.mcastport."""

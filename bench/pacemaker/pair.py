@@ -5,8 +5,8 @@ from typing import Final
 
 import yaml
 
-from corosyncctl.change.editor import editor
 from corosyncctl.commands.new_cluster import NewNode, configuration
+from corosyncctl.config_files.editor import editor
 from corosyncctl.device import heuristic, settings
 from corosynclab import Lab
 

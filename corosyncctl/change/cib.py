@@ -10,12 +10,13 @@ from collections.abc import Collection, Mapping
 from itertools import combinations, permutations
 from typing import NamedTuple
 
-from corosyncctl.change import operations, pacemaker_files
-from corosyncctl.change.editor import editor
-from corosyncctl.change.edits import NODES, name_of
-from corosyncctl.change.protocol import Message
+from corosyncctl.agent import operations
+from corosyncctl.agent.protocol import Message
+from corosyncctl.agent.state import State, known_hosts
+from corosyncctl.change import pacemaker_files
 from corosyncctl.change.rollout import Rollout
-from corosyncctl.change.state import State, known_hosts
+from corosyncctl.config_files.editor import editor
+from corosyncctl.config_files.edits import NODES, name_of
 from corosyncctl.host.stored_cib import FILE, StoredCib
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed, printable

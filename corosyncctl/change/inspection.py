@@ -8,18 +8,18 @@ from dataclasses import replace
 from pathlib import Path
 
 from coroipc.errors import LibraryError, TimedOut
-from corosyncctl.change import operations, portable
-from corosyncctl.change.editor import editor
-from corosyncctl.change.edits import TOTEM
-from corosyncctl.change.files import digest, is_private, read_text
-from corosyncctl.change.protocol import PROXMOX_FILE
-from corosyncctl.change.state import State
+from corosyncctl.agent import operations, portable
+from corosyncctl.agent.protocol import PROXMOX_FILE
+from corosyncctl.agent.state import State
 from corosyncctl.cluster import programs, restart_record, versions
 from corosyncctl.cluster.pacemaker_presence import runs_pacemaker
 from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, DryRun, predict
 from corosyncctl.cluster.snapshot import Hung, Snapshot, take, take_probed, time_limit
 from corosyncctl.cluster.uptime import uptime
+from corosyncctl.config_files.editor import editor
+from corosyncctl.config_files.edits import TOTEM
+from corosyncctl.config_files.files import digest, is_private, read_text
 from corosyncctl.host import cloud, dependents, pacemaker_files, stored_cib, workload
 from corosyncctl.tool import Failed
 from corosyncd.config import source

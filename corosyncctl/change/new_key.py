@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 from typing import Final
 
-from corosyncctl.change.files import sync_directory
+from corosyncctl.config_files.files import sync_directory
 
 KEY_BYTES: Final = 256
 

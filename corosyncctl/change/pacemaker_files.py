@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping
 
-from corosyncctl.change import operations
-from corosyncctl.change.protocol import HostFailure, Message
+from corosyncctl.agent import operations
+from corosyncctl.agent.protocol import HostFailure, Message
+from corosyncctl.agent.state import State
 from corosyncctl.change.rollout import Rollout
-from corosyncctl.change.state import State
 from corosyncctl.host.pacemaker_files import KEY_FILE, PacemakerFiles
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed, printable

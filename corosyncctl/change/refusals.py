@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from ipaddress import ip_address
 
-from corosyncctl.change.edits import NODES, addresses_of, name_of, settings_of
-from corosyncctl.change.operations import Checked
-from corosyncctl.change.protocol import PROXMOX_FILE
-from corosyncctl.change.state import State
+from corosyncctl.agent.operations import Checked
+from corosyncctl.agent.protocol import PROXMOX_FILE
+from corosyncctl.agent.state import State
 from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.unconfigured import EXAMPLE, REJOIN
 from corosyncctl.cluster.versions import is_too_old
+from corosyncctl.config_files.edits import NODES, addresses_of, name_of, settings_of
 from corosyncctl.host.pacemaker import manages_single_node
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed, printable_lines

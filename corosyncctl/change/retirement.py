@@ -6,9 +6,9 @@ import glob
 import os
 from pathlib import Path
 
-from corosyncctl.change.files import read_text, replace_file
+from corosyncctl.agent.operations import Retired
 from corosyncctl.change.inspection import key_file_of
-from corosyncctl.change.operations import Retired
+from corosyncctl.config_files.files import read_text, replace_file
 from corosyncd.config import source
 from corosyncd.config.redaction import Secrets, holds_key
 from corosyncd.knet.key import KEY_FILE

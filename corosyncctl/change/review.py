@@ -8,10 +8,10 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from corosyncctl import terminal
-from corosyncctl.change.edits import settings_of, shared_settings
-from corosyncctl.change.file_keys import keys_of
-from corosyncctl.change.operations import Checked
-from corosyncctl.change.state import State, facts_of
+from corosyncctl.agent.operations import Checked
+from corosyncctl.agent.state import State, facts_of
+from corosyncctl.config_files.edits import settings_of, shared_settings
+from corosyncctl.config_files.file_keys import keys_of
 from corosyncctl.guard.quorum import end_state
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import listed, printable

@@ -15,12 +15,11 @@ from dataclasses import replace
 from typing import Final
 
 from corosyncctl import terminal
-from corosyncctl.change import operations, review
-from corosyncctl.change.editor import Editor, editor
-from corosyncctl.change.edits import TOTEM, settings_of, shared_settings, version_of
-from corosyncctl.change.file_keys import all_keys_of, keys_of
-from corosyncctl.change.hosts import Agents
-from corosyncctl.change.protocol import HostFailure, Message, Operation, Reply, Request
+from corosyncctl.agent import operations
+from corosyncctl.agent.client import Agents
+from corosyncctl.agent.protocol import HostFailure, Message, Operation, Reply, Request
+from corosyncctl.agent.state import State, facts_of, known_hosts
+from corosyncctl.change import review
 from corosyncctl.change.refusals import (
     refuse_bystanders,
     refuse_isolation,
@@ -29,10 +28,12 @@ from corosyncctl.change.refusals import (
     refuse_proxmox,
     refuse_unconfigured,
 )
-from corosyncctl.change.state import State, facts_of, known_hosts
 from corosyncctl.change.uploads import uploads
 from corosyncctl.cluster.prediction import keys_from
 from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.config_files.editor import Editor, editor
+from corosyncctl.config_files.edits import TOTEM, settings_of, shared_settings, version_of
+from corosyncctl.config_files.file_keys import all_keys_of, keys_of
 from corosyncctl.guard.judge import judge
 from corosyncctl.guard.steps import How, Reconfigure, Step, Stop
 from corosyncctl.guard.verdict import Verdict

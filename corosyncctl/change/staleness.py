@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from corosyncctl.change.edits import shared_settings
-from corosyncctl.change.state import State
+from corosyncctl.agent.state import State
 from corosyncctl.cluster.reload_preview import has_effect
+from corosyncctl.config_files.edits import shared_settings
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed
 from corosyncd.config.differences import differences

@@ -8,9 +8,9 @@ import os
 from collections.abc import Mapping
 from typing import Final
 
-from corosyncctl.change.files import PRIVATE
-from corosyncctl.change.operations import Upload
-from corosyncctl.change.state import State
+from corosyncctl.agent.operations import Upload
+from corosyncctl.agent.state import State
+from corosyncctl.config_files.files import PRIVATE
 from corosyncd.config.load import USERS_DIRECTORY
 from corosyncd.config.redaction import holds_key
 

@@ -9,7 +9,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
 
-from corosyncctl.change import portable
+from corosyncctl.agent import portable
 from corosyncctl.change.options import add_common_arguments
 from corosyncctl.cluster.in_force import in_force, quorum_contradiction
 from corosyncctl.commands import new_cluster

@@ -8,11 +8,11 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from corosyncctl.change.command import conclude, rolling_out
-from corosyncctl.change.editor import Editor, editor
-from corosyncctl.change.edits import DEVICE, NET, NODES, QUORUM, TOTEM, addresses_of, is_on, name_of
 from corosyncctl.change.options import add_common_arguments
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster.snapshot import VOTING
+from corosyncctl.config_files.editor import Editor, editor
+from corosyncctl.config_files.edits import DEVICE, NET, NODES, QUORUM, TOTEM, addresses_of, is_on, name_of
 from corosyncctl.device import clients, heuristic, settings
 from corosyncctl.device.clients import Clients
 from corosyncctl.device.server import Server, ServerState

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from coroipc.errors import NotExist
-from corosyncctl.change import portable
+from corosyncctl.agent import portable
 from corosyncctl.change.new_key import KEY_BYTES, write_key
 from corosyncctl.cluster.node_list import configured_nodes
 from corosyncctl.cluster.reload_preview import KEY, PREDICT_SECONDS, predict

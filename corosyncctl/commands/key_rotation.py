@@ -14,9 +14,9 @@ from dataclasses import replace
 from typing import Final, NoReturn
 
 from coroipc.errors import CorosyncError, TryAgain
+from corosyncctl.agent.operations import RELOAD, Reloaded
+from corosyncctl.agent.protocol import Message
 from corosyncctl.change.key_files import KeyFiles, Unfinished, checksum
-from corosyncctl.change.operations import RELOAD, Reloaded
-from corosyncctl.change.protocol import Message
 from corosyncctl.change.refusals import refuse_old_release
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster.encryption import fingerprint_in_force, fingerprint_of

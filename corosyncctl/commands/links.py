@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import argparse
 
-from corosyncctl.change import edits
+from corosyncctl.agent.state import State
 from corosyncctl.change.command import conclude, rolling_out
-from corosyncctl.change.edits import NODES, TOTEM, addresses_of, name_of
 from corosyncctl.change.options import add_common_arguments
 from corosyncctl.change.rollout import Rollout
-from corosyncctl.change.state import State
 from corosyncctl.cluster.node_list import LINKS
 from corosyncctl.commands import new_cluster
 from corosyncctl.commands.new_cluster import NewNode
+from corosyncctl.config_files import edits
+from corosyncctl.config_files.edits import NODES, TOTEM, addresses_of, name_of
 from corosyncctl.tool import Failed, listed
 
 

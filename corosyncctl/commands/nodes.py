@@ -8,14 +8,12 @@ import os
 from collections.abc import Iterable
 from dataclasses import replace
 
-from corosyncctl.change import cib, edits, pacemaker_files
+from corosyncctl.agent.state import State, known_hosts
+from corosyncctl.change import cib, pacemaker_files
 from corosyncctl.change.command import conclude, rolling_out
-from corosyncctl.change.editor import Editor, editor
-from corosyncctl.change.edits import NODES, QUORUM, TOTEM, addresses_of, copy_for, name_of, settings_of, shared_settings
 from corosyncctl.change.new_key import KEY_BYTES
 from corosyncctl.change.options import add_common_arguments, add_outage_argument
 from corosyncctl.change.rollout import Rollout
-from corosyncctl.change.state import State, known_hosts
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.timers import PROFILES, Profile, choose_profile
 from corosyncctl.commands import new_cluster
@@ -23,6 +21,9 @@ from corosyncctl.commands.device import add_algorithm_argument
 from corosyncctl.commands.new_cluster import NewNode
 from corosyncctl.commands.readdress import readdress
 from corosyncctl.compat.conventions import LARGEST_U32
+from corosyncctl.config_files import edits
+from corosyncctl.config_files.editor import Editor, editor
+from corosyncctl.config_files.edits import NODES, QUORUM, TOTEM, addresses_of, copy_for, name_of, settings_of, shared_settings
 from corosyncctl.device.clients import Clients
 from corosyncctl.guard.verdict import Harm
 from corosyncctl.guard.vote_change import TWO_NODE

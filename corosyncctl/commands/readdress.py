@@ -10,16 +10,17 @@ import argparse
 from collections.abc import Mapping
 from dataclasses import replace
 
-from corosyncctl.change import operations, review
+from corosyncctl.agent import operations
+from corosyncctl.agent.state import known_hosts
+from corosyncctl.change import review
 from corosyncctl.change.command import conclude, rolling_out
-from corosyncctl.change.editor import Editor
-from corosyncctl.change.edits import DEVICE, NODES, QUORUM, addresses_of, is_on, name_of, node_votes, version_of
-from corosyncctl.change.file_keys import all_keys_of
 from corosyncctl.change.refusals import refuse_loopback
 from corosyncctl.change.rollout import Rollout
-from corosyncctl.change.state import known_hosts
 from corosyncctl.commands import new_cluster
 from corosyncctl.commands.new_cluster import NewNode
+from corosyncctl.config_files.editor import Editor
+from corosyncctl.config_files.edits import DEVICE, NODES, QUORUM, addresses_of, is_on, name_of, node_votes, version_of
+from corosyncctl.config_files.file_keys import all_keys_of
 from corosyncctl.device.settings import votes_of
 from corosyncctl.guard.steps import How, Reconfigure
 from corosyncctl.ssh import TargetHost

@@ -10,9 +10,9 @@ import time
 from collections.abc import Mapping
 
 from corosyncctl import terminal
-from corosyncctl.change.hosts import Agents
-from corosyncctl.change.operations import REPORT, Report
-from corosyncctl.change.protocol import HostFailure, Message
+from corosyncctl.agent.client import Agents
+from corosyncctl.agent.operations import REPORT, Report
+from corosyncctl.agent.protocol import HostFailure, Message
 from corosyncctl.cluster.snapshot import SCHEMA
 from corosyncctl.diagnose import privacy
 from corosyncctl.diagnose.bundle import case_of, collect, logs_without_agent, secrets_in, write_bundle

@@ -8,8 +8,8 @@ import re
 from typing import Final, NamedTuple
 
 from corosyncctl.change.command import conclude, rolling_out
-from corosyncctl.change.editor import Editor, Path
-from corosyncctl.change.edits import INTERFACES, NODES, addresses_of, name_of
+from corosyncctl.config_files.editor import Editor, Path
+from corosyncctl.config_files.edits import INTERFACES, NODES, addresses_of, name_of
 from corosyncctl.device.overlap import warn_of_outgrown_timeout
 from corosyncctl.guard.vote_change import TWO_NODE
 from corosyncctl.tool import Failed, listed, printable

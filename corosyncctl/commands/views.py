@@ -19,14 +19,14 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from corosyncctl.change.edits import shared_settings
-from corosyncctl.change.hosts import Agents
-from corosyncctl.change.state import State
+from corosyncctl.agent.client import Agents
+from corosyncctl.agent.state import State
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.snapshot import SCHEMA, ObservedLink, Snapshot
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.cluster.workload import Workload
 from corosyncctl.commands.workload import alarm, resource_lines, workload_as_json
+from corosyncctl.config_files.edits import shared_settings
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect.observe import quickly, read_workload
 from corosyncctl.diagnose.collect.remote import survey, with_states

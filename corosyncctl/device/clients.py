@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
-from corosyncctl.change.editor import Editor, editor
-from corosyncctl.change.edits import DEVICE, NET, NODES, TOTEM
-from corosyncctl.change.file_keys import keys_of
-from corosyncctl.change.protocol import Message
+from corosyncctl.agent.protocol import Message
+from corosyncctl.agent.state import State
 from corosyncctl.change.rollout import Rollout
-from corosyncctl.change.state import State
+from corosyncctl.config_files.editor import Editor, editor
+from corosyncctl.config_files.edits import DEVICE, NET, NODES, TOTEM
+from corosyncctl.config_files.file_keys import keys_of
 from corosyncctl.device import heuristic, operations, settings
 from corosyncctl.device.drawbacks import drawback
 from corosyncctl.device.server import Server

@@ -28,9 +28,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from corosyncctl.change.editor import Editor
-from corosyncctl.change.edits import DEVICE, NODES
 from corosyncctl.cluster.programs import PING_SEND_BUFFER
+from corosyncctl.config_files.editor import Editor
+from corosyncctl.config_files.edits import DEVICE, NODES
 
 SECTION: Final = (*DEVICE, "heuristics")
 KEY: Final = "exec_packet_loss"

@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from corosyncctl.change.protocol import Message
+from corosyncctl.agent.protocol import Message
 from corosyncctl.cluster.programs import NoReply, brief, run
 from corosyncctl.device import heuristic, operations, probe
 from corosyncctl.device.probe import SERVICE

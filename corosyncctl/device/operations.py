@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from corosyncctl.change.protocol import Message, Operation
+from corosyncctl.agent.protocol import Message, Operation
 
 
 @dataclass(frozen=True)

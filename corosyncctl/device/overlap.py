@@ -11,9 +11,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
-from corosyncctl.change.file_keys import all_keys_of
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster.timers import Timers
+from corosyncctl.config_files.file_keys import all_keys_of
 from corosyncctl.tool import Failed
 
 TIMEOUT: Final = "quorum.device.timeout"

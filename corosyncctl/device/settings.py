@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from corosyncctl.change.editor import Editor
-from corosyncctl.change.edits import DEVICE, NET, NODES, QUORUM, is_on, node_votes
+from corosyncctl.config_files.editor import Editor
+from corosyncctl.config_files.edits import DEVICE, NET, NODES, QUORUM, is_on, node_votes
 
 ALGORITHMS: Final = ("ffsplit", "lms")
 DEFAULT_ALGORITHM: Final = "ffsplit"

@@ -17,14 +17,14 @@ from datetime import datetime
 from typing import IO, Final
 
 from coroipc.errors import CorosyncError
-from corosyncctl.change.codec import decode, encode
-from corosyncctl.change.edits import shared_settings
-from corosyncctl.change.files import read_text
+from corosyncctl.agent.codec import decode, encode
 from corosyncctl.cluster.handshakes import Handshake
 from corosyncctl.cluster.programs import output_of
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, ObservedLink, Snapshot, time_limit
 from corosyncctl.cluster.unconfigured import Outline, Unconfigured
 from corosyncctl.cluster.workload import Workload
+from corosyncctl.config_files.edits import shared_settings
+from corosyncctl.config_files.files import read_text
 from corosyncctl.diagnose import privacy
 from corosyncctl.diagnose.checks import facts, report
 from corosyncctl.diagnose.collect import stored_survey

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from corosyncctl.agent.operations import Inspect
+from corosyncctl.agent.protocol import HostFailure
 from corosyncctl.change.command import Halted
-from corosyncctl.change.operations import Inspect
-from corosyncctl.change.protocol import HostFailure
 from corosyncctl.diagnose.analysis.resources import problems
 from corosyncctl.diagnose.model.findings import Finding
 from corosyncctl.guard.facts import Forecast

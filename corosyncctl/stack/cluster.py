@@ -8,11 +8,11 @@ from dataclasses import replace
 from typing import Final
 
 from corosyncctl import terminal
+from corosyncctl.agent.operations import Inspect
+from corosyncctl.agent.protocol import HostFailure
+from corosyncctl.agent.state import facts_of
 from corosyncctl.change.command import Halted
-from corosyncctl.change.operations import Inspect
-from corosyncctl.change.protocol import HostFailure
 from corosyncctl.change.rollout import Rollout
-from corosyncctl.change.state import facts_of
 from corosyncctl.guard.facts import Pacemaker
 from corosyncctl.guard.judge import judge
 from corosyncctl.guard.steps import Step

@@ -8,8 +8,8 @@ from dataclasses import replace
 from typing import Final, NoReturn
 
 from corosyncctl import terminal
+from corosyncctl.agent.protocol import HostFailure, Message
 from corosyncctl.change.command import Halted
-from corosyncctl.change.protocol import HostFailure, Message
 from corosyncctl.cluster.snapshot import VOTING, Snapshot
 from corosyncctl.guard.pacemaker import stranded
 from corosyncctl.guard.steps import How, Stop

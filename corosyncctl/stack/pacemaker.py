@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Final
 from xml.etree import ElementTree
 
-from corosyncctl.change.operations import Done
-from corosyncctl.change.protocol import Message
+from corosyncctl.agent.operations import Done
+from corosyncctl.agent.protocol import Message
 from corosyncctl.cluster.programs import PACEMAKER_CIB, brief, run
 from corosyncctl.host import stored_cib
 from corosyncctl.host.forecast import forecast

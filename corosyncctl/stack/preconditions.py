@@ -6,9 +6,9 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from corosyncctl.change.edits import settings_of, shared_settings
-from corosyncctl.change.state import State
+from corosyncctl.agent.state import State
 from corosyncctl.cluster.restart_scope import needing_all_stopped
+from corosyncctl.config_files.edits import settings_of, shared_settings
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack.operations import PACEMAKER, Stack
 from corosyncctl.tool import Failed, listed

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
+from corosyncctl.agent.protocol import HostFailure
 from corosyncctl.change.command import Halted
-from corosyncctl.change.protocol import HostFailure
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack import operations

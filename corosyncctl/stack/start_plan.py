@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from corosyncctl.change.state import known_hosts
+from corosyncctl.agent.state import known_hosts
 from corosyncctl.guard.steps import Start
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack.operations import DLM, PACEMAKER, Stack, in_start_order

@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from corosyncctl.change import portable
+from corosyncctl.agent import portable
 from corosyncctl.cluster import programs, versions
 from corosyncctl.cluster.confinement import Confinement, confinement
 from corosyncctl.cluster.snapshot import Snapshot

@@ -9,15 +9,15 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from corosyncctl.change.edits import shared_settings
-from corosyncctl.change.hosts import Agents
-from corosyncctl.change.state import State
+from corosyncctl.agent.client import Agents
+from corosyncctl.agent.state import State
 from corosyncctl.cluster.pacemaker_presence import runs_pacemaker
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.unconfigured import Outline, Unconfigured
 from corosyncctl.cluster.workload import Workload
+from corosyncctl.config_files.edits import shared_settings
 from corosyncctl.diagnose.collect.events import events_in, parse, report_skipped, supersedes
 from corosyncctl.diagnose.collect.files import daemon_errors
 from corosyncctl.diagnose.collect.observe import thoroughly

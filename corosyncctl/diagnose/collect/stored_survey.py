@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, fields, replace
 from typing import Any, Final
 
-from corosyncctl.change.codec import decode, encode
+from corosyncctl.agent.codec import decode, encode
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.unconfigured import Unconfigured
 from corosyncctl.cluster.workload import Workload

@@ -6,9 +6,9 @@ import os
 from collections.abc import Iterable
 from typing import Final
 
-from corosyncctl.change.edits import settings_of
-from corosyncctl.change.files import read_text
 from corosyncctl.cluster.unconfigured import EXAMPLE, NO_FILE, Outline, Unconfigured
+from corosyncctl.config_files.edits import settings_of
+from corosyncctl.config_files.files import read_text
 from corosyncctl.host.pacemaker import manages_single_node
 from corosyncctl.ssh import Ssh, TargetHost
 from corosyncctl.tool import Failed

@@ -5,8 +5,8 @@ import sys
 from pathlib import Path
 from typing import NamedTuple
 
-from corosyncctl.change.editor import editor
-from corosyncctl.change.edits import NET
+from corosyncctl.config_files.editor import editor
+from corosyncctl.config_files.edits import NET
 from corosyncctl.device import heuristic, settings
 from corosynclab.waiting import execute
 from tests.release.cache import CHECKOUT

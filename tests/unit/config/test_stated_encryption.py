@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from corosyncctl.change.conversion import convert
+from corosyncctl.config_files.conversion import convert
 from corosyncd.config import knet
 from corosyncd.config.load import THIS_HOST, load
 

@@ -13,9 +13,9 @@ import pytest
 from corosyncctl import terminal
 from corosyncctl.__main__ import main
 from corosyncctl.change import retirement, rollout
-from corosyncctl.change.file_keys import all_keys_of
 from corosyncctl.commands import administration, dry_run, key, key_rotation, local_guard, quorum
 from corosyncctl.commands import map as map_command
+from corosyncctl.config_files.file_keys import all_keys_of
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.guard.facts import Dependents, Sbd
 from corosyncctl.host import cloud, pacemaker_files, stored_cib

@@ -1,7 +1,7 @@
 """Nodes as the guard sees them, and a check of its verdict."""
 
-from corosyncctl.change.file_keys import all_keys_of
 from corosyncctl.cluster.prediction import keys_from
+from corosyncctl.config_files.file_keys import all_keys_of
 from corosyncctl.guard.facts import Dependents, Node, Pacemaker, PacemakerNode
 from tests.unit.corosyncctl.scripted_cluster import PATH, Cluster
 

@@ -4,17 +4,17 @@ import base64
 import hashlib
 import json
 
-from corosyncctl.change import hosts, lock
-from corosyncctl.change.codec import decode, encode
-from corosyncctl.change.editor import editor
-from corosyncctl.change.edits import NODES, addresses_of
-from corosyncctl.change.file_keys import all_keys_of, keys_of
-from corosyncctl.change.protocol import HostFailure
+from corosyncctl.agent import client, lock
+from corosyncctl.agent.codec import decode, encode
+from corosyncctl.agent.protocol import HostFailure
 from corosyncctl.cluster.prediction import weights
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot, Votes
 from corosyncctl.cluster.timers import Timers
 from corosyncctl.commands import agent
 from corosyncctl.commands.new_cluster import NewNode, configuration
+from corosyncctl.config_files.editor import editor
+from corosyncctl.config_files.edits import NODES, addresses_of
+from corosyncctl.config_files.file_keys import all_keys_of, keys_of
 from corosyncctl.ssh import Reply
 from corosyncd import VERSION
 
@@ -124,6 +124,6 @@ class Cluster:
 def scripted(monkeypatch, kind):
     cluster = kind()
     monkeypatch.delenv("COROSYNC_INSTANCE", raising=False)
-    monkeypatch.setattr(hosts.Agents, "ask", cluster.ask)
+    monkeypatch.setattr(client.Agents, "ask", cluster.ask)
     monkeypatch.setattr(lock.ClusterLock, "acquire", cluster.acquire)
     return cluster

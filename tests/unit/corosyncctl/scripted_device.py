@@ -1,8 +1,10 @@
 """Scripted hosts with a quorum device and its server."""
 
 from corosyncctl.__main__ import main
-from corosyncctl.change import edits, hosts, lock, rollout
-from corosyncctl.change.editor import editor
+from corosyncctl.agent import client, lock
+from corosyncctl.change import rollout
+from corosyncctl.config_files import edits
+from corosyncctl.config_files.editor import editor
 from corosyncctl.device import settings
 from corosyncctl.device.server import Server, ServerState
 from tests.unit.corosyncctl.scripted_cluster import PATH, Cluster
@@ -94,7 +96,7 @@ class DeviceCluster(Cluster):
 def installed(monkeypatch):
     """Return scripted hosts that the commands reach instead of real ones."""
     scripted = DeviceCluster()
-    monkeypatch.setattr(hosts.Agents, "ask", scripted.ask)
+    monkeypatch.setattr(client.Agents, "ask", scripted.ask)
     monkeypatch.setattr(lock.ClusterLock, "acquire", scripted.acquire)
     monkeypatch.setattr(rollout, "SETTLE_SECONDS", 0)
     monkeypatch.setattr(Server, "inspect", lambda _: scripted.server)

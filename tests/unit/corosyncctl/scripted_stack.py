@@ -1,9 +1,9 @@
 """Scripted hosts with an init system and Pacemaker. They fail the test as soon as a command does something unsafe."""
 
-from corosyncctl.change.editor import editor
-from corosyncctl.change.edits import NODES, settings_of
-from corosyncctl.change.file_keys import keys_of
 from corosyncctl.change.uploads import ADDED_MARK
+from corosyncctl.config_files.editor import editor
+from corosyncctl.config_files.edits import NODES, settings_of
+from corosyncctl.config_files.file_keys import keys_of
 from corosyncctl.tool import Failed
 from corosyncd import OLDEST_RELEASE, VERSION
 from tests.unit.corosyncctl.scripted_cluster import PATH, Cluster

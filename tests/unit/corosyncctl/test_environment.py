@@ -12,7 +12,7 @@ import pytest
 
 import corosyncctl
 import corosyncd
-from corosyncctl.change.protocol import Message
+from corosyncctl.agent.protocol import Message
 from corosyncctl.cluster import programs
 from corosyncctl.host import pacemaker, shutdown
 from corosyncctl.logs import system_log

@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from corosyncctl.change import portable
+from corosyncctl.agent import portable
 from corosyncd import OLDEST_RELEASE, VERSION
 from tests.release.interpreters import SUPPORTED
 

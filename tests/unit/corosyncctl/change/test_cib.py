@@ -6,8 +6,8 @@ from unittest.mock import Mock
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.change import hosts
-from corosyncctl.change.codec import decode, encode
+from corosyncctl.agent import client
+from corosyncctl.agent.codec import decode, encode
 from corosyncctl.commands import agent
 from corosyncctl.host import stored_cib
 from corosyncd.config import source
@@ -84,7 +84,7 @@ def cluster(monkeypatch, tmp_path):
         made.agents = agents
         return made.ask(*arguments)
 
-    monkeypatch.setattr(hosts.Agents, "ask", ask)
+    monkeypatch.setattr(client.Agents, "ask", ask)
     monkeypatch.setattr("corosyncctl.commands.nodes.Removal", Mock())
     monkeypatch.setattr(stored_cib.pacemaker, "is_running", lambda: False)
     return made

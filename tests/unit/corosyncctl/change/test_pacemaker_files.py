@@ -8,8 +8,8 @@ import stat
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.change import hosts
-from corosyncctl.change.codec import decode, encode
+from corosyncctl.agent import client
+from corosyncctl.agent.codec import decode, encode
 from corosyncctl.commands import agent
 from corosyncctl.host import pacemaker_files
 from tests.unit.corosyncctl.scripted_cluster import scripted
@@ -81,7 +81,7 @@ def cluster(monkeypatch, tmp_path):
         made.agents = agents
         return made.ask(*arguments)
 
-    monkeypatch.setattr(hosts.Agents, "ask", ask)
+    monkeypatch.setattr(client.Agents, "ask", ask)
     monkeypatch.setattr(pacemaker_files, "OTHER_FILES", ("booth/*", "sbd"))
     monkeypatch.setattr(pacemaker_files, "_ENVIRONMENT_FILES", ("environment",))
     return made

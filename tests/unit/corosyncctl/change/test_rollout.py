@@ -7,11 +7,11 @@ import pytest
 
 from coroipc.errors import LibraryError, NotExist
 from corosyncctl.__main__ import main
-from corosyncctl.change import lock
-from corosyncctl.change.file_keys import keys_of
-from corosyncctl.change.operations import Upload, Write
+from corosyncctl.agent import lock
+from corosyncctl.agent.operations import Upload, Write
 from corosyncctl.cluster.prediction import weights
 from corosyncctl.commands import agent
+from corosyncctl.config_files.file_keys import keys_of
 from corosyncctl.host import shutdown
 from corosyncctl.tool import Failed
 from tests.unit.corosyncctl.scripted_cluster import FILE, PATH, file_of

@@ -5,10 +5,10 @@ import re
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.change.editor import editor
-from corosyncctl.change.edits import INTERFACES, add_link, settings_of
 from corosyncctl.cluster.timers import PROFILES
 from corosyncctl.commands.new_cluster import NewNode, configuration
+from corosyncctl.config_files.editor import editor
+from corosyncctl.config_files.edits import INTERFACES, add_link, settings_of
 from corosyncctl.diagnose.checks.catalog import RULES
 from corosyncctl.diagnose.checks.facts import Facts
 from corosyncctl.diagnose.model.findings import Severity

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from corosyncctl.change.conversion import convert
 from corosyncctl.commands.config import add_config
+from corosyncctl.config_files.conversion import convert
 from corosyncd.config import source
 from tests.support.config_files import errors, load_text, warnings
 

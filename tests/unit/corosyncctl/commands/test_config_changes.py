@@ -3,10 +3,10 @@
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.change.editor import editor
-from corosyncctl.change.edits import copy_for, settings_of
 from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.commands.set_setting import assign, parse
+from corosyncctl.config_files.editor import editor
+from corosyncctl.config_files.edits import copy_for, settings_of
 from corosyncd.config import schema
 from corosyncd.config.setting import OnReload
 from tests.unit.corosyncctl.scripted_cluster import FILE, PATH

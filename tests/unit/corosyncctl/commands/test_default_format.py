@@ -5,8 +5,9 @@ import os
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.change import hosts, inspection
-from corosyncctl.change.codec import decode
+from corosyncctl.agent import client
+from corosyncctl.agent.codec import decode
+from corosyncctl.change import inspection
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster import programs
 from corosyncctl.commands import agent
@@ -78,7 +79,7 @@ def setup(monkeypatch, tools, *options, files=None, has_only_example=False, defa
         state |= {"how": "started", "has_only_example": has_only_example, "dependents": {}}
         return {host: decode(operation.reply, state | {"needing_corosync_conf": tools * (host.id == 2)}) for host in requests}
 
-    monkeypatch.setattr(hosts.Agents, "ask", ask)
+    monkeypatch.setattr(client.Agents, "ask", ask)
     monkeypatch.setattr(Rollout, "lock", lambda *_: None)
     monkeypatch.setattr(Rollout, "wait_connected", lambda *_: None)
     assert main(["setup", *NODES, *options]) == 0

@@ -6,9 +6,9 @@ import re
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.change.file_keys import all_keys_of
 from corosyncctl.commands import dry_run, local_guard
 from corosyncctl.commands.arguments import parser
+from corosyncctl.config_files.file_keys import all_keys_of
 from corosyncctl.device.server import Server
 from corosyncctl.guard import proxmox
 from corosyncctl.guard.facts import Dependents, Pacemaker, PacemakerNode

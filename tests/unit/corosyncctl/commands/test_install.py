@@ -15,10 +15,10 @@ import pytest
 from coroipc.handshake import debian_address
 from coroipc.server.local_group import MONITOR_GROUP
 from corosyncctl.__main__ import main
-from corosyncctl.change.conversion import convert
-from corosyncctl.change.protocol import PROTOCOL
+from corosyncctl.agent.protocol import PROTOCOL
 from corosyncctl.commands import install as install_command
 from corosyncctl.commands.install import COMMANDS, Item, items, next_steps, package_of
+from corosyncctl.config_files.conversion import convert
 from corosyncd import VERSION
 from corosyncd.config import packaged_example
 from tests.support.packaged_example import EXAMPLE

@@ -7,8 +7,8 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.change import inspection
-from corosyncctl.change.files import replace_file
 from corosyncctl.change.retirement import remove_files
+from corosyncctl.config_files.files import replace_file
 from tests.unit.corosyncctl.scripted_cluster import FILE, PATH
 
 KEY = "Invented" * 20

@@ -4,9 +4,10 @@ import re
 
 import pytest
 
-from corosyncctl.change import edits, hosts
-from corosyncctl.change.editor import editor
-from corosyncctl.change.file_keys import keys_of
+from corosyncctl.agent import client
+from corosyncctl.config_files import edits
+from corosyncctl.config_files.editor import editor
+from corosyncctl.config_files.file_keys import keys_of
 from corosyncctl.device import settings
 from corosyncctl.device.server import Server, ServerState
 from corosyncctl.ssh import Reply, TargetHost
@@ -69,7 +70,7 @@ def test_a_rerun_finishes_the_job(cluster, failing, nodes, line, algorithm):
         return ask(operation, requests, done)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(hosts.Agents, "ask", fail_once)
+        patch.setattr(client.Agents, "ask", fail_once)
         assert run(line) == len(failed)
         assert run(line) == 0
     assert cluster.running == dict.fromkeys(cluster.members, algorithm)

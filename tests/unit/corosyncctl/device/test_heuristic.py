@@ -6,9 +6,9 @@ import sys
 
 import pytest
 
-from corosyncctl.change import edits
-from corosyncctl.change.editor import editor
-from corosyncctl.change.file_keys import keys_of
+from corosyncctl.config_files import edits
+from corosyncctl.config_files.editor import editor
+from corosyncctl.config_files.file_keys import keys_of
 from corosyncctl.device import heuristic, node, operations, probe, settings
 from tests.unit.corosyncctl.layouts import FILES, layouts
 from tests.unit.corosyncctl.scripted_cluster import PATH

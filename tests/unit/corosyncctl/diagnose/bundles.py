@@ -5,8 +5,8 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 from corosyncctl.__main__ import main
-from corosyncctl.change.operations import Report
-from corosyncctl.change.protocol import HostFailure
+from corosyncctl.agent.operations import Report
+from corosyncctl.agent.protocol import HostFailure
 from corosyncctl.commands import report
 from corosyncctl.diagnose import bundle
 from corosyncctl.diagnose.collect import remote

@@ -6,7 +6,7 @@ from dataclasses import fields, replace
 
 import pytest
 
-from corosyncctl.change.state import State
+from corosyncctl.agent.state import State
 from corosyncctl.cluster.workload import Outage, Workload
 from corosyncctl.diagnose import bundle, privacy
 from corosyncctl.diagnose.collect import stored_survey

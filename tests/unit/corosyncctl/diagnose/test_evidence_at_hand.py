@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from corosyncctl.change.state import State
+from corosyncctl.agent.state import State
 from corosyncctl.cluster import programs, versions
 from corosyncctl.cluster.snapshot import Votes
 from corosyncctl.diagnose.analysis.diagnosis import diagnose

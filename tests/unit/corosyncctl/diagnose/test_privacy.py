@@ -4,8 +4,8 @@ import io
 
 import pytest
 
-from corosyncctl.change.edits import copy_for, settings_of
 from corosyncctl.cluster.reload_preview import Change, DryRun
+from corosyncctl.config_files.edits import copy_for, settings_of
 from corosyncctl.device import heuristic
 from corosyncctl.diagnose import privacy
 from corosyncctl.diagnose.collect import files

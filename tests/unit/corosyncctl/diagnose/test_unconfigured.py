@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
+from corosyncctl.agent.state import State
 from corosyncctl.change.refusals import refuse_example, refuse_unconfigured
-from corosyncctl.change.state import State
 from corosyncctl.cluster.snapshot import ObservedLink
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect import unconfigured

@@ -10,10 +10,10 @@ import pytest
 
 from coroipc.errors import LibraryError
 from corosyncctl.__main__ import main
+from corosyncctl.agent.codec import encode
+from corosyncctl.agent.operations import Inspect
+from corosyncctl.agent.protocol import Message
 from corosyncctl.change import inspection
-from corosyncctl.change.codec import encode
-from corosyncctl.change.operations import Inspect
-from corosyncctl.change.protocol import Message
 from corosyncctl.change.uploads import ADDED_MARK
 from corosyncctl.cluster import restart_record
 from corosyncctl.guard.facts import Pacemaker, PacemakerNode, Role

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from corosyncctl.change import portable
+from corosyncctl.agent import portable
 from corosyncctl.commands.new_cluster import NewNode, configuration
 from corosyncctl.ssh import Ssh, TargetHost
 

@@ -10,12 +10,12 @@ from contextlib import contextmanager
 from typing import Any, Final
 
 from corosyncctl import ssh
-from corosyncctl.change import portable
-from corosyncctl.change.codec import Malformed, decode, encode
-from corosyncctl.change.lock import ClusterLock
-from corosyncctl.change.operations import INSPECT, Inspect
-from corosyncctl.change.protocol import PROTOCOL, Envelope, HostFailure, Operation, Reply, Request
-from corosyncctl.change.state import State
+from corosyncctl.agent import portable
+from corosyncctl.agent.codec import Malformed, decode, encode
+from corosyncctl.agent.lock import ClusterLock
+from corosyncctl.agent.operations import INSPECT, Inspect
+from corosyncctl.agent.protocol import PROTOCOL, Envelope, HostFailure, Operation, Reply, Request
+from corosyncctl.agent.state import State
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, printable
 

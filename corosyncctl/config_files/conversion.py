@@ -9,8 +9,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from corosyncctl.change.file_keys import all_keys_of
-from corosyncctl.change.files import read_text, replace_file
+from corosyncctl.config_files.file_keys import all_keys_of
+from corosyncctl.config_files.files import read_text, replace_file
 from corosyncctl.tool import Failed
 from corosyncd.config import conf_file, knet, rules, schema, source
 from corosyncd.config.differences import comparable, differences

@@ -20,7 +20,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from corosyncctl.change.protocol import Proof
+from corosyncctl.agent.protocol import Proof
 from corosyncctl.ssh import Reply, Session, Ssh, TargetHost
 from corosyncctl.tool import Failed, listed, printable
 from corosyncd.config import source

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from corosyncctl.change.protocol import Message, Operation
-from corosyncctl.change.state import State
+from corosyncctl.agent.protocol import Message, Operation
+from corosyncctl.agent.state import State
 from corosyncctl.host import pacemaker_files
 from corosyncctl.host.stored_cib import StoredCib
 

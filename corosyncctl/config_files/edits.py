@@ -9,9 +9,9 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
-from corosyncctl.change.conversion import convert
-from corosyncctl.change.editor import Editor, editor
 from corosyncctl.cluster.timers import LINK_TIMERS
+from corosyncctl.config_files.conversion import convert
+from corosyncctl.config_files.editor import Editor, editor
 from corosyncctl.tool import Failed
 from corosyncd.config import source
 from corosyncd.config.differences import comparable

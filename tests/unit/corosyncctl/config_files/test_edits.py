@@ -4,10 +4,10 @@ import re
 
 import pytest
 
-from corosyncctl.change import edits, layout
-from corosyncctl.change.editor import editor
 from corosyncctl.cluster.timers import FAST
 from corosyncctl.commands.new_cluster import NewNode, configuration
+from corosyncctl.config_files import edits, layout
+from corosyncctl.config_files.editor import editor
 from corosyncctl.tool import Failed
 from corosyncd.config import yaml_file
 from tests.unit.corosyncctl.layouts import BLOCK, CONF, FILES, layouts

@@ -12,7 +12,7 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple
 
-from corosyncctl.change.layout import ConfLayout, Layout, Splice, YamlLayout, occurrences
+from corosyncctl.config_files.layout import ConfLayout, Layout, Splice, YamlLayout, occurrences
 from corosyncctl.tool import Failed
 from corosyncd.config import schema, source
 from corosyncd.config.kinds import Kind

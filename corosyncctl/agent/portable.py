@@ -19,7 +19,7 @@ from importlib.resources.abc import Traversable
 from typing import Final
 from zipimport import zipimporter
 
-from corosyncctl.change.protocol import HostFailure
+from corosyncctl.agent.protocol import HostFailure
 from corosyncctl.ssh import Ssh, TargetHost
 from corosyncd.config.load import THIS_HOST, HostFacts
 

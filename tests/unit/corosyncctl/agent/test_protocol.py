@@ -10,10 +10,10 @@ import pytest
 
 from corosyncctl import ssh
 from corosyncctl.__main__ import main
-from corosyncctl.change import operations
-from corosyncctl.change.codec import decode, encode
-from corosyncctl.change.hosts import Agents
-from corosyncctl.change.protocol import HostFailure
+from corosyncctl.agent import operations
+from corosyncctl.agent.client import Agents
+from corosyncctl.agent.codec import decode, encode
+from corosyncctl.agent.protocol import HostFailure
 from corosyncctl.commands.agent import HANDLERS
 from corosyncctl.ssh import TargetHost
 from corosyncd import OLDEST_RELEASE

@@ -10,15 +10,15 @@ from contextlib import ExitStack
 
 import pytest
 
-from corosyncctl.change import lock
-from corosyncctl.change.lock import LOCK_FILE, STEP_FILE, ClusterLock, fenced
+from corosyncctl.agent import lock
+from corosyncctl.agent.lock import LOCK_FILE, STEP_FILE, ClusterLock, fenced
 from corosyncctl.ssh import Ssh, TargetHost
 from corosyncctl.tool import Failed
 from corosynclab import wait_until
 
 A, B, C = (TargetHost(name) for name in "abc")
 HOLDER = """import sys
-from corosyncctl.change import lock
+from corosyncctl.agent import lock
 from corosyncctl.ssh import Ssh, TargetHost
 lock.LEASE_SECONDS, lock.HEARTBEAT_SECONDS = int(sys.argv[1]), 0.1
 held = lock.ClusterLock(Ssh(), "etc/corosync.conf")

@@ -1,0 +1,1 @@
+"""Reads, edits, converts and replaces configuration files of either format."""
