@@ -21,9 +21,9 @@ HOT = {
     "corosyncd/totem/srp": "commit gather mcast membership operational ordering recovery state timers token",
     "corosyncd/totem/messages": "assembly delivery packing runs sort_queue",
     "corosyncd/totem/traffic": "congestion control loss pacing resting spacing suspension",
-    "corosyncd/totem/guards": "early_gather guards join_flood list_mismatch merge_wait minority node_list view",
-    "corosyncd/totem/guards/quarantine": "admission distrust",
-    "corosyncd/totem/guards/quarantine/detectors": "joins loss pairs stall",
+    "corosyncd/totem/protections": "early_gather join_flood list_mismatch merge_wait minority node_list protections view",
+    "corosyncd/totem/protections/quarantine": "admission distrust",
+    "corosyncd/totem/protections/quarantine/detectors": "joins loss pairs stall",
     # Packet handling, encryption and sockets.
     "corosyncd/knet": "compression crypto defragmenter downtime host keyring knet link loss_meter loss_rate loss_watch "
     "monitor packets path_mtu quality spacer survey",

@@ -16,7 +16,7 @@ A link that loses pings can be in three conditions, from the mildest to the wors
 A node is *carried* while its measurement lasts: its last link is kept up, so that the ring keeps working until the verdict.
 
 To follow a fault, read ``knet/loss_watch.py`` (which pings are sent), ``knet/loss_meter.py`` (how many are lost),
-``knet/downtime.py`` (random loss or outages), and ``totem/guards/quarantine/detectors/loss.py`` (who is to blame).
+``knet/downtime.py`` (random loss or outages), and ``totem/protections/quarantine/detectors/loss.py`` (who is to blame).
 """
 
 from __future__ import annotations

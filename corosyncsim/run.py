@@ -14,7 +14,7 @@ from random import Random
 from typing import Final
 
 from corosyncd.totem.events import RingId
-from corosyncd.totem.guards.quarantine.wire import NOTICE_LIFETIME
+from corosyncd.totem.protections.quarantine.wire import NOTICE_LIFETIME
 from corosyncsim.checkers import ON_BARE_RINGS, ON_FULL_NODES, Property, Violation, check_history
 from corosyncsim.checkers.overlap import quorum_overlap
 from corosyncsim.cluster import Cluster, wait

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from coroipc.errors import NotExist
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.knet.crypto import Encryption
 from libcmap import Cmap, Map
 
@@ -18,7 +18,7 @@ def fingerprint_in_force() -> int | None:
     return value if isinstance(value, int) else None
 
 
-def fingerprint_of(loaded: Outcome) -> int:
+def fingerprint_of(loaded: LoadedConfiguration) -> int:
     """Return the fingerprint that a daemon would have with this configuration; 0 without encryption."""
     knet = loaded.settings["knet"]
     return Encryption(knet["cipher"], knet["hash"], loaded.knet_key).fingerprint() if knet else 0

@@ -2,26 +2,26 @@
 
 from __future__ import annotations
 
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.config.rules import FLAGS
 from corosyncd.engines.votequorum.configuration import Reading, StaticKeys, conflict, read
 from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import derive
 
 
-def _votes(loaded: Outcome) -> Reading | None:
+def _votes(loaded: LoadedConfiguration) -> Reading | None:
     """Return votequorum's settings, or None if it is not the quorum provider. Raises ConfigurationError."""
     if loaded.settings["quorum_provider"] != "corosync_votequorum" or loaded.local is None:
         return None
     return read(StaticKeys(dict(loaded.keys)), loaded.local.node_id, 0)
 
 
-def quorum_contradiction(loaded: Outcome) -> str:
+def quorum_contradiction(loaded: LoadedConfiguration) -> str:
     """Return why the quorum service would refuse to start, or "" if it would start."""
     return conflict(dict(loaded.keys), loaded.local.node_id) if loaded.local else ""
 
 
-def in_force(loaded: Outcome) -> dict[str, tuple[str, str | None]]:
+def in_force(loaded: LoadedConfiguration) -> dict[str, tuple[str, str | None]]:
     """Return each key's effective value and its value in the file, if any. The configuration must be free of errors."""
     written = {name: str(value.python()) for name, value in loaded.keys}
     settings = loaded.settings

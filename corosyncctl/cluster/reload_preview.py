@@ -16,7 +16,7 @@ from corosyncctl.cluster.prediction import Partition
 from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.cluster.snapshot import Reader
 from corosyncctl.tool import printable
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.config.resolver import is_numeric
 from corosyncd.config.schema import setting_of
 from corosyncd.config.setting import OnReload
@@ -105,7 +105,7 @@ class DryRun(NamedTuple):
         )
 
 
-def predict(loaded: Outcome, *, try_ports: bool = True, count_votes: bool = True) -> DryRun:
+def predict(loaded: LoadedConfiguration, *, try_ports: bool = True, count_votes: bool = True) -> DryRun:
     """Compare a loaded configuration with the running daemon. Raises CorosyncError.
 
     ``try_ports`` binds the ports of new links for a moment, which could make a concurrent reload fail.
@@ -149,7 +149,7 @@ def _addresses(cfg: Cfg, current: Mapping[str, Value], node: ConfiguredNode) -> 
         return {}
 
 
-def _occupied_ports(loaded: Outcome, known: Links) -> Iterator[str]:
+def _occupied_ports(loaded: LoadedConfiguration, known: Links) -> Iterator[str]:
     """Try to bind the links that the reload would add."""
     assert loaded.local is not None
     present = known.get(loaded.local.node_id)
@@ -165,7 +165,7 @@ def _occupied_ports(loaded: Outcome, known: Links) -> Iterator[str]:
                 yield f"cannot bind UDP {address} port {port} for link {link}: {error.strerror}"
 
 
-def _hazards(cfg: Cfg, loaded: Outcome, members: Collection[int]) -> Iterator[str]:
+def _hazards(cfg: Cfg, loaded: LoadedConfiguration, members: Collection[int]) -> Iterator[str]:
     assert loaded.local is not None
     links = loaded.links
     for member in members:
@@ -185,7 +185,7 @@ def has_effect(key: str, transport: str) -> bool:
     return setting.on_reload is not OnReload.IGNORED and transport in setting.transports
 
 
-def _key_change(loaded: Outcome) -> Iterator[Change]:
+def _key_change(loaded: LoadedConfiguration) -> Iterator[Change]:
     running, written = fingerprint_in_force(), fingerprint_of(loaded)
     if running is not None and running != written:
         yield Change(KEY, *(f"fingerprint {each:012x}" if each else "" for each in (running, written)))
@@ -232,7 +232,7 @@ def _texts(keys: Mapping[str, Value]) -> dict[str, str]:
     return {key: str(value.python()) for key, value in keys.items()}
 
 
-def _timeouts(current: Mapping[str, Value], loaded: Outcome) -> Iterator[Change]:
+def _timeouts(current: Mapping[str, Value], loaded: LoadedConfiguration) -> Iterator[Change]:
     published = derive(loaded.settings["totem"], loaded.settings["node_count"]).published
     now = sum(integer_of(current.get(f"runtime.config.totem.{name}"), 0) for name in ("token", "consensus"))
     then = published["token"] + published["consensus"]
@@ -241,7 +241,7 @@ def _timeouts(current: Mapping[str, Value], loaded: Outcome) -> Iterator[Change]
 
 
 def _votes(
-    current: Mapping[str, Value], after: Mapping[str, Value], nodes: list[ConfiguredNode], loaded: Outcome
+    current: Mapping[str, Value], after: Mapping[str, Value], nodes: list[ConfiguredNode], loaded: LoadedConfiguration
 ) -> Iterator[Change]:
     """Predict the quorum once removed nodes have left and all members have applied the file."""
     with closing(Reader()) as reader:

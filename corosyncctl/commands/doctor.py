@@ -7,7 +7,7 @@ import json
 
 from corosyncctl.cluster.snapshot import SCHEMA
 from corosyncctl.diagnose.checks.catalog import RULES
-from corosyncctl.diagnose.checks.facts import gather
+from corosyncctl.diagnose.checks.measurements import gather
 from corosyncctl.diagnose.checks.report import as_json, examine, reasoning, report
 from corosyncctl.tool import UNREACHABLE
 

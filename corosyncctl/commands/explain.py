@@ -19,8 +19,8 @@ from corosyncctl.diagnose.analysis.past import NO_PAST, Past, last_quorum_loss, 
 from corosyncctl.diagnose.history.explanation import Cause, Explanation
 from corosyncctl.diagnose.log_files import LogFiles
 from corosyncctl.diagnose.model import findings
-from corosyncctl.diagnose.model.case import Case
 from corosyncctl.diagnose.model.findings import Finding
+from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.tool import Failed, printable_lines
 
 _NO_CLUSTER: Final = (
@@ -82,13 +82,13 @@ def _until(text: str) -> str:
     return text
 
 
-def _limit(case: Case, text: str) -> datetime:
+def _limit(observed: Observations, text: str) -> datetime:
     """Return the end of the day, minute or second that is named. In files, a time of day is on the last day that has it."""
     time = events.since(text)
     clock = re.search(r"\d:\d\d(:\d\d)?", text)
     seconds = 86400 if re.fullmatch(r"\d+-\d+-\d+", text) else 60 if clock and not clock[1] else 1
-    if not case.is_live and re.fullmatch(r"\d\d?:[\d:]+", text):
-        times = [each.time for each in past(case).outages]
+    if not observed.is_live and re.fullmatch(r"\d\d?:[\d:]+", text):
+        times = [each.time for each in past(observed).outages]
         limits = [datetime.combine(each.date(), time.time()).astimezone() for each in times]
         fitting = [limit for limit, each in zip(limits, times, strict=True) if each < limit + timedelta(seconds=seconds)]
         time = max(fitting or limits or [time])
@@ -102,71 +102,71 @@ def explain(options: argparse.Namespace) -> int:
     """
     options = argparse.Namespace(**{"paths": [], "until": None} | vars(options))
     sort_arguments(options)
-    (case, files), what = with_files(options), options.what
-    has_nothing = case.is_live and not case.records and case.snapshot is None and not case.hung
-    if has_nothing and not (case.here or options.json or options.config):
+    (observed, files), what = with_files(options), options.what
+    has_nothing = observed.is_live and not observed.records and observed.snapshot is None and not observed.hung
+    if has_nothing and not (observed.here or options.json or options.config):
         raise Failed(f"{what and f'there is no file {what}, and '}{_NO_CLUSTER}")
-    node = case.node(what) if what and what not in OF_THE_PRESENT else None
-    until = _limit(case, options.until) if options.until else None
-    if case.is_live and case.here and what != "links":
-        case = with_system_logs(case, node, until)
-    reply = _about_quorum(case, until) if what == "quorum" else _about_departures(case, options, node, until)
+    node = observed.node(what) if what and what not in OF_THE_PRESENT else None
+    until = _limit(observed, options.until) if options.until else None
+    if observed.is_live and observed.here and what != "links":
+        observed = with_system_logs(observed, node, until)
+    reply = _about_quorum(observed, until) if what == "quorum" else _about_departures(observed, options, node, until)
     if options.json:
-        fields = as_json(case, reply.explanations) | findings.as_json(each for each in reply.findings if each.severity)
-        print(json.dumps(fields | _past_as_json(case, reply.past, files)))
+        fields = as_json(observed, reply.explanations) | findings.as_json(each for each in reply.findings if each.severity)
+        print(json.dumps(fields | _past_as_json(observed, reply.past, files)))
     else:
-        print(printable_lines("\n\n".join(_paragraphs(case, reply, files))))
+        print(printable_lines("\n\n".join(_paragraphs(observed, reply, files))))
     if has_nothing:
         raise Failed("there is no flight record; to explain log files, run: corosyncctl explain PATH...")
     return int(not options.json and any(each.cause is Cause.UNKNOWN for each in reply.explanations))
 
 
-def _about_departures(case: Case, options: argparse.Namespace, node: int | None, until: datetime | None) -> _Reply:
-    earlier = NO_PAST if options.what == "links" else past(case, node, until)
-    if case.is_live and not until:
-        found, explanations = answer(case, options.what)
-        return _Reply(narrative.of_present(case, options.what, found, explanations, earlier), found, explanations, earlier)
+def _about_departures(observed: Observations, options: argparse.Namespace, node: int | None, until: datetime | None) -> _Reply:
+    earlier = NO_PAST if options.what == "links" else past(observed, node, until)
+    if observed.is_live and not until:
+        found, explanations = answer(observed, options.what)
+        return _Reply(narrative.of_present(observed, options.what, found, explanations, earlier), found, explanations, earlier)
     # With --record alone, the JSON field keeps its meaning: why the node last left.
     outage = earlier.chosen if options.paths or until else next(reversed(earlier.outages), None)
     unexplained = [] if node is None else [Explanation(node)]
-    return _Reply(narrative.of_past(case, options.what, earlier), [], outage.departures if outage else unexplained, earlier)
+    return _Reply(narrative.of_past(observed, options.what, earlier), [], outage.departures if outage else unexplained, earlier)
 
 
-def _about_quorum(case: Case, until: datetime | None) -> _Reply:
+def _about_quorum(observed: Observations, until: datetime | None) -> _Reply:
     """Describe the present quorum and, unless it is lost now, the last loss."""
-    loss, earlier = last_quorum_loss(case, until)
-    history = narrative.of_quorum_loss(case, loss, earlier)
-    if until or case.snapshot is None:
+    loss, earlier = last_quorum_loss(observed, until)
+    history = narrative.of_quorum_loss(observed, loss, earlier)
+    if until or observed.snapshot is None:
         return _Reply(history, [], [], earlier)
-    found, explanations = answer(case, "quorum")
-    text = narrative.of_present(case, "quorum", found, explanations, None)
-    return _Reply(f"{text}\n\n{history}" if loss and case.snapshot.quorate else text, found, explanations, earlier)
+    found, explanations = answer(observed, "quorum")
+    text = narrative.of_present(observed, "quorum", found, explanations, None)
+    return _Reply(f"{text}\n\n{history}" if loss and observed.snapshot.quorate else text, found, explanations, earlier)
 
 
-def _paragraphs(case: Case, reply: _Reply, files: LogFiles | None) -> Iterator[str]:
+def _paragraphs(observed: Observations, reply: _Reply, files: LogFiles | None) -> Iterator[str]:
     yield reply.text
-    if case.notes and (reply.explanations or reply.past.outages):
-        yield "\n".join([*case.notes, "A fence, or its reason, may therefore be missing here."])
+    if observed.notes and (reply.explanations or reply.past.outages):
+        yield "\n".join([*observed.notes, "A fence, or its reason, may therefore be missing here."])
     if files and files.used:
         yield account(files)
 
 
-def as_json(case: Case, found: Iterable[Explanation]) -> dict[str, Any]:
+def as_json(observed: Observations, found: Iterable[Explanation]) -> dict[str, Any]:
     """Return the JSON form of the explanations."""
     return {
         "schema": SCHEMA,
-        "quorate": case.snapshot and case.snapshot.quorate,
-        "records": sorted(case.records),
-        "links_down": list(links_down(case)) if case.is_live else [],
-        "explanations": [_explanation(case, each) for each in found],
+        "quorate": observed.snapshot and observed.snapshot.quorate,
+        "records": sorted(observed.records),
+        "links_down": list(links_down(observed)) if observed.is_live else [],
+        "explanations": [_explanation(observed, each) for each in found],
     }
 
 
-def _explanation(case: Case, each: Explanation) -> dict[str, Any]:
+def _explanation(observed: Observations, each: Explanation) -> dict[str, Any]:
     fenced = each.fence and each.fence.result
     return {
         "node": each.node,
-        "name": case.name(each.node),
+        "name": observed.name(each.node),
         "cause": each.cause.value,
         "confidence": each.confidence.value,
         "left": each.at and each.at.isoformat(),
@@ -179,7 +179,7 @@ def _explanation(case: Case, each: Explanation) -> dict[str, Any]:
     }
 
 
-def _past_as_json(case: Case, earlier: Past, files: LogFiles | None) -> dict[str, Any]:
+def _past_as_json(observed: Observations, earlier: Past, files: LogFiles | None) -> dict[str, Any]:
     incidents = [
         {
             "time": each.time.isoformat(),
@@ -187,7 +187,7 @@ def _past_as_json(case: Case, earlier: Past, files: LogFiles | None) -> dict[str
             "causes": [one.cause.value for one in each.departures],
             "planned": each.is_planned,
             "chosen": each is earlier.chosen,
-            "summary": narrative.headline(case, each),
+            "summary": narrative.headline(observed, each),
         }
         for each in earlier.outages
     ]
@@ -195,6 +195,6 @@ def _past_as_json(case: Case, earlier: Past, files: LogFiles | None) -> dict[str
         {"node": node, "time": each.time.isoformat(), "text": each.text, "file": each.file or None, "line": each.number or None}
         for node, each in earlier.timeline
     ]
-    notes = [*narrative.clock_notes(case, earlier.timeline), *files.notes, *map(": ".join, files.problems)] if files else []
+    notes = [*narrative.clock_notes(observed, earlier.timeline), *files.notes, *map(": ".join, files.problems)] if files else []
     used = [each.name for each in files.used] if files else []
-    return {"incidents": incidents, "timeline": timeline, "files": used, "notes": [*notes, *case.notes]}
+    return {"incidents": incidents, "timeline": timeline, "files": used, "notes": [*notes, *observed.notes]}

@@ -21,7 +21,7 @@ from corosyncctl.diagnose.history.incident import RESET_WINDOW
 from corosyncctl.diagnose.history.outages import Outage
 from corosyncctl.diagnose.history.records import moved_along
 from corosyncctl.diagnose.log_files import LogFiles
-from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.logs.archives import STANDARD_INPUT
 from corosyncctl.logs.files import LONGEST_LINE, decompressed
 from corosyncctl.logs.node_names import NodeNames, names_in
@@ -77,12 +77,12 @@ def _configured(path: str) -> NodeNames:
         return names_in(path, file.read(LONGEST_LINE))
 
 
-def gather(options: argparse.Namespace) -> Case:
+def gather(options: argparse.Namespace) -> Observations:
     """Collect the observations and records that the options select. Raises Failed."""
     return with_files(options)[0]
 
 
-def with_files(options: argparse.Namespace) -> tuple[Case, LogFiles | None]:
+def with_files(options: argparse.Namespace) -> tuple[Observations, LogFiles | None]:
     """Like ``gather``, but also return the account of the files."""
     paths = getattr(options, "paths", [])
     live = None if paths else _observed(options)
@@ -100,14 +100,14 @@ def with_files(options: argparse.Namespace) -> tuple[Case, LogFiles | None]:
             files.add(path)
         for node, _, path in (word.partition("=") for word in options.record):
             files.add(path, str(live.node(node)) if live else node)
-    read = files.case()
+    read = files.observed()
     _report_problems(files)
     if not (live or read.records or read.remarks):
         raise Failed("found no timestamped lines of Corosync, and none about fencing")
     return _combined(live, read) if live else read, files
 
 
-def _observed(options: argparse.Namespace) -> Case | None:
+def _observed(options: argparse.Namespace) -> Observations | None:
     """Observe the cluster. Return None if ``--record`` is all there is to go by. The imports are slow, so they are lazy."""
     from corosyncctl.diagnose.collect import observe
 
@@ -115,32 +115,32 @@ def _observed(options: argparse.Namespace) -> Case | None:
     if options.report:
         from corosyncctl.diagnose.bundle import read_bundle
 
-        case = read_bundle(options.report)
+        observed = read_bundle(options.report)
     elif options.ssh:
         from corosyncctl.diagnose.collect.remote import everywhere
 
-        case = everywhere(options.config)
+        observed = everywhere(options.config)
     else:
         try:
-            case = observe.thoroughly(options.config)
+            observed = observe.thoroughly(options.config)
         except (AccessDenied, SecurityError, PermissionError):
             if can_do_without:
                 return None
             raise
-        if can_do_without and not case.here:
+        if can_do_without and not observed.here:
             return None
-    if options.what in OF_THE_PRESENT and case.snapshot is None:
+    if options.what in OF_THE_PRESENT and observed.snapshot is None:
         if options.report:
             raise Failed(f"no daemon was responding when {options.report} was written")
-        observe.fail_without_daemon(case)
-    return case
+        observe.fail_without_daemon(observed)
+    return observed
 
 
-def _names_of(live: Case) -> NodeNames:
+def _names_of(live: Observations) -> NodeNames:
     return {node: [name, *filter(None, [live.addresses.get(node)])] for node, name in live.names.items()}
 
 
-def with_system_logs(live: Case, node: int | None, until: datetime | None) -> Case:
+def with_system_logs(live: Observations, node: int | None, until: datetime | None) -> Observations:
     """Add what the hosts' system logs show, which are read like files. Raises Failed."""
     from corosyncctl.diagnose.collect.system_logs import system_logs
 
@@ -151,25 +151,25 @@ def with_system_logs(live: Case, node: int | None, until: datetime | None) -> Ca
         if log.problem:
             problems[f"{'was read only in part' if log.parts else 'was not read'}: {log.problem}"].append(live.name(host))
     notes = [f"The system log of {listed(names)} {problem}." for problem, names in problems.items()]
-    read = files.case()
+    read = files.observed()
     if read.system_logs and _misses_incident(read, past(live, node, until).chosen):
         notes.append("The system log has nothing about the cluster at that time; it may have been rotated.")
     return replace(_with_remarks(live, read), notes=notes)
 
 
-def _misses_incident(read: Case, incident: Outage | None) -> bool:
+def _misses_incident(read: Observations, incident: Outage | None) -> bool:
     if incident is None or incident.is_planned:
         return False
     events = (each for own in (*read.records.values(), *read.remarks.values()) for each in own)
     return all(abs(each.time - incident.time) > RESET_WINDOW for each in events)
 
 
-def _combined(live: Case, read: Case) -> Case:
+def _combined(live: Observations, read: Observations) -> Observations:
     """Add the files to the observations."""
     return _with_remarks(replace(live, records=live.records | read.records), read)
 
 
-def _with_remarks(live: Case, read: Case) -> Case:
+def _with_remarks(live: Observations, read: Observations) -> Observations:
     """Add the remarks of the nodes that have none yet. They follow their node's record to the local clock."""
     remarks = {node: moved_along(events, live.history.get(node, [])) for node, events in read.remarks.items()}
     return replace(live, remarks={**remarks, **live.remarks}, system_logs={*live.system_logs, *read.system_logs})

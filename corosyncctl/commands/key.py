@@ -20,7 +20,7 @@ from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, printable
 from corosyncd.config.load import load
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.knet.key import KEY_FILE
 from libcfg import Cfg
 from libcmap import Cmap
@@ -89,7 +89,7 @@ def _hosts() -> list[TargetHost]:
     ]
 
 
-def _rotatable(config: str) -> tuple[str, Outcome, list[str]]:
+def _rotatable(config: str) -> tuple[str, LoadedConfiguration, list[str]]:
     """Return the key file, the configuration and its pending edits. Raises Failed if the key cannot be rotated."""
     with time_limit(ANSWER_SECONDS), Cmap() as cmap, Cfg() as cfg:
         own = cfg.local_nodeid()

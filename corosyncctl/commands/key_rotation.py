@@ -24,7 +24,7 @@ from corosyncctl.cluster.reload import reload_cluster, table
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, polling, printable
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.knet.key import LARGEST_KEY
 
 CHANGE_SECONDS: Final = 30.0
@@ -34,7 +34,7 @@ _INTERRUPTS: Final = (signal.SIGINT, signal.SIGTERM)
 _RERUN: Final = "Run 'corosyncctl key rotate --ssh' again before you restart any node."
 
 
-def rotate(rollout: Rollout, hosts: list[TargetHost], path: str, loaded: Outcome, key: bytes) -> None:
+def rotate(rollout: Rollout, hosts: list[TargetHost], path: str, loaded: LoadedConfiguration, key: bytes) -> None:
     """Install ``key`` at ``path`` on the locked hosts and bring it into force. ``loaded`` is the local file. Raises Failed."""
     files = KeyFiles(rollout.agents.ssh, hosts, path, rollout.agents.lock.verify)
     for number in _INTERRUPTS:
@@ -106,7 +106,7 @@ def _check_reload(rollout: Rollout, hosts: list[TargetHost]) -> Collection[int]:
     return members
 
 
-def _prepare(files: KeyFiles, path: str, loaded: Outcome) -> None:
+def _prepare(files: KeyFiles, path: str, loaded: LoadedConfiguration) -> None:
     """Repair an interrupted rotation, and verify with a reload that every member accepts its configuration."""
     found = files.survey()
     keys, previous = {each.key for each in found.values()}, {each.previous for each in found.values()}
@@ -148,7 +148,7 @@ def _distribute(files: KeyFiles, key: bytes) -> None:
     _step(3, "moved into place", everywhere)
 
 
-def _activate(loaded: Outcome) -> bool:
+def _activate(loaded: LoadedConfiguration) -> bool:
     """Reload, and wait until the key of ``loaded`` is in force. Return False for Corosync, which cannot report it."""
     if failed := [result for result in reload_cluster() if result.failed]:
         raise Unfinished(table(failed))

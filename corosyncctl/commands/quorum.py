@@ -63,9 +63,9 @@ def quorum(options: argparse.Namespace) -> int:
             except InvalidParameter:
                 raise _invalid(options.votes, votequorum.getinfo().total_votes) from None
         decided()
-    case = observe.quickly()
-    if (snapshot := case.snapshot) is None:
-        observe.fail_without_daemon(case)
+    observed = observe.quickly()
+    if (snapshot := observed.snapshot) is None:
+        observe.fail_without_daemon(observed)
     if snapshot.votes is None:
         raise Failed(_NO_VOTES)
     if options.action == "expect" and snapshot.votes.expected != options.votes:
@@ -75,7 +75,7 @@ def quorum(options: argparse.Namespace) -> int:
     cases = [count(partition, [])]
     if options.without:
         cases.append(count(partition, snapshot.members_named(options.without)))
-    found = diagnose(case).findings
+    found = diagnose(observed).findings
     if options.json:
         print(json.dumps({"schema": 1, "cases": cases, "diagnosis": [each.as_json() for each in found]}))
     else:
@@ -141,11 +141,11 @@ def show(snapshot: Snapshot, cases: list[dict[str, Any]]) -> None:
     """Print a line for each case, followed by any caveats of the prediction."""
     votes = snapshot.votes
     assert votes is not None
-    titles = ["without " + " and ".join(case["without"]) if case["without"] else "now" for case in cases]
-    for title, case in zip(titles, cases, strict=True):
-        outlook = "" if case["survives_next_loss"] else "; one more failure loses quorum"
-        result = f"quorate{outlook}" if case["quorate"] else "NO QUORUM"
-        numbers = f"{counted(case['votes'], 'vote')} of {votes.expected}, {case['needed']} needed"
+    titles = ["without " + " and ".join(observed["without"]) if observed["without"] else "now" for observed in cases]
+    for title, observed in zip(titles, cases, strict=True):
+        outlook = "" if observed["survives_next_loss"] else "; one more failure loses quorum"
+        result = f"quorate{outlook}" if observed["quorate"] else "NO QUORUM"
+        numbers = f"{counted(observed['votes'], 'vote')} of {votes.expected}, {observed['needed']} needed"
         print(f"{title:{max(map(len, titles))}}  {numbers}   {result}")
     if votes.device is not None:
         print(f"The quorum device {votes.device} adds {votes.device_votes} and may decide otherwise after a loss.")

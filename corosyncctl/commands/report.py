@@ -15,10 +15,10 @@ from corosyncctl.agent.operations import REPORT, Report
 from corosyncctl.agent.protocol import HostFailure, Message
 from corosyncctl.cluster.snapshot import SCHEMA
 from corosyncctl.diagnose import privacy
-from corosyncctl.diagnose.bundle import case_of, collect, logs_without_agent, secrets_in, write_bundle
+from corosyncctl.diagnose.bundle import collect, logs_without_agent, observations_of, secrets_in, write_bundle
 from corosyncctl.diagnose.collect import stored_survey
 from corosyncctl.diagnose.collect.remote import other_hosts, with_survey
-from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, printable
 
@@ -33,7 +33,7 @@ def add_report(parser: argparse.ArgumentParser) -> None:
 
 def _of_this_node(config: str) -> dict[str, str]:
     own = collect(config)
-    here = case_of(own).here
+    here = observations_of(own).here
     return _members({here: own}) | _manifest(here, {}, ssh=False)
 
 
@@ -41,12 +41,12 @@ def _of_cluster(config: str) -> tuple[dict[str, str], dict[str, str]]:
     """Return the files of all nodes, and why each of the missing nodes has not reported."""
     agents, own = Agents(config), dict[str, str]()
 
-    def observe() -> Case:
+    def observe() -> Observations:
         own.update(collect(config))
-        return case_of(own)
+        return observations_of(own)
 
-    case, states = with_survey(config, agents, observe)
-    nodes, failures, without_agent, hosts = {case.here: own}, {}, [], other_hosts(case)
+    observed, states = with_survey(config, agents, observe)
+    nodes, failures, without_agent, hosts = {observed.here: own}, {}, [], other_hosts(observed)
     with terminal.progress("collect", (host.name for host in hosts)) as finished:
 
         def done(host: TargetHost, reply: Report | HostFailure) -> None:
@@ -58,11 +58,11 @@ def _of_cluster(config: str) -> tuple[dict[str, str], dict[str, str]]:
             finished(host.name, failures.get(host.name, "done"), host.name not in failures)
 
         agents.ask(REPORT, dict.fromkeys(hosts, Message()), done)
-    added = _members(logs_without_agent(case, without_agent, agents.ssh) if without_agent else {})
-    added[stored_survey.FILE] = stored_survey.stored(case, privacy.comparable(case.files))
+    added = _members(logs_without_agent(observed, without_agent, agents.ssh) if without_agent else {})
+    added[stored_survey.FILE] = stored_survey.stored(observed, privacy.comparable(observed.files))
     secrets = secrets_in(text for state in states for text in state.files.values())
     added = {name: secrets.removed_from(text) for name, text in added.items()}
-    return _members(nodes) | added | _manifest(case.here, failures, ssh=True), failures
+    return _members(nodes) | added | _manifest(observed.here, failures, ssh=True), failures
 
 
 def _members(nodes: Mapping[int, Mapping[str, str]]) -> dict[str, str]:

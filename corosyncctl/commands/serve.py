@@ -13,7 +13,7 @@ from coroipc.errors import CorosyncError
 from corosyncctl.cluster.probe import STALL_SECONDS
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Hung, time_limit
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
-from corosyncctl.monitor.overview import case_of
+from corosyncctl.monitor.overview import observations_of
 from corosyncctl.monitor.readings import DaemonMonitor, compare_files
 from corosyncctl.monitor.sampler import Sampler
 from corosyncctl.startup import collect_as_usual
@@ -45,7 +45,7 @@ def _metrics(options: argparse.Namespace) -> int:
         reading, folder = retry_while_busy(connection.read, 3), connection.state_directory
     with suppress(CorosyncError, Hung), time_limit(ANSWER_SECONDS):
         files = compare_files(options.config, reading.snapshot)[0] if reading else None
-    found = diagnose(case_of(reading, folder, files)).findings if reading else []
+    found = diagnose(observations_of(reading, folder, files)).findings if reading else []
     sys.stdout.write(render(reading, files, found).decode())
     return 0
 

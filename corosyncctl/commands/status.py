@@ -39,17 +39,17 @@ def status(options: argparse.Namespace) -> int:
         from corosyncctl.commands import views  # Imported lazily, because it loads rich, which is slow.
 
         return views.show(options)
-    case = observe.quickly(getattr(options, "config", ""))
-    found = diagnose(case).findings
+    observed = observe.quickly(getattr(options, "config", ""))
+    found = diagnose(observed).findings
     if options.json:
         import json  # Imported lazily to keep the text output fast.
 
-        state = case.snapshot.as_json() if case.snapshot else {"schema": SCHEMA, "error": "the daemon is not responding"}
-        print(json.dumps(state | workload_as_json(case.workload) | findings.as_json(found)))
-    if case.snapshot is None:
-        observe.fail_without_daemon(case)
+        state = observed.snapshot.as_json() if observed.snapshot else {"schema": SCHEMA, "error": "the daemon is not responding"}
+        print(json.dumps(state | workload_as_json(observed.workload) | findings.as_json(found)))
+    if observed.snapshot is None:
+        observe.fail_without_daemon(observed)
     if not options.json:
-        show(case.snapshot, case.workload)
+        show(observed.snapshot, observed.workload)
         show_findings(found)
     return findings.exit_status(found)
 

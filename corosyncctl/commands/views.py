@@ -151,8 +151,8 @@ def _local(sampler: Sampler, workload: Workload | None) -> Screen:
         error, found = sampler.error or "the daemon does not respond", overview.outage(sampler)
         data = {"schema": SCHEMA, "error": error} | findings.as_json(found)
         return Screen(Group(text(error, "red"), *_lines(found)), data, UNREACHABLE, (error, _signature(found)))
-    case = replace(overview.case_of(reading, sampler.state_directory, sampler.files), workload=workload)
-    view, found = reading.snapshot, diagnose(case).findings
+    observed = replace(overview.observations_of(reading, sampler.state_directory, sampler.files), workload=workload)
+    view, found = reading.snapshot, diagnose(observed).findings
     members = f"{len(view.nodes) - len(view.missing)} of {len(view.nodes)} nodes"
     head = f"{view.cluster} · {alarm(workload)}{members} · {verdict(view)} · {overview.margin(view)}"
     placement, style = resource_lines(workload), "bold" if view.quorate and not alarm(workload) else "bold red"
@@ -165,11 +165,11 @@ def _cluster(config: str) -> Screen:
     agents = Agents(config)
     with ThreadPoolExecutor(1) as pool:
         asked = pool.submit(survey, config, probe=True, agents=agents)
-        case = quickly(config)
+        observed = quickly(config)
     states = asked.result()
-    case = with_states(case, states, None if config else agents.ssh)
-    found, own, placement = diagnose(case).findings, case.snapshot, resource_lines(case.workload)
-    apart = {*case.unconfigured, *case.strangers} - {case.here}
+    observed = with_states(observed, states, None if config else agents.ssh)
+    found, own, placement = diagnose(observed).findings, observed.snapshot, resource_lines(observed.workload)
+    apart = {*observed.unconfigured, *observed.strangers} - {observed.here}
     known = {host: state for host, state in states.items() if isinstance(state, State) and host.id not in apart}
     rows = [_row(host, state, known) if host.id not in apart else _foreign_row(host, state) for host, state in states.items()]
     split = {node for each in found if each.id == "split-brain" for node in each.nodes}
@@ -183,12 +183,12 @@ def _cluster(config: str) -> Screen:
         )
         result.add_row(text(row["name"]), text(row["version"] or "-"), *ring, agreement)
     notes = [text(f"{host.name}: {note}", "yellow") for host, state in states.items() if (note := _note(state))]
-    alarms = "SPLIT BRAIN · " * bool(split) + alarm(case.workload)
+    alarms = "SPLIT BRAIN · " * bool(split) + alarm(observed.workload)
     head = f"{own.cluster} · {alarms}{verdict(own)}" if own else "the local daemon is not responding"
     links = _links(state.snapshot for state in known.values() if state.snapshot)
     content = Group(text(head, "bold"), *map(text, placement), text(""), result, *notes, text(""), links, *_lines(found))
     status = UNREACHABLE if own is None else max(findings.exit_status(found), any(row["problems"] for row in rows))
-    data = (own.as_json() if own else {"schema": SCHEMA}) | {"views": rows} | workload_as_json(case.workload)
+    data = (own.as_json() if own else {"schema": SCHEMA}) | {"views": rows} | workload_as_json(observed.workload)
     nodes = [(row["problems"], row["configuration"], row["version"]) for row in rows]
     return Screen(content, data | findings.as_json(found), int(status), (nodes, placement, _signature(found)))
 

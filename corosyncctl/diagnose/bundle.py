@@ -26,7 +26,7 @@ from corosyncctl.cluster.workload import Workload
 from corosyncctl.config_files.edits import shared_settings
 from corosyncctl.config_files.files import read_text
 from corosyncctl.diagnose import privacy
-from corosyncctl.diagnose.checks import facts, report
+from corosyncctl.diagnose.checks import measurements, report
 from corosyncctl.diagnose.collect import stored_survey
 from corosyncctl.diagnose.collect.events import events_in, parse, report_skipped
 from corosyncctl.diagnose.collect.observe import thoroughly
@@ -34,7 +34,7 @@ from corosyncctl.diagnose.collect.remote import records_of
 from corosyncctl.diagnose.collect.system_logs import system_logs
 from corosyncctl.diagnose.excerpts import excerpt
 from corosyncctl.diagnose.history.event import Event
-from corosyncctl.diagnose.model.case import Case, Network, Peer
+from corosyncctl.diagnose.model.observations import Network, Observations, Peer
 from corosyncctl.logs.archives import BoundedHeader
 from corosyncctl.logs.files import lines_of
 from corosyncctl.logs.reader import Log, Reader
@@ -85,7 +85,7 @@ def collect(config: str) -> dict[str, str]:
     """Return this host's files for a bundle, by name. This works even if the daemon is down or hung."""
     case = thoroughly(config)
     config = source.specified(config) or (case.snapshot.config_file if case.snapshot else "")
-    found = facts.gather(config, case)
+    found = measurements.gather(config, case)
     system_log = system_logs(case, None, None).get(case.here, SystemLog())
     observed = {  # Earlier releases read this too: add keys, but keep the length of each list that stands for a tuple.
         "node": case.here,
@@ -115,7 +115,7 @@ def collect(config: str) -> dict[str, str]:
         "map.txt": "".join(
             f"{key} = {privacy.map_value(key, value)}\n"
             for key, value in found.running.items()
-            if key.startswith(facts.MAP_PREFIXES) and key != "totem.key"
+            if key.startswith(measurements.MAP_PREFIXES) and key != "totem.key"
         ),
     }
     with suppress(CorosyncError, Failed), time_limit(ANSWER_SECONDS if case.snapshot else 0.1), Cmap(Map.STATS) as statistics:
@@ -141,7 +141,7 @@ def secrets_in(configurations: Iterable[str]) -> Secrets:
     return Secrets(configurations, shortest=16)
 
 
-def logs_without_agent(case: Case, nodes: Collection[int], ssh: Ssh) -> dict[int, dict[str, str]]:
+def logs_without_agent(case: Observations, nodes: Collection[int], ssh: Ssh) -> dict[int, dict[str, str]]:
     """Fetch the logs of hosts that have no working corosyncctl, which ``explain --ssh`` reads too."""
     case = replace(case, names={node: case.names[node] for node in nodes}, stored_logs=None)
     records = records_of(case, ssh)
@@ -165,14 +165,14 @@ def _exported(events: list[Event]) -> str:
     return "".join(lines[place] for place in sorted(lines))
 
 
-def case_of(files: dict[str, str], events: list[Event] | None = None, parts: Sequence[Log] = ()) -> Case:
+def observations_of(files: dict[str, str], events: list[Event] | None = None, parts: Sequence[Log] = ()) -> Observations:
     """Build the diagnosis input from one node's files in a bundle. ``events`` takes the place of events.jsonl."""
     observed = json.loads(files["observed.json"])
     here, (peers, mtus, duplicates) = int(observed["node"]), observed["network"]
     lack = observed.get("unconfigured")
     if events is None:
         events = list(parse(files["events.jsonl"].split("\n")))
-    return Case(
+    return Observations(
         here=here,
         names={int(node): printable(name) for node, name in observed["names"].items()},
         snapshot=observed["snapshot"] and _with_heard(Snapshot.from_json(observed["snapshot"]), observed["heard"]),
@@ -217,7 +217,7 @@ def _events_of(file: IO[bytes], name: str) -> list[Event]:
     return events_in([log])
 
 
-def _unconfigured(host: Case, observer: Case) -> Unconfigured | None:
+def _unconfigured(host: Observations, observer: Observations) -> Unconfigured | None:
     """Return what a host had instead of the observer's configuration. Earlier releases stored only its daemon's view."""
     if host.snapshot and observer.snapshot and not host.unconfigured:
         lack = Outline.of_snapshot(host.snapshot).lacks(Outline.of_snapshot(observer.snapshot))
@@ -225,12 +225,12 @@ def _unconfigured(host: Case, observer: Case) -> Unconfigured | None:
     return host.unconfigured.get(host.here)
 
 
-def _is_foreign(host: Case, observer: Case) -> bool:
+def _is_foreign(host: Observations, observer: Observations) -> bool:
     theirs, ours = host.snapshot, observer.snapshot
     return bool(theirs and ours and Outline.of_snapshot(theirs).is_foreign_to(Outline.of_snapshot(ours)))
 
 
-def read_bundle(path: str) -> Case:
+def read_bundle(path: str) -> Observations:
     """Return the observations that a bundle recorded. Nothing is extracted to disk. Raises Failed, OSError."""
     folders: dict[str, dict[str, str]] = {}
     records: dict[str, list[Event]] = {}
@@ -251,7 +251,7 @@ def read_bundle(path: str) -> Case:
                     parts[folder][name] = reader.read(lines_of(file, name, reader.skipped))
         common = folders.pop("")
         manifest = json.loads(common["manifest.json"])
-        cases = {folder: case_of(files, records[folder], [*parts[folder].values()]) for folder, files in folders.items()}
+        cases = {folder: observations_of(files, records[folder], [*parts[folder].values()]) for folder, files in folders.items()}
         case = cases[f"node-{manifest['node']}"]
         others = {node: folder for node in case.names if node != case.here and (folder := f"node-{node}") in records}
         if stored_survey.FILE in common:
@@ -274,7 +274,7 @@ def read_bundle(path: str) -> Case:
     return case
 
 
-def _with_settings(host: Case, files: Mapping[str, str]) -> Case:
+def _with_settings(host: Observations, files: Mapping[str, str]) -> Observations:
     """Take a node's settings from the bundle's copy of its file."""
     own, name = host.files.get(host.here), next((name for name in files if name.endswith(_CONFIGURATIONS)), None)
     if own and name and not own.errors:
@@ -284,7 +284,7 @@ def _with_settings(host: Case, files: Mapping[str, str]) -> Case:
     return host
 
 
-def _without_survey(case: Case, hosts: Mapping[int, Case]) -> Case:
+def _without_survey(case: Observations, hosts: Mapping[int, Observations]) -> Observations:
     """Combine the nodes' own observations, for a bundle of 2.0.0 or earlier. It does not say which keys are equal."""
     unconfigured = {node: found for node, own in hosts.items() if (found := _unconfigured(own, case))}
     hosts = {node: own for node, own in hosts.items() if node not in unconfigured}

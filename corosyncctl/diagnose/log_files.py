@@ -1,4 +1,4 @@
-"""Builds a ``Case`` from log files alone. Nothing here asks a daemon, resolves a name or reads this host's own files."""
+"""Builds a ``Observations`` from log files alone. Nothing here asks a daemon, resolves a name or reads this host's own files."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from corosyncctl.diagnose.history.event import Event, event
 from corosyncctl.diagnose.history.host_log import separated, with_resets
 from corosyncctl.diagnose.history.identity import Logs, identify, mentioned, short
 from corosyncctl.diagnose.history.merging import Stream, in_year_of, merged
-from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.logs.archives import STANDARD_INPUT, File, TooMuch, Walk
 from corosyncctl.logs.files import LONGEST_LINE, lines_in
 from corosyncctl.logs.formats import Line
@@ -139,7 +139,7 @@ class LogFiles:
         names = [name for name, _ in pairs]
         return {name: node for name, node in pairs if names.count(name) == 1}
 
-    def case(self) -> Case:
+    def observed(self) -> Observations:
         """Return what the files show. Raises Failed if they are of different clusters."""
         self._adopt_configuration()
         streams = self._by_host()
@@ -152,7 +152,9 @@ class LogFiles:
         records = {node: record for node, (record, _) in parts.items() if record}
         remarks = {node: own for node, (_, own) in parts.items() if own}
         names = self._names(logs, ids)
-        return Case(0, names, None, records, boot="", remarks=remarks, aliases=ids, is_live=False, system_logs=self.system_logs)
+        return Observations(
+            0, names, None, records, boot="", remarks=remarks, aliases=ids, is_live=False, system_logs=self.system_logs
+        )
 
     def _names(self, logs: Logs, ids: Mapping[str, int]) -> dict[int, str]:
         """Name each node by the configuration, or else by its own log, by another's, or by its file."""

@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Final
 
 from corosyncctl.device import heuristic
-from corosyncctl.diagnose.model.case import Files
+from corosyncctl.diagnose.model.observations import Files
 from corosyncd.config import conf_file, schema, source
 from corosyncd.config.problems import Problems
 from corosyncd.config.redaction import REDACTED, redacted, shown

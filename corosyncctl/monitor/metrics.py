@@ -11,8 +11,8 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 
 from corosyncctl.cluster.snapshot import ObservedNode
 from corosyncctl.cluster.verdict import expected_votes
-from corosyncctl.diagnose.model.case import Files
 from corosyncctl.diagnose.model.findings import Finding, exit_status
+from corosyncctl.diagnose.model.observations import Files
 from corosyncctl.monitor.readings import Reading
 from corosyncctl.tool import printable
 

@@ -11,8 +11,8 @@ from corosyncctl.diagnose.analysis.answer import last_incident
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect.events import recent
 from corosyncctl.diagnose.collect.observe import of_snapshot, without_daemon
-from corosyncctl.diagnose.model.case import Case, Files
 from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.diagnose.model.observations import Files, Observations
 from corosyncctl.monitor.planned_stops import stopped_during
 from corosyncctl.monitor.readings import Reading
 from corosyncctl.monitor.sampler import (
@@ -28,14 +28,14 @@ from corosyncctl.tool import counted, listed
 from corosyncd.ping_loss import REPORTED_SHARE
 
 
-def case_of(reading: Reading, state_directory: str, files: Files | None) -> Case:
+def observations_of(reading: Reading, state_directory: str, files: Files | None) -> Observations:
     """Convert a reading into the input of a diagnosis. Nothing is sent over the network."""
-    case = of_snapshot(reading.snapshot, recent(state_directory) if state_directory else [])
-    return replace(case, files={case.here: files} if files else {})
+    observed = of_snapshot(reading.snapshot, recent(state_directory) if state_directory else [])
+    return replace(observed, files={observed.here: files} if files else {})
 
 
-def _case(sampler: Sampler, reading: Reading) -> Case:
-    return case_of(reading, sampler.state_directory, sampler.files)
+def _case(sampler: Sampler, reading: Reading) -> Observations:
+    return observations_of(reading, sampler.state_directory, sampler.files)
 
 
 def findings(sampler: Sampler, reading: Reading) -> list[Finding]:
@@ -80,7 +80,7 @@ def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
     """Return the page's data."""
     snapshot = reading.snapshot
     memberships, history = sampler.past()
-    case = _case(sampler, reading)
+    observed = _case(sampler, reading)
     latencies: dict[str, list[tuple[int, float | None]]] = {}
     for each in (*history, reading):
         for node in each.snapshot.nodes:
@@ -92,13 +92,13 @@ def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
         "daemon": "corosyncd" if snapshot.corosyncd else "Corosync",
         "verdict": verdict(snapshot).partition(": ")[2],
         "margin": margin(snapshot),
-        "problems": [problem(each) for each in _link_warnings_last(diagnose(case).findings)],
-        "last_incident": " ".join(each.summary for each in last_incident(case)),
+        "problems": [problem(each) for each in _link_warnings_last(diagnose(observed).findings)],
+        "last_incident": " ".join(each.summary for each in last_incident(observed)),
         "latencies": latencies,
         "latency_gap_seconds": GAP_SECONDS,
         "latency_seconds": BACKGROUND_SECONDS * LATENCIES_KEPT,
         "memberships": [(each.time, None if each.members is None else sorted(each.members)) for each in memberships],
-        "stopped": stopped_during(case, memberships, reading.time),
+        "stopped": stopped_during(observed, memberships, reading.time),
         "quorum": [(each.time, each.quorate) for each in memberships],
         "starts": list(sampler.starts),
         "listed_since": sampler.listed_since,

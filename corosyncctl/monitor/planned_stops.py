@@ -7,13 +7,13 @@ from math import inf
 
 from corosyncctl.diagnose.history.departure import in_incident
 from corosyncctl.diagnose.history.explanation import Cause
-from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.monitor.sampler import Membership
 
 
-def stopped_during(case: Case, memberships: Sequence[Membership], now: float) -> list[list[int]]:
+def stopped_during(observed: Observations, memberships: Sequence[Membership], now: float) -> list[list[int]]:
     """Return the nodes that were stopped on purpose during each membership. Without a flight record, none is known."""
-    stops = list(_stops(case))
+    stops = list(_stops(observed))
     ends = [*(each.time for each in memberships[1:]), now]
     found = []
     for membership, end in zip(memberships, ends, strict=False):
@@ -22,12 +22,12 @@ def stopped_during(case: Case, memberships: Sequence[Membership], now: float) ->
     return found
 
 
-def _stops(case: Case) -> Iterator[tuple[int, float, float]]:
+def _stops(observed: Observations) -> Iterator[tuple[int, float, float]]:
     """Yield the node, the time of its departure and that of its return, for each clean shutdown that this node has seen."""
-    for incident in case.incidents:
-        if (seen := incident.breaks.get(case.here)) is None:
+    for incident in observed.incidents:
+        if (seen := incident.breaks.get(observed.here)) is None:
             continue
         for node in seen.lost:
-            departure = in_incident(case.incidents, incident, node, case.here)
+            departure = in_incident(observed.incidents, incident, node, observed.here)
             if departure.cause is Cause.STOPPED:
                 yield node, seen.time.timestamp(), departure.back.timestamp() if departure.back else inf

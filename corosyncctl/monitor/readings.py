@@ -18,7 +18,7 @@ from corosyncctl.cluster.node_list import ConfiguredNode, node_list, setting
 from corosyncctl.cluster.probe import STALL_SECONDS, Probe
 from corosyncctl.cluster.snapshot import Reader, Snapshot, number
 from corosyncctl.diagnose.collect.files import daemon_errors, files_of, host_facts
-from corosyncctl.diagnose.model.case import Files
+from corosyncctl.diagnose.model.observations import Files
 from corosyncd.config import source
 from corosyncd.config.load import load
 from corosyncd.icmap.runtime_keys import RELOAD_ERROR, engine_deaths

@@ -17,7 +17,7 @@ from coroipc.errors import AccessDenied, CorosyncError, LibraryError, TryAgain
 from corosyncctl.cluster.handshakes import with_handshakes
 from corosyncctl.diagnose.collect.events import recent
 from corosyncctl.diagnose.history.event import members_changed
-from corosyncctl.diagnose.model.case import Files
+from corosyncctl.diagnose.model.observations import Files
 from corosyncctl.monitor.readings import LAST_LONG_PAUSE, DaemonMonitor, Reading, compare_files
 from corosyncctl.tool import printable
 

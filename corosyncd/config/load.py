@@ -20,7 +20,7 @@ from corosyncd.config.differences import comparable, differences
 from corosyncd.config.document import Document, grant, read_document, read_users
 from corosyncd.config.nodelist import ip_version, nodes_on_link_0, port_of_link, ring_nodes
 from corosyncd.config.packaged_example import is_packaged_example
-from corosyncd.config.problems import STATUS_TOTEM, Outcome, Place, Problems, RingNode
+from corosyncd.config.problems import STATUS_TOTEM, LoadedConfiguration, Place, Problems, RingNode
 from corosyncd.config.reader import quoted
 from corosyncd.config.redaction import KEY_LENGTH, REDACTED, shown
 from corosyncd.config.resolver import Resolver, SystemResolver
@@ -49,24 +49,26 @@ class HostFacts:
     state_directory: Callable[[], str] = default_state_directory
     check_libraries: Callable[[Document], None] = knet.check_libraries
     starts_corosync: Callable[[], bool] = lambda: False
-    """Whether the file is for Corosync, which has a default for encryption. See ``Outcome.unclear_encryption``."""
+    """Whether the file is for Corosync, which has a default for encryption. See ``LoadedConfiguration.unclear_encryption``."""
 
 
 THIS_HOST = HostFacts()
 
 
-def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFacts = THIS_HOST, starting: bool = False) -> Outcome:
+def load(
+    path: str = "", *, strict: bool = False, hint: str = "", host: HostFacts = THIS_HOST, starting: bool = False
+) -> LoadedConfiguration:
     """Read, validate and resolve a configuration file. Without a path, ``source.choose`` selects the file.
 
     ``hint`` selects the local node, overriding ``system.local_node``. With ``starting``, names and addresses that may still
-    become available are reported in ``Outcome.awaited`` rather than as errors.
+    become available are reported in ``LoadedConfiguration.awaited`` rather than as errors.
     """
     problems = Problems(strict=strict, starting=starting)
     path, other = source.candidates(path)
     tree = source.read(path, problems)
     if problems.errors:
         errors, warnings = problems.finished()
-        return Outcome([], warnings, errors)
+        return LoadedConfiguration([], warnings, errors)
     document = read_document(tree, problems)
     if other and is_packaged_example(other):
         problems.warning(
@@ -107,7 +109,7 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
     errors, warnings = problems.finished()
     if errors:
         erase(key)
-    return Outcome(
+    return LoadedConfiguration(
         keys=list(document.values.items()),
         warnings=warnings,
         errors=errors,

@@ -84,7 +84,7 @@ class UnresolvedLink(NamedTuple):
 
 
 @dataclass(slots=True)
-class Outcome:
+class LoadedConfiguration:
     """The result of loading a configuration file. If there are errors, the other fields are partial and only for reporting."""
 
     keys: list[tuple[str, Value]] = field(default_factory=list)

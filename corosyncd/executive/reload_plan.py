@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple, TypeVar
 
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.config.schema import DEFAULT_PORT, setting_of
 from corosyncd.config.setting import OnReload
 from corosyncd.engines.mon.engine import PERIOD_MS
@@ -18,7 +18,7 @@ from corosyncd.engines.votequorum import configuration as votequorum
 from corosyncd.engines.wd.watchdog_timer import DEFAULT_TIMEOUT
 from corosyncd.icmap.runtime_keys import FILE_RESOURCES
 from corosyncd.icmap.values import Value, integer_of, text_of, uint32, uint64
-from corosyncd.totem.guards.node_list import contradictions
+from corosyncd.totem.protections.node_list import contradictions
 
 PRUNED: Final = ("logging.", "totem.", "nodelist.", "quorum.", "uidgid.config.", "nozzle.", "system.")
 """Keys under these prefixes are deleted when the new file lacks them."""
@@ -110,7 +110,7 @@ def _links(keys: Mapping[str, Value]) -> set[int]:
     return {int(match[1]) for name in keys if (match := _ADDRESS.fullmatch(name))}
 
 
-def refusals(outcome: Outcome, current: Mapping[str, Value], known: Links, members: Collection[int]) -> list[str]:
+def refusals(outcome: LoadedConfiguration, current: Mapping[str, Value], known: Links, members: Collection[int]) -> list[str]:
     """Return the reasons why a node with the map ``current`` and the addresses ``known`` must reject a configuration.
 
     Node changes come first, because a changed id may be why the file has no entry for the local node.

@@ -31,7 +31,7 @@ _NAME = re.compile(f"[A-Za-z0-9._/:-]{{{MINIMUM_NAME_LENGTH},{MAXIMUM_NAME_LENGT
 _AFTER_NAMES = "\x7f"
 """Sorts after every valid name character, so ``prefix + _AFTER_NAMES`` is an upper bound for the names with that prefix."""
 
-Outcome = tuple[int, KeyChange | None]
+StatusAndChange = tuple[int, KeyChange | None]
 """A status, and the change to notify trackers of, which is None if nothing changed."""
 
 
@@ -106,7 +106,7 @@ class ConfigMap:
             if value is not None:
                 yield name, value
 
-    def set(self, name: str, value: Value, *, client: bool) -> Outcome:
+    def set(self, name: str, value: Value, *, client: bool) -> StatusAndChange:
         """Create or update a key, possibly changing its type. Setting the current value succeeds without a change.
 
         Fails with ACCESS (read-only), INVALID_PARAM (wrong length for the type), NAME_TOO_LONG (invalid name) or NO_MEMORY
@@ -129,7 +129,7 @@ class ConfigMap:
             return Status.OK, KeyChange(Track.ADD, name, new, NO_VALUE)
         return Status.OK, KeyChange(Track.MODIFY, name, new, old)
 
-    def delete(self, name: str, *, client: bool) -> Outcome:
+    def delete(self, name: str, *, client: bool) -> StatusAndChange:
         """Delete a key. Fails with ACCESS (read-only) or NOT_EXIST."""
         if client and not writable_by_clients(name, self._service_keys):
             return Status.ACCESS, None
@@ -139,7 +139,7 @@ class ConfigMap:
         self._remove(name, old)
         return Status.OK, KeyChange(Track.DELETE, name, NO_VALUE, old)
 
-    def adjust(self, name: str, step: int, *, client: bool) -> Outcome:
+    def adjust(self, name: str, step: int, *, client: bool) -> StatusAndChange:
         """Add ``step`` to an integer key, wrapping at its width.
 
         Fails with ACCESS (read-only), NOT_EXIST or INVALID_PARAM (not an integer).

@@ -14,7 +14,7 @@ from corosyncd.log.api import Logger
 from corosyncd.ping_loss import NO_LOSS, Loss, Watch
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import GatherReason, Group, Output, Queue, RingId
-from corosyncd.totem.guards.view import PairStatus, QuarantineStatus
+from corosyncd.totem.protections.view import PairStatus, QuarantineStatus
 from corosyncd.totem.sequence import precedes
 from corosyncd.totem.srp import commit, gather, mcast, operational, pause
 from corosyncd.totem.srp.state import RingState, State
@@ -116,7 +116,7 @@ class Ring:
         ``source`` is the id that the node list gives for the source address, or 0 if unknown.
         """
         self._begin(now)
-        misnamed = self._state.guards.receive_from(source)
+        misnamed = self._state.protections.receive_from(source)
         train = buffer if isinstance(buffer, bytes) else bytes(buffer)
         size = len(train)
         if segment_size <= 0 or segment_size >= size:
@@ -141,20 +141,20 @@ class Ring:
             return
         self._begin(now)
         state = self._state
-        view, guards = state.view(), state.guards
-        watch = guards.watch(view, view.operational and state.packer.in_use is not Queue.SYNC, now)
+        view, protections = state.view(), state.protections
+        watch = protections.watch(view, view.operational and state.packer.in_use is not Queue.SYNC, now)
         losses = measure(watch, now)
-        gather.regather(state, guards.check_losses(view, losses, state.exempt(), now), now)
+        gather.regather(state, protections.check_losses(view, losses, state.exempt(), now), now)
         successor = state.token.successor
         state.traffic.pings_measured(losses.get(successor, NO_LOSS).losing, successor in watch.carried)
-        state.token.repeat(state.memb_state is State.COMMIT and guards.awaits_lossy_node(view, now), now)
+        state.token.repeat(state.memb_state is State.COMMIT and protections.awaits_lossy_node(view, now), now)
         self._end()
 
     def handle_timer(self, now: float) -> None:
         """Process looped-back frames, expire timers and resume a paused delivery."""
         self._begin(now)
         state = self._state
-        state.guards.receive_from(0)
+        state.protections.receive_from(0)
         loopback = state.effects.loopback
         # Process only the frames queued now, so that the driver polls its sockets before the frames that they generate are
         # processed.
@@ -239,7 +239,7 @@ class Ring:
         state = self._state
         state.delivery.synchronization_complete()
         if not state.delivery.installing:  # Otherwise this was the previous ring's round.
-            state.guards.synchronized(state.membership.members)
+            state.protections.synchronized(state.membership.members)
         if state.packer.backlog() and not self._silent:
             operational.want_token(state)
 
@@ -255,7 +255,7 @@ class Ring:
     def exit_notice(self) -> bytes:
         """Return the frame to send on this node's behalf if its daemon dies now; empty if none should be sent."""
         state = self._state
-        if self._silent or not state.guards.announces_exit(state.config):
+        if self._silent or not state.protections.announces_exit(state.config):
             return b""
         return encode_memb_join(exit_notice(sender=state.node_id, ring_seq=state.ring_id.sequence))
 
@@ -267,24 +267,24 @@ class Ring:
 
     def set_majority(self, votes: Mapping[int, int], needed: int, now: float, fewest: int = 0, quorate: bool = False) -> None:
         """Set the votes on which the quarantine and the merge wait depend. ``Majority`` describes the arguments."""
-        self._state.guards.set_votes(votes, needed, fewest, quorate, self._nodes)
+        self._state.protections.set_votes(votes, needed, fewest, quorate, self._nodes)
         self._review(now)
 
     def release(self, node: int, now: float) -> None:
         """Release a node from quarantine."""
         self._now = now
-        self._state.guards.release(self._state.view(), node, now)
+        self._state.protections.release(self._state.view(), node, now)
 
     def _review(self, now: float) -> None:
         self._now = now
         if self._state.memb_state is State.OPERATIONAL:  # In other states, the gather reviews the quarantined nodes itself.
-            self._state.guards.review(self.members, now)
+            self._state.protections.review(self.members, now)
 
     def set_nodes(self, addresses: Mapping[int, str], now: float) -> None:
         """Set the node list, mapping ids to addresses and including this node. Until the first call, any node may join."""
         self._now = now
         state, self._nodes = self._state, dict(addresses)
-        needs_ring = state.guards.set_nodes(addresses, state.config.nodelist_check)
+        needs_ring = state.protections.set_nodes(addresses, state.config.nodelist_check)
         if needs_ring and state.memb_state is State.OPERATIONAL and not self._silent:
             gather.enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
 
@@ -295,7 +295,7 @@ class Ring:
         state.configure(replace(config, net_mtu=previous.net_mtu))
         if config.nodelist_check != previous.nodelist_check:
             self.set_nodes(self._nodes, self._now)
-        state.guards.configure(config, self._now)
+        state.protections.configure(config, self._now)
         self._review(self._now)
 
     @property
@@ -357,11 +357,11 @@ class Ring:
 
     def broken_pairs(self, now: float) -> list[PairStatus]:
         """Return the known broken pairs and the nodes excluded because of them."""
-        return self._state.guards.broken_pairs(now)
+        return self._state.protections.broken_pairs(now)
 
     def quarantined(self, now: float) -> list[QuarantineStatus]:
         """Return the nodes that are quarantined or have had a recent fault, including this node."""
-        return self._state.guards.statuses(now)
+        return self._state.protections.statuses(now)
 
     @property
     def delivered(self) -> int:
@@ -436,8 +436,8 @@ def _expire(state: RingState, now: float) -> None:
     if timers.join <= now:
         gather.schedule_join(state, now)
     state.token.warn_if_late(now)
-    if state.guards.nearest() <= now:
-        gather.regather(state, state.guards.expire(state.view(), now), now)
+    if state.protections.nearest() <= now:
+        gather.regather(state, state.protections.expire(state.view(), now), now)
     if timers.consensus <= now:
         timers.await_consensus(STOPPED)
         gather.expire_consensus(state, GatherReason.CONSENSUS_TIMEOUT, now)

@@ -31,7 +31,7 @@ class Inspector:
                 return
             core = wrapped
         state = core._state
-        for expected in broken_invariants(state.guards._quarantine, state.membership.members):
+        for expected in broken_invariants(state.protections._quarantine, state.membership.members):
             self._recorder.invariant_broken(process, expected)
         recovery = state.recovery
         queue = recovery.queue if recovery else state.queue
@@ -39,11 +39,11 @@ class Inspector:
         operational = state.memb_state is State.OPERATIONAL
         if retries := state.traffic.rotation.retries:
             self._recorder.reached(Mechanism.FAST_RETRANSMIT if retries == 1 else Mechanism.RETRANSMIT_BACKOFF)
-        if state.traffic.suspension.loses_pings and state.guards.enforces_quarantine():
+        if state.traffic.suspension.loses_pings and state.protections.enforces_quarantine():
             self._recorder.reached(Mechanism.CARRYING)
         if state.token.visit_at == state.traffic.pacing.until:
             self._recorder.reached(Mechanism.PACING)
-        if not operational and state.timers.consensus == state.guards._early_gather.deadline:
+        if not operational and state.timers.consensus == state.protections._early_gather.deadline:
             self._recorder.reached(Mechanism.EARLY_GATHER_WAIT)
         standing = (process, queue.ring_id, operational, queue.aru, queue.high_seq, queue.high_delivered, queue.released)
         if standing == self._last and not alone:

@@ -24,7 +24,7 @@ from corosyncd.totem.events import (
     Unicast,
     Withheld,
 )
-from corosyncd.totem.guards.node_list import contradictions
+from corosyncd.totem.protections.node_list import contradictions
 from corosyncd.totem.ring import Ring
 from corosyncd.totem.wire import FrameType
 from corosyncd.transport.datagrams import RECEIVE_BATCH, ends_with_token

@@ -1,11 +1,11 @@
-"""Property 31 after every step: the invariants in ``corosyncd.totem.guards.quarantine.states``."""
+"""Property 31 after every step: the invariants in ``corosyncd.totem.protections.quarantine.states``."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from corosyncd.totem.guards.quarantine.decisions import Quarantine
+from corosyncd.totem.protections.quarantine.decisions import Quarantine
 
 COSTING_NO_VOTE: Final = ("UNREACHABLE", "SILENT")
 """Repeated here, so that the check does not change along with a defect."""

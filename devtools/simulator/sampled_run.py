@@ -47,7 +47,7 @@ def execute_sampled(plan: Plan, sink: Callable[[str], object] | None = None, *, 
 
 
 def _standing(ring: Ring, paused: bool, now: float) -> Standing:
-    stays = ring._state.guards._quarantine.stays()
+    stays = ring._state.protections._quarantine.stays()
     held = [status for status in ring.quarantined(now) if status.held and status.node != ring.node_id]
     holds = {status.node: Hold(status.hold, stays[status.node].adopted) for status in held}
     return Standing(ring.ring_id, ring.members, ring.state is State.OPERATIONAL, paused, holds)

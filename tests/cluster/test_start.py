@@ -18,7 +18,7 @@ from corosyncctl.diagnose.analysis.absence import why
 from corosyncctl.diagnose.collect.events import recorded
 from corosyncctl.diagnose.collect.observe import without_daemon
 from corosyncctl.diagnose.history.explanation import Cause
-from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.observations import Observations
 from corosynclab import Lab, Node, wait_until
 from tests.cluster.steps import ctl
 from tests.support.series import series
@@ -77,7 +77,7 @@ def test_bad_configuration_lists_all_errors(node: Node) -> None:
 
 
 def diagnosis(node: Node) -> Cause:
-    return why(Case(1, {1: "node1"}, None, {1: recorded(str(node.state))}), 1).cause
+    return why(Observations(1, {1: "node1"}, None, {1: recorded(str(node.state))}), 1).cause
 
 
 def test_failed_start_is_recorded(cluster: Lab, node: Node) -> None:

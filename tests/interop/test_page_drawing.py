@@ -9,8 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from corosyncctl.diagnose.model.case import Files
 from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.diagnose.model.observations import Files
 from corosyncctl.monitor import overview, server
 from corosyncctl.monitor import sampler as sampling
 from corosyncctl.monitor.readings import Reading

@@ -5,7 +5,7 @@ from itertools import combinations
 
 import pytest
 
-from corosyncd.totem.guards import merge_wait
+from corosyncd.totem.protections import merge_wait
 from corosyncd.totem.ring import State
 from corosyncd.totem.wire import encode_memb_join, memb_join
 from corosyncsim.checkers.quorum import beliefs_of

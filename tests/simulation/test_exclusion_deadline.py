@@ -2,8 +2,8 @@
 
 import pytest
 
-from corosyncd.totem.guards.guards import Guards
-from corosyncd.totem.guards.quarantine.decisions import Quarantine
+from corosyncd.totem.protections.protections import Protections
+from corosyncd.totem.protections.quarantine.decisions import Quarantine
 from corosyncsim.run import execute
 from devtools.simulator.__main__ import CAMPAIGN, _parser, _plan
 from devtools.simulator.plans.sick_plans import OUTAGE
@@ -44,12 +44,12 @@ def test_waiting_for_a_held_node_that_was_already_silent_is_caught(answers_for, 
 
 @pytest.mark.pure
 def test_waiting_longer_than_one_more_consensus_timeout_is_caught(monkeypatch):
-    real, deadlines = Guards.consensus_not_before, {}
+    real, deadlines = Protections.consensus_not_before, {}
 
     def later(self, members, silent, now):
         return deadlines.setdefault(self, now + 0.3) if self._admission.invited else real(self, members, silent, now)
 
-    monkeypatch.setattr(Guards, "consensus_not_before", later)
+    monkeypatch.setattr(Protections, "consensus_not_before", later)
     _, [violation] = cut_off(DURING_GATHER)
     assert "should have been given up" in violation
 

@@ -8,8 +8,8 @@ import pytest
 
 from corosyncd.ping_loss import Loss
 from corosyncd.totem.events import GatherReason
-from corosyncd.totem.guards.quarantine.wire import FAILING, Report, encode
-from corosyncd.totem.guards.view import Cause, Regather
+from corosyncd.totem.protections.quarantine.wire import FAILING, Report, encode
+from corosyncd.totem.protections.view import Cause, Regather
 from corosyncd.totem.srp.gather import regather
 from corosyncd.totem.wire import Reason, encode_memb_join, memb_join
 from corosyncsim.checkers.spare_node import evictions, harmed, split
@@ -215,7 +215,7 @@ def accused_by_node_4(*cuts):
     for path in cuts:
         cluster.network.cut(*path)
     state = cluster.nodes[4].core._state
-    state.guards._suspect_members(state.view(), Cause.LOSSY, [3], cluster.kernel.now)
+    state.protections._suspect_members(state.view(), Cause.LOSSY, [3], cluster.kernel.now)
     regather(state, Regather(GatherReason.STANDSTILL, (3,)), cluster.kernel.now)
     cluster.nodes[4].step()
     return cluster
@@ -529,7 +529,7 @@ def test_property_29_catches_a_node_that_reports_before_it_has_left():
     state = cluster.nodes[1].core._state
     for other in (1, 2):
         cluster.network.cut(other, 3)
-    state.guards._suspect_members(state.view(), Cause.LOSSY, [3], cluster.kernel.now)
+    state.protections._suspect_members(state.view(), Cause.LOSSY, [3], cluster.kernel.now)
     cluster.nodes[1].force_gather()
     cluster.nodes[3].send([encode(Report(3, 1.0, FAILING))], 0, None)
     cluster.run(2)

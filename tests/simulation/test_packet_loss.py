@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from corosyncd.totem.events import GatherReason
-from corosyncd.totem.guards.quarantine.detectors.stall import StallDetector
-from corosyncd.totem.guards.view import Regather
+from corosyncd.totem.protections.quarantine.detectors.stall import StallDetector
+from corosyncd.totem.protections.view import Regather
 from corosyncsim.plan.options import KnetOptions
 from corosyncsim.run import violations_of
 from tests.simulation.failover_scenarios import NODES, configurations, formed, plan

@@ -2,8 +2,8 @@
 
 import pytest
 
-from corosyncd.totem.guards.quarantine.states import TRANSITIONS, Event, Record, State
-from corosyncd.totem.guards.view import Cause
+from corosyncd.totem.protections.quarantine.states import TRANSITIONS, Event, Record, State
+from corosyncd.totem.protections.view import Cause
 from corosyncsim.checkers.quarantine import PROPERTY
 from corosyncsim.run import violations_of
 from tests.simulation.quarantined_rings import holding
@@ -50,6 +50,6 @@ def stops_enforcing(quarantine):
 def test_broken_invariant_is_caught(defect, expected):
     ring = holding(3)
     assert violations_of(ring.cluster) == ()
-    defect(ring.ring(1)._state.guards._quarantine)
+    defect(ring.ring(1)._state.protections._quarantine)
     ring.cluster.run(0.1)
     assert [expected in each.expected for each in violations_of(ring.cluster) if each.number == PROPERTY.number] == [True]

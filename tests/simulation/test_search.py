@@ -6,8 +6,8 @@ from corosyncd.knet import loss_meter
 from corosyncd.knet.downtime import Downtime
 from corosyncd.knet.loss_meter import LossMeter
 from corosyncd.totem.events import GatherReason
-from corosyncd.totem.guards.quarantine.detectors import loss as loss_detector
-from corosyncd.totem.guards.view import Regather
+from corosyncd.totem.protections.quarantine.detectors import loss as loss_detector
+from corosyncd.totem.protections.view import Regather
 from corosyncd.totem.srp.gather import regather
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.checkers.spare_node import BYSTANDERS, ONE_EVICTION

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from corosyncd.config.load import HostFacts, load
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 
 
 @dataclass
@@ -61,7 +61,7 @@ def load_text(
     elsewhere: tuple[str, ...] = (),
     name: str = "corosync.yaml",
     starting: bool = False,
-) -> Outcome:
+) -> LoadedConfiguration:
     """Write ``text`` to a file and load it, on a fake host whose only user is haclient (uid 90, gid 91)."""
     path = directory / name
     path.write_text(text, errors="surrogateescape")
@@ -83,12 +83,12 @@ def load_text(
     return load(str(path), strict=strict, hint=hint, host=host, starting=starting)
 
 
-def errors(loaded: Outcome) -> list[str]:
+def errors(loaded: LoadedConfiguration) -> list[str]:
     """Return the errors as ``line:column: key: message``, without the file name."""
     return [":".join(str(problem).split(":")[1:]) if problem.line else str(problem) for problem in loaded.errors]
 
 
-def warnings(loaded: Outcome) -> list[str]:
+def warnings(loaded: LoadedConfiguration) -> list[str]:
     """Return the warnings in the same format as ``errors``."""
     return [":".join(str(problem).split(":")[1:]) if problem.line else str(problem) for problem in loaded.warnings]
 

@@ -19,7 +19,7 @@ from corosyncctl.diagnose.history.outages import completed
 from corosyncctl.diagnose.history.quorum_losses import loss_before_reset
 from corosyncctl.diagnose.history.resets import awaited_reset
 from corosyncctl.diagnose.history.signs import with_first_sign
-from corosyncctl.diagnose.model.case import REPEATED, Case, Daemon, Files, since_start
+from corosyncctl.diagnose.model.observations import REPEATED, Daemon, Files, Observations, since_start
 from corosyncctl.tool import listed
 
 BRIEF: Final = timedelta(seconds=10)
@@ -48,50 +48,50 @@ _LIST_SIGNS: Final = ("local_node_list_differs", "peer_node_list_differs", "node
 _ERRORS: Final = ("error", "crit", "alert", "emerg")
 
 
-def why(case: Case, node: int) -> Explanation:
+def why(observed: Observations, node: int) -> Explanation:
     """Return why a node is missing or, if it is a member, why it last left."""
-    past = _recorded(case, node)
-    missing = next((each for each in case.snapshot.missing if each.id == node), None) if case.snapshot else None
-    if missing is None and case.snapshot is not None:
-        return _once_quarantined(case, _with_remarks(case, past))
+    past = _recorded(observed, node)
+    missing = next((each for each in observed.snapshot.missing if each.id == node), None) if observed.snapshot else None
+    if missing is None and observed.snapshot is not None:
+        return _once_quarantined(observed, _with_remarks(observed, past))
     # The node rejoined after the recorded departure, so that departure does not explain its current absence.
-    if past.back is not None and node in case.absent:
+    if past.back is not None and node in observed.absent:
         past = Explanation(node)
-    if found := _awaiting_reset(case, node) or _process(case, node):
+    if found := _awaiting_reset(observed, node) or _process(observed, node):
         return found
-    if found := _ended(case, node, past):
-        return _with_remarks(case, replace(found, at=found.at or past.at, back=None))
-    past = _with_remarks(case, past)
-    if past.then and case.daemon(node) is not Daemon.STOPPED:  # The node has restarted since, so the first cause may be gone.
+    if found := _ended(observed, node, past):
+        return _with_remarks(observed, replace(found, at=found.at or past.at, back=None))
+    past = _with_remarks(observed, past)
+    if past.then and observed.daemon(node) is not Daemon.STOPPED:  # The node has restarted since, so the first cause may be gone.
         past = replace(past, confidence=Confidence.LIKELY)
-    return _observed(case, missing, past) if missing else past
+    return _observed(observed, missing, past) if missing else past
 
 
-def _observed(case: Case, node: ObservedNode, past: Explanation) -> Explanation:
+def _observed(observed: Observations, node: ObservedNode, past: Explanation) -> Explanation:
     """Return what keeps a node out now. A fence is still reported, although it is then no longer the cause."""
     rules = (_stranger, _cut_off, _settings, _key, _node_list, _pair, _links_up, _running, _outdated, _silent)
-    found = _quarantined(case, next(filter(None, (rule(case, node, past) for rule in rules)), past))
+    found = _quarantined(observed, next(filter(None, (rule(observed, node, past) for rule in rules)), past))
     if past.fence and not found.fence:
         found = replace(found, fence=replace(past.fence, is_cause=False))
     return replace(found, at=found.at or past.at, back=None)
 
 
-def signs_of_life(case: Case, node: ObservedNode) -> bool:
+def signs_of_life(observed: Observations, node: ObservedNode) -> bool:
     """Return whether there is direct evidence that a missing node's daemon is running."""
-    if (daemon := case.daemon(node.id)) is not Daemon.UNKNOWN:
+    if (daemon := observed.daemon(node.id)) is not Daemon.UNKNOWN:
         return daemon is not Daemon.STOPPED
-    warnings = _warnings(case, node, "crypto_mismatch", "node_not_responding", *_LIST_SIGNS)
+    warnings = _warnings(observed, node, "crypto_mismatch", "node_not_responding", *_LIST_SIGNS)
     return node.reachable or any(link.handshake in RECEIVING for link in node.links) or bool(warnings)
 
 
-def _warnings(case: Case, node: ObservedNode, *names: str) -> Evidence:
+def _warnings(observed: Observations, node: ObservedNode, *names: str) -> Evidence:
     """Return the latest of each named warning that this node and the missing node are still logging about each other."""
     found: list[tuple[int, Event]] = []
-    for witness, other in ((case.here, node.id), (node.id, case.here)):
+    for witness, other in ((observed.here, node.id), (node.id, observed.here)):
         latest: dict[str, tuple[int, Event]] = {}
-        for each in case.within(since_start(case.history.get(witness, [])), REPEATED):
+        for each in observed.within(since_start(observed.history.get(witness, [])), REPEATED):
             about = witness if each.name == "local_node_list_differs" else other
-            sender = witness == case.here and any(link.address == each.fields.get("address") for link in node.links)
+            sender = witness == observed.here and any(link.address == each.fields.get("address") for link in node.links)
             if each.name in names and (each.fields.get("node") == about or sender):
                 latest[each.name] = (witness, each)
             elif other in members_changed(each)[0]:
@@ -110,51 +110,53 @@ def _found(
 # Rules that examine the current state, starting at the local node
 
 
-def _awaiting_reset(case: Case, node: int) -> Explanation | None:
+def _awaiting_reset(observed: Observations, node: int) -> Explanation | None:
     """Detect a daemon that has exited, or delays its start, so that the watchdog resets its host."""
-    sign = awaited_reset(case.history.get(node, []), case.now)
-    if sign is None or case.daemon(node) is not Daemon.STOPPED:
+    sign = awaited_reset(observed.history.get(node, []), observed.now)
+    if sign is None or observed.daemon(node) is not Daemon.STOPPED:
         return None
-    boot = case.present(node).boot
+    boot = observed.present(node).boot
     if boot and sign.boot and boot != sign.boot:
         return None
-    return Explanation(node, Cause.AWAITING_RESET, Confidence.CERTAIN, case.now, evidence=((node, sign),))
+    return Explanation(node, Cause.AWAITING_RESET, Confidence.CERTAIN, observed.now, evidence=((node, sign),))
 
 
-def _process(case: Case, node: int) -> Explanation | None:
+def _process(observed: Observations, node: int) -> Explanation | None:
     """Detect a daemon that exists but is hung, still starting, or refusing connections."""
-    events, daemon = case.history.get(node, []), case.daemon(node)
-    alive = case.process if node == case.here else None
+    events, daemon = observed.history.get(node, []), observed.daemon(node)
+    alive = observed.process if node == observed.here else None
     waiting = bool(events) and events[-1].name == "start_waiting"
     detail = str(events[-1].fields.get("reason", "a name or an address")) if waiting else ""
-    certain = Explanation(node, Cause.HUNG, Confidence.CERTAIN, case.now, detail=detail).citing(*((node, e) for e in events[-1:]))
+    certain = Explanation(node, Cause.HUNG, Confidence.CERTAIN, observed.now, detail=detail).citing(
+        *((node, e) for e in events[-1:])
+    )
     # Only corosyncd, recognised by its logged boot id, is certainly hung. Corosync also stops replying while a ring fails to
     # form.
     if daemon is Daemon.HUNG:
-        return certain if events and events[-1].boot else Explanation(node, Cause.HUNG, Confidence.LIKELY, case.now)
-    if daemon is not Daemon.RUNNING and waiting and (case.within(events[-1:], REPEATED) if alive is None else alive):
+        return certain if events and events[-1].boot else Explanation(node, Cause.HUNG, Confidence.LIKELY, observed.now)
+    if daemon is not Daemon.RUNNING and waiting and (observed.within(events[-1:], REPEATED) if alive is None else alive):
         return replace(certain, cause=Cause.WAITING)
-    return Explanation(node, Cause.REFUSING, Confidence.LIKELY, case.now) if alive else None
+    return Explanation(node, Cause.REFUSING, Confidence.LIKELY, observed.now) if alive else None
 
 
-def _ended(case: Case, node: int, past: Explanation) -> Explanation | None:
+def _ended(observed: Observations, node: int, past: Explanation) -> Explanation | None:
     """Use a queried node's own flight record to explain why its daemon is not running."""
-    events = case.history.get(node, [])
-    if case.daemon(node) is not Daemon.STOPPED:
+    events = observed.history.get(node, [])
+    if observed.daemon(node) is not Daemon.STOPPED:
         return None
     if not events:
         return past if past.cause in EXITS else Explanation(node, Cause.ENDED, Confidence.CERTAIN)
-    present = case.present(node)
+    present = observed.present(node)
     boot = present.boot
     ended = ending([*events, present], len(events), node)
     if ended.cause in (Cause.DAEMON_FAILED, Cause.ENDED) and past.cause is Cause.DAEMON_FAILED and past.evidence:
-        ended = replace(past, confidence=ended.confidence if len(case.history) == 1 else Confidence.CERTAIN, then=None)
+        ended = replace(past, confidence=ended.confidence if len(observed.history) == 1 else Confidence.CERTAIN, then=None)
     elif past.cause is ended.cause:
         ended = replace(past, confidence=ended.confidence, then=None)
     found = _with_last_error(ended, events)
     has_rebooted = bool(boot and events[-1].boot) and boot != events[-1].boot
     if any(each.kind == "ring" for each in since_start(events)) and (has_rebooted or ended.cause not in _ORDERLY):
-        found = _within_departure(found, departure(case.incidents_until_now, node), has_rebooted=has_rebooted)
+        found = _within_departure(found, departure(observed.incidents_until_now, node), has_rebooted=has_rebooted)
     return replace(found, evidence=tuple(line for line in found.evidence if line[1] != present))
 
 
@@ -171,9 +173,9 @@ def _within_departure(end: Explanation, whole: Explanation, *, has_rebooted: boo
     return end.citing(*whole.evidence)
 
 
-def _stranger(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:
+def _stranger(observed: Observations, node: ObservedNode, _past: Explanation) -> Explanation | None:
     """Detect that the daemon on the node's host has replied with another node id, or for another cluster."""
-    view = case.strangers.get(node.id)
+    view = observed.strangers.get(node.id)
     if view is None:
         return None
     difference = "configuration" if view.node == node.id else "node id"
@@ -181,14 +183,14 @@ def _stranger(case: Case, node: ObservedNode, _past: Explanation) -> Explanation
     return _found(node, Cause.SETTINGS, True, node.id, detail)
 
 
-def _cut_off(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
+def _cut_off(observed: Observations, node: ObservedNode, past: Explanation) -> Explanation | None:
     """Detect that this node or the missing one is cut off from the other.
 
     That is, it has no usable interface or address on any link between them, or cannot resolve the other's names.
     """
-    exited = past.cause in EXITS and past.cause is not Cause.ENDED and node.id not in case.views
-    for end, other in ((case.here, node.id), (node.id, case.here)):
-        if (seen := case.vantages.get(end)) and not exited:
+    exited = past.cause in EXITS and past.cause is not Cause.ENDED and node.id not in observed.views
+    for end, other in ((observed.here, node.id), (node.id, observed.here)):
+        if (seen := observed.vantages.get(end)) and not exited:
             unresolved = list(local.names(seen))
             faults = [*local.interfaces(seen), *unresolved]
             needed = {(other, link.number) for link in node.links}
@@ -197,10 +199,10 @@ def _cut_off(case: Case, node: ObservedNode, past: Explanation) -> Explanation |
     return None
 
 
-def _differences(case: Case, node: ObservedNode, *words: str) -> list[str]:
+def _differences(observed: Observations, node: ObservedNode, *words: str) -> list[str]:
     """Return the keys that contain one of ``words`` and whose values differ between a running node's file and this node's."""
-    ours, theirs = (case.files.get(each, Files()) for each in (case.here, node.id))
-    if ours.settings is None or theirs.settings is None or node.id not in case.views:
+    ours, theirs = (observed.files.get(each, Files()) for each in (observed.here, node.id))
+    if ours.settings is None or theirs.settings is None or node.id not in observed.views:
         return []
     # Edited settings are not in force yet, so they cannot be the cause.
     edited = " ".join((*ours.pending, *ours.needs_restart, *theirs.pending, *theirs.needs_restart))
@@ -208,80 +210,80 @@ def _differences(case: Case, node: ObservedNode, *words: str) -> list[str]:
     return [key for key in keys if any(word in key and word not in edited for word in words)]
 
 
-def _odd_one(case: Case, node: ObservedNode) -> int:
+def _odd_one(observed: Observations, node: ObservedNode) -> int:
     """Return the id of the isolated node: either this node or the missing one.
 
     If both may be isolated, choose the one that has restarted.
     """
-    alone = {end: len(seen.view.nodes) - len(seen.view.missing) == 1 for end, seen in case.vantages.items()}
-    if not alone[case.here] or not alone.get(node.id, True):
-        return case.here if alone[case.here] else node.id
-    run = case.vantages[case.here].run
-    met = any(node.id in members_changed(each)[0] for each in run) if run else len(case.names) == 2
-    return node.id if met else case.here
+    alone = {end: len(seen.view.nodes) - len(seen.view.missing) == 1 for end, seen in observed.vantages.items()}
+    if not alone[observed.here] or not alone.get(node.id, True):
+        return observed.here if alone[observed.here] else node.id
+    run = observed.vantages[observed.here].run
+    met = any(node.id in members_changed(each)[0] for each in run) if run else len(observed.names) == 2
+    return node.id if met else observed.here
 
 
-def _key(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:
+def _key(observed: Observations, node: ObservedNode, _past: Explanation) -> Explanation | None:
     """Detect that this node or the missing one cannot decrypt the other's packets, or that their key files differ."""
-    evidence = _warnings(case, node, "crypto_mismatch")
-    ends = [case.files.get(each, Files()) for each in (case.here, node.id)]
-    comparable = node.id in case.views and all(each.key_in_force is not False for each in ends)
+    evidence = _warnings(observed, node, "crypto_mismatch")
+    ends = [observed.files.get(each, Files()) for each in (observed.here, node.id)]
+    comparable = node.id in observed.views and all(each.key_in_force is not False for each in ends)
     digests = {each.key_digest for each in ends if each.key_digest}
-    differs = comparable and (len(digests) > 1 or bool(_differences(case, node, "crypto_")))
+    differs = comparable and (len(digests) > 1 or bool(_differences(observed, node, "crypto_")))
     if node.reachable or not (evidence or differs):
         return None
-    in_force = all(seen.view.corosyncd for end, seen in case.vantages.items() if end in (case.here, node.id))
-    return _found(node, Cause.KEY, evidence or in_force, _odd_one(case, node), evidence=evidence)
+    in_force = all(seen.view.corosyncd for end, seen in observed.vantages.items() if end in (observed.here, node.id))
+    return _found(node, Cause.KEY, evidence or in_force, _odd_one(observed, node), evidence=evidence)
 
 
-def _node_list(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:
+def _node_list(observed: Observations, node: ObservedNode, _past: Explanation) -> Explanation | None:
     """Detect that the node is running with a different nodelist."""
     lists = [
         {(each.id, link.number, link.address) for each in seen.view.nodes for link in each.links}
-        for end in (case.here, node.id)
-        if (seen := case.vantages.get(end))
+        for end in (observed.here, node.id)
+        if (seen := observed.vantages.get(end))
     ]
     differs = len(lists) == 2 and lists[0] != lists[1]
-    evidence = _warnings(case, node, *_LIST_SIGNS)
+    evidence = _warnings(observed, node, *_LIST_SIGNS)
     if not differs and (not evidence or (len(lists) == 2 and not node.reachable)):
         return None
     odd = next((witness for witness, sign in evidence if sign.name == "local_node_list_differs"), 0)
-    return _found(node, Cause.NODE_LIST, differs or odd, odd or _odd_one(case, node), evidence=evidence)
+    return _found(node, Cause.NODE_LIST, differs or odd, odd or _odd_one(observed, node), evidence=evidence)
 
 
-def _settings(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:
+def _settings(observed: Observations, node: ObservedNode, _past: Explanation) -> Explanation | None:
     """Detect that the node uses a different port, transport or address family."""
-    multicast = (case.files.get(case.here, Files()).settings or {}).get("totem.transport") == "udp"
-    keys = _differences(case, node, "mcastport", "transport", "ip_version", *("mcastaddr", "cluster_name") * multicast)
-    return _found(node, Cause.SETTINGS, True, _odd_one(case, node), listed(keys)) if keys and not node.reachable else None
+    multicast = (observed.files.get(observed.here, Files()).settings or {}).get("totem.transport") == "udp"
+    keys = _differences(observed, node, "mcastport", "transport", "ip_version", *("mcastaddr", "cluster_name") * multicast)
+    return _found(node, Cause.SETTINGS, True, _odd_one(observed, node), listed(keys)) if keys and not node.reachable else None
 
 
-def _pair(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
+def _pair(observed: Observations, node: ObservedNode, past: Explanation) -> Explanation | None:
     """Detect that the node reaches all members but one, from its own links or from a third node's record."""
-    assert case.snapshot is not None
+    assert observed.snapshot is not None
     # Heavy loss takes all links down in turn, so any one pair may look broken for a moment.
     outages = Counter(
         (end, each.fields["node"], each.fields["link"])
-        for end in (case.here, node.id)
-        for each in case.within(case.history.get(end, []), REPEATED)
+        for end in (observed.here, node.id)
+        for each in observed.within(observed.history.get(end, []), REPEATED)
         if each.name == "link_down" and node.id in (end, each.fields["node"])
     )
     steady = max(outages.values(), default=0) < 2
-    if view := case.views.get(node.id):
-        members = {each.id for each in case.snapshot.nodes if each.member}
+    if view := observed.views.get(node.id):
+        members = {each.id for each in observed.snapshot.nodes if each.member}
         lost = [each.id for each in view.nodes if each.id in members and not each.reachable]
         if len(lost) == 1 < len(members):
-            found = _found(node, Cause.BROKEN_PAIR, steady and node.id in case.history)  # Only its record shows flapping.
+            found = _found(node, Cause.BROKEN_PAIR, steady and node.id in observed.history)  # Only its record shows flapping.
             return replace(found, culprits=tuple(sorted((node.id, *lost))))
-    if past.cause is Cause.BROKEN_PAIR and (node.reachable or case.here in past.culprits):
+    if past.cause is Cause.BROKEN_PAIR and (node.reachable or observed.here in past.culprits):
         return past if steady else replace(past, confidence=Confidence.LIKELY)
     return None
 
 
-def _links_up(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
+def _links_up(observed: Observations, node: ObservedNode, past: Explanation) -> Explanation | None:
     """Explain a missing node that has a connected link, or whose packets still arrive."""
-    assert case.snapshot is not None
-    if node.reachable and past.at and abs(case.now - past.at).total_seconds() < case.snapshot.token_timeout_seconds:
+    assert observed.snapshot is not None
+    if node.reachable and past.at and abs(observed.now - past.at).total_seconds() < observed.snapshot.token_timeout_seconds:
         return past  # A link stays up for a moment after its node has gone.
     states = {link.handshake for link in node.links}
     if Handshake.ESTABLISHED not in states and not states.isdisjoint(IN_PROGRESS):
@@ -290,106 +292,108 @@ def _links_up(case: Case, node: ObservedNode, past: Explanation) -> Explanation 
         return _found(node, Cause.JOINING, False, detail=seen if answers else "its packets have begun to arrive")
     if node.reachable:
         return _found(node, Cause.NOT_JOINING, False)
-    if Handshake.UNANSWERED in states and case.network.is_vacant(*node.links):
+    if Handshake.UNANSWERED in states and observed.network.is_vacant(*node.links):
         return _found(node, Cause.VACANT_ADDRESS, False)
     if Handshake.UNANSWERED in states:
         return _found(node, Cause.FIREWALL, False, detail="its packets arrive here, but ours are not answered")
     return None
 
 
-def _running(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
+def _running(observed: Observations, node: ObservedNode, past: Explanation) -> Explanation | None:
     """Blame the network or a firewall if the missing node's daemon was queried and is running, and is not still joining."""
-    if node.id not in case.views:
+    if node.id not in observed.views:
         return None
-    theirs = [link.handshake for peer, link in case.vantages[node.id].links if peer.id == case.here]
-    if any(state in (Handshake.ANSWERED, Handshake.NEW) for state in theirs) or _has_just_started(case, node):
+    theirs = [link.handshake for peer, link in observed.vantages[node.id].links if peer.id == observed.here]
+    if any(state in (Handshake.ANSWERED, Handshake.NEW) for state in theirs) or _has_just_started(observed, node):
         return _found(node, Cause.JOINING, False, detail="its daemon is running, and the links have had no time to come up")
-    if case.network.answers(*node.links):
+    if observed.network.answers(*node.links):
         found = _found(node, Cause.FIREWALL, False, detail="it answers ping, but the ring's UDP packets do not get through")
     elif past.links:  # The links have contradicted the rings, so the present partitions do not place the fault.
         return past
     else:  # Ping may be filtered or missing, so only the records can make this certain.
         is_recorded = past.cause is Cause.NETWORK and past.confidence is Confidence.CERTAIN
         found = _found(node, Cause.NETWORK, is_recorded, evidence=() if past.cause in EXITS else past.evidence)
-    partitions = [frozenset(each.id for each in seen.view.nodes if each.member) for seen in case.vantages.values()]
-    return between(found, list(dict.fromkeys(partitions)), case.here)
+    partitions = [frozenset(each.id for each in seen.view.nodes if each.member) for seen in observed.vantages.values()]
+    return between(found, list(dict.fromkeys(partitions)), observed.here)
 
 
-def _has_just_started(case: Case, node: ObservedNode) -> bool:
+def _has_just_started(observed: Observations, node: ObservedNode) -> bool:
     """Return whether one of the two daemons has run for less than the time that knet takes to bring a link up."""
-    ends = [case.vantages[end] for end in (case.here, node.id)]
+    ends = [observed.vantages[end] for end in (observed.here, node.id)]
     starts = [(seen.run[0].time, seen.view.token_timeout_seconds) for seen in ends if seen.run and seen.run[0].kind == "start"]
-    return any(abs(case.now - time).total_seconds() < token for time, token in starts)
+    return any(abs(observed.now - time).total_seconds() < token for time, token in starts)
 
 
-def _outdated(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
+def _outdated(observed: Observations, node: ObservedNode, past: Explanation) -> Explanation | None:
     """Detect that the node announced an older config_version and left right after joining."""
-    assert case.snapshot is not None
-    newest = max((each.config_version or 0 for each in case.snapshot.nodes if each.member), default=0)
+    assert observed.snapshot is not None
+    newest = max((each.config_version or 0 for each in observed.snapshot.nodes if each.member), default=0)
     if past.cause not in EXITS or past.at is None or not 0 < (node.config_version or 0) < newest:
         return None
-    joins = [each.time for each in case.history.get(case.here, []) if node.id in members_changed(each)[0]]
+    joins = [each.time for each in observed.history.get(observed.here, []) if node.id in members_changed(each)[0]]
     return replace(past, cause=Cause.CONFIG_VERSION) if joins and past.at - joins[-1] < BRIEF else None
 
 
-def _silent(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
+def _silent(observed: Observations, node: ObservedNode, past: Explanation) -> Explanation | None:
     """Explain a node that sends nothing and has no recorded exit."""
     if past.cause in (Cause.KEY, Cause.NODE_LIST):  # The recorded mismatch is obsolete, or it would still be being logged.
         past = Explanation(node.id)
-    if past.cause in (Cause.SILENCE, Cause.UNKNOWN) and case.network.answers(*node.links):
+    if past.cause in (Cause.SILENCE, Cause.UNKNOWN) and observed.network.answers(*node.links):
         return replace(past, cause=Cause.UNRESPONSIVE, confidence=Confidence.LIKELY)
     return past
 
 
-def _quarantined(case: Case, found: Explanation) -> Explanation:
+def _quarantined(observed: Observations, found: Explanation) -> Explanation:
     """Attribute the absence to a quarantine of either node, unless the underlying fault (such as a crash) is known."""
-    for held in (node for seen in case.witnesses for node in seen.view.quarantined):
-        if held.quarantine and held.id in (found.node, case.here):
-            return _blame_quarantine(case, found, held.id, held.quarantine.cause, held.quarantine.peer)
+    for held in (node for seen in observed.witnesses for node in seen.view.quarantined):
+        if held.quarantine and held.id in (found.node, observed.here):
+            return _blame_quarantine(observed, found, held.id, held.quarantine.cause, held.quarantine.peer)
     return found
 
 
-def _blame_quarantine(case: Case, found: Explanation, node: int, cause: str, peer: int) -> Explanation:
+def _blame_quarantine(observed: Observations, found: Explanation, node: int, cause: str, peer: int) -> Explanation:
     guessed_stop = found.cause in (Cause.STOPPED, Cause.LEFT) and found.confidence is not Confidence.CERTAIN
     half_heard = found.cause in (Cause.FIREWALL, Cause.VACANT_ADDRESS) and cause == "lossy"
     if found.cause not in _SYMPTOMS and not guessed_stop and not half_heard:
         return found
-    detail = reason(cause, case.name(peer))
+    detail = reason(cause, observed.name(peer))
     return replace(found, cause=Cause.QUARANTINED, confidence=Confidence.CERTAIN, culprits=(node,), detail=detail)
 
 
 # Rules for the recorded history
 
 
-def _recorded(case: Case, node: int) -> Explanation:
+def _recorded(observed: Observations, node: int) -> Explanation:
     """Return how the node last left, citing its daemon's last error if it exited."""
-    return _with_exit(case, departure(case.incidents, node, case.here if node in case.absent else None))
+    return _with_exit(observed, departure(observed.incidents, node, observed.here if node in observed.absent else None))
 
 
-def _with_remarks(case: Case, found: Explanation) -> Explanation:
-    return with_lead_up(case, completed(found, case.incidents, case.remarks))
+def _with_remarks(observed: Observations, found: Explanation) -> Explanation:
+    return with_lead_up(observed, completed(found, observed.incidents, observed.remarks))
 
 
-def with_lead_up(case: Case, found: Explanation) -> Explanation:
+def with_lead_up(observed: Observations, found: Explanation) -> Explanation:
     """Add to a departure the first sign of trouble, and cite any loss of quorum before a reset."""
-    if found.at and (loss := loss_before_reset(found, case.history.get(found.node, []))):
+    if found.at and (loss := loss_before_reset(found, observed.history.get(found.node, []))):
         found = found.citing(*((found.node, each) for each in (loss.ring, loss.line) if each))
-    return with_first_sign(found, case.name(found.node), case.history, case.remarks)
+    return with_first_sign(found, observed.name(found.node), observed.history, observed.remarks)
 
 
-def with_details(case: Case, found: Explanation) -> Explanation:
+def with_details(observed: Observations, found: Explanation) -> Explanation:
     """Add to a past departure the daemon's last error, or the quarantine that kept the node out."""
-    return _once_quarantined(case, _with_exit(case, found))
+    return _once_quarantined(observed, _with_exit(observed, found))
 
 
-def _with_exit(case: Case, found: Explanation) -> Explanation:
+def _with_exit(observed: Observations, found: Explanation) -> Explanation:
     if found.cause not in EXITS or found.at is None:
         return found
     stops = [
-        each for node, each in case.incidents.named("daemon_exiting", found.at - BRIEF, found.at + BRIEF) if node == found.node
+        each
+        for node, each in observed.incidents.named("daemon_exiting", found.at - BRIEF, found.at + BRIEF)
+        if node == found.node
     ]
     stops = [each for each in stops if not found.back or each.time <= found.back]
-    return _with_last_error(found, case.incidents.run_until(found.node, stops[-1])) if stops else found
+    return _with_last_error(found, observed.incidents.run_until(found.node, stops[-1])) if stops else found
 
 
 def _with_last_error(found: Explanation, events: Sequence[Event]) -> Explanation:
@@ -405,20 +409,20 @@ def _with_last_error(found: Explanation, events: Sequence[Event]) -> Explanation
     return found.citing(*((found.node, each) for each in lines))
 
 
-def _once_quarantined(case: Case, found: Explanation) -> Explanation:
+def _once_quarantined(observed: Observations, found: Explanation) -> Explanation:
     """Add to an explanation any quarantine that was recorded during the member's last absence."""
     if found.at is None or found.back is None:
         return found
     names = (name for name, kind in KINDS.items() if kind in ("quarantined", "readmitted"))
-    lines = (line for name in names for line in case.incidents.named(name, found.at - BRIEF, found.back + MARGIN))
-    during = sorted((each for node, each in lines if node == case.here), key=lambda each: each.time)
-    history = quarantine_history(during, found.node) or quarantine_history(during, case.here)
+    lines = (line for name in names for line in observed.incidents.named(name, found.at - BRIEF, found.back + MARGIN))
+    during = sorted((each for node, each in lines if node == observed.here), key=lambda each: each.time)
+    history = quarantine_history(during, found.node) or quarantine_history(during, observed.here)
     began = next((each for each in reversed(history) if each.kind == "quarantined"), None)
     if began is None or any(each.kind == "readmitted" and began.time < each.time < found.at for each in history):
         return found
-    found = found.citing(*((case.here, each) for each in history[history.index(began) :]))
+    found = found.citing(*((observed.here, each) for each in history[history.index(began) :]))
     peer = peer if isinstance(peer := began.fields.get("peer"), int) else 0
-    return _blame_quarantine(case, found, began.fields["node"], str(began.fields.get("cause")), peer)
+    return _blame_quarantine(observed, found, began.fields["node"], str(began.fields.get("cause")), peer)
 
 
 def quarantine_history(events: Sequence[Event], node: int) -> list[Event]:

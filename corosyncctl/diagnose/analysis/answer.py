@@ -13,8 +13,8 @@ from corosyncctl.diagnose.analysis.links import down_by_record
 from corosyncctl.diagnose.analysis.wording import findings_of
 from corosyncctl.diagnose.history import departure
 from corosyncctl.diagnose.history.explanation import Cause, Explanation
-from corosyncctl.diagnose.model.case import Case
 from corosyncctl.diagnose.model.findings import IDS, Finding
+from corosyncctl.diagnose.model.observations import Observations
 
 Answer = tuple[list[Finding], list[Explanation]]
 _OF_THE_NETWORK: Final = (
@@ -33,15 +33,17 @@ _OF_THE_NETWORK: Final = (
 _NETWORK_CHECKS: Final = ("network", "addresses", "path-mtu", "firewall", "losses")
 
 
-def answer(case: Case, what: str) -> Answer:
+def answer(observed: Observations, what: str) -> Answer:
     """Return the findings relevant to a question, followed by earlier departures, and the explanations for their nodes."""
-    found, absences = diagnose(case)
+    found, absences = diagnose(observed)
     if what == "links":
         return _about_links(found, absences)
     if what == "quorum":
         return found, absences
-    found, absences = _about_node(case, case.node(what), found, absences) if what else _about_all(case, found, absences)
-    shown = [each for each in logged.warnings(case, found) if not what or each.observer == case.node(what)]
+    found, absences = (
+        _about_node(observed, observed.node(what), found, absences) if what else _about_all(observed, found, absences)
+    )
+    shown = [each for each in logged.warnings(observed, found) if not what or each.observer == observed.node(what)]
     return found + shown, absences
 
 
@@ -50,45 +52,45 @@ def _about_links(found: list[Finding], absences: list[Explanation]) -> Answer:
     return found, [each for each in absences if any(each.node in finding.nodes for finding in found)]
 
 
-def _about_node(case: Case, node: int, found: list[Finding], absences: list[Explanation]) -> Answer:
-    found = [each for each in found if _concerns(case, each, node)]
-    return _with_past(case, [node], found, [each for each in absences if each.node == node])
+def _about_node(observed: Observations, node: int, found: list[Finding], absences: list[Explanation]) -> Answer:
+    found = [each for each in found if _concerns(observed, each, node)]
+    return _with_past(observed, [node], found, [each for each in absences if each.node == node])
 
 
-def _about_all(case: Case, found: list[Finding], absences: list[Explanation]) -> Answer:
+def _about_all(observed: Observations, found: list[Finding], absences: list[Explanation]) -> Answer:
     repeating = {node for each in found if each.id in ("crash-loop", "node-flapping", "node-unstable") for node in each.nodes}
-    return _with_past(case, [node for node in last_to_leave(case) if not found or node in repeating], found, absences)
+    return _with_past(observed, [node for node in last_to_leave(observed) if not found or node in repeating], found, absences)
 
 
-def _with_past(case: Case, nodes: list[int], found: list[Finding], absences: list[Explanation]) -> Answer:
+def _with_past(observed: Observations, nodes: list[int], found: list[Finding], absences: list[Explanation]) -> Answer:
     """Add the last departures of these nodes, unless there is a present absence to explain."""
     if absences or any(each.id == "quarantined" for each in found):
         return found, absences
-    past = sorted((why(case, node) for node in nodes), key=lambda each: each.at or case.now)
-    return found + findings_of(case, (each for each in past if each.cause is not Cause.UNKNOWN)), past
+    past = sorted((why(observed, node) for node in nodes), key=lambda each: each.at or observed.now)
+    return found + findings_of(observed, (each for each in past if each.cause is not Cause.UNKNOWN)), past
 
 
-def _concerns(case: Case, finding: Finding, node: int) -> bool:
-    keeps_out_all = finding.id == "quarantined" and case.here in finding.nodes
+def _concerns(observed: Observations, finding: Finding, node: int) -> bool:
+    keeps_out_all = finding.id == "quarantined" and observed.here in finding.nodes
     own = finding.observer == node and not finding.nodes
     return own or keeps_out_all or node in (*finding.nodes, *(peer for peer, _ in finding.links))
 
 
-def last_to_leave(case: Case) -> list[int]:
+def last_to_leave(observed: Observations) -> list[int]:
     """Return the nodes of the latest recorded departure, which may be this node's own restart."""
-    return departure.last_to_leave(case.incidents, case.names)
+    return departure.last_to_leave(observed.incidents, observed.names)
 
 
-def last_incident(case: Case) -> list[Finding]:
+def last_incident(observed: Observations) -> list[Finding]:
     """Return the findings for the latest departure, limited to the nodes that have rejoined."""
-    past = [why(case, node) for node in last_to_leave(case) if node not in case.absent]
-    return findings_of(case, (each for each in past if each.cause is not Cause.UNKNOWN))
+    past = [why(observed, node) for node in last_to_leave(observed) if node not in observed.absent]
+    return findings_of(observed, (each for each in past if each.cause is not Cause.UNKNOWN))
 
 
-def links_down(case: Case) -> Iterator[str]:
+def links_down(observed: Observations) -> Iterator[str]:
     """Yield a sentence for each link that is down between two members, one per direction."""
-    yield from (each.summary for each in down_by_record(case))
-    for seen in case.vantages.values():
+    yield from (each.summary for each in down_by_record(observed))
+    for seen in observed.vantages.values():
         outages = seen.outages()
         for node, link in seen.links:
             if node.member and not link.connected:

@@ -13,8 +13,8 @@ from corosyncctl.diagnose.analysis import links, local, own_loss, resources, rin
 from corosyncctl.diagnose.analysis.absence import why
 from corosyncctl.diagnose.analysis.wording import findings_of
 from corosyncctl.diagnose.history.explanation import Cause, Explanation
-from corosyncctl.diagnose.model.case import Case, Links, Vantage
 from corosyncctl.diagnose.model.findings import Finding
+from corosyncctl.diagnose.model.observations import Links, NodeObservations, Observations
 from corosyncctl.tool import listed
 
 _ROOT_CAUSES: Final = ("address-missing", "no-carrier", "name-unresolved", "duplicate-address", "path-mtu")
@@ -33,43 +33,49 @@ class Diagnosis(NamedTuple):
     absences: list[Explanation]
 
 
-def diagnose(case: Case) -> Diagnosis:
+def diagnose(observed: Observations) -> Diagnosis:
     """Apply every rule."""
-    absences = [why(case, node) for node in case.absent]
-    found = list(unconfigured.findings(case))
-    found += [] if case.snapshot else findings_of(case, (each for each in absences if each.node not in case.unconfigured))
-    found += local.crash_loops(case)
+    absences = [why(observed, node) for node in observed.absent]
+    found = list(unconfigured.findings(observed))
+    found += (
+        [] if observed.snapshot else findings_of(observed, (each for each in absences if each.node not in observed.unconfigured))
+    )
+    found += local.crash_loops(observed)
     for rule in (local.engines, local.interfaces, local.names, links.duplicates):
-        found += [_with_consequence(case, each, absences) for seen in case.vantages.values() for each in rule(seen)]
+        found += [_with_consequence(observed, each, absences) for seen in observed.vantages.values() for each in rule(seen)]
     for link_rule in (links.narrow, links.lossy, links.down):
         before = len(found)
-        for seen in case.vantages.values():
+        for seen in observed.vantages.values():
             found += link_rule(seen, _unexplained(seen, found, found[before:]), found[:before])
-    found += links.down_by_record(case)
-    ring_case = case if case.snapshot else case.from_largest_partition()
-    if ring_case is not case:
-        absences += [why(ring_case, node) for node in ring_case.absent if node not in case.absent]
+    found += links.down_by_record(observed)
+    ring_case = observed if observed.snapshot else observed.from_largest_partition()
+    if ring_case is not observed:
+        absences += [why(ring_case, node) for node in ring_case.absent if node not in observed.absent]
     if ring_case.snapshot:
-        found += _peers(ring_case, [each for each in absences if case.snapshot or each.node not in case.absent], found)
-    for seen in case.vantages.values():
+        found += _peers(ring_case, [each for each in absences if observed.snapshot or each.node not in observed.absent], found)
+    for seen in observed.vantages.values():
         others = [each for each in found if each.observer != seen.view.node or each.id not in _LIKE_OWN_LOSS]
         if own_loss.reported(seen):
             found = others
         elif others != found and (suspicion := list(own_loss.suspected(seen))):  # A more specific cause takes precedence.
             found = others + suspicion
     for ring_rule in (ring.quarantines, ring.flapping, ring.stall, ring.unstable, ring.device, ring.expected_votes):
-        found += _once_each(each for seen in case.witnesses for each in ring_rule(seen, found))
-    found += [each for seen in case.vantages.values() for each in ring.unlisted_members(seen)]
-    if own := case.vantages.get(ring_case.here):
+        found += _once_each(each for seen in observed.witnesses for each in ring_rule(seen, found))
+    found += [each for seen in observed.vantages.values() for each in ring.unlisted_members(seen)]
+    if own := observed.vantages.get(ring_case.here):
         found += [*ring.second_quorum(ring_case, own, absences), *ring.no_quorum(ring_case, own, found)]
     # Skip the file checks if a finding already describes this host's file. That of a waiting daemon quotes its error.
-    if case.here not in case.unconfigured and not any(each.id == "daemon-waiting" and case.here in each.nodes for each in found):
-        found += local.files(case)
-    found += local.unfinished_restart(case)
-    if case.multicast:
+    if observed.here not in observed.unconfigured and not any(
+        each.id == "daemon-waiting" and observed.here in each.nodes for each in found
+    ):
+        found += local.files(observed)
+    found += local.unfinished_restart(observed)
+    if observed.multicast:
         found = [_with_multicast(each) for each in found]
     # Split brain comes first, because repairing its cause merges two sets of running services. An outage is next.
-    return Diagnosis([*ring.split_brain(case), *resources.findings(case), *found, *ring.disagreements(case, found)], absences)
+    return Diagnosis(
+        [*ring.split_brain(observed), *resources.findings(observed), *found, *ring.disagreements(observed, found)], absences
+    )
 
 
 def _with_multicast(finding: Finding) -> Finding:
@@ -86,18 +92,18 @@ def _once_each(findings: Iterable[Finding]) -> list[Finding]:
     return [each for each in findings if first.setdefault((each.id, each.nodes), each.observer) == each.observer]
 
 
-def _with_consequence(case: Case, finding: Finding, absences: Sequence[Explanation]) -> Finding:
+def _with_consequence(observed: Observations, finding: Finding, absences: Sequence[Explanation]) -> Finding:
     """Extend a finding about one node's interfaces with the names of the nodes that are missing as a result."""
     lost = [each.node for each in absences if each.cause is Cause.CUT_OFF and each.culprits == finding.nodes]
     if not lost or finding.id not in _ROOT_CAUSES:
         return finding
-    others = "the cluster" if lost == [finding.observer] else listed(map(case.name, lost))
+    others = "the cluster" if lost == [finding.observer] else listed(map(observed.name, lost))
     return finding._replace(
         summary=f"{finding.summary} This cuts it off from {others}.", nodes=tuple(dict.fromkeys((*finding.nodes, *lost)))
     )
 
 
-def _unexplained(seen: Vantage, found: Sequence[Finding], reported: Sequence[Finding]) -> Links:
+def _unexplained(seen: NodeObservations, found: Sequence[Finding], reported: Sequence[Finding]) -> Links:
     """Return the links to members that no root-cause finding explains, and that no other node has already ``reported``."""
     covered = set()
     for each in [*(each for each in found if each.id in _ROOT_CAUSES), *reported]:
@@ -109,13 +115,14 @@ def _unexplained(seen: Vantage, found: Sequence[Finding], reported: Sequence[Fin
     ]
 
 
-def _peers(case: Case, absences: Sequence[Explanation], inner: Sequence[Finding]) -> list[Finding]:
+def _peers(observed: Observations, absences: Sequence[Explanation], inner: Sequence[Finding]) -> list[Finding]:
     """Return findings for the missing nodes, except those that an earlier finding or a quarantine explains."""
     cloned = {node for each in inner if each.id == "duplicate-address" for node in each.nodes}
     vague = (Cause.SILENCE, Cause.UNRESPONSIVE, Cause.FIREWALL, Cause.JOINING, Cause.NOT_JOINING, Cause.NETWORK)
     untold = [
         each
         for each in absences
-        if each.cause not in (Cause.CUT_OFF, Cause.QUARANTINED) and not (each.cause in vague and cloned & {each.node, case.here})
+        if each.cause not in (Cause.CUT_OFF, Cause.QUARANTINED)
+        and not (each.cause in vague and cloned & {each.node, observed.here})
     ]
-    return findings_of(case, (each for each in untold if each.node not in case.unconfigured))
+    return findings_of(observed, (each for each in untold if each.node not in observed.unconfigured))

@@ -6,7 +6,7 @@ from datetime import datetime
 
 from corosyncctl.diagnose.analysis.missing_logs import request, without_log
 from corosyncctl.diagnose.history.explanation import Fence
-from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.observations import Observations
 
 _SCHEDULERS = ("pacemaker-controld", "crmd")
 
@@ -38,17 +38,17 @@ def _motive(fence: Fence) -> str:
     return f" at the request of {fields['client']}" if fields and fields["client"] not in _SCHEDULERS else ""
 
 
-def next_step(case: Case, node: int, fence: Fence) -> str:
+def next_step(observed: Observations, node: int, fence: Fence) -> str:
     """Return the advice for a fence that no departure accounts for."""
-    name = case.name(node)
+    name = observed.name(node)
     if fence.own and fence.is_own_decision:
         return f"See what {fence.own.subsystem} logged on {name} before that."
-    if not fence.is_cause and not case.has_system_log(node):
-        return f"For what led to it, {request(case, [node])}, from some minutes before that time."
+    if not fence.is_cause and not observed.has_system_log(node):
+        return f"For what led to it, {request(observed, [node])}, from some minutes before that time."
     if fence.motive and "client" in fence.motive.fields and _motive(fence):
         return f"Find out who or what ran {fence.motive.fields['client']}; Pacemaker's scheduler did not ask for this fence."
     if _motive(fence):
         return "Follow up the reason for the fence."
-    if lacking := without_log(case):
-        return f"The reason is in the log of Pacemaker's designated controller (DC); {request(case, lacking)}."
+    if lacking := without_log(observed):
+        return f"The reason is in the log of Pacemaker's designated controller (DC); {request(observed, lacking)}."
     return "These logs do not give the reason. See who asked for the fence: stonith_admin --history '*' --verbose"

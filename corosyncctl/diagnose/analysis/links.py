@@ -17,8 +17,8 @@ from corosyncctl.cluster.handshakes import Handshake
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode
 from corosyncctl.diagnose.analysis import measured_loss
 from corosyncctl.diagnose.history.event import Event, members_changed
-from corosyncctl.diagnose.model.case import Case, Links, Vantage, since_start
 from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.diagnose.model.observations import Links, NodeObservations, Observations, since_start
 from corosyncctl.tool import listed
 
 FLAPS: Final = 2
@@ -56,7 +56,7 @@ def _describe(links: Links) -> str:
     return f"{'Links' if len(numbers) > 1 else 'Link'} {listed(map(str, numbers))} to {listed(node.name for node, _ in links)}"
 
 
-def duplicates(seen: Vantage) -> Iterator[Finding]:
+def duplicates(seen: NodeObservations) -> Iterator[Finding]:
     """Report node addresses for which several hosts answer ARP."""
     claimed = seen.network.duplicates or {}
     for node in seen.view.nodes:
@@ -69,7 +69,7 @@ def duplicates(seen: Vantage) -> Iterator[Finding]:
             yield found.uncertain(f"ip link, on {node.name}", "another host has the address", *cards, "a router has proxy ARP")
 
 
-def down(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
+def down(seen: NodeObservations, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Report links that are down, grouped by symptom. Brief outages that packet loss explains are left out."""
     losing = {end for each in inner if each.id == "packet-loss" for node, _ in each.links for end in (node, each.observer)}
     last = seen.outages()
@@ -90,34 +90,34 @@ def down(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Find
         yield found.uncertain(command, *causes) if name == "link-blocked" else found
 
 
-def down_by_record(case: Case) -> Iterator[Finding]:
+def down_by_record(observed: Observations) -> Iterator[Finding]:
     """Report links that are down according to the recorded events of members whose current state was not queried.
 
     These findings are marked as uncertain, because a record may be outdated.
     """
-    members = {node.id for node in case.snapshot.nodes if node.member} if case.snapshot else set()
-    for witness in sorted((members & case.history.keys()) - case.vantages.keys()):
+    members = {node.id for node in observed.snapshot.nodes if node.member} if observed.snapshot else set()
+    for witness in sorted((members & observed.history.keys()) - observed.vantages.keys()):
         last: dict[tuple[int, int], Event] = {}
-        for each in since_start(case.history[witness]):
+        for each in since_start(observed.history[witness]):
             if each.name in ("link_down", "link_up"):
                 last[each.fields["node"], each.fields["link"]] = each
             elif joined := members_changed(each)[0]:  # Older flight records lack link_up events.
                 last = {key: event for key, event in last.items() if key[0] not in joined}
         for (node, link), each in last.items():
             if each.name == "link_down" and node in members:
-                name, step = case.name(witness), _DOWN["silent"][2]
-                summary = f"{name} has been unable to reach {case.name(node)} on link {link} since {each.time:%H:%M:%S}."
-                command = f"corosyncctl status, on {name}" if case.asked else "corosyncctl explain links --ssh"
+                name, step = observed.name(witness), _DOWN["silent"][2]
+                summary = f"{name} has been unable to reach {observed.name(node)} on link {link} since {each.time:%H:%M:%S}."
+                command = f"corosyncctl status, on {name}" if observed.asked else "corosyncctl explain links --ssh"
                 doubt = ("the link is still down", "the record is outdated"), command
                 yield Finding("link-down", Severity.WARN, summary, step, (), ((node, link),), ((witness, each),), *doubt, witness)
 
 
-def _is_fresh(seen: Vantage, went_down: Event | None) -> bool:
+def _is_fresh(seen: NodeObservations, went_down: Event | None) -> bool:
     """Return whether the link went down within the last two token timeouts."""
     return went_down is not None and abs(seen.now - went_down.time).total_seconds() < 2 * seen.view.token_timeout_seconds
 
 
-def _symptom(seen: Vantage, node: ObservedNode, link: ObservedLink, went_down: Event | None) -> str:
+def _symptom(seen: NodeObservations, node: ObservedNode, link: ObservedLink, went_down: Event | None) -> str:
     """Classify a link that is down by its handshake, its last outage and the ping test. Return a key of ``_DOWN``."""
     if link.handshake in (Handshake.HEARD, Handshake.ANSWERED):
         return "starting"
@@ -130,7 +130,7 @@ def _symptom(seen: Vantage, node: ObservedNode, link: ObservedLink, went_down: E
     return "pings" if seen.network.answers(link) else "silent"
 
 
-def narrow(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
+def narrow(seen: NodeObservations, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Report connected links whose path MTU is below the interface's MTU, as measured by knet or ping.
 
     Nothing is reported if the MTU is fixed in the configuration, or for a link with a lossy end.
@@ -154,7 +154,7 @@ def narrow(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Fi
         yield found.uncertain(_MTU_TEST, *_NARROW, "a firewall drops only large pings")
 
 
-def lossy(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
+def lossy(seen: NodeObservations, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Report measured and logged packet loss, and links that flap while their node stays a member."""
     crashing = {node for each in inner if each.id == "crash-loop" for node in each.nodes}
     open_links = {(node.id, link.number) for node, link in links if node.id not in crashing}
@@ -170,7 +170,7 @@ def lossy(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Fin
     yield _loss(seen, links, list(signs), events)
 
 
-def _loss(seen: Vantage, links: Links, names: Sequence[str], events: list[Event]) -> Finding:
+def _loss(seen: NodeObservations, links: Links, names: Sequence[str], events: list[Event]) -> Finding:
     """Return the finding for logged signs of loss on the paths to the nodes in ``names``.
 
     It blames the path MTU if knet lowered its payload around then or the daemon suspected the MTU, unless an end is known to be
@@ -188,7 +188,7 @@ def _loss(seen: Vantage, links: Links, names: Sequence[str], events: list[Event]
     return found.uncertain(seen.over_ssh(names[0], otherwise="ip -s link and journalctl -k, at both ends"), *causes)
 
 
-def _is_lossy(seen: Vantage, peer: ObservedNode) -> bool:
+def _is_lossy(seen: NodeObservations, peer: ObservedNode) -> bool:
     """Return whether the daemon reports the peer or the observing node as losing packets.
 
     Such a node loses packets of any size, so a lost MTU probe is no evidence of a small path MTU.
@@ -201,7 +201,7 @@ def _concerns(signs: Sequence[Event], link: ObservedLink) -> bool:
     return any(each.fields.get("link", link.number) == link.number for each in signs)
 
 
-def _signs_of_loss(seen: Vantage, node: int) -> list[Event]:
+def _signs_of_loss(seen: NodeObservations, node: int) -> list[Event]:
     """Return the logged events that show packet loss on the path to a node.
 
     These are ``link_lossy`` events that still hold, the latest recent report of retransmits, and recent link outages if there
@@ -226,7 +226,7 @@ def _signs_of_loss(seen: Vantage, node: int) -> list[Event]:
     return [each for each in measured if all(abs(each.time - at) > _SAME_OUTAGE for at in outages)] + downs * (flaps >= FLAPS)
 
 
-def _is_due_to_pause(outage: Event, seen: Vantage, node: int) -> bool:
+def _is_due_to_pause(outage: Event, seen: NodeObservations, node: int) -> bool:
     """Return whether a link went down during a pause of the daemon at either end, or within ``_SAME_OUTAGE`` of one."""
     pauses = [each for end in (seen.view.node, node) for each in seen.history.get(end, []) if each.name == "process_paused"]
     spans = ((each.time - timedelta(milliseconds=each.fields["pause_ms"]), each.time) for each in pauses)

@@ -12,36 +12,36 @@ from corosyncctl.diagnose.history.departure import ending
 from corosyncctl.diagnose.history.event import Event
 from corosyncctl.diagnose.history.explanation import Cause
 from corosyncctl.diagnose.history.resets import is_exit_for_sbd
-from corosyncctl.diagnose.model.case import RECENT, Case, Files, Vantage
 from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.diagnose.model.observations import RECENT, Files, NodeObservations, Observations
 from corosyncctl.tool import listed
 
 CRASHES: Final = 2
 """The number of crashes of a daemon or an engine within RECENT that counts as a crash loop."""
 
 
-def crash_loops(case: Case) -> Iterator[Finding]:
+def crash_loops(observed: Observations) -> Iterator[Finding]:
     """Report daemons that have repeatedly formed a ring, crashed and been restarted. A reset of the host is no crash."""
-    for node, events in case.history.items():
-        oldest = len(events) - len(case.within(events, RECENT))
+    for node, events in observed.history.items():
+        oldest = len(events) - len(observed.within(events, RECENT))
         restarts = (place for place in _restarts(events) if place >= oldest)
-        starts = [events[place] for place in restarts if _follows_crash(case, node, place)]
+        starts = [events[place] for place in restarts if _follows_crash(observed, node, place)]
         if len(starts) >= CRASHES:
-            name = case.name(node)
+            name = observed.name(node)
             summary = f"The daemon of {name} has crashed and restarted {len(starts)} times since {starts[0].time:%H:%M:%S}."
             step = f"See the log on {name} for the reason, also for the OOM killer: journalctl -u corosync"
             evidence = tuple((node, each) for each in starts[-3:])
             yield Finding("crash-loop", Severity.FAIL, summary, step, (node,), evidence=evidence, observer=node)
 
 
-def _follows_crash(case: Case, node: int, start: int) -> bool:
+def _follows_crash(observed: Observations, node: int, start: int) -> bool:
     """Corosync's log file shows no boots, but a run that logged since the host's last boot was not ended by a reset."""
-    events = case.history[node]
+    events = observed.history[node]
     ended = ending(events, start, node)
     if any(is_exit_for_sbd(each) for _, each in ended.evidence):
         return False
     cause = ended.cause
-    is_since_boot = 0 <= (case.now - events[start - 1].time).total_seconds() < case.uptimes.get(node, 0)
+    is_since_boot = 0 <= (observed.now - events[start - 1].time).total_seconds() < observed.uptimes.get(node, 0)
     return cause is Cause.DAEMON_FAILED or (cause is Cause.ENDED and is_since_boot)
 
 
@@ -51,7 +51,7 @@ def _restarts(events: Sequence[Event]) -> Iterator[int]:
     return (place for (_, before), (place, kind) in pairwise(milestones) if (before, kind) == ("ring", "start"))
 
 
-def engines(seen: Vantage) -> Iterator[Finding]:
+def engines(seen: NodeObservations) -> Iterator[Finding]:
     """Report engines that are disabled, keep dying, or refuse clients."""
     disabled = seen.view.disabled_engines
     for name in disabled:
@@ -68,7 +68,7 @@ def engines(seen: Vantage) -> Iterator[Finding]:
         yield seen.finding("clients-refused", Severity.WARN, "The engine cpg refuses new clients.", step, evidence)
 
 
-def interfaces(seen: Vantage) -> Iterator[Finding]:
+def interfaces(seen: NodeObservations) -> Iterator[Finding]:
     """Report a missing address or carrier on a link, unless that link is connected anyway."""
     for own in seen.view.interfaces:
         links = [(node, link) for node, link in seen.links if link.number == own.link]
@@ -88,7 +88,7 @@ def interfaces(seen: Vantage) -> Iterator[Finding]:
         yield seen.finding(name, Severity.FAIL, f"{seen.name} {summary}", step, nodes=(seen.view.node,), links=links)
 
 
-def names(seen: Vantage) -> Iterator[Finding]:
+def names(seen: NodeObservations) -> Iterator[Finding]:
     """Report links that the daemon started without, and whose names still do not resolve."""
     waits = [each for each in seen.run if each.name == "names_unresolved"][-1:]
     resolved = {each.fields.get("name") for each in seen.run if each.name == "name_resolved"}
@@ -104,9 +104,9 @@ def names(seen: Vantage) -> Iterator[Finding]:
         yield seen.finding("name-unresolved", Severity.FAIL, summary, step, waits, nodes=(seen.view.node,), links=links)
 
 
-def files(case: Case) -> Iterator[Finding]:
+def files(observed: Observations) -> Iterator[Finding]:
     """Report files that are invalid, or that differ from the settings in force."""
-    for node, own in case.files.items():
+    for node, own in observed.files.items():
         found = []
         if own.errors:
             more = f" (and {len(own.errors) - 1} more)" if len(own.errors) > 1 else ""
@@ -114,7 +114,7 @@ def files(case: Case) -> Iterator[Finding]:
             found.append(("config-invalid", Severity.FAIL, text, "Correct it. To list all problems: corosyncctl config check"))
         elif own.refused:
             text = f"The file is valid, but not in force, and a reload would be refused: {own.refused[0].rstrip('.')}"
-            found.append(("config-not-in-force", Severity.WARN, text, _to_restart(case, node)))
+            found.append(("config-not-in-force", Severity.WARN, text, _to_restart(observed, node)))
         elif own.needs_restart or own.pending:
             text = f"The file is not in force: {listed([*own.needs_restart, *own.pending])}"
             found.append(("config-not-in-force", Severity.WARN, text, _to_apply(own)))
@@ -123,7 +123,7 @@ def files(case: Case) -> Iterator[Finding]:
             found.append(
                 ("key-not-in-force", Severity.FAIL, text, "Reload, or rerun an interrupted corosyncctl key rotate --ssh")
             )
-        where = "" if node == case.here else f"On {case.name(node)}: "
+        where = "" if node == observed.here else f"On {observed.name(node)}: "
         yield from (Finding(name, severity, f"{where}{text}.", step, observer=node) for name, severity, text, step in found)
 
 
@@ -138,8 +138,8 @@ def _to_apply(own: Files) -> str:
     return "Preview a reload, then run it: corosyncctl reload --dry-run"
 
 
-def _to_restart(case: Case, node: int) -> str:
-    if node in case.vantages and len(case.vantages[node].view.nodes) == 1:
+def _to_restart(observed: Observations, node: int) -> str:
+    if node in observed.vantages and len(observed.vantages[node].view.nodes) == 1:
         return "Restart the daemon to apply it: systemctl restart corosync"
     return (
         "A node that restarts alone with this file may be isolated. Restore the old file, or run corosyncctl stop --all, "
@@ -147,15 +147,15 @@ def _to_restart(case: Case, node: int) -> str:
     )
 
 
-def unfinished_restart(case: Case) -> Iterator[Finding]:
+def unfinished_restart(observed: Observations) -> Iterator[Finding]:
     """Report the records that ``restart`` and ``node set`` delete when they finish."""
-    if nodes := tuple(sorted(case.restarting)):
-        names = [case.name(node) for node in nodes]
+    if nodes := tuple(sorted(observed.restarting)):
+        names = [observed.name(node) for node in nodes]
         yield Finding(
             "restart-unfinished",
             Severity.WARN,
             f"A restart that has reached {listed(names)} is unfinished. A node's services may be down, or in maintenance mode.",
             f"Unless the command is still running, rerun it. To give it up, run corosyncctl start {shlex.join(names)}",
             nodes,
-            observer=case.here,
+            observer=observed.here,
         )

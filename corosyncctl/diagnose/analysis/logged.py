@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from corosyncctl.diagnose.history.event import Event
-from corosyncctl.diagnose.model.case import Case, Vantage
 from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.diagnose.model.observations import NodeObservations, Observations
 from corosyncctl.logs.levels import ROUTINE, UNKNOWN
 
 ID: Final = "logged-warning"
@@ -71,18 +71,18 @@ _ACCOUNTED_BY_TEXT: Final = re.compile(
 )
 
 
-def warnings(case: Case, found: Iterable[Finding] = ()) -> Iterator[Finding]:
+def warnings(observed: Observations, found: Iterable[Finding] = ()) -> Iterator[Finding]:
     """Yield the warnings of each running daemon that neither the tables nor these findings account for."""
     cited = {each.name for finding in found for _, each in finding.evidence} - {""}
     cited |= {"process_not_scheduled"} if "process_paused" in cited else set()
-    for seen in case.vantages.values():
+    for seen in observed.vantages.values():
         latest = {each.name or re.sub(r"\d+", "", each.text): each for each in _unaccounted(seen) if each.name not in cited}
         for each in sorted(latest.values(), key=lambda each: each.time, reverse=True)[:MOST_SHOWN]:
             summary = f"The daemon logged at {each.time:%H:%M:%S}: {each.text.splitlines()[0]}"
             yield seen.finding(ID, Severity.WARN, summary, "See it in its context: corosyncctl events", [each])
 
 
-def _unaccounted(seen: Vantage) -> Iterator[Event]:
+def _unaccounted(seen: NodeObservations) -> Iterator[Event]:
     for each in (*(each for each in seen.run if each.name in LASTING), *seen.lately):
         is_warning = each.text.strip() and each.level not in (*ROUTINE, UNKNOWN)
         if is_warning and each.name not in _ACCOUNTED and not _ACCOUNTED_BY_TEXT.match(each.text):

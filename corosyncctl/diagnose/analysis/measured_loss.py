@@ -7,8 +7,8 @@ from typing import Final
 
 from corosyncctl.cluster.snapshot import ObservedLink
 from corosyncctl.diagnose.history.event import Event
-from corosyncctl.diagnose.model.case import Links, Vantage
 from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.diagnose.model.observations import Links, NodeObservations
 from corosyncctl.tool import listed
 from corosyncd.ping_loss import REPAIRED_SECONDS, REPORTED_SHARE
 
@@ -23,14 +23,14 @@ def losing(links: Links) -> Links:
     return [(node, link) for node, link in links if (link.loss or 0.0) >= REPORTED_SHARE]
 
 
-def explains(seen: Vantage, peer: int, sign: Event) -> bool:
+def explains(seen: NodeObservations, peer: int, sign: Event) -> bool:
     """Return whether measured loss accounts for a logged outage or retransmits, which must not prolong its finding."""
     links = (link for node, link in seen.links if node.id == peer and sign.fields.get("link", link.number) == link.number)
     age = (seen.now - sign.time).total_seconds()
     return any(link.last_loss_seconds and link.last_loss_seconds <= age + _AFTERMATH_SECONDS for link in links)
 
 
-def findings(seen: Vantage, lossy: Links) -> Iterator[Finding]:
+def findings(seen: NodeObservations, lossy: Links) -> Iterator[Finding]:
     """Report these links, with one finding for each link number, because each has its own ports."""
     for number in sorted({link.number for _, link in lossy}):
         yield _finding(seen, number, [(node, link) for node, link in lossy if link.number == number])
@@ -42,7 +42,7 @@ def _was_clean(link: ObservedLink, age: int) -> bool:
     return not link.loss and not has_forgotten
 
 
-def _finding(seen: Vantage, number: int, lossy: Links) -> Finding:
+def _finding(seen: NodeObservations, number: int, lossy: Links) -> Finding:
     """Name the port that the lossy links share.
 
     This node's port is cleared only if no other link has lost anything. The link to the next node in the ring gets the most

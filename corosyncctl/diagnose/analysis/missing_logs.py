@@ -5,40 +5,40 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from corosyncctl.diagnose.history.identity import short
-from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.tool import listed
 
 
-def without_log(case: Case) -> list[int]:
+def without_log(observed: Observations) -> list[int]:
     """Return the nodes of which nothing was read; in a live cluster, those whose system log was not."""
-    given = set() if case.is_live else {*case.records, *case.remarks}
-    return [node for node in case.names if node not in given and not case.has_system_log(node)]
+    given = set() if observed.is_live else {*observed.records, *observed.remarks}
+    return [node for node in observed.names if node not in given and not observed.has_system_log(node)]
 
 
-def request(case: Case, nodes: Sequence[int]) -> str:
+def request(observed: Observations, nodes: Sequence[int]) -> str:
     """Return how to supply the system logs of these nodes, as a clause."""
-    names = listed(map(case.name, nodes))
-    if case.is_live:
-        return f"read the system log of {names}" if case.asked else "run corosyncctl explain --ssh"
-    if _has_unidentified_log(case) and any(case.name(node) == f"node {node}" for node in nodes):
+    names = listed(map(observed.name, nodes))
+    if observed.is_live:
+        return f"read the system log of {names}" if observed.asked else "run corosyncctl explain --ssh"
+    if _has_unidentified_log(observed) and any(observed.name(node) == f"node {node}" for node in nodes):
         return "add corosync.conf, which ties the hosts to their node ids"
-    if any(node in case.records or node in case.remarks for node in nodes):
+    if any(node in observed.records or node in observed.remarks for node in nodes):
         return f"add the lines of all other programs on {names}"
     return f"add the system log of {names}"
 
 
-def _has_unidentified_log(case: Case) -> bool:
-    named = {short(name) for node, name in case.names.items() if node > 0}
-    return any(host not in named and case.aliases.get(host, -1) < 0 for host in case.system_logs)
+def _has_unidentified_log(observed: Observations) -> bool:
+    named = {short(name) for node, name in observed.names.items() if node > 0}
+    return any(host not in named and observed.aliases.get(host, -1) < 0 for host in observed.system_logs)
 
 
-def to_settle(case: Case, node: int) -> str:
+def to_settle(observed: Observations, node: int) -> str:
     """Return what could tell apart the possible causes of a past departure."""
-    lacking = without_log(case)
+    lacking = without_log(observed)
     if node in lacking:
-        return request(case, [node])
+        return request(observed, [node])
     if lacking:
-        return request(case, lacking)
-    if not case.has_system_log(node):
-        return request(case, [node])
-    return f"the logs of the switch, and of the management controller or hypervisor of {case.name(node)}"
+        return request(observed, lacking)
+    if not observed.has_system_log(node):
+        return request(observed, [node])
+    return f"the logs of the switch, and of the management controller or hypervisor of {observed.name(node)}"

@@ -19,8 +19,8 @@ from corosyncctl.diagnose.history.explanation import Evidence, Explanation
 from corosyncctl.diagnose.history.outages import Outage
 from corosyncctl.diagnose.history.quorum_losses import QuorumLoss
 from corosyncctl.diagnose.history.timeline import without_copies
-from corosyncctl.diagnose.model.case import Case
 from corosyncctl.diagnose.model.findings import IDS, Finding, Severity
+from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.logs.times import JITTER
 from corosyncctl.tool import aligned, counted, listed, printable
 
@@ -29,37 +29,37 @@ LISTED: Final = 10
 _QUOTED: Final = 240
 
 
-def of_present(case: Case, what: str, found: list[Finding], told: list[Explanation], past: Past | None) -> str:
+def of_present(observed: Observations, what: str, found: list[Finding], told: list[Explanation], past: Past | None) -> str:
     """Describe a live cluster: its findings, then any unplanned incident that they leave out."""
     past = past or NO_PAST
     is_told = past.chosen is not None and any(_covers(one, each) for one in told for each in past.chosen.departures)
-    parts = _told_with(case, found, told, past) if is_told else _each_in_words(case, found)
-    if what == "quorum" and case.snapshot and case.snapshot.quorate:
-        parts.insert(0, f"{case.snapshot.cluster} is {verdict(case.snapshot)}.")
+    parts = _told_with(observed, found, told, past) if is_told else _each_in_words(observed, found)
+    if what == "quorum" and observed.snapshot and observed.snapshot.quorate:
+        parts.insert(0, f"{observed.snapshot.cluster} is {verdict(observed.snapshot)}.")
     if past.chosen and not is_told and _deserves_telling(past.chosen, found):
-        parts = _with_incident(case, past, parts, found)
+        parts = _with_incident(observed, past, parts, found)
     if past.chosen and (len(past.outages) > 1 or not is_told):
-        parts.append(_listing(case, past))
+        parts.append(_listing(observed, past))
     nothing = {"": "No node is missing, and none has left", "links": "All members reach each other"}
-    parts = parts or [f"{nothing.get(what, f'{what}: no departure is recorded')}{since(case)}."]
+    parts = parts or [f"{nothing.get(what, f'{what}: no departure is recorded')}{since(observed)}."]
     if others := [line for each in found if each.id == logged.ID for line in each.evidence]:
-        parts.append("\n".join([f"Other warnings in the log [{logged.ID}]:", *_quoted(case, tuple(others))]))
+        parts.append("\n".join([f"Other warnings in the log [{logged.ID}]:", *_quoted(observed, tuple(others))]))
     return "\n\n".join(parts)
 
 
-def _each_in_words(case: Case, found: Iterable[Finding]) -> list[str]:
-    return [in_words(case, each) for each in found if each.id != logged.ID]
+def _each_in_words(observed: Observations, found: Iterable[Finding]) -> list[str]:
+    return [in_words(observed, each) for each in found if each.id != logged.ID]
 
 
-def _told_with(case: Case, found: list[Finding], told: list[Explanation], past: Past) -> list[str]:
+def _told_with(observed: Observations, found: list[Finding], told: list[Explanation], past: Past) -> list[str]:
     """Describe findings that are about the chosen incident."""
     assert past.chosen
     if _has_sequel(past.chosen.departures) and not _has_sequel(told):
         # In the record of a node that was cut off, it is the others that left. That view lacks its own reset.
-        return [*_each_in_words(case, (each for each in found if each.severity)), _incident(case, past)]
+        return [*_each_in_words(observed, (each for each in found if each.severity)), _incident(observed, past)]
     if _has_sequel(told):  # The reason for a fence says more than the count of departures.
         found = sorted(found, key=lambda each: each.id == "node-flapping")
-    return _each_in_words(case, _with_timeline(found, past) if case.remarks else found)
+    return _each_in_words(observed, _with_timeline(found, past) if observed.remarks else found)
 
 
 def _has_sequel(departures: Iterable[Explanation]) -> bool:
@@ -83,9 +83,9 @@ def _deserves_telling(outage: Outage, found: list[Finding]) -> bool:
     return not outage.is_planned and not any(map(_is_pressing, found))
 
 
-def _with_incident(case: Case, past: Past, parts: list[str], found: list[Finding]) -> list[str]:
+def _with_incident(observed: Observations, past: Past, parts: list[str], found: list[Finding]) -> list[str]:
     """Add the chosen incident. A fence goes before the later drop-outs, but after a present fault."""
-    text = _incident(case, past)
+    text = _incident(observed, past)
     if past.chosen is next(each for each in reversed(past.outages) if not each.is_planned):
         return [*parts, f"The latest unplanned incident:\n{text}"]
     if any(map(_is_pressing, found)):
@@ -104,85 +104,87 @@ def _covers(told: Explanation, departure: Explanation) -> bool:
     return is_same and (departure.node in (told.node, *told.culprits) or told.node in departure.lost)
 
 
-def of_past(case: Case, what: str, past: Past) -> str:
+def of_past(observed: Observations, what: str, past: Past) -> str:
     """Describe the chosen incident, and list the others."""
     if past.chosen:
-        return "\n\n".join([_incident(case, past), *[_listing(case, past)] * (len(past.outages) > 1)])
-    times = [each.time for source in (case.history, case.remarks) for events in source.values() for each in events]
+        return "\n\n".join([_incident(observed, past), *[_listing(observed, past)] * (len(past.outages) > 1)])
+    times = [each.time for source in (observed.history, observed.remarks) for events in source.values() for each in events]
     span = f" The relevant lines run from {moment(min(times))} to {moment(max(times))}." if times else ""
     if any(each.name in ("token_lost", "leave_not_received") for _, each in past.timeline) and not what:
         span = f" The ring was disrupted, but no line lists the members that left.{span}"
-    headline = (not what and _departure_without_ring(case)) or f"No departure or fence{what and ' of '}{what} is recorded.{span}"
-    return f"{headline}\n\n{_timeline(case, past.timeline)}" if past.timeline else headline
+    headline = (
+        not what and _departure_without_ring(observed)
+    ) or f"No departure or fence{what and ' of '}{what} is recorded.{span}"
+    return f"{headline}\n\n{_timeline(observed, past.timeline)}" if past.timeline else headline
 
 
-def _departure_without_ring(case: Case) -> str:
+def _departure_without_ring(observed: Observations) -> str:
     """Report the last departure in an excerpt that has the quorum service's list of departed nodes, but no new ring."""
-    events = [event for record in case.history.values() for event in record]
+    events = [event for record in observed.history.values() for event in record]
     lists = [event for event in events if departures_listed(event)]
     if not lists or any(event.ring for event in events):
         return ""
     last = max(lists, key=lambda event: event.time)
-    names = listed(map(case.name, sorted(departures_listed(last))))
+    names = listed(map(observed.name, sorted(departures_listed(last))))
     return f"{names} left at {moment(last.time)}. Telling why needs the line 'A new membership', which is missing or cut short."
 
 
-def of_quorum_loss(case: Case, loss: QuorumLoss | None, past: Past) -> str:
+def of_quorum_loss(observed: Observations, loss: QuorumLoss | None, past: Past) -> str:
     """Describe a past loss of quorum, and the departures that caused it."""
     if loss is None:
         return "No loss of quorum is recorded."
     if loss.line.kind == "start":
         until = f"until {moment(loss.regained)}" if loss.regained else "after that"
-        text = f"{case.name(loss.node)} started at {moment(loss.line.time)}, and its log shows no quorum {until}."
-        return f"{text}\n\n{_timeline(case, past.timeline)}"
-    text = chain.lost_quorum(case, loss)
+        text = f"{observed.name(loss.node)} started at {moment(loss.line.time)}, and its log shows no quorum {until}."
+        return f"{text}\n\n{_timeline(observed, past.timeline)}"
+    text = chain.lost_quorum(observed, loss)
     if loss.regained:
         text += f" It had quorum again at {moment(loss.regained)}{', after a restart' if loss.restart else ''}."
-    return f"{text}\n{_incident(case, past)}" if past.chosen else f"{text}\n\n{_timeline(case, past.timeline)}"
+    return f"{text}\n{_incident(observed, past)}" if past.chosen else f"{text}\n\n{_timeline(observed, past.timeline)}"
 
 
-def _findings(case: Case, outage: Outage) -> list[Finding]:
-    return findings_of(replace(case, in_retrospect=True), outage.departures)
+def _findings(observed: Observations, outage: Outage) -> list[Finding]:
+    return findings_of(replace(observed, in_retrospect=True), outage.departures)
 
 
-def _incident(case: Case, past: Past) -> str:
+def _incident(observed: Observations, past: Past) -> str:
     assert past.chosen
-    found = _findings(case, past.chosen)
+    found = _findings(observed, past.chosen)
     departed = {each.node for each in past.chosen.departures if each.at}
     lines: list[str] = []
     for each in found:
         lines += map(printable, _answer_first(each))
         if departed.intersection(each.nodes):  # A fence without a departure is only reported, and has no cause to rate.
-            lines.append(_certainty(case, each))
-    lines += [printable(f"Before that: {each.summary}") for outage in past.related for each in _findings(case, outage)]
+            lines.append(_certainty(observed, each))
+    lines += [printable(f"Before that: {each.summary}") for outage in past.related for each in _findings(observed, outage)]
     steps = [f"Next: {step}" for step in dict.fromkeys(each.next_step for each in found) if step]
-    return "\n\n".join(filter(None, ("\n".join(lines), _timeline(case, past.timeline), "\n".join(steps))))
+    return "\n\n".join(filter(None, ("\n".join(lines), _timeline(observed, past.timeline), "\n".join(steps))))
 
 
-def headline(case: Case, outage: Outage) -> str:
+def headline(observed: Observations, outage: Outage) -> str:
     """Summarise an incident in one line."""
     names = defaultdict(list)
     for each in outage.departures:
-        names[label(each)].append(case.name(each.node))
+        names[label(each)].append(observed.name(each.node))
     return "; ".join(f"{listed(nodes)}: {text}" for text, nodes in names.items())
 
 
-def _listing(case: Case, past: Past) -> str:
+def _listing(observed: Observations, past: Past) -> str:
     """List the latest incidents. A run of planned ones does not push the unplanned ones out."""
     shown = {id(each) for each in (*past.outages[-LISTED:], *[each for each in past.outages if not each.is_planned][-LISTED:])}
     lines = ["Incidents (--until TIME explains another):"]
     lines += [f"  {counted(omitted, 'earlier one')} omitted"] if (omitted := len(past.outages) - len(shown)) else []
     for each in past.outages:
         if id(each) in shown:
-            lines.append(f"{'*' if each is past.chosen else ' '} {each.time:%Y-%m-%d %H:%M:%S}  {headline(case, each)}")
+            lines.append(f"{'*' if each is past.chosen else ' '} {each.time:%Y-%m-%d %H:%M:%S}  {headline(observed, each)}")
     return "\n".join(lines)
 
 
-def _timeline(case: Case, lines: Evidence) -> str:
+def _timeline(observed: Observations, lines: Evidence) -> str:
     if not any(each.file for _, each in lines):
-        return "\n".join(_quoted(case, lines))
+        return "\n".join(_quoted(observed, lines))
     files = {(node, each.file) for node, each in lines}
-    rows = [(case.name(node), _place(each, [file for other, file in files if other == node])) for node, each in lines]
+    rows = [(observed.name(node), _place(each, [file for other, file in files if other == node])) for node, each in lines]
     found, day = [], None
     for (_, each), (name, place) in zip(lines, aligned(rows), strict=True):
         if day != each.time.date():
@@ -191,7 +193,7 @@ def _timeline(case: Case, lines: Evidence) -> str:
         program = each.subsystem if each.is_remark else "corosync"
         text = _shortened(f"{program}: {each.text}", 60 if each.kind == "start" else _QUOTED)
         found.append(f"{each.time:%H:%M:%S}  {name}  {place}  {text}")
-    return "\n".join(map(printable, [*found, *clock_notes(case, lines)]))
+    return "\n".join(map(printable, [*found, *clock_notes(observed, lines)]))
 
 
 def _place(each: Event, files: list[str]) -> str:
@@ -202,36 +204,36 @@ def _place(each: Event, files: list[str]) -> str:
     return name and f"{name}:{each.number}"
 
 
-def clock_notes(case: Case, lines: Evidence) -> Iterator[str]:
+def clock_notes(observed: Observations, lines: Evidence) -> Iterator[str]:
     """Yield a sentence for each file whose times were corrected, or could not be checked."""
     shifts = {(node, each.file): each.shift for node, each in lines if abs(each.shift) >= JITTER}
     for (node, file), shift in shifts.items():
         zone = zone_difference(shift, JITTER)
         size = timedelta(seconds=round(abs(zone or shift).total_seconds()))
         yield (
-            f"The {'time zones or ' * bool(zone)}clocks disagree: {file} of {case.name(node)} is {size} "
+            f"The {'time zones or ' * bool(zone)}clocks disagree: {file} of {observed.name(node)} is {size} "
             f"{'behind' if shift > timedelta() else 'ahead'}. Its times have been corrected."
         )
-    rings = {node: {each.ring for each in events if each.ring} for node, events in case.history.items()}
-    rings = {node: own for node, own in rings.items() if any(not each.is_remark for each in case.history[node])}
+    rings = {node: {each.ring for each in events if each.ring} for node, events in observed.history.items()}
+    rings = {node: own for node, own in rings.items() if any(not each.is_remark for each in observed.history[node])}
     rings |= {node: set() for node, each in lines if each.is_about_fencing_of_peer and node not in rings}
     apart = [node for node in rings if all(rings[node].isdisjoint(rings[other]) for other in rings if other != node)]
     if len(rings) > 1 and apart and not shifts:
-        yield f"No ring of {listed(map(case.name, apart))} is in another node's log, so the times are taken as they stand."
+        yield f"No ring of {listed(map(observed.name, apart))} is in another node's log, so the times are taken as they stand."
 
 
-def since(case: Case) -> str:
+def since(observed: Observations) -> str:
     """Return a clause that states how far back the records go."""
-    if not case.history:
+    if not observed.history:
         return " as far as is known without a flight record (specify a daemon log with --record)"
-    return f" since the start of the record ({moment(min(events[0].time for events in case.history.values()))})"
+    return f" since the start of the record ({moment(min(events[0].time for events in observed.history.values()))})"
 
 
-def in_words(case: Case, finding: Finding) -> str:
+def in_words(observed: Observations, finding: Finding) -> str:
     """Format a finding in full, with its certainty, evidence and next step."""
     answer, *rest = _answer_first(finding)
-    lines = [answer + f" [{finding.id}]" * (finding.severity > Severity.PASS), *rest, _certainty(case, finding)]
-    lines += [""] * bool(finding.evidence) + _quoted(case, finding.evidence)
+    lines = [answer + f" [{finding.id}]" * (finding.severity > Severity.PASS), *rest, _certainty(observed, finding)]
+    lines += [""] * bool(finding.evidence) + _quoted(observed, finding.evidence)
     return "\n".join(lines + ["", f"Next: {finding.next_step}"] * bool(finding.next_step))
 
 
@@ -240,9 +242,9 @@ def _answer_first(finding: Finding) -> list[str]:
     return [before + answer, *filter(None, [rest.strip()])]
 
 
-def _quoted(case: Case, evidence: Evidence) -> list[str]:
-    width = max((len(case.name(node)) for node, _ in evidence), default=0)
-    return [_shortened(f"{case.name(node):{width}}  {event.line()}", _width(event)) for node, event in evidence]
+def _quoted(observed: Observations, evidence: Evidence) -> list[str]:
+    width = max((len(observed.name(node)) for node, _ in evidence), default=0)
+    return [_shortened(f"{observed.name(node):{width}}  {event.line()}", _width(event)) for node, event in evidence]
 
 
 def _width(event: Event) -> int:
@@ -254,11 +256,13 @@ def _shortened(text: str, width: int) -> str:
     return text if len(text) <= width else f"{text[: width - 3]}..."
 
 
-def _certainty(case: Case, finding: Finding) -> str:
+def _certainty(observed: Observations, finding: Finding) -> str:
     if not finding.candidates:
         return "This is certain."
-    lacking = [case.name(node) for node in finding.nodes if node not in case.records and not finding.links]
-    more = f": there is no record of {listed(lacking)} here (--record {lacking[0]}=FILE)" if lacking and case.is_live else ""
+    lacking = [observed.name(node) for node in finding.nodes if node not in observed.records and not finding.links]
+    more = f": there is no record of {listed(lacking)} here (--record {lacking[0]}=FILE)" if lacking and observed.is_live else ""
     return (
-        f"This is likely, not certain{more}.\n{finding.doubt}" if case.is_live else f"The cause is not certain.\n{finding.doubt}"
+        f"This is likely, not certain{more}.\n{finding.doubt}"
+        if observed.is_live
+        else f"The cause is not certain.\n{finding.doubt}"
     )

@@ -15,19 +15,19 @@ from typing import Final
 from corosyncctl.cluster.handshakes import Handshake, is_sparse
 from corosyncctl.cluster.snapshot import ObservedLink
 from corosyncctl.diagnose.history.event import Event, members_changed
-from corosyncctl.diagnose.model.case import Vantage
 from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.diagnose.model.observations import NodeObservations
 from corosyncctl.tool import listed
 
 _CAUSES: Final = ("heavy packet loss at this node's port", "loss elsewhere on the path", "another daemon has run only briefly")
 
 
-def reported(seen: Vantage) -> bool:
+def reported(seen: NodeObservations) -> bool:
     """Return whether the daemon itself says that it is losing packets."""
     return any(node.id == seen.view.node and node.quarantine and node.quarantine.is_lossy for node in seen.view.nodes)
 
 
-def suspected(seen: Vantage) -> Iterator[Finding]:
+def suspected(seen: NodeObservations) -> Iterator[Finding]:
     """Report a node that lost contact, has restarted, and now hears its peers far less often than it pings them."""
     heard = [(node, link) for node, link in seen.links if link.packets_received]
     if any(link.connected for _, link in seen.links):
@@ -45,7 +45,7 @@ def _has_gaps(link: ObservedLink) -> bool:
     return link.handshake == Handshake.SILENT or (link.handshake == Handshake.UNANSWERED and bool(link.pongs_received))
 
 
-def _loss_before_restart(seen: Vantage) -> Event | None:
+def _loss_before_restart(seen: NodeObservations) -> Event | None:
     """Return the entry with which an earlier run lost contact, unless a peer has joined since.
 
     An entry of the present run does not count: a peer that is off soon has sent fewer pings than it was sent.

@@ -11,7 +11,7 @@ from corosyncctl.diagnose.history.explanation import Evidence, Explanation
 from corosyncctl.diagnose.history.outages import LEAD_UP, Outage, outages
 from corosyncctl.diagnose.history.quorum_losses import QuorumLoss, quorum_losses, starts_without_quorum
 from corosyncctl.diagnose.history.timeline import latest_lines, timeline
-from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.logs.times import JITTER
 
 _RELATED: Final = 3
@@ -32,29 +32,31 @@ class Past(NamedTuple):
 NO_PAST: Final = Past([], None, [], ())
 
 
-def past(case: Case, node: int | None = None, until: datetime | None = None) -> Past:
+def past(observed: Observations, node: int | None = None, until: datetime | None = None) -> Past:
     """Return the incidents of one node or of all, with the one to describe."""
-    found = _outages(case, node, until)
+    found = _outages(observed, node, until)
     if not found:
-        return Past([], None, [], latest_lines(case.history, case.remarks, until))
-    chosen = _choose(case, found, until)
-    return _described(case, found, chosen, _related(found, chosen))
+        return Past([], None, [], latest_lines(observed.history, observed.remarks, until))
+    chosen = _choose(observed, found, until)
+    return _described(observed, found, chosen, _related(found, chosen))
 
 
-def last_quorum_loss(case: Case, until: datetime | None) -> tuple[QuorumLoss | None, Past]:
+def last_quorum_loss(observed: Observations, until: datetime | None) -> tuple[QuorumLoss | None, Past]:
     """Return the last loss of quorum, preferably this node's, with the incidents that caused it."""
-    losses = [each for node, events in case.history.items() for each in quorum_losses(node, events)]
-    starts = (each for node, events in case.history.items() for each in starts_without_quorum(node, events, len(case.names)))
+    losses = [each for node, events in observed.history.items() for each in quorum_losses(node, events)]
+    starts = (
+        each for node, events in observed.history.items() for each in starts_without_quorum(node, events, len(observed.names))
+    )
     losses += [start for start in starts if not any(_continues(start, loss) for loss in losses)]
     losses = [each for each in losses if until is None or each.line.time <= until]
     if not losses:
         return None, NO_PAST
-    loss = max(losses, key=lambda each: (each.node == case.here, each.line.time))
-    found = _outages(case, None, until and until + JITTER)
+    loss = max(losses, key=lambda each: (each.node == observed.here, each.line.time))
+    found = _outages(observed, None, until and until + JITTER)
     causes = [each for each in found if any(_contributed(departure, loss) for departure in each.departures)]
     if not causes or loss.line.kind == "start":
         return loss, Past(found, None, [], ((loss.node, loss.line),))
-    return loss, _described(case, found, causes[-1], causes[-1 - _RELATED : -1])
+    return loss, _described(observed, found, causes[-1], causes[-1 - _RELATED : -1])
 
 
 def _continues(start: QuorumLoss, loss: QuorumLoss) -> bool:
@@ -70,27 +72,27 @@ def _contributed(found: Explanation, loss: QuorumLoss) -> bool:
     return found.node in loss.absent | loss.left or (found.node == loss.node and time - found.at <= LEAD_UP)
 
 
-def _outages(case: Case, node: int | None, until: datetime | None) -> list[Outage]:
+def _outages(observed: Observations, node: int | None, until: datetime | None) -> list[Outage]:
     return [
-        Outage(tuple(with_details(case, each) for each in outage.departures))
-        for outage in outages(case.incidents, case.remarks, node)
-        if (until is None or outage.time <= until) and any(each.node in case.names for each in outage.departures)
+        Outage(tuple(with_details(observed, each) for each in outage.departures))
+        for outage in outages(observed.incidents, observed.remarks, node)
+        if (until is None or outage.time <= until) and any(each.node in observed.names for each in outage.departures)
     ]
 
 
-def _described(case: Case, found: list[Outage], chosen: Outage, related: list[Outage]) -> Past:
+def _described(observed: Observations, found: list[Outage], chosen: Outage, related: list[Outage]) -> Past:
     """Look for the first signs, which would take too long for every incident, and add the timeline."""
-    told = [Outage(tuple(with_lead_up(case, each) for each in outage.departures)) for outage in (*related, chosen)]
-    lines = timeline([each for outage in told for each in outage.departures], case.history, case.remarks)
+    told = [Outage(tuple(with_lead_up(observed, each) for each in outage.departures)) for outage in (*related, chosen)]
+    lines = timeline([each for outage in told for each in outage.departures], observed.history, observed.remarks)
     return Past([told[-1] if each is chosen else each for each in found], told[-1], told[:-1], lines)
 
 
-def _choose(case: Case, found: list[Outage], until: datetime | None) -> Outage:
+def _choose(observed: Observations, found: list[Outage], until: datetime | None) -> Outage:
     """Choose the latest unplanned incident, or else the latest. Any is chosen if ``until`` names its very second."""
     if until and until - found[-1].time < timedelta(seconds=1):
         return found[-1]
     unplanned = [each for each in found if not each.is_planned]
-    unplanned = [each for each in unplanned if not _is_of_stranger(case, each)] or unplanned
+    unplanned = [each for each in unplanned if not _is_of_stranger(observed, each)] or unplanned
     if until or not unplanned:
         return (unplanned or found)[-1]
     if len(unplanned) > 1 and _is_aftermath(unplanned[-1], unplanned[-2]):
@@ -98,10 +100,10 @@ def _choose(case: Case, found: list[Outage], until: datetime | None) -> Outage:
     return _fence_before_drop_outs(unplanned) or unplanned[-1]
 
 
-def _is_of_stranger(case: Case, outage: Outage) -> bool:
+def _is_of_stranger(observed: Observations, outage: Outage) -> bool:
     """A central syslog also has the resets of hosts that are not nodes."""
     return all(
-        each.node < 0 and not each.fence and all(line.is_remark for line in case.history.get(each.node, ()))
+        each.node < 0 and not each.fence and all(line.is_remark for line in observed.history.get(each.node, ()))
         for each in outage.departures
     )
 

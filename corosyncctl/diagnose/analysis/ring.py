@@ -15,8 +15,8 @@ from corosyncctl.diagnose.analysis.vote_advice import DO_NOT, quorum_advice, rem
 from corosyncctl.diagnose.analysis.wording import WORDS
 from corosyncctl.diagnose.history.event import Event, members_changed
 from corosyncctl.diagnose.history.explanation import Cause, Explanation
-from corosyncctl.diagnose.model.case import Case, Daemon, Vantage
 from corosyncctl.diagnose.model.findings import IDS, Finding, Severity
+from corosyncctl.diagnose.model.observations import Daemon, NodeObservations, Observations
 from corosyncctl.diagnose.model.remedy import Promise, start
 from corosyncctl.tool import counted, listed
 
@@ -29,7 +29,7 @@ _WITHHELD: Final = ("it votes for another partition", "it has not decided yet", 
 _NO_VOTE: Final = ("corosync-qnetd is down or unreachable", "it votes for another partition", "corosync-qdevice is hung")
 
 
-def quarantines(seen: Vantage, inner: Sequence[Finding] = ()) -> Iterator[Finding]:
+def quarantines(seen: NodeObservations, inner: Sequence[Finding] = ()) -> Iterator[Finding]:
     """Report nodes that are quarantined or unstable."""
     troubled = {node.id for node in seen.view.nodes if node.quarantine and node.quarantine.is_problem}
     for node in seen.view.nodes:
@@ -43,13 +43,13 @@ def quarantines(seen: Vantage, inner: Sequence[Finding] = ()) -> Iterator[Findin
                 yield seen.finding("node-unstable", Severity.WARN, why, advice, history, nodes=(node.id,))
 
 
-def _removal(seen: Vantage, inner: Sequence[Finding], node: int, troubled: Collection[int]) -> str:
+def _removal(seen: NodeObservations, inner: Sequence[Finding], node: int, troubled: Collection[int]) -> str:
     """Return the lines on taking a node out, unless an earlier finding says how to bring its daemon back."""
     is_out = any(node in each.nodes and (each.remedy or each.id in _NEED_A_START) for each in inner)
     return "" if is_out else f"\n{removal_advice(seen.view, node, troubled)}"
 
 
-def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
+def flapping(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Report nodes that keep leaving without notice. Blame the observing node if it was paused, or all others left together."""
     departures: dict[tuple[int, ...], list[Event]] = defaultdict(list)
     expelled: set[int] = set()
@@ -80,7 +80,7 @@ def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
             yield found.uncertain(seen.over_ssh(name, otherwise=f"corosyncctl events and corosyncctl doctor, on {name}"), *causes)
 
 
-def stall(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
+def stall(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Report a ring that does not deliver messages."""
     if seen.view.stalled:
         evidence = seen.last("frames_missing", "ring_stalled", "ring_not_delivering", "sync_overdue", "token_lost")
@@ -92,7 +92,7 @@ def stall(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
         yield found if any(not each.candidates for each in faults) else found.uncertain(command, *_STALLING)
 
 
-def unstable(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
+def unstable(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Report a ring that keeps re-forming with the same members, unless another fault explains it."""
     rings: list[Event] = []
     for each in seen.lately:
@@ -109,24 +109,28 @@ def unstable(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
         yield found.uncertain("corosyncctl doctor, on each node", *causes)
 
 
-def disagreements(case: Case, inner: Sequence[Finding]) -> Iterator[Finding]:
+def disagreements(observed: Observations, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Report nodes whose files or running settings differ from the majority's."""
-    members = [node for node in (case.snapshot.nodes if case.snapshot else ()) if node.member]
+    members = [node for node in (observed.snapshot.nodes if observed.snapshot else ()) if node.member]
     tables: list[Mapping[int, Mapping[str, object]]] = [
-        {node: {**own.settings, "the key file": own.key_digest} for node, own in case.files.items() if own.settings is not None},
-        {node: {"the token timeout in force": seen.view.token_timeout_seconds} for node, seen in case.vantages.items()},
+        {
+            node: {**own.settings, "the key file": own.key_digest}
+            for node, own in observed.files.items()
+            if own.settings is not None
+        },
+        {node: {"the token timeout in force": seen.view.token_timeout_seconds} for node, seen in observed.vantages.items()},
         {node.id: {"the config_version in force": node.config_version} for node in members if node.config_version is not None},
     ]
-    listed_here = [node for node in members if node.id != case.here and node.name != f"node {node.id}"]
+    listed_here = [node for node in members if node.id != observed.here and node.name != f"node {node.id}"]
     odd = {node.id: ["its votes"] for node in listed_here if node.votes not in (None, node.configured_votes)}
     for table in tables:
         odd = _deviations(table, odd) | odd
     known = {node for each in inner if IDS[each.id] in ("configuration", "encryption") for node in each.nodes}
     for node, keys in odd.items():
-        if node not in known and not (node == case.here and known):
-            summary = f"{case.name(node)} differs from the other nodes in {listed(keys)}."
+        if node not in known and not (node == observed.here and known):
+            summary = f"{observed.name(node)} differs from the other nodes in {listed(keys)}."
             step = "Compare the files, then run corosyncctl config sync on a node with the correct one: corosyncctl config diff"
-            yield Finding("config-differs", Severity.WARN, summary, step, (node,), observer=case.here)
+            yield Finding("config-differs", Severity.WARN, summary, step, (node,), observer=observed.here)
 
 
 def _deviations(table: Mapping[int, Mapping[str, object]], odd: Collection[int]) -> dict[int, list[str]]:
@@ -142,7 +146,7 @@ def _deviations(table: Mapping[int, Mapping[str, object]], odd: Collection[int])
     return {node: keys for node, keys in found.items() if keys}
 
 
-def device(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
+def device(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Report members for which the quorum device does not vote."""
     if nodes := [node.id for node in seen.view.nodes if node.device == "not registered"]:
         remedy = start("corosync-qdevice", nodes, Promise.DEVICE_REGISTERED)
@@ -160,11 +164,11 @@ def device(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
         yield seen.finding("device-not-voting", Severity.WARN, summary, step).uncertain("corosync-qdevice-tool -sv", *_NO_VOTE)
 
 
-def _is_refused(seen: Vantage) -> bool:
+def _is_refused(seen: NodeObservations) -> bool:
     return bool(seen.device_connected) and any(node.id == seen.view.node and node.device != VOTING for node in seen.view.nodes)
 
 
-def expected_votes(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
+def expected_votes(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Report expected votes that exceed the total of all voters."""
     votes = seen.view.votes
     if votes is None or any(node.device not in (None, VOTING) for node in seen.view.nodes):
@@ -176,7 +180,7 @@ def expected_votes(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]
         yield seen.finding("expected-votes-high", Severity.WARN, summary, step)._replace(remedy=remedy)
 
 
-def unlisted_members(seen: Vantage) -> Iterator[Finding]:
+def unlisted_members(seen: NodeObservations) -> Iterator[Finding]:
     """Report members that a node has no address for. The ring works only while the token need not pass between the two."""
     if not seen.links:  # A multicast ring needs no nodelist.
         return
@@ -187,26 +191,26 @@ def unlisted_members(seen: Vantage) -> Iterator[Finding]:
         yield seen.finding("nodelist-mismatch", Severity.WARN, summary, step)
 
 
-def split_brain(case: Case) -> Iterator[Finding]:
+def split_brain(observed: Observations) -> Iterator[Finding]:
     """Report two disjoint partitions that both have quorum."""
-    views = (seen.view for seen in case.vantages.values() if seen.view.quorate and seen.view.votes)
+    views = (seen.view for seen in observed.vantages.values() if seen.view.quorate and seen.view.votes)
     quorate = dict.fromkeys(frozenset(node.id for node in view.nodes if node.member) for view in views)
     for one, other in combinations(quorate, 2):
         if not one & other:
-            sides = " and in ".join(f"[{listed(map(case.name, sorted(side)))}]" for side in (one, other))
+            sides = " and in ".join(f"[{listed(map(observed.name, sorted(side)))}]" for side in (one, other))
             summary = f"Split brain: there is quorum both in {sides}, so services may be running twice."
             step = "Stop the services and the daemon on one side now, before you repair the network."
-            yield Finding("split-brain", Severity.CRITICAL, summary, step, tuple(sorted(one | other)), observer=case.here)
+            yield Finding("split-brain", Severity.CRITICAL, summary, step, tuple(sorted(one | other)), observer=observed.here)
             return
 
 
-def second_quorum(case: Case, seen: Vantage, absent: Collection[Explanation]) -> Iterator[Finding]:
+def second_quorum(observed: Observations, seen: NodeObservations, absent: Collection[Explanation]) -> Iterator[Finding]:
     """Warn if the missing nodes that may be running have enough votes for a quorum of their own, as two_node allows."""
     votes, ended = seen.view.votes, {each.node for each in absent if each.last.cause in EXITS}
     unseen = [
         node
         for node in seen.view.missing
-        if case.daemon(node.id) is Daemon.UNKNOWN and (node.id not in ended or signs_of_life(case, node))
+        if observed.daemon(node.id) is Daemon.UNKNOWN and (node.id not in ended or signs_of_life(observed, node))
     ]
     if not votes or not seen.view.quorate or votes.device_votes or "auto_tie_breaker" in votes.features:
         return
@@ -214,28 +218,28 @@ def second_quorum(case: Case, seen: Vantage, absent: Collection[Explanation]) ->
     if sum(node.configured_votes for node in unseen) >= needed:
         names = listed(node.name for node in unseen)
         summary = f"Split brain is possible: if {names} still runs, it may have quorum too."
-        command = f"corosyncctl status, on {names}" if case.asked else "corosyncctl status --ssh"
+        command = f"corosyncctl status, on {names}" if observed.asked else "corosyncctl status --ssh"
         found = seen.finding("split-brain-possible", Severity.WARN, summary, f"Make sure that {names} is fenced.")
         yield found.uncertain(command, f"{names} is down or has been fenced", "both sides have quorum")
 
 
-def no_quorum(case: Case, seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
+def no_quorum(observed: Observations, seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Report a partition without quorum. After a local network fault, the silent nodes are not assumed to be down."""
     view = seen.view
     if view.quorate:
         return
     changes = [each for each in seen.run if each.kind in ("quorate", "no quorum")][-1:]
     since = "".join(f" It was lost at {moment(each.time)}." for each in changes if each.kind == "no quorum")
-    own = [each for each in inner if each.observer == case.here]
-    if any(IDS[each.id] == "network" or (each.id, each.nodes) == ("node-unstable", (case.here,)) for each in own):
+    own = [each for each in inner if each.observer == observed.here]
+    if any(IDS[each.id] == "network" or (each.id, each.nodes) == ("node-unstable", (observed.here,)) for each in own):
         step, remedy = "Repair this node's network first. The others may have quorum: do not lower the expected votes.", None
-    elif quorate := listed(node.name for node in view.missing if node.id in case.views and case.views[node.id].quorate):
+    elif quorate := listed(node.name for node in view.missing if node.id in observed.views and observed.views[node.id].quorate):
         step, remedy = f"The partition of {quorate} has quorum. Restore the contact with it; {DO_NOT}", None
     elif view.missing and _is_refused(seen):
         step, remedy = f"The quorum device has probably chosen the other side. Restore the contact with it; {DO_NOT}", None
     else:
-        running = [node for node in view.missing if signs_of_life(case, node) or case.network.answers(*node.links)]
-        step, remedy = quorum_advice(view, running if running or case.probed else None)
+        running = [node for node in view.missing if signs_of_life(observed, node) or observed.network.answers(*node.links)]
+        step, remedy = quorum_advice(view, running if running or observed.probed else None)
         if remedy and seen.device_connected is not False and any(node.device == "not voting" for node in view.nodes):
             step, remedy = f"The quorum device may have chosen the other side (as root: corosync-qdevice-tool -s); {DO_NOT}", None
     summary = f"{view.cluster or 'The cluster'} has {verdict(view)}.{since}"

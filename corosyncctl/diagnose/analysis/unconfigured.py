@@ -6,22 +6,22 @@ from collections.abc import Iterator
 from typing import Final
 
 from corosyncctl.cluster.unconfigured import REJOIN
-from corosyncctl.diagnose.model.case import Case
 from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.tool import printable
 
 ID: Final = "node-unconfigured"
 
 
-def findings(case: Case) -> Iterator[Finding]:
+def findings(observed: Observations) -> Iterator[Finding]:
     """Report each host that has no configuration, or only an example."""
-    for node, host in case.unconfigured.items():
-        name = case.name(node)
-        if node != case.here:
-            known = case.snapshot.find(str(node)) if case.snapshot else None
-            addresses = [link.address for link in known.links] if known else [case.addresses.get(node, "")]
+    for node, host in observed.unconfigured.items():
+        name = observed.name(node)
+        if node != observed.here:
+            known = observed.snapshot.find(str(node)) if observed.snapshot else None
+            addresses = [link.address for link in known.links] if known else [observed.addresses.get(node, "")]
             summary = printable(f"{host.problem(name)} This node's file is not at fault.")
-            yield Finding(ID, Severity.FAIL, summary, host.advice(name, addresses), (node,), observer=case.here)
+            yield Finding(ID, Severity.FAIL, summary, host.advice(name, addresses), (node,), observer=observed.here)
         else:
             summary = f"This host {host.predicate}{', and runs it as a cluster of its own' * host.may_run}."
             steps = [f"If it is to join a cluster or replace one of its nodes, {REJOIN}."]

@@ -15,8 +15,8 @@ from corosyncctl.diagnose.analysis import chain, fence_wording, missing_logs
 from corosyncctl.diagnose.analysis.absence import EXITS
 from corosyncctl.diagnose.analysis.chain import moment
 from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanation
-from corosyncctl.diagnose.model.case import Case, Daemon, Files
 from corosyncctl.diagnose.model.findings import STILL_DOWN, Finding, Severity
+from corosyncctl.diagnose.model.observations import Daemon, Files, Observations
 from corosyncctl.diagnose.model.remedy import Promise, Remedy, Step, start
 from corosyncctl.logs.times import JITTER
 from corosyncctl.tool import listed
@@ -230,117 +230,117 @@ def _stopped_after_fence(found: Explanation) -> bool:
     return found.cause is Cause.STOPPED and done is not None and done.time < found.time
 
 
-def _words(case: Case, found: Explanation) -> Words:
-    if _was_port_closed(case, found):
+def _words(observed: Observations, found: Explanation) -> Words:
+    if _was_port_closed(observed, found):
         return _PORT_CLOSED
-    is_present = found.node in case.absent and not found.log_ends
+    is_present = found.node in observed.absent and not found.log_ends
     return WORDS[found.cause] if is_present else _IN_THE_PAST.get(found.cause, WORDS[found.cause])
 
 
-def _was_port_closed(case: Case, found: Explanation) -> bool:
+def _was_port_closed(observed: Observations, found: Explanation) -> bool:
     """Return whether a silent node's host refused packets, which only a running host does."""
     if found.cause is not Cause.SILENCE or not found.at:
         return False
-    lines = case.incidents.named("link_down", (found.silent or found.at) - JITTER, found.at)
+    lines = observed.incidents.named("link_down", (found.silent or found.at) - JITTER, found.at)
     return any(line.fields["node"] == found.node and "its port is closed" in line.text for _, line in lines)
 
 
-def findings_of(case: Case, explanations: Iterable[Explanation]) -> list[Finding]:
+def findings_of(observed: Observations, explanations: Iterable[Explanation]) -> list[Finding]:
     """Return one finding for each group of nodes that share a cause."""
     groups: dict[tuple[object, ...], list[Explanation]] = defaultdict(list)
     lost_together: dict[datetime | None, list[int]] = defaultdict(list)
     for each in explanations:
         at = each.at if each.cause in _DEPARTURES else None
-        daemon = case.daemon(each.node) if each.node in case.absent else None
+        daemon = observed.daemon(each.node) if each.node in observed.absent else None
         alone = each.node if each.fence and (each.fence.is_cause or not each.at) else None
-        cause = each.cause, _was_port_closed(case, each)
+        cause = each.cause, _was_port_closed(observed, each)
         groups[cause, each.partitions or each.confidence, each.culprits, each.detail, at, daemon, alone].append(each)
         if each.cause in _OWN_SIDE:  # Heavy loss at this node's port makes each peer look different.
             lost_together[each.at].append(each.node)
-    return [_finding(case, group, lost_together[group[0].at] if group[0].at else ()) for group in groups.values()]
+    return [_finding(observed, group, lost_together[group[0].at] if group[0].at else ()) for group in groups.values()]
 
 
-def _finding(case: Case, group: Sequence[Explanation], lost_together: Sequence[int]) -> Finding:
+def _finding(observed: Observations, group: Sequence[Explanation], lost_together: Sequence[int]) -> Finding:
     found, nodes = min(group, key=lambda each: each.confidence is Confidence.CERTAIN), tuple(each.node for each in group)
-    severity = _severity(case, found)
-    candidates = _candidates(case, found, absent=severity > Severity.PASS)
-    remedy = _remedy(case, found, nodes) if severity > Severity.PASS else None
-    step = _next_step(case, found, nodes, lost_together, remedy)
-    if severity is Severity.PASS and "{remedy}" in _words(case, found).next:
+    severity = _severity(observed, found)
+    candidates = _candidates(observed, found, absent=severity > Severity.PASS)
+    remedy = _remedy(observed, found, nodes) if severity > Severity.PASS else None
+    step = _next_step(observed, found, nodes, lost_together, remedy)
+    if severity is Severity.PASS and "{remedy}" in _words(observed, found).next:
         has_reset_itself = found.fence.is_own_decision if found.fence else found.log_ends
         step = _AFTER_STOP if has_reset_itself else ""  # The daemon has already been restarted.
     elif candidates == _RESTARTED and found.cause not in _NEED_SYNC:
         step = f"If the daemon is still down, {step[0].lower()}{step[1:]}"
-    step = "\n".join(filter(None, (step, chain.vote_step(case, group))))
+    step = "\n".join(filter(None, (step, chain.vote_step(observed, group))))
     evidence = tuple(sorted(dict.fromkeys(line for each in group for line in each.evidence), key=lambda line: line[1].time))
-    answer, chain_of_events = _summary(case, group)
+    answer, chain_of_events = _summary(observed, group)
     summary = f"{answer} {chain_of_events}".rstrip()
-    finding = Finding(WORDS[found.cause].id, severity, summary, step, nodes, evidence=evidence, observer=case.here)
+    finding = Finding(WORDS[found.cause].id, severity, summary, step, nodes, evidence=evidence, observer=observed.here)
     finding = finding._replace(remedy=remedy, answer=answer)
-    return finding.uncertain(_command(case, found), *filter(None, candidates.split("; ")))
+    return finding.uncertain(_command(observed, found), *filter(None, candidates.split("; ")))
 
 
-def _filled(text: str, case: Case, found: Explanation, nodes: Sequence[int], remedy: str = "") -> str:
-    token = case.snapshot.token_timeout_seconds if case.snapshot else 0
-    culprits = listed(map(case.name, found.culprits or nodes))
+def _filled(text: str, observed: Observations, found: Explanation, nodes: Sequence[int], remedy: str = "") -> str:
+    token = observed.snapshot.token_timeout_seconds if observed.snapshot else 0
+    culprits = listed(map(observed.name, found.culprits or nodes))
     return text.format(culprits=culprits, detail=found.detail, remedy=remedy, join_time=f"{2 * token:.0f} s")
 
 
-def _lost_all_others(case: Case, found: Explanation, nodes: Sequence[int]) -> bool:
-    if not case.is_live or case.in_retrospect:
+def _lost_all_others(observed: Observations, found: Explanation, nodes: Sequence[int]) -> bool:
+    if not observed.is_live or observed.in_retrospect:
         return False
-    return 1 < len(nodes) == len(case.names) - 1 and case.here not in nodes and found.cause in _OWN_SIDE
+    return 1 < len(nodes) == len(observed.names) - 1 and observed.here not in nodes and found.cause in _OWN_SIDE
 
 
-def _summary(case: Case, group: Sequence[Explanation]) -> tuple[str, str]:
+def _summary(observed: Observations, group: Sequence[Explanation]) -> tuple[str, str]:
     """Return the answer, which is the departure and any fence, and then the chain of events around it."""
-    found, name = group[0], case.name(group[0].node)
-    sentences = [*chain.first_sign(case, group), *chain.quorum_lost_before(case, group)]
+    found, name = group[0], observed.name(group[0].node)
+    sentences = [*chain.first_sign(observed, group), *chain.quorum_lost_before(observed, group)]
     if found.fence and not found.at:
         answer = f"{name} {fence_wording.fenced(found.fence)}."
     elif found.fence and found.fence.is_cause:
-        answer = f"{_subject(case, found, name, False)}: it {fence_wording.fenced(found.fence, found.at)}."
+        answer = f"{_subject(observed, found, name, False)}: it {fence_wording.fenced(found.fence, found.at)}."
     elif found.fence and len(group) == 1 and _stopped_after_fence(found):
         fenced = fence_wording.fenced(found.fence, found.at)
-        answer = f"{_subject(case, found, name, False)}: it {fenced}, and its daemon was then shut down."
-        sentences += chain.broken_logs(case, group)
+        answer = f"{_subject(observed, found, name, False)}: it {fenced}, and its daemon was then shut down."
+        sentences += chain.broken_logs(observed, group)
     else:
-        answer = " ".join((_departure(case, group), *_sequels(case, group)))
-        sentences += chain.failed_links(case, found)
-        sentences += chain.lost_vote(case, group)
-        sentences += chain.quorum_lost_after(case, group)
-        sentences += chain.broken_logs(case, group)
+        answer = " ".join((_departure(observed, group), *_sequels(observed, group)))
+        sentences += chain.failed_links(observed, found)
+        sentences += chain.lost_vote(observed, group)
+        sentences += chain.quorum_lost_after(observed, group)
+        sentences += chain.broken_logs(observed, group)
     return answer, " ".join(sentences)
 
 
-def _departure(case: Case, group: Sequence[Explanation]) -> str:
+def _departure(observed: Observations, group: Sequence[Explanation]) -> str:
     """Return the sentence on who left, when and why."""
     nodes = [each.node for each in group]
     returns = [each.back for each in group if each.back]
     found = replace(group[0], back=max(returns) if len(returns) == len(group) else None)
-    names, several = listed(map(case.name, nodes)), len(group) > 1
-    if sentence := _separation(case, found, nodes):
+    names, several = listed(map(observed.name, nodes)), len(group) > 1
+    if sentence := _separation(observed, found, nodes):
         return sentence
-    because = _filled(_words(case, found).because, case, found, nodes)
+    because = _filled(_words(observed, found).because, observed, found, nodes)
     if several and re.search(r"\bits?\b", because):
         because = f"in each case, {because}"
-    return f"{_subject(case, found, names, several)}: {because}."
+    return f"{_subject(observed, found, names, several)}: {because}."
 
 
-def _separation(case: Case, found: Explanation, nodes: Sequence[int]) -> str:
+def _separation(observed: Observations, found: Explanation, nodes: Sequence[int]) -> str:
     """Describe a loss of contact in which no side can be said to have left. Return "" for any other departure."""
-    names = listed(map(case.name, nodes))
+    names = listed(map(observed.name, nodes))
     if found.lost and found.cause is Cause.NETWORK:
         healed = "were back" if len(nodes) > 1 else "was back"
-        return f"{names} lost contact with {listed(map(case.name, found.lost))}{_duration(found, healed)}."
+        return f"{names} lost contact with {listed(map(observed.name, found.lost))}{_duration(found, healed)}."
     if found.partitions and found.cause is Cause.NETWORK:
-        parts = listed((f"[{', '.join(map(case.name, sorted(each)))}]" for each in found.partitions), 8)
+        parts = listed((f"[{', '.join(map(observed.name, sorted(each)))}]" for each in found.partitions), 8)
         because = "the network between them failed"
         if found.culprits:
-            because = f"every link that failed has {case.name(found.culprits[0])} at one end"
+            because = f"every link that failed has {observed.name(found.culprits[0])} at one end"
         return f"The cluster split into {parts}{_duration(found, 'was whole again')}: {because}."
-    if _lost_all_others(case, found, nodes) and found.cause in (Cause.SILENCE, Cause.NETWORK) and found.at:
-        return f"{case.name(case.here)} lost contact with all other nodes ({names}){_duration(found, 'was back')}."
+    if _lost_all_others(observed, found, nodes) and found.cause in (Cause.SILENCE, Cause.NETWORK) and found.at:
+        return f"{observed.name(observed.here)} lost contact with all other nodes ({names}){_duration(found, 'was back')}."
     return ""
 
 
@@ -349,38 +349,38 @@ def _duration(found: Explanation, healed: str) -> str:
     return f"{at}, and {healed} at {moment(found.back)}" if found.back else at
 
 
-def _sequels(case: Case, group: Sequence[Explanation]) -> Iterator[str]:
-    yield from (f"{case.name(each.node)} {fence_wording.fenced(each.fence, each.at)}." for each in group if each.fence)
+def _sequels(observed: Observations, group: Sequence[Explanation]) -> Iterator[str]:
+    yield from (f"{observed.name(each.node)} {fence_wording.fenced(each.fence, each.at)}." for each in group if each.fence)
     group = [each for each in group if not (each.fence and each.fence.result) or each.last.cause in _ORDERLY]
     for cause in dict.fromkeys(each.then.cause for each in group if each.then):
-        names = listed(case.name(each.node) for each in group if each.then and each.then.cause is cause)
+        names = listed(observed.name(each.node) for each in group if each.then and each.then.cause is cause)
         yield _SEQUELS.get(cause, _OTHER_SEQUEL).format(names)
 
 
-def _advice(case: Case, found: Explanation, nodes: Sequence[int], lost_together: Sequence[int]) -> str:
+def _advice(observed: Observations, found: Explanation, nodes: Sequence[int], lost_together: Sequence[int]) -> str:
     """Return the advice that the circumstances suggest, or "" to use that of the cause."""
-    if step := chain.next_step(case, found):
+    if step := chain.next_step(observed, found):
         return step
     if found.fence and (found.fence.is_cause or not found.at):
-        return fence_wording.next_step(case, found.node, found.fence)
+        return fence_wording.next_step(observed, found.node, found.fence)
     if found.links and found.culprits:
         return ""
     if len(found.partitions) > 2:
         return _SHARED
     if found.partitions and found.cause is Cause.NETWORK:
         return "Check the cables, switches and firewalls between the two sides."
-    if _lost_all_others(case, found, nodes) or _lost_all_others(case, found, lost_together):
-        return f"Check the network and firewall of {case.name(case.here)} itself first, then what all nodes share."
-    return _beyond_the_log(case, found, listed(map(case.name, nodes)))
+    if _lost_all_others(observed, found, nodes) or _lost_all_others(observed, found, lost_together):
+        return f"Check the network and firewall of {observed.name(observed.here)} itself first, then what all nodes share."
+    return _beyond_the_log(observed, found, listed(map(observed.name, nodes)))
 
 
-def _beyond_the_log(case: Case, found: Explanation, names: str) -> str:
+def _beyond_the_log(observed: Observations, found: Explanation, names: str) -> str:
     """Replace the advice to read a log that has been read."""
     if found.cause is Cause.DAEMON_FAILED and found.sign:
         if "Killed process" in found.sign[1].text:
             return f"Find out what used up the memory of {names}."
         return f"Look for a core dump on {names} (coredumpctl list corosync), or for what sent the signal."
-    if _was_port_closed(case, found):
+    if _was_port_closed(observed, found):
         return ""
     if found.cause is Cause.SILENCE and found.silent and found.back and found.back - found.silent < _FASTEST_REBOOT:
         return f"The absence was too short for a reboot. Read the daemon's log on {names}, and check the network."
@@ -391,62 +391,66 @@ def _beyond_the_log(case: Case, found: Explanation, names: str) -> str:
     return ""
 
 
-def _next_step(case: Case, found: Explanation, nodes: Sequence[int], lost_together: Sequence[int], remedy: Remedy | None) -> str:
-    if found.node in case.strangers and found.cause is Cause.SETTINGS:
+def _next_step(
+    observed: Observations, found: Explanation, nodes: Sequence[int], lost_together: Sequence[int], remedy: Remedy | None
+) -> str:
+    if found.node in observed.strangers and found.cause is Cause.SETTINGS:
         return "Check that ssh reached the right host, and that it has this cluster's file, then restart its daemon."
-    text = _advice(case, found, nodes, lost_together).replace("{", "{{").replace("}", "}}") or _words(case, found).next
+    text = _advice(observed, found, nodes, lost_together).replace("{", "{{").replace("}", "}}") or _words(observed, found).next
     if remedy is None and "{remedy}" in text and found.cause not in _NEED_SYNC:
         text = "Correct the configuration, which prevents a start. To list its problems: corosyncctl config check"
     if remedy and "{remedy}" not in text:
         text += "\nThen {remedy}"
-    if remedy and "pacemaker" in case.services and not any(seen.view.quorate for seen in case.vantages.values()):
+    if remedy and "pacemaker" in observed.services and not any(seen.view.quorate for seen in observed.vantages.values()):
         text += (
             "\nAfter a full stop, start all nodes together instead, or Pacemaker fences the late ones: corosyncctl start --all"
         )
-    commands = remedy.in_words(case.name) if remedy else "make it match the file of the other nodes, and restart the daemon."
-    step = _filled(text, case, found, nodes, commands)
+    commands = remedy.in_words(observed.name) if remedy else "make it match the file of the other nodes, and restart the daemon."
+    step = _filled(text, observed, found, nodes, commands)
     return step[:1].upper() + step[1:]
 
 
-def _remedy(case: Case, found: Explanation, nodes: tuple[int, ...]) -> Remedy | None:
+def _remedy(observed: Observations, found: Explanation, nodes: tuple[int, ...]) -> Remedy | None:
     """Return the commands that end an absence, unless something is known to stand in their way."""
     if found.cause in _NEED_SYNC:
-        return None if found.node in case.strangers else _sync(case, found.culprits or nodes)
+        return None if found.node in observed.strangers else _sync(observed, found.culprits or nodes)
     if found.cause is Cause.AWAITING_RESET:
         return None
-    is_down = found.last.cause in EXITS or case.daemon(found.node) is Daemon.STOPPED
-    if not is_down or any(case.files[node].errors for node in nodes if node in case.files):
+    is_down = found.last.cause in EXITS or observed.daemon(found.node) is Daemon.STOPPED
+    if not is_down or any(observed.files[node].errors for node in nodes if node in observed.files):
         return None
     if found.last.cause is Cause.START_FAILED:
-        return _start(case, nodes, "the error has been fixed")
-    return _start(case, nodes, "" if case.daemon(found.node) is Daemon.STOPPED else "the daemon is down")
+        return _start(observed, nodes, "the error has been fixed")
+    return _start(observed, nodes, "" if observed.daemon(found.node) is Daemon.STOPPED else "the daemon is down")
 
 
-def _start(case: Case, nodes: tuple[int, ...], condition: str = "") -> Remedy:
+def _start(observed: Observations, nodes: tuple[int, ...], condition: str = "") -> Remedy:
     """Return the remedy of starting nodes. It avoids ``corosyncctl start``, which needs ssh to every node."""
-    return start(" ".join(("corosync", *case.services)), nodes, Promise.RUNNING, condition)
+    return start(" ".join(("corosync", *observed.services)), nodes, Promise.RUNNING, condition)
 
 
-def _sync(case: Case, odd: tuple[int, ...]) -> Remedy | None:
+def _sync(observed: Observations, odd: tuple[int, ...]) -> Remedy | None:
     """Return the commands that give these nodes the file of a quorate node, if that is known to work."""
-    unreached = [node for node in case.names if case.asked and case.daemon(node) is Daemon.UNKNOWN and node not in odd]
-    command = "corosyncctl config sync" + "".join(f" --skip {quote(case.name(node))}" for node in unreached)
+    unreached = [
+        node for node in observed.names if observed.asked and observed.daemon(node) is Daemon.UNKNOWN and node not in odd
+    ]
+    command = "corosyncctl config sync" + "".join(f" --skip {quote(observed.name(node))}" for node in unreached)
     # config sync refuses some settings for a running daemon, such as its port.
-    running = tuple(node for node in odd if case.daemon(node) is not Daemon.STOPPED)
+    running = tuple(node for node in odd if observed.daemon(node) is not Daemon.STOPPED)
     stop = [Step(running, "systemctl stop corosync")] * bool(running)
 
     def lists_them(view: Snapshot) -> bool:
         return all(view.find(str(node)) for node in odd)
 
-    for node, seen in sorted(case.vantages.items()):
+    for node, seen in sorted(observed.vantages.items()):
         if (
             node not in odd
             and seen.view.quorate
             and lists_them(seen.view)
-            and _can_replace(case.files.get(node), [case.files.get(each) for each in odd])
+            and _can_replace(observed.files.get(node), [observed.files.get(each) for each in odd])
         ):
-            steps = (*stop, Step((node,), command), *_start(case, odd).steps)
-            return Remedy(steps, Promise.MEMBER, odd, f"the file of {case.name(node)} is the correct one")
+            steps = (*stop, Step((node,), command), *_start(observed, odd).steps)
+            return Remedy(steps, Promise.MEMBER, odd, f"the file of {observed.name(node)} is the correct one")
     return None
 
 
@@ -457,29 +461,29 @@ def _can_replace(source: Files | None, targets: Sequence[Files | None]) -> bool:
     return all(each and each.settings is not None and each.settings.keys() <= source.settings.keys() for each in targets)
 
 
-def _severity(case: Case, found: Explanation) -> Severity:
+def _severity(observed: Observations, found: Explanation) -> Severity:
     """Return the severity of an absence, which is PASS if the node has rejoined."""
-    if found.node not in case.absent:
+    if found.node not in observed.absent:
         return Severity.PASS
-    if found.node == case.here:
+    if found.node == observed.here:
         return Severity.CRITICAL
     return Severity.WARN if found.cause in _NO_FAILURES else Severity.FAIL
 
 
-def _subject(case: Case, found: Explanation, names: str, several: bool) -> str:
+def _subject(observed: Observations, found: Explanation, names: str, several: bool) -> str:
     if found.cause in (Cause.HUNG, Cause.REFUSING, Cause.WAITING):
         return f"{names} {'are' if several else 'is'} not {'ready' if found.cause is Cause.WAITING else 'responding'}"
     if found.cause is Cause.JOINING:
         return f"{names} {'are not members' if several else 'is not a member'} yet"
-    if found.at is None or (found.cause not in _DEPARTURES and _severity(case, found) > Severity.PASS):
+    if found.at is None or (found.cause not in _DEPARTURES and _severity(observed, found) > Severity.PASS):
         return f"{names} {'are not members' if several else 'is not a member'}"
     left = f"between {moment(found.since)} and {moment(found.at)}" if found.since else f"at {moment(found.at)}"
     return f"{names} left {left}" + (f" and {'were' if several else 'was'} back at {moment(found.back)}" if found.back else "")
 
 
-def _candidates(case: Case, found: Explanation, *, absent: bool) -> str:
+def _candidates(observed: Observations, found: Explanation, *, absent: bool) -> str:
     """Return the remaining candidate causes. A record shows how a daemon exited, but not that it is still down."""
-    if absent and found.cause in EXITS and case.daemon(found.node) is Daemon.UNKNOWN:
+    if absent and found.cause in EXITS and observed.daemon(found.node) is Daemon.UNKNOWN:
         return _RESTARTED
     if found.confidence is Confidence.CERTAIN or (found.fence and not found.at):
         return ""
@@ -487,26 +491,26 @@ def _candidates(case: Case, found: Explanation, *, absent: bool) -> str:
         return "the fence; another failure just before it struck"
     if found.links and found.culprits:
         return "packet loss or overload at that node; a wider fault of the network, which the rings suggest"
-    if found.cause is Cause.NETWORK and absent and found.node in case.views:
+    if found.cause is Cause.NETWORK and absent and found.node in observed.views:
         return "the network has failed; a firewall drops the packets; heavy packet loss"
     if found.cause is Cause.ENDED and absent and found.since:
         return _IN_THE_PAST[found.cause].candidates
     if found.cause is Cause.SILENCE and found.may_have_exited and absent:
         return f"{WORDS[found.cause].candidates}; {_RESTARTED}"
-    return _words(case, found).candidates or _UNRECORDED
+    return _words(observed, found).candidates or _UNRECORDED
 
 
-def _command(case: Case, found: Explanation) -> str:
-    name = case.name(found.node)
+def _command(observed: Observations, found: Explanation) -> str:
+    name = observed.name(found.node)
     if found.links and found.culprits:
-        return f"the errors and drops of the interfaces (ip -s link) and the load, on {case.name(found.culprits[0])}"
-    if not case.is_live or (found.was_reset and case.has_system_log(found.node)):
-        return missing_logs.to_settle(case, found.node)
-    if found.last.cause is Cause.HOST_FAILED and (case.asked or found.node == case.here) and not found.then:
+        return f"the errors and drops of the interfaces (ip -s link) and the load, on {observed.name(found.culprits[0])}"
+    if not observed.is_live or (found.was_reset and observed.has_system_log(found.node)):
+        return missing_logs.to_settle(observed, found.node)
+    if found.last.cause is Cause.HOST_FAILED and (observed.asked or found.node == observed.here) and not found.then:
         return f"the fencing history (stonith_admin --history '*'), and on {name}: journalctl -b -1 -e"
-    if found.node == case.here and case.snapshot is None and found.cause in (*EXITS, Cause.HUNG, Cause.REFUSING):
+    if found.node == observed.here and observed.snapshot is None and found.cause in (*EXITS, Cause.HUNG, Cause.REFUSING):
         return "journalctl -u corosync"
-    if not case.asked:
+    if not observed.asked:
         return "corosyncctl explain --ssh"
     if found.cause is Cause.FIREWALL:
         return f"nft list ruleset, here and on {name}"

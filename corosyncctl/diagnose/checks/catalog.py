@@ -13,8 +13,8 @@ from corosyncctl.cluster.quarantine import UNSTABLE_FAULTS
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, retransmit_share
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.analysis.links import UNDISCOVERED_MTU
-from corosyncctl.diagnose.checks.facts import Facts
 from corosyncctl.diagnose.checks.installation import file_format, fips, restart, selinux, version
+from corosyncctl.diagnose.checks.measurements import HostMeasurements
 from corosyncctl.diagnose.checks.quorum_device import device
 from corosyncctl.diagnose.checks.result import NO_DAEMON, Result
 from corosyncctl.diagnose.checks.scheduling import locking, pauses, priority
@@ -35,159 +35,159 @@ LITTLE_DISK, TOO_LITTLE_DISK = 16 << 20, 1 << 20
 class Rule(NamedTuple):
     """A check, with its limits and their source."""
 
-    check: Callable[[Facts], Result]
+    check: Callable[[HostMeasurements], Result]
     limit: str
     source: str
 
 
-def _links(facts: Facts) -> list[tuple[ObservedNode, ObservedLink]]:
-    snapshot = facts.snapshot
+def _links(measured: HostMeasurements) -> list[tuple[ObservedNode, ObservedLink]]:
+    snapshot = measured.snapshot
     return [(node, link) for node in snapshot.nodes if node.id != snapshot.node for link in node.links] if snapshot else []
 
 
-def _highest(facts: Facts, key: str) -> int:
+def _highest(measured: HostMeasurements, key: str) -> int:
     """Return the higher of a setting's values in the file and in force; 0 if it is not set."""
-    values = (str(settings.get(key)) for settings in (facts.written, facts.running))
+    values = (str(settings.get(key)) for settings in (measured.written, measured.running))
     return max((int(value) for value in values if value.isdecimal()), default=0)
 
 
-def cluster(facts: Facts) -> Result:
+def cluster(measured: HostMeasurements) -> Result:
     """Clients such as Pacemaker stop their services in a partition without quorum.
 
     A failed node or a stalled ring is a problem. A stopped node, a link that is down or a quorum device that does not vote is a
     warning, since the next failure may cost quorum.
     """
-    snapshot = facts.snapshot
-    cause = next((each for each in facts.findings if each.nodes or each.links), None)
+    snapshot = measured.snapshot
+    cause = next((each for each in measured.findings if each.nodes or each.links), None)
     if cause and (snapshot is None or snapshot.problems()):
         text = "; ".join(snapshot.problems()) if snapshot else "no daemon is responding on this host"
         return Result(min(cause.severity, Severity.FAIL), text, f"See the check {IDS[cause.id]}.")
     return Result(Severity.PASS, verdict(snapshot)) if snapshot else NO_DAEMON
 
 
-def quarantine(facts: Facts) -> Result:
+def quarantine(measured: HostMeasurements) -> Result:
     """A node that blocks the ring is kept out until it passes the health check, which leaves the cluster a node short.
 
     An unstable node is admitted, and each of its faults stalls the others until it is repaired or taken out.
     """
-    if facts.snapshot is None:
+    if measured.snapshot is None:
         return NO_DAEMON
-    if not facts.snapshot.corosyncd:
+    if not measured.snapshot.corosyncd:
         return Result(Severity.SKIP, "Corosync does not know whether other members have quarantined a node")
     return Result(Severity.PASS, "no node is quarantined or unstable")
 
 
-def hold_down(facts: Facts) -> Result:
+def hold_down(measured: HostMeasurements) -> Result:
     """totem.quarantine_hold delays the return of a node that has dropped out repeatedly, even once it is repaired.
 
     Meanwhile the node has no quorum. With fencing, a watchdog or another node then resets a host that could have rejoined.
     """
-    if facts.unknown and facts.snapshot is None:
-        return Result(Severity.SKIP, facts.unknown)
-    hold = _highest(facts, "totem.quarantine_hold")
-    flags = (each.get("totem.quarantine", each.get("totem.extensions")) for each in (facts.written, facts.running) if each)
+    if measured.unknown and measured.snapshot is None:
+        return Result(Severity.SKIP, measured.unknown)
+    hold = _highest(measured, "totem.quarantine_hold")
+    flags = (each.get("totem.quarantine", each.get("totem.extensions")) for each in (measured.written, measured.running) if each)
     if not hold or all(flag == "no" for flag in flags):
         return Result(Severity.PASS, "a repaired node returns immediately")
     text = f"totem.quarantine_hold can keep a repaired node out for {hold / 1000:g} s"
-    proxmox = facts.fencing_watchdog or "pmxcfs" in facts.needing_corosync_conf  # HA can be enabled at any time.
-    if fencing := listed([*facts.relying_on_fencing, *["Proxmox HA"] * proxmox], 4):
+    proxmox = measured.fencing_watchdog or "pmxcfs" in measured.needing_corosync_conf  # HA can be enabled at any time.
+    if fencing := listed([*measured.relying_on_fencing, *["Proxmox HA"] * proxmox], 4):
         advice = "Remove totem.quarantine_hold on every node, then reload."
         return Result(Severity.WARN, f"{text}, during which {fencing} may fence it", advice)
     return Result(Severity.PASS, f"{text}; no fencing software is installed")
 
 
-def configuration(facts: Facts) -> Result:
+def configuration(measured: HostMeasurements) -> Result:
     """If the file has an error, the daemon keeps running, but fails at its next restart.
 
     Likewise, a setting that was edited but not reloaded takes effect unexpectedly at the next restart.
     """
-    if facts.unknown:
-        return Result(Severity.SKIP, facts.unknown)
-    for node in facts.snapshot.nodes if facts.snapshot else ():
-        if facts.running.get(f"{RELOAD_REPORTS}{node.id}.status") == "refused" and node.member:
+    if measured.unknown:
+        return Result(Severity.SKIP, measured.unknown)
+    for node in measured.snapshot.nodes if measured.snapshot else ():
+        if measured.running.get(f"{RELOAD_REPORTS}{node.id}.status") == "refused" and node.member:
             return Result(Severity.WARN, f"{printable(node.name)} refused the last reload", "Correct its file, then reload.")
-    if facts.warnings:
-        return Result(Severity.WARN, facts.warnings[0], "corosyncctl config check lists all problems.")
-    return Result(Severity.PASS, f"{facts.file} is valid" + (", and in effect" if facts.snapshot else ""))
+    if measured.warnings:
+        return Result(Severity.WARN, measured.warnings[0], "corosyncctl config check lists all problems.")
+    return Result(Severity.PASS, f"{measured.file} is valid" + (", and in effect" if measured.snapshot else ""))
 
 
-def network(facts: Facts) -> Result:
+def network(measured: HostMeasurements) -> Result:
     """The token visits the nodes in turn, so each message waits for several network hops."""
-    mute = {peer.address for peer in facts.peers or () if peer.round_trip is None}
-    if dead := [(node, link) for node, link in _links(facts) if not link.connected and link.address in mute]:
+    mute = {peer.address for peer in measured.peers or () if peer.round_trip is None}
+    if dead := [(node, link) for node, link in _links(measured) if not link.connected and link.address in mute]:
         text = f"no reply to ping or on the ring from {listed(f'{node.name} ({link.address})' for node, link in dead)}"
         return Result(Severity.WARN, text, "See the other findings for the cause.")
-    if not facts.peers:
-        return _without_peers(facts)
-    times = [(peer.round_trip, peer.name) for peer in facts.peers if peer.round_trip is not None]
-    silent = ", ".join(dict.fromkeys(peer.name for peer in facts.peers if peer.round_trip is None))
+    if not measured.peers:
+        return _without_peers(measured)
+    times = [(peer.round_trip, peer.name) for peer in measured.peers if peer.round_trip is not None]
+    silent = ", ".join(dict.fromkeys(peer.name for peer in measured.peers if peer.round_trip is None))
     if not times:
         return Result(Severity.SKIP, f"no ping reply from {silent}")
     seconds, name = max(times)
     text = f"round trip {seconds * 1000:.2f} ms at most ({name})" + (f"; no ping reply from {silent}" if silent else "")
     advice = "Use a network without slow or busy links between the nodes; a cluster should not span distant sites."
-    if seconds > TOO_SLOW_ROUND_TRIP and facts.node_count > SMALL_CLUSTER:
+    if seconds > TOO_SLOW_ROUND_TRIP and measured.node_count > SMALL_CLUSTER:
         return Result(Severity.FAIL, text, advice)
     if seconds > SLOW_ROUND_TRIP:
         return Result(Severity.WARN, text, advice)
     return Result(Severity.SKIP if silent else Severity.PASS, text)
 
 
-def addresses(facts: Facts) -> Result:
+def addresses(measured: HostMeasurements) -> Result:
     """A second host with a node's address, such as a clone, receives some of that node's traffic and destabilises the ring."""
-    if facts.network.duplicates is None:
+    if measured.network.duplicates is None:
         return Result(Severity.SKIP, "ARP probes need a running daemon, root, IPv4 and Ethernet")
     return Result(Severity.PASS, "no address is claimed twice on its segment")
 
 
-def path_mtu(facts: Facts) -> Result:
+def path_mtu(measured: HostMeasurements) -> Result:
     """If a switch or a tunnel drops large packets, the token circulates but messages are lost.
 
     With udpu and udp, frames are up to totem.netmtu bytes long. knet adapts to the path, but the ring stalls until it has.
     """
-    if facts.transport == "knet":
-        return _knet_mtu(facts)
-    if facts.unknown:
-        return Result(Severity.SKIP, facts.unknown)
-    if not facts.peers:
-        return _without_peers(facts)
-    if blocked := [peer.name for peer in facts.peers if peer.long_passes is False]:
+    if measured.transport == "knet":
+        return _knet_mtu(measured)
+    if measured.unknown:
+        return Result(Severity.SKIP, measured.unknown)
+    if not measured.peers:
+        return _without_peers(measured)
+    if blocked := [peer.name for peer in measured.peers if peer.long_passes is False]:
         advice = "Correct the MTU of the interfaces and switches along the path, or lower totem.netmtu on every node."
         return Result(Severity.FAIL, f"pings of totem.netmtu bytes, unlike small ones, cannot reach {listed(blocked)}", advice)
-    if untested := [peer.name for peer in facts.peers if not peer.long_passes]:
+    if untested := [peer.name for peer in measured.peers if not peer.long_passes]:
         return Result(Severity.SKIP, f"ping could not test the path to {listed(untested)}")
     return Result(Severity.PASS, "datagrams of totem.netmtu bytes pass")
 
 
-def _knet_mtu(facts: Facts) -> Result:
-    if facts.snapshot is None:
+def _knet_mtu(measured: HostMeasurements) -> Result:
+    if measured.snapshot is None:
         return NO_DAEMON
-    if facts.snapshot.stalled:
+    if measured.snapshot.stalled:
         return Result(Severity.SKIP, "the ring is stalled, so knet's last measurement may be outdated")
-    links = _links(facts)
+    links = _links(measured)
     if unmeasured := [node.name for node, link in links if not link.connected or 0 < (link.mtu or 0) <= UNDISCOVERED_MTU]:
         return Result(Severity.SKIP, f"not measured on every link to {listed(unmeasured)}")
     smallest = min((link.mtu for _, link in links if link.mtu), default=0)
     if not smallest:
-        return Result(Severity.SKIP, "knet reports no path MTU") if links else _without_peers(facts)
+        return Result(Severity.SKIP, "knet reports no path MTU") if links else _without_peers(measured)
     return Result(Severity.PASS, f"knet sends up to {smallest} bytes of payload per packet")
 
 
-def _without_peers(facts: Facts) -> Result:
-    if facts.peers is None:
+def _without_peers(measured: HostMeasurements) -> Result:
+    if measured.peers is None:
         return Result(Severity.SKIP, "ping is not installed", "Install iputils-ping (or iputils).")
-    return Result(Severity.SKIP, facts.unknown) if facts.unknown else Result(Severity.PASS, "there is no other node")
+    return Result(Severity.SKIP, measured.unknown) if measured.unknown else Result(Severity.PASS, "there is no other node")
 
 
-def bonds(facts: Facts) -> Result:
+def bonds(measured: HostMeasurements) -> Result:
     """A bond helps only if it detects a dead port within the token timeout, and keeps frames in order.
 
     By default, the kernel does not monitor the ports. With the LACP rate slow, a dead port is detected after 90 s. Modes that
     spread one connection over several interfaces reorder frames, or need support from the switch.
     """
-    if facts.unknown or facts.bonds is None:
-        return Result(Severity.SKIP, facts.unknown or "no interface has this node's address")
-    for bond in facts.bonds:
+    if measured.unknown or measured.bonds is None:
+        return Result(Severity.SKIP, measured.unknown or "no interface has this node's address")
+    for bond in measured.bonds:
         if bond.lacp_rate == "slow":
             text = f"{bond.name}: LACP rate is slow: a dead port is detected after 90 s"
             return Result(Severity.WARN, text, "Set the rate to fast on this host and on the switch.")
@@ -195,60 +195,62 @@ def bonds(facts: Facts) -> Result:
             return Result(Severity.WARN, f"{bond.name}: the mode is {bond.mode}", "Use active-backup or LACP (802.3ad).")
         if bond.detection_ms is None:
             return Result(Severity.SKIP, f"{bond.name}: the kernel does not report how it monitors the ports")
-        if not 0 < bond.detection_ms < facts.token * 1000:
+        if not 0 < bond.detection_ms < measured.token * 1000:
             when = f"detected only after {bond.detection_ms} ms" if bond.detection_ms else "never detected: there is no monitor"
             return Result(
                 Severity.WARN, f"{bond.name}: a dead port is {when}", "Set the bond's miimon to 100, without a downdelay."
             )
-    monitors = "; ".join(f"{bond.name}: its monitor detects a dead port within {bond.detection_ms} ms" for bond in facts.bonds)
+    monitors = "; ".join(f"{bond.name}: its monitor detects a dead port within {bond.detection_ms} ms" for bond in measured.bonds)
     return Result(Severity.PASS, monitors or "the ring uses no bond")
 
 
-def clock(facts: Facts) -> Result:
+def clock(measured: HostMeasurements) -> Result:
     """The ring does not need synchronised clocks, but comparing the logs of several nodes does."""
-    if facts.clock_kept:
+    if measured.clock_kept:
         return Result(Severity.PASS, "synchronised")
     return Result(Severity.WARN, "the clock is not synchronised", "Run chrony or systemd-timesyncd.")
 
 
-def firewall(facts: Facts) -> Result:
+def firewall(measured: HostMeasurements) -> Result:
     """A node cannot join a ring if its traffic is blocked in either direction."""
-    explained = any(each.nodes and (not each.candidates or each.id == "duplicate-address") for each in facts.findings)
-    if facts.statistics.get("stats.srp.firewall_enabled_or_nic_failure") and not explained:
+    explained = any(each.nodes and (not each.candidates or each.id == "duplicate-address") for each in measured.findings)
+    if measured.statistics.get("stats.srp.firewall_enabled_or_nic_failure") and not explained:
         text = "the daemon has repeatedly failed to form a ring"
         return Result(Severity.FAIL, text, "Allow the ring's UDP port (5405 by default) in both directions, on every node.")
-    working = {link.number for _, link in _links(facts) if link.connected}  # Rules that were not read may admit the cluster.
-    if (zone := facts.closed_zone) and not (working and all(link.number in working for _, link in _links(facts))):
+    working = {link.number for _, link in _links(measured) if link.connected}  # Rules that were not read may admit the cluster.
+    if (zone := measured.closed_zone) and not (working and all(link.number in working for _, link in _links(measured))):
         advice = f"firewall-cmd --permanent --zone={zone} --add-service=high-availability && firewall-cmd --reload"
         return Result(Severity.WARN, f"firewalld's zone {zone} may block cluster traffic", advice)
-    if facts.snapshot is None:
+    if measured.snapshot is None:
         return NO_DAEMON
-    if untested := [node.name for node, link in _links(facts) if not link.connected]:
+    if untested := [node.name for node, link in _links(measured) if not link.connected]:
         return Result(Severity.SKIP, f"cannot tell while links to {listed(untested)} are down")
-    return Result(Severity.PASS, "every link carries traffic in both directions" if _links(facts) else "there is no other node")
+    return Result(
+        Severity.PASS, "every link carries traffic in both directions" if _links(measured) else "there is no other node"
+    )
 
 
-def memory(facts: Facts) -> Result:
+def memory(measured: HostMeasurements) -> Result:
     """Each client connection needs about 3 MB in /dev/shm. If it is full, clients cannot connect."""
-    text = f"{facts.shared_memory >> 20} MiB of /dev/shm are free"
+    text = f"{measured.shared_memory >> 20} MiB of /dev/shm are free"
     advice = "Free some space, or enlarge it: mount -o remount,size=512M /dev/shm"
-    return _free_space(facts.shared_memory, LITTLE_MEMORY, TOO_LITTLE_MEMORY, text, advice)
+    return _free_space(measured.shared_memory, LITTLE_MEMORY, TOO_LITTLE_MEMORY, text, advice)
 
 
-def disk(facts: Facts) -> Result:
+def disk(measured: HostMeasurements) -> Result:
     """The state directory holds the ring id and the flight record. If its disk is full, the daemon cannot restart.
 
     With a full log disk the daemon keeps running, but its log stops.
     """
-    if facts.log_disk and facts.log_disk[0] < min(LITTLE_DISK, LITTLE_DISK if facts.disk is None else facts.disk):
-        free, folder = facts.log_disk
+    if measured.log_disk and measured.log_disk[0] < min(LITTLE_DISK, LITTLE_DISK if measured.disk is None else measured.disk):
+        free, folder = measured.log_disk
         text = f"{free >> 20} MiB are free for the log in {printable(folder)}"
         return _free_space(free, LITTLE_DISK, TOO_LITTLE_DISK, text, "Free some space on that disk: log messages are being lost.")
-    if facts.disk is None:
+    if measured.disk is None:
         return Result(Severity.SKIP, "the state directory is not known, or does not exist")
-    text = f"{facts.disk >> 20} MiB are free for the daemon's state"
+    text = f"{measured.disk >> 20} MiB are free for the daemon's state"
     advice = "Free some space on the disk of system.state_dir (/var/lib/corosync by default)."
-    return _free_space(facts.disk, LITTLE_DISK, TOO_LITTLE_DISK, text, advice)
+    return _free_space(measured.disk, LITTLE_DISK, TOO_LITTLE_DISK, text, advice)
 
 
 def _free_space(free: int, little: int, too_little: int, text: str, advice: str) -> Result:
@@ -257,73 +259,73 @@ def _free_space(free: int, little: int, too_little: int, text: str, advice: str)
     return Result(Severity.FAIL if free < too_little else Severity.WARN, text, advice)
 
 
-def log(facts: Facts) -> Result:
+def log(measured: HostMeasurements) -> Result:
     """The daemon warns of conditions that no other check looks for, such as a flood of packets or a failed reload."""
-    if facts.snapshot is None:
+    if measured.snapshot is None:
         return NO_DAEMON
-    if not facts.has_record:
+    if not measured.has_record:
         return Result(Severity.SKIP, "there is no flight record or log to read")
     return Result(Severity.PASS, "no other warning in the last ten minutes")
 
 
-def losses(facts: Facts) -> Result:
+def losses(measured: HostMeasurements) -> Result:
     """Lost frames are retransmitted. Frequent retransmits slow down the cluster, and can break the ring.
 
     The totals include faults that ended long ago, so this warns only if they still rise during 5 s of test messages.
     """
-    snapshot = facts.snapshot
+    snapshot = measured.snapshot
     if snapshot is None or snapshot.frames_sent is None or snapshot.frames_resent is None:
         return Result(Severity.SKIP, "no daemon is responding" if snapshot is None else "the daemon does not count them")
     text = f"{retransmit_share(snapshot.frames_resent, snapshot.frames_sent)} frames were retransmitted"
-    if facts.new_frames is None:
+    if measured.new_frames is None:
         return Result(Severity.SKIP, f"{text}, and the daemon then stopped responding")
     if are_many(snapshot):
-        resent, sent = facts.new_frames
+        resent, sent = measured.new_frames
         text += f" since the daemon started, and {retransmit_share(resent, sent)} in the last {WATCH_SECONDS:.0f} s"
         if resent > LOST_SHARE * max(sent, 0):
             advice = (
                 "Look for errors and drops on the interfaces (ip -s link) and in full receive buffers (nstat UdpRcvbufErrors)."
             )
             return Result(Severity.WARN, text, advice)
-    if snapshot.stalled or any(each.id == "ring-unstable" for each in facts.findings):
+    if snapshot.stalled or any(each.id == "ring-unstable" for each in measured.findings):
         return Result(Severity.SKIP, "the retransmit count is unreliable while the ring is stalled or unstable")
     return Result(Severity.PASS, text)
 
 
-def encryption(facts: Facts) -> Result:
+def encryption(measured: HostMeasurements) -> Result:
     """Without encryption, anyone with access to the ring's network can read all messages, and stop every node with one packet."""
-    if facts.unclear_encryption:
-        return Result(Severity.WARN, "corosyncd would not start with this file", facts.unclear_encryption)
-    if facts.unknown:
-        return Result(Severity.SKIP, facts.unknown)
-    if facts.encrypted and facts.running and _runs_unencrypted(facts):
+    if measured.unclear_encryption:
+        return Result(Severity.WARN, "corosyncd would not start with this file", measured.unclear_encryption)
+    if measured.unknown:
+        return Result(Severity.SKIP, measured.unknown)
+    if measured.encrypted and measured.running and _runs_unencrypted(measured):
         return Result(
             Severity.WARN, "the file asks for encryption, but the running ring has none", "See the check configuration."
         )
-    if facts.encrypted:
+    if measured.encrypted:
         return Result(Severity.PASS, "the ring's packets are encrypted")
     advice = "Use the transport knet with crypto_cipher and crypto_hash, or an isolated network."
-    return Result(Severity.WARN, f"the ring's packets are not encrypted ({facts.transport})", advice)
+    return Result(Severity.WARN, f"the ring's packets are not encrypted ({measured.transport})", advice)
 
 
-def _runs_unencrypted(facts: Facts) -> bool:
+def _runs_unencrypted(measured: HostMeasurements) -> bool:
     """Return whether the settings in force are known to leave the packets in the clear."""
     keys = ("totem.crypto_hash", "totem.crypto_cipher", "totem.secauth")
-    had_none = all(facts.running.get(key, "none") in ("none", "off") for key in keys) and any(
-        key in facts.written for key in keys
+    had_none = all(measured.running.get(key, "none") in ("none", "off") for key in keys) and any(
+        key in measured.written for key in keys
     )
-    return had_none or facts.running.get("totem.transport") in ("udp", "udpu")
+    return had_none or measured.running.get("totem.transport") in ("udp", "udpu")
 
 
-def confinement(facts: Facts) -> Result:
+def confinement(measured: HostMeasurements) -> Result:
     """Confinement limits what a client gains by exploiting an engine. A node also works without it."""
-    if facts.snapshot is None:
+    if measured.snapshot is None:
         return NO_DAEMON
-    active = dict.fromkeys(name for each in facts.confinement for name in each.active)
-    missing = {name: reason for each in facts.confinement for name, reason in each.missing.items()}
+    active = dict.fromkeys(name for each in measured.confinement for name in each.active)
+    missing = {name: reason for each in measured.confinement for name, reason in each.missing.items()}
     if not active and not missing:
-        return Result(Severity.PASS, "off (system.confinement)" if facts.confinement else "this daemon has none")
-    unconfined = [each.process for each in facts.confinement if not each.active]
+        return Result(Severity.PASS, "off (system.confinement)" if measured.confinement else "this daemon has none")
+    unconfined = [each.process for each in measured.confinement if not each.active]
     text = f"in force: {listed(active) or 'nothing'}" + (f"; unconfined: {listed(unconfined)}" if unconfined else "")
     lacking = listed(f"{name} ({reason})" for name, reason in missing.items())
     return Result(Severity.PASS, text, suggestion=f"The kernel or container does not allow {lacking}." if missing else "")

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from corosyncctl.device.drawbacks import drawback
-from corosyncctl.diagnose.checks.facts import Facts
+from corosyncctl.diagnose.checks.measurements import HostMeasurements
 from corosyncctl.diagnose.checks.result import NO_DAEMON, Result
 from corosyncctl.diagnose.collect.quorum_device import Device
 from corosyncctl.diagnose.model.findings import Severity
 
 
-def device(facts: Facts) -> Result:
+def device(measured: HostMeasurements) -> Result:
     """When two nodes lose contact, the quorum device's heuristic keeps the one with a bad network from winning the vote.
 
     It runs only when the membership changes, so nothing else shows that it has stopped working, as after a change to a firewall.
@@ -18,11 +18,11 @@ def device(facts: Facts) -> Result:
 
     With three nodes or more, the algorithm lms can vote for a second partition without telling the first.
     """
-    if facts.snapshot is None:
+    if measured.snapshot is None:
         return NO_DAEMON
-    if (found := facts.device) is None:
+    if (found := measured.device) is None:
         return Result(Severity.PASS, "there is no quorum device")
-    is_proxmox = "pmxcfs" in facts.needing_corosync_conf
+    is_proxmox = "pmxcfs" in measured.needing_corosync_conf
     flaw = drawback(found.algorithm, found.nodes, found.server, proxmox=is_proxmox)
     if flaw and flaw.is_unsafe:
         return Result(Severity.WARN, flaw.problem, flaw.remedy)

@@ -8,7 +8,7 @@ from collections import Counter
 from typing import Final
 
 from corosyncctl.diagnose.checks.catalog import RULES
-from corosyncctl.diagnose.checks.facts import Facts
+from corosyncctl.diagnose.checks.measurements import HostMeasurements
 from corosyncctl.diagnose.checks.result import Result
 from corosyncctl.diagnose.model.findings import IDS, Severity, worst
 from corosyncctl.tool import counted, printable
@@ -16,12 +16,12 @@ from corosyncctl.tool import counted, printable
 WIDTH: Final = 110
 
 
-def examine(facts: Facts) -> dict[str, Result]:
+def examine(facts: HostMeasurements) -> dict[str, Result]:
     """Return each check's result. A check is not run if the diagnosis already has a finding for it."""
     return {name: _findings(facts, name) or rule.check(facts) for name, rule in RULES.items()}
 
 
-def _findings(facts: Facts, check: str) -> Result | None:
+def _findings(facts: HostMeasurements, check: str) -> Result | None:
     found = [each for each in facts.findings if IDS[each.id] == check]
     if not found:
         return None

@@ -10,11 +10,11 @@ from typing import Final
 from corosyncctl.cluster import versions
 from corosyncctl.cluster.reload_preview import KEY, Change, predict
 from corosyncctl.cluster.snapshot import Snapshot
-from corosyncctl.diagnose.model.case import Files
+from corosyncctl.diagnose.model.observations import Files
 from corosyncctl.tool import printable
 from corosyncd.config.document import Document
 from corosyncd.config.load import THIS_HOST, HostFacts
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.config.schema import setting_of
 
 _RIGHTS: Final = re.compile(r"Permission denied|not writable by this user")
@@ -35,7 +35,7 @@ def daemon_errors(errors: Iterable[object], *, privileged: bool) -> list[str]:
     return [printable(text) for text in map(str, errors) if privileged or not _RIGHTS.search(text)]
 
 
-def files_of(loaded: Outcome, snapshot: Snapshot | None) -> Files | None:
+def files_of(loaded: LoadedConfiguration, snapshot: Snapshot | None) -> Files | None:
     """Check this host's files against the daemon. Return None if the caller may not inspect them. Raises CorosyncError."""
     if loaded.errors:
         errors = daemon_errors(loaded.errors, privileged=os.geteuid() == 0)

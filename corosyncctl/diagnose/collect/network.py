@@ -20,7 +20,7 @@ from typing import Final
 from corosyncctl.cluster.interfaces import Interface
 from corosyncctl.cluster.programs import PING_SEND_BUFFER, output_of
 from corosyncctl.cluster.snapshot import Snapshot
-from corosyncctl.diagnose.model.case import Network, Peer
+from corosyncctl.diagnose.model.observations import Network, Peer
 from corosyncd.config.resolver import is_numeric, lookup
 
 PINGS: Final = 5

@@ -25,7 +25,7 @@ from corosyncctl.cluster.uptime import uptime
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect.events import events_in, recent, recorded, supersedes
 from corosyncctl.diagnose.history.event import Event
-from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.tool import UNREACHABLE, Failed, printable
 from libcmap import Cmap
 
@@ -36,13 +36,13 @@ PROBED_NODES: Final = 4
 """``status`` probes the network for at most this many suspect nodes, and otherwise leaves that to ``explain``."""
 
 
-def of_snapshot(snapshot: Snapshot, events: list[Event]) -> Case:
+def of_snapshot(snapshot: Snapshot, events: list[Event]) -> Observations:
     """Build the diagnosis input from a snapshot and the node's flight record, without sending any packets."""
     names = {node.id: node.name for node in snapshot.nodes}
     addresses = {node.id: node.links[0].address for node in snapshot.nodes if node.links}
     records = {snapshot.node: events} if events else {}
     services = _services(device=bool(snapshot.device_host)) if snapshot.missing else ()
-    return Case(snapshot.node, names, snapshot, records, addresses=addresses, probed=False, services=services)
+    return Observations(snapshot.node, names, snapshot, records, addresses=addresses, probed=False, services=services)
 
 
 def _services(*, device: bool) -> tuple[str, ...]:
@@ -52,18 +52,18 @@ def _services(*, device: bool) -> tuple[str, ...]:
     return ("corosync-qdevice",) * device + ("pacemaker",) * may_have_pacemaker_cluster()
 
 
-def quickly(config: str = "") -> Case:
+def quickly(config: str = "") -> Observations:
     """Ask the daemon, and probe the network only if a few nodes are missing or have a link down. Raises CorosyncError."""
     try:
         snapshot = take_probed()
     except (LibraryError, TimedOut, Hung) as error:
         return _with_restart(without_daemon(config, hung=not isinstance(error, LibraryError)), config)
-    case = of_snapshot(snapshot, recent(state_directory()) if snapshot.corosyncd else [])
-    case = _with_restart(case, config or snapshot.config_file)
-    case = _with_own_example(_with_surroundings(case, snapshot), config)
+    observed = of_snapshot(snapshot, recent(state_directory()) if snapshot.corosyncd else [])
+    observed = _with_restart(observed, config or snapshot.config_file)
+    observed = _with_own_example(_with_surroundings(observed, snapshot), config)
     doubtful = [node for node in snapshot.nodes if not node.member or not all(link.connected for link in node.links)]
-    case = _probed(case, snapshot) if 0 < len(doubtful) <= PROBED_NODES else case
-    return replace(case, workload=read_workload(patient=False))
+    observed = _probed(observed, snapshot) if 0 < len(doubtful) <= PROBED_NODES else observed
+    return replace(observed, workload=read_workload(patient=False))
 
 
 def read_workload(*, patient: bool) -> Workload | None:
@@ -75,7 +75,7 @@ def read_workload(*, patient: bool) -> Workload | None:
     return workload.read(workload.PATIENT_SECONDS if patient else workload.ASK_SECONDS)
 
 
-def thoroughly(config: str = "") -> Case:
+def thoroughly(config: str = "") -> Observations:
     """Probe the network, read the whole record, and compare the files with the daemon. Raises CorosyncError."""
     from corosyncctl.diagnose.collect.files import files_of, host_facts
     from corosyncd.config import source
@@ -85,17 +85,19 @@ def thoroughly(config: str = "") -> Case:
         snapshot = take_probed()
     except (LibraryError, TimedOut, Hung) as error:
         return _with_restart(without_daemon(config, hung=not isinstance(error, LibraryError), thorough=True), config)
-    case = _with_restart(_probed(of_snapshot(snapshot, []), snapshot), config or snapshot.config_file)
-    case = _with_own_example(_with_surroundings(case, snapshot), config)
+    observed = _with_restart(_probed(of_snapshot(snapshot, []), snapshot), config or snapshot.config_file)
+    observed = _with_own_example(_with_surroundings(observed, snapshot), config)
     if snapshot.corosyncd:
         events = _record(state_directory())
     else:  # The daemon is Corosync, so any flight record is left over from an earlier corosyncd.
         with Cmap() as cmap:
             events = _log(partial(setting, cmap))
-    loaded = load(source.specified(config) or snapshot.config_file, hint=str(case.here), host=host_facts(snapshot))
+    loaded = load(source.specified(config) or snapshot.config_file, hint=str(observed.here), host=host_facts(snapshot))
     files = files_of(loaded, snapshot)
-    case = replace(case, uptimes={case.here: uptime()}, workload=read_workload(patient=True))
-    return replace(case, records={case.here: events} if events else {}, files={case.here: files} if files else {}, loaded=loaded)
+    observed = replace(observed, uptimes={observed.here: uptime()}, workload=read_workload(patient=True))
+    return replace(
+        observed, records={observed.here: events} if events else {}, files={observed.here: files} if files else {}, loaded=loaded
+    )
 
 
 def _record(folder: str) -> list[Event]:
@@ -107,23 +109,23 @@ def _record(folder: str) -> list[Event]:
         return []
 
 
-def _with_restart(case: Case, config: str) -> Case:
-    return replace(case, restarting=[case.here]) if restart_record.is_pending(config) else case
+def _with_restart(observed: Observations, config: str) -> Observations:
+    return replace(observed, restarting=[observed.here]) if restart_record.is_pending(config) else observed
 
 
-def _with_own_example(case: Case, config: str) -> Case:
+def _with_own_example(observed: Observations, config: str) -> Observations:
     """Note if this host has only an example, or no configuration at all."""
-    view = case.snapshot
+    view = observed.snapshot
     running = Outline.of_snapshot(view) if view else None
-    if case.hung or (running and (running.nodes > 1 or not running.is_example)):
-        return case
+    if observed.hung or (running and (running.nodes > 1 or not running.is_example)):
+        return observed
     from corosyncctl.diagnose.collect.unconfigured import this_host
 
     found = this_host(config or (view.config_file if view else ""), running)
-    return replace(case, unconfigured={case.here: found}) if found else case
+    return replace(observed, unconfigured={observed.here: found}) if found else observed
 
 
-def _probed(case: Case, snapshot: Snapshot) -> Case:
+def _probed(observed: Observations, snapshot: Snapshot) -> Observations:
     """Watch the links and probe the network, in parallel, since each takes a few seconds."""
     from concurrent.futures import ThreadPoolExecutor
 
@@ -132,20 +134,20 @@ def _probed(case: Case, snapshot: Snapshot) -> Case:
     with ThreadPoolExecutor(1) as pool:
         network = pool.submit(survey, snapshot)
         later = listen(snapshot)
-    return replace(case, snapshot=later, network=network.result(), probed=True)
+    return replace(observed, snapshot=later, network=network.result(), probed=True)
 
 
-def _with_surroundings(case: Case, snapshot: Snapshot) -> Case:
+def _with_surroundings(observed: Observations, snapshot: Snapshot) -> Observations:
     """In a troubled cluster, find out whether the ring needs multicast, and whether the quorum device is reachable."""
     if snapshot.missing or snapshot.stalled:
         with suppress(CorosyncError, Hung), time_limit(ASK_SECONDS), Cmap() as cmap:
-            case = replace(case, multicast=setting(cmap, "totem.transport") == "udp")
+            observed = replace(observed, multicast=setting(cmap, "totem.transport") == "udp")
     if any(node.device == "not voting" for node in snapshot.nodes) and not os.environ.get("COROSYNC_INSTANCE"):
         from corosyncctl.cluster.programs import output_of
 
         state = re.search(r"^State:\s*(.*\S)", output_of(("corosync-qdevice-tool", "-s"), ASK_SECONDS) or "", re.MULTILINE)
-        case = replace(case, device_connected=state[1] == "Connected" if state else None)
-    return case
+        observed = replace(observed, device_connected=state[1] == "Connected" if state else None)
+    return observed
 
 
 def _log(value_of: Callable[[str], object]) -> list[Event]:
@@ -161,7 +163,7 @@ def _log(value_of: Callable[[str], object]) -> list[Event]:
     return [] if isinstance(log, str) else events_in([log])
 
 
-def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -> Case:
+def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -> Observations:
     """Build the diagnosis input from the configuration and the flight record.
 
     The local node's id is 0 if the file does not identify it.
@@ -178,7 +180,7 @@ def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -
         events = logged
     files = files_of(loaded, None)
     pid_file = Path(loaded.settings.get("run_dir") or DEFAULT_RUN_DIRECTORY, "corosync.pid")
-    case = Case(
+    observed = Observations(
         here,
         names,
         None,
@@ -190,7 +192,7 @@ def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -
         process=_is_locked(pid_file) if loaded.settings else None,
         services=_services(device=any(key == "quorum.device.net.host" for key, _ in loaded.keys)),
     )
-    return _with_own_example(case, config)
+    return _with_own_example(observed, config)
 
 
 def _is_locked(pid_file: Path) -> bool | None:
@@ -206,11 +208,11 @@ def _is_locked(pid_file: Path) -> bool | None:
     return False
 
 
-def fail_without_daemon(case: Case) -> NoReturn:
+def fail_without_daemon(observed: Observations) -> NoReturn:
     """Raise Failed with the diagnosis, for a command that needs the daemon."""
     instance = os.environ.get("COROSYNC_INSTANCE")
     daemon = f"no daemon for instance {instance}" if instance else "no cluster daemon"
-    lines = [line for each in diagnose(case).findings for line in each.lines()]
+    lines = [line for each in diagnose(observed).findings for line in each.lines()]
     # A caller over ssh uses the last line to distinguish a hung daemon from a stopped one.
-    lines = [*lines, NOT_RESPONDED] if case.hung else lines
+    lines = [*lines, NOT_RESPONDED] if observed.hung else lines
     raise Failed("\n".join([f"{daemon} is responding on this host", *lines]), UNREACHABLE)

@@ -23,7 +23,7 @@ from corosyncctl.diagnose.collect.files import daemon_errors
 from corosyncctl.diagnose.collect.observe import thoroughly
 from corosyncctl.diagnose.collect.unconfigured import without_tool
 from corosyncctl.diagnose.history.event import Event
-from corosyncctl.diagnose.model.case import Case, Daemon, Files
+from corosyncctl.diagnose.model.observations import Daemon, Files, Observations
 from corosyncctl.logs.hosts import fetch
 from corosyncctl.logs.reader import Log
 from corosyncctl.ssh import NOT_INSTALLED, Ssh, TargetHost
@@ -32,38 +32,42 @@ from corosyncctl.tool import Failed
 _EVENTS: Final = ("corosyncctl", "events", "--json")
 
 
-def everywhere(config: str) -> Case:
+def everywhere(config: str) -> Observations:
     """Collect the full local observations, and add every node's daemon state, files and flight record. Raises CorosyncError."""
     agents = Agents(config)
-    case, _ = with_survey(config, agents, lambda: thoroughly(config))
-    return replace(case, records=case.records | records_of(case, agents.ssh))
+    observed, _ = with_survey(config, agents, lambda: thoroughly(config))
+    return replace(observed, records=observed.records | records_of(observed, agents.ssh))
 
 
-def with_survey(config: str, agents: Agents, observe: Callable[[], Case]) -> tuple[Case, list[State]]:
+def with_survey(config: str, agents: Agents, observe: Callable[[], Observations]) -> tuple[Observations, list[State]]:
     """Ask all nodes while this one is observed. Return the combined observations, and the nodes' replies."""
     with ThreadPoolExecutor(1) as pool:
         asked = pool.submit(survey, config, probe=True, agents=agents)
-        case = replace(observe(), asked=True)
+        observed = replace(observe(), asked=True)
     with suppress(Failed):  # The list of hosts is unavailable; the finding about the local file gives the reason.
         states = asked.result()
         replies = [each for each in states.values() if isinstance(each, State)]
-        return with_states(case, states, None if config else agents.ssh), replies
-    return case, []
+        return with_states(observed, states, None if config else agents.ssh), replies
+    return observed, []
 
 
-def other_hosts(case: Case) -> list[TargetHost]:
+def other_hosts(observed: Observations) -> list[TargetHost]:
     """Return all nodes but this one."""
-    return [TargetHost(name, node, case.addresses.get(node, "")) for node, name in case.names.items() if node != case.here]
+    return [
+        TargetHost(name, node, observed.addresses.get(node, "")) for node, name in observed.names.items() if node != observed.here
+    ]
 
 
-def records_of(case: Case, ssh: Ssh) -> dict[int, list[Event]]:
+def records_of(observed: Observations, ssh: Ssh) -> dict[int, list[Event]]:
     """Fetch the flight record of every other node, or its log if Corosync has run there more recently than corosyncd."""
     found = {}
-    replies = ssh.run({host: _EVENTS for host in other_hosts(case) if host.id not in {*case.strangers, *case.unconfigured}})
-    upstream = {node for node, view in case.views.items() if not view.corosyncd}
+    replies = ssh.run(
+        {host: _EVENTS for host in other_hosts(observed) if host.id not in {*observed.strangers, *observed.unconfigured}}
+    )
+    upstream = {node for node, view in observed.views.items() if not view.corosyncd}
     records = {host: [] if host.id in upstream else list(parse(reply.output.split("\n"))) for host, reply in replies.items()}
     logs = fetch(
-        ssh, (host for host in replies if not replies[host].unreachable and not (records[host] and host.id in case.views))
+        ssh, (host for host in replies if not replies[host].unreachable and not (records[host] and host.id in observed.views))
     )
     for host, events in records.items():
         log = logs.get(host, "")
@@ -89,16 +93,16 @@ def survey(config: str, *, probe: bool = False, agents: Agents | None = None) ->
     return agents.states(hosts, probe=probe, installed=True, workload=not (local.snapshot.quorate and runs_pacemaker()))
 
 
-def with_states(case: Case, states: Mapping[TargetHost, State | str], ssh: Ssh | None = None) -> Case:
+def with_states(observed: Observations, states: Mapping[TargetHost, State | str], ssh: Ssh | None = None) -> Observations:
     """Add the agents' replies to the observations. With ``ssh``, also look at the missing hosts that have no corosyncctl.
 
     A daemon of another cluster, or with another id than the one addressed, has no view of this ring.
     """
-    if case.here in case.unconfigured:  # The hosts in an example's nodelist are no peers of this one.
-        return replace(case, asked=True)
-    own = next((state for host, state in states.items() if host.id == case.here and not isinstance(state, str)), None)
-    cluster = Outline.of_snapshot(case.snapshot) if case.snapshot else own.outline if own else None
-    members = {case.here, *(node.id for node in (case.snapshot.nodes if case.snapshot else ()) if node.member)}
+    if observed.here in observed.unconfigured:  # The hosts in an example's nodelist are no peers of this one.
+        return replace(observed, asked=True)
+    own = next((state for host, state in states.items() if host.id == observed.here and not isinstance(state, str)), None)
+    cluster = Outline.of_snapshot(observed.snapshot) if observed.snapshot else own.outline if own else None
+    members = {observed.here, *(node.id for node in (observed.snapshot.nodes if observed.snapshot else ()) if node.member)}
     absent = {host: state for host, state in states.items() if host.id not in members}
     unconfigured = _unconfigured(absent, cluster, ssh) if cluster else {}
     states = {host: state for host, state in states.items() if host.id not in unconfigured}
@@ -108,25 +112,25 @@ def with_states(case: Case, states: Mapping[TargetHost, State | str], ssh: Ssh |
         if not isinstance(state, str) and state.node in (host.id, None)
         if host.id in members or not (cluster and state.snapshot and Outline.of_snapshot(state.snapshot).is_foreign_to(cluster))
     }
-    others = {node: state for node, state in known.items() if node != case.here}
+    others = {node: state for node, state in known.items() if node != observed.here}
     return replace(
-        case,
+        observed,
         asked=True,
         views={node: state.snapshot for node, state in others.items() if state.snapshot},
         strangers={
             host.id: state.snapshot
             for host, state in states.items()
-            if not isinstance(state, str) and state.snapshot and host.id not in (*known, case.here)
-            if not _is_another_node(case, state.snapshot)
+            if not isinstance(state, str) and state.snapshot and host.id not in (*known, observed.here)
+            if not _is_another_node(observed, state.snapshot)
         },
         boots={node: state.boot for node, state in others.items()},
-        uptimes={**case.uptimes, **{node: state.uptime for node, state in others.items()}},
-        hung=case.hung | {node for node, state in others.items() if state.daemon == Daemon.HUNG.value},
+        uptimes={**observed.uptimes, **{node: state.uptime for node, state in others.items()}},
+        hung=observed.hung | {node for node, state in others.items() if state.daemon == Daemon.HUNG.value},
         stopped={node for node, state in others.items() if state.daemon == Daemon.STOPPED.value}.union(unconfigured),
         unconfigured=unconfigured,
-        restarting={*case.restarting, *(node for node, state in known.items() if state.restart_unfinished)},
+        restarting={*observed.restarting, *(node for node, state in known.items() if state.restart_unfinished)},
         files={node: files for node, state in known.items() if (files := _files_in(state))},
-        workload=_workload(case, others.values()),
+        workload=_workload(observed, others.values()),
     )
 
 
@@ -138,15 +142,15 @@ def _unconfigured(absent: Mapping[TargetHost, State | str], cluster: Outline, ss
     return found | (without_tool(ssh, bare, cluster) if ssh and bare else {})
 
 
-def _workload(case: Case, others: Iterable[State]) -> Workload | None:
+def _workload(observed: Observations, others: Iterable[State]) -> Workload | None:
     """Prefer the Pacemaker of a quorate node, since only that one acts."""
     quorate = (state.workload for state in others if state.snapshot and state.snapshot.quorate)
-    return next((each for each in quorate if each and not each.unknown), case.workload)
+    return next((each for each in quorate if each and not each.unknown), observed.workload)
 
 
-def _is_another_node(case: Case, view: Snapshot) -> bool:
+def _is_another_node(observed: Observations, view: Snapshot) -> bool:
     """Return whether a daemon has this cluster's nodelist, so that ssh has merely reached the wrong host."""
-    return {node.id: node.name for node in view.nodes} == case.names
+    return {node.id: node.name for node in view.nodes} == observed.names
 
 
 def _files_in(state: State) -> Files | None:

@@ -11,7 +11,7 @@ from corosyncctl.agent.codec import decode, encode
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.unconfigured import Unconfigured
 from corosyncctl.cluster.workload import Workload
-from corosyncctl.diagnose.model.case import Case, Files
+from corosyncctl.diagnose.model.observations import Files, Observations
 from corosyncctl.tool import printable
 
 FILE: Final = "survey.json"
@@ -19,7 +19,7 @@ FILE: Final = "survey.json"
 
 @dataclass(frozen=True)
 class _Daemons:
-    """The fields of ``Case`` that ``with_states`` fills, apart from ``files`` and ``unconfigured``."""
+    """The fields of ``Observations`` that ``with_states`` fills, apart from ``files`` and ``unconfigured``."""
 
     views: dict[int, Snapshot]
     strangers: dict[int, Snapshot]
@@ -31,21 +31,21 @@ class _Daemons:
     workload: Workload | None = None
 
 
-def stored(case: Case, files: Mapping[int, Files]) -> str:
+def stored(observed: Observations, files: Mapping[int, Files]) -> str:
     """Return the text of FILE. ``files`` are the nodes' files without their secrets."""
-    values = {each.name: getattr(case, each.name) for each in fields(_Daemons)}
+    values = {each.name: getattr(observed, each.name) for each in fields(_Daemons)}
     daemons = {name: encode(sorted(value) if isinstance(value, set) else value) for name, value in values.items()}
-    unconfigured = {node: each._asdict() for node, each in case.unconfigured.items()}
+    unconfigured = {node: each._asdict() for node, each in observed.unconfigured.items()}
     present = {name: value for name, value in daemons.items() if value is not None}
     return json.dumps(present | {"files": {node: own._asdict() for node, own in files.items()}, "unconfigured": unconfigured})
 
 
-def restored(case: Case, text: str) -> Case:
+def restored(observed: Observations, text: str) -> Observations:
     """Add the content of FILE to one node's observations. Raises ValueError, KeyError, TypeError, AttributeError."""
     data = json.loads(text)
     daemons = decode(_Daemons, data)
     return replace(
-        replace(case, **vars(daemons)),
+        replace(observed, **vars(daemons)),
         hung=set(daemons.hung),
         stopped=set(daemons.stopped),
         asked=True,

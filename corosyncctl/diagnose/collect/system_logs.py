@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from corosyncctl.diagnose.history.outages import Outage, outages
-from corosyncctl.diagnose.model.case import Case, Daemon
+from corosyncctl.diagnose.model.observations import Daemon, Observations
 from corosyncctl.logs.system_log import Period, SystemLog, fetch
 from corosyncctl.ssh import Ssh, TargetHost
 
@@ -20,33 +20,33 @@ _AFTER: Final = timedelta(minutes=25)
 _LONGEST: Final = timedelta(hours=24)
 
 
-def system_logs(case: Case, node: int | None, until: datetime | None) -> dict[int, SystemLog]:
+def system_logs(observed: Observations, node: int | None, until: datetime | None) -> dict[int, SystemLog]:
     """Fetch the logs around the incidents of one node or of all: from this host, and from the others if they were asked."""
-    if case.stored_logs is not None:
-        return dict(case.stored_logs)
+    if observed.stored_logs is not None:
+        return dict(observed.stored_logs)
     if os.environ.get("COROSYNC_INSTANCE"):  # The host's log is not that of one instance among several.
         return {}
-    wanted = _periods(case, node, until or case.now)
+    wanted = _periods(observed, node, until or observed.now)
     hosts, found = {}, {}
-    for each, name in case.names.items():
-        if each == case.here or (case.asked and _has_replied(case, each)):
-            shift = case.history[each][-1].shift if each in case.history else timedelta()
-            host = TargetHost(name, each, case.addresses.get(each, ""), local=each == case.here)
+    for each, name in observed.names.items():
+        if each == observed.here or (observed.asked and _has_replied(observed, each)):
+            shift = observed.history[each][-1].shift if each in observed.history else timedelta()
+            host = TargetHost(name, each, observed.addresses.get(each, ""), local=each == observed.here)
             hosts[host] = [(since - shift, end - shift) for since, end in wanted]
-        elif case.asked and each not in case.unconfigured:
+        elif observed.asked and each not in observed.unconfigured:
             found[each] = SystemLog(problem="the node could not be queried")
     return found | {host.id: log for host, log in fetch(Ssh(), hosts).items()}
 
 
-def _has_replied(case: Case, node: int) -> bool:
+def _has_replied(observed: Observations, node: int) -> bool:
     """A host that is off has already cost its timeouts."""
-    is_own = node not in case.strangers and node not in case.unconfigured
-    return is_own and (node in case.records or case.daemon(node) is not Daemon.UNKNOWN)
+    is_own = node not in observed.strangers and node not in observed.unconfigured
+    return is_own and (node in observed.records or observed.daemon(node) is not Daemon.UNKNOWN)
 
 
-def _periods(case: Case, node: int | None, until: datetime) -> list[Period]:
+def _periods(observed: Observations, node: int | None, until: datetime) -> list[Period]:
     """Return the periods, the most important first. The present is among them, since a fence need not cause a departure."""
-    known = [each for each in outages(case.incidents_until_now, {}, node) if each.time <= until]
+    known = [each for each in outages(observed.incidents_until_now, {}, node) if each.time <= until]
     unplanned = [each for each in known if not each.is_planned][-INCIDENTS:]
     planned = [each for each in known if each.is_planned][-INCIDENTS:]
     periods = _around(sorted([until, *(each.time for each in (*unplanned, *planned))]))[::-1]

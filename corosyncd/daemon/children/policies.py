@@ -9,7 +9,7 @@ from typing import Final
 
 from coroipc.server.files import DEFAULT_DIRECTORY as SHARED_MEMORY
 from coroipc.server.local_group import GROUP_FILE
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.confinement.capabilities import Capability
 from corosyncd.confinement.policy import Policy, fatal_mechanisms
 from corosyncd.confinement.syscalls import assembled_base
@@ -31,7 +31,7 @@ _TIME_ZONES: Final = ("/etc/localtime", "/usr/share/zoneinfo")
 class Policies:
     """Builds the policies. A process whose policy is None or absent stays unconfined."""
 
-    def __init__(self, outcome: Outcome, specs: Sequence[EngineSpec]) -> None:
+    def __init__(self, outcome: LoadedConfiguration, specs: Sequence[EngineSpec]) -> None:
         """Call this before starting any other process or thread."""
         keys = dict(outcome.keys)
         self._settings = outcome.settings

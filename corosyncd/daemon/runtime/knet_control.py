@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Self
 
 from corosyncd.config import knet_settings
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.config.settings import KnetSettings
 from corosyncd.daemon.runtime.knet_keys import connected_keys, handshake_keys, knet_keys, node_keys, settings_keys, state_keys
 from corosyncd.executive.key_change import CryptoKeyChange
@@ -30,12 +30,12 @@ class KnetControl:
         self.transport = transport
 
     @classmethod
-    def open(cls, outcome: Outcome) -> Self:
+    def open(cls, outcome: LoadedConfiguration) -> Self:
         """Open and bind the sockets. Raises BindError."""
         crypto = cls.encryption(outcome).crypto(os.urandom)
         return cls(KnetTransport(_config(outcome, outcome.knet), crypto, *_own_links(outcome), time.monotonic))
 
-    def set_links(self, outcome: Outcome) -> None:
+    def set_links(self, outcome: LoadedConfiguration) -> None:
         self.transport.configure(_config(outcome, outcome.knet), *_own_links(outcome))
 
     def reaches(self, nodes: Iterable[int]) -> bool:
@@ -44,12 +44,12 @@ class KnetControl:
     def reliable_until(self, nodes: Iterable[int]) -> float:
         return self.transport.knet.reliable_until(frozenset(nodes))
 
-    def check_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
+    def check_settings(self, outcome: LoadedConfiguration, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
         config = _live_config(outcome, keys, ring_settings)
         if reason := why_unusable(config.compression, config.compression_level):
             raise ValueError(f"The compression model {config.compression!r} is not available ({reason}).")
 
-    def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
+    def apply_settings(self, outcome: LoadedConfiguration, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
         self.transport.configure(_live_config(outcome, keys, ring_settings), *_own_links(outcome))
 
     def settings_in_force(self, ring_settings: Mapping[str, int]) -> dict[str, Value]:
@@ -64,26 +64,26 @@ class KnetControl:
         return (state_keys if states_only else node_keys)(knet, node_id, now)
 
     @staticmethod
-    def encryption(outcome: Outcome) -> Encryption:
+    def encryption(outcome: LoadedConfiguration) -> Encryption:
         return Encryption(outcome.knet["cipher"], outcome.knet["hash"], outcome.knet_key)
 
-    def key_change(self, outcome: Outcome, clock: Callable[[], float], ring: Ring, log: Logger) -> CryptoKeyChange:
+    def key_change(self, outcome: LoadedConfiguration, clock: Callable[[], float], ring: Ring, log: Logger) -> CryptoKeyChange:
         return CryptoKeyChange(clock, os.urandom, ring, self.transport.knet, self.encryption(outcome), log)
 
 
-def _own_links(outcome: Outcome) -> tuple[dict[int, str], dict[int, int]]:
+def _own_links(outcome: LoadedConfiguration) -> tuple[dict[int, str], dict[int, int]]:
     """This node's address and port on each link."""
     assert outcome.local is not None
     return outcome.local.links, {number: link["mcastport"] for number, link in outcome.knet["links"].items()}
 
 
-def _live_config(outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> KnetConfig:
+def _live_config(outcome: LoadedConfiguration, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> KnetConfig:
     """Return the configuration that the map's keys give the links of ``outcome``."""
     knet = knet_settings.derive(keys, _own_links(outcome)[1], ring_settings["token"])
     return replace(_config(outcome, knet), block_unlisted=text_of(keys.get("totem.block_unlisted_ips")) != "no")
 
 
-def _config(outcome: Outcome, knet: KnetSettings) -> KnetConfig:
+def _config(outcome: LoadedConfiguration, knet: KnetSettings) -> KnetConfig:
     """Convert the knet settings to a ``KnetConfig``, with times in seconds."""
     assert outcome.local is not None
     own = outcome.local.links  # Excludes links on which this node's name is still unresolved.

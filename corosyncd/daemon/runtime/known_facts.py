@@ -10,7 +10,7 @@ from typing import Any
 from corosyncd.config import knet
 from corosyncd.config.document import Document
 from corosyncd.config.load import THIS_HOST, HostFacts
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.config.resolver import SystemResolver, is_numeric, lookup
 from corosyncd.daemon.children.lookups import Answers, Question
 from corosyncd.icmap.values import text_of
@@ -19,7 +19,7 @@ from corosyncd.icmap.values import text_of
 class KnownFacts:
     """What the running configuration and one reload's lookups have shown. A load is valid only if it leaves no ``questions``."""
 
-    def __init__(self, running: Outcome, members: Collection[int]) -> None:
+    def __init__(self, running: LoadedConfiguration, members: Collection[int]) -> None:
         self.answers: Answers = {}
         self.questions: dict[Question, Callable[[], object]] = {}
         self._running = running

@@ -12,7 +12,7 @@ from typing import Final
 
 from corosyncd.config import helper
 from corosyncd.config.addresses import unusable
-from corosyncd.config.problems import Outcome, RingNode, UnresolvedLink
+from corosyncd.config.problems import LoadedConfiguration, RingNode, UnresolvedLink
 from corosyncd.config.resolver import RETRY_SECONDS
 from corosyncd.daemon.children import name_lookup
 from corosyncd.daemon.runtime.reload import Reload
@@ -25,7 +25,7 @@ from corosyncd.transport.datagrams import BindError
 NAMES_LISTED: Final = 5
 
 
-def with_address(outcome: Outcome, late: UnresolvedLink, address: str) -> Outcome:
+def with_address(outcome: LoadedConfiguration, late: UnresolvedLink, address: str) -> LoadedConfiguration:
     """Return the configuration with one more link resolved. Raises ValueError if startup would reject the address."""
     assert outcome.local is not None
     if objection := unusable(address):

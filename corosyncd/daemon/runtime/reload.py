@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, NamedTuple
 
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.config.schema import setting_of
 from corosyncd.config.totem_keys import totem_settings
 from corosyncd.daemon.runtime.transports import TransportControl, announce_links, set_socket_options
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from corosyncd.executive.key_change import CryptoKeyChange, NewKey
 
 
-def file_keys(outcome: Outcome) -> dict[str, Value]:
+def file_keys(outcome: LoadedConfiguration) -> dict[str, Value]:
     """Return the keys that record what host names resolved to, and which resources the file configured."""
     written = dict(outcome.keys)
     keys = {
@@ -57,7 +57,7 @@ class _Logging(NamedTuple):
 class _Prepared(NamedTuple):
     """Everything that a reload builds before it changes anything."""
 
-    outcome: Outcome
+    outcome: LoadedConfiguration
     keys: dict[str, Value]
     """The map's SETTINGS after the reload."""
     logging: _Logging
@@ -69,9 +69,9 @@ class _Prepared(NamedTuple):
 class Reload:
     """Applies a new configuration atomically."""
 
-    outcome: Outcome
+    outcome: LoadedConfiguration
     """The configuration in effect."""
-    read: Callable[[Outcome, Sequence[int], float], Outcome | None]
+    read: Callable[[LoadedConfiguration, Sequence[int], float], LoadedConfiguration | None]
     """Reads the file, given the configuration in effect, the members and the token timeout."""
     node_list: NodeListChange
     ring: Ring
@@ -107,7 +107,7 @@ class Reload:
         else:
             self._set_parameters(parameters, wanted)
 
-    def _prepare_parameters(self, outcome: Outcome, keys: dict[str, Value]) -> TotemConfig:
+    def _prepare_parameters(self, outcome: LoadedConfiguration, keys: dict[str, Value]) -> TotemConfig:
         parameters = derive(totem_settings(keys.items()), outcome.settings["node_count"])
         self.control.check_settings(outcome, keys, parameters.published)
         return parameters
@@ -123,7 +123,7 @@ class Reload:
         self.publish()
 
     @staticmethod
-    def _prepare_logging(outcome: Outcome, keys: Sequence[tuple[str, Value]]) -> _Logging:
+    def _prepare_logging(outcome: LoadedConfiguration, keys: Sequence[tuple[str, Value]]) -> _Logging:
         daemon = outcome.settings
         refused: list[str] = []
         if daemon["confinement"]:
@@ -136,7 +136,7 @@ class Reload:
         for complaint in logging.complaints:
             self.log.logger.warning("config_warning", reason=complaint)
 
-    def add_addresses(self, outcome: Outcome, now: float) -> None:
+    def add_addresses(self, outcome: LoadedConfiguration, now: float) -> None:
         """Apply a copy of the current configuration in which more names are resolved. Raises BindError."""
         self.control.set_links(outcome)
         self.node_list.admit(outcome.addresses, now)
@@ -176,7 +176,7 @@ class Reload:
         self._commit(prepared, now)
         return []
 
-    def _prepare(self, outcome: Outcome, current: dict[str, Value]) -> _Prepared:
+    def _prepare(self, outcome: LoadedConfiguration, current: dict[str, Value]) -> _Prepared:
         # Take only the settings below from the new file. The others need a restart.
         new, settings = outcome.settings, self.outcome.settings.copy()
         settings.update({"totem": new["totem"], "knet": new["knet"], "node_count": new["node_count"], "ip_dscp": new["ip_dscp"]})

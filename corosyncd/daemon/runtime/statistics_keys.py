@@ -15,7 +15,7 @@ from coroipc.map_values import ValueType
 from corosyncd.icmap.runtime_keys import MEMORY_LOCKED_KEY, REALTIME_KEY
 from corosyncd.icmap.values import Value, counter32, number, text, uint8, uint32, uint64
 from corosyncd.log.api import Logger
-from corosyncd.totem.guards.view import PairStatus, QuarantineStatus
+from corosyncd.totem.protections.view import PairStatus, QuarantineStatus
 from corosyncd.totem.statistics import COUNTERS, OWN_COUNTERS, Statistics
 from corosyncd.totem.wire import Reason
 from corosyncd.transport.datagrams import Counters

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Protocol
 
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.daemon.runtime.udp_control import UdpControl
 from corosyncd.icmap.values import Value, integer_of, text_of
 from corosyncd.log.api import Logger
@@ -28,7 +28,7 @@ class TransportControl(Protocol):
     @property
     def transport(self) -> Transport: ...
 
-    def set_links(self, outcome: Outcome) -> None:
+    def set_links(self, outcome: LoadedConfiguration) -> None:
         """Open the links that a reload adds, and close those that it removes. On BindError, nothing is changed."""
 
     def reaches(self, nodes: Iterable[int]) -> bool:
@@ -37,13 +37,13 @@ class TransportControl(Protocol):
     def reliable_until(self, nodes: Iterable[int]) -> float:
         """Return the time after which missing heartbeats may stop the traffic to all of these nodes."""
 
-    def check_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
+    def check_settings(self, outcome: LoadedConfiguration, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
         """Try out the arguments of ``apply_settings``, changing nothing.
 
         Raises ValueError for an unavailable link mode or compression model.
         """
 
-    def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
+    def apply_settings(self, outcome: LoadedConfiguration, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
         """Apply the map's runtime-changeable ``totem.`` keys, which have been checked, to the links of ``outcome``."""
 
     def settings_in_force(self, ring_settings: Mapping[str, int]) -> dict[str, Value]:
@@ -52,14 +52,16 @@ class TransportControl(Protocol):
     def link_statistics(self, node_id: int | None = None, states_only: bool = False) -> dict[str, Value]:
         """Return the per-link keys of the statistics map, or only the links' states, or knet's counters for one node."""
 
-    def encryption(self, outcome: Outcome) -> Encryption | None:
+    def encryption(self, outcome: LoadedConfiguration) -> Encryption | None:
         """Return the cipher, hash and key of ``outcome``; None if the transport cannot encrypt."""
 
-    def key_change(self, outcome: Outcome, clock: Callable[[], float], ring: Ring, log: Logger) -> CryptoKeyChange | None:
+    def key_change(
+        self, outcome: LoadedConfiguration, clock: Callable[[], float], ring: Ring, log: Logger
+    ) -> CryptoKeyChange | None:
         """Return this node's participant in key changes; None if the transport cannot encrypt."""
 
 
-def open_transport(outcome: Outcome, *, link_delay: float | None = None) -> TransportControl:
+def open_transport(outcome: LoadedConfiguration, *, link_delay: float | None = None) -> TransportControl:
     """Open and bind the sockets. Raises BindError. Given ``link_delay``, knet starts with ``LinkMonitor.delay_links``."""
     control: TransportControl
     if outcome.settings["transport"] == "knet":
@@ -74,7 +76,7 @@ def open_transport(outcome: Outcome, *, link_delay: float | None = None) -> Tran
     return control
 
 
-def packet_headers(outcome: Outcome) -> int:
+def packet_headers(outcome: LoadedConfiguration) -> int:
     """Return the bytes of ``totem.netmtu`` that the IP and UDP headers take. knet fits its own packets to the path."""
     if outcome.settings["transport"] == "knet":
         return 0
@@ -82,7 +84,7 @@ def packet_headers(outcome: Outcome) -> int:
     return IPV6_HEADERS if any(":" in address for address in outcome.local.links.values()) else IPV4_HEADERS
 
 
-def announce_links(outcome: Outcome, log: Logger) -> None:
+def announce_links(outcome: LoadedConfiguration, log: Logger) -> None:
     """Log this node's links, as upstream does at a start and at each reload."""
     assert outcome.local is not None
     for link, address in outcome.local.links.items():

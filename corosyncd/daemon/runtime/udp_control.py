@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from math import inf
 from typing import Self
 
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, text_of
 from corosyncd.log.api import Logger
@@ -23,7 +23,7 @@ class UdpControl:
         self.transport = transport
 
     @classmethod
-    def open(cls, outcome: Outcome) -> Self:
+    def open(cls, outcome: LoadedConfiguration) -> Self:
         """Open and bind the sockets. Raises BindError."""
         assert outcome.local is not None
         node_id, members, settings = outcome.local.node_id, outcome.addresses, outcome.settings
@@ -33,7 +33,7 @@ class UdpControl:
             return cls(UdpTransport(node_id, members, port, config, time.monotonic, block_unlisted=block_unlisted))
         return cls(UdpuTransport(node_id, members, port, block_unlisted=block_unlisted))
 
-    def set_links(self, outcome: Outcome) -> None:
+    def set_links(self, outcome: LoadedConfiguration) -> None:
         """Do nothing, because a reload cannot change the only link."""
 
     def reaches(self, nodes: Iterable[int]) -> bool:
@@ -42,10 +42,10 @@ class UdpControl:
     def reliable_until(self, nodes: Iterable[int]) -> float:
         return inf
 
-    def check_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
+    def check_settings(self, outcome: LoadedConfiguration, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
         """Do nothing, because every value is usable."""
 
-    def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
+    def apply_settings(self, outcome: LoadedConfiguration, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
         self.transport.block_unlisted = text_of(keys.get("totem.block_unlisted_ips")) != "no"
         if isinstance(self.transport, UdpTransport):
             self.transport.config = self.transport.config._replace(interface_check=ring_settings["downcheck"] / 1000)
@@ -56,8 +56,8 @@ class UdpControl:
     def link_statistics(self, node_id: int | None = None, states_only: bool = False) -> dict[str, Value]:
         return {}
 
-    def encryption(self, outcome: Outcome) -> None:
+    def encryption(self, outcome: LoadedConfiguration) -> None:
         return None
 
-    def key_change(self, outcome: Outcome, clock: Callable[[], float], ring: Ring, log: Logger) -> None:
+    def key_change(self, outcome: LoadedConfiguration, clock: Callable[[], float], ring: Ring, log: Logger) -> None:
         return None

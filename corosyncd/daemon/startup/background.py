@@ -12,7 +12,7 @@ EXIT_SILENT = 1
 """The foreground process's exit status if the daemon exits without reporting one."""
 
 
-class Outcome:
+class StartupPipe:
     """The daemon's end of the pipe on which the foreground process waits for the result of startup."""
 
     def __init__(self, writer: int) -> None:
@@ -32,7 +32,7 @@ class Outcome:
             self._writer = None
 
 
-def become_daemon() -> Outcome:
+def become_daemon() -> StartupPipe:
     """Continue in a new session without a terminal. The original process exits once the result is reported."""
     reader, writer = os.pipe()
     first = os.fork()
@@ -49,7 +49,7 @@ def become_daemon() -> Outcome:
         os.dup2(null, descriptor)
     if null > 2:
         os.close(null)
-    return Outcome(writer)
+    return StartupPipe(writer)
 
 
 def _exit_with_result(reader: int) -> None:

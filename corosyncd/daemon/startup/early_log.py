@@ -12,7 +12,7 @@ from typing import Final
 
 from corosyncd import UPSTREAM_RELEASE
 from corosyncd.config.helper import in_child
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.config.settings import default_state_directory
 from corosyncd.daemon.announce_exit import DEFAULT_PID_FILE, configured_pid_file
 from corosyncd.daemon.system.notify import notify
@@ -39,7 +39,7 @@ def _pid_file_of(config_file: str) -> Path:
 class EarlyLog:
     """Writes to whichever of the flight record, the log file and syslog can be opened. The caller handles stderr."""
 
-    def __init__(self, outcome: Outcome, config_file: str, lock_file: Path | None) -> None:
+    def __init__(self, outcome: LoadedConfiguration, config_file: str, lock_file: Path | None) -> None:
         """``outcome`` may have errors. If the file could not be parsed, the default settings apply."""
         known = outcome.settings
         if lock_file is None:

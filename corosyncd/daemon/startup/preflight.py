@@ -14,7 +14,7 @@ from pathlib import Path
 
 from coroipc.handshake import socket_address, socket_directory
 from coroipc.server.listener import close_listener
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.daemon.children import persistent_counter
 from corosyncd.daemon.children.engine_specs import UPSTREAM_ENGINES, engine_specs
 from corosyncd.daemon.engine_process.engine_host import NoEngine, load_engine
@@ -41,7 +41,7 @@ VALIDATING_ENGINES = ("votequorum", "quorum")
 class Preflight:
     """A dry run of startup."""
 
-    def __init__(self, outcome: Outcome, lock_file: Path | None) -> None:
+    def __init__(self, outcome: LoadedConfiguration, lock_file: Path | None) -> None:
         """``outcome`` has no errors."""
         assert outcome.local is not None
         self._outcome = outcome

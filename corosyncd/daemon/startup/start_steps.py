@@ -17,7 +17,7 @@ from coroipc.liveness import is_dead
 from coroipc.mapping import shortage
 from coroipc.server import files, listener, shared_file
 from coroipc.syscalls import memfd_create, pidfd_open
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.config.settings import DaemonSettings
 from corosyncd.daemon.children.engine_specs import EngineSpec, uses_votequorum
 from corosyncd.daemon.system.pid_lock import EXIT_RUNNING
@@ -85,7 +85,7 @@ def sweep_leftovers() -> None:
     shared_file.sweep()
 
 
-def tracks_expected_votes(outcome: Outcome) -> bool:
+def tracks_expected_votes(outcome: LoadedConfiguration) -> bool:
     """Whether the highest expected votes ever seen are stored for the next start."""
     return uses_votequorum(outcome.settings) and any(
         name in EXPECTED_VOTES_TRACKING_KEYS and value.python() for name, value in outcome.keys

@@ -12,7 +12,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Final, NoReturn
 
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.config.resolver import RETRY_SECONDS
 from corosyncd.daemon.startup import background
 from corosyncd.daemon.startup.early_log import EarlyLog
@@ -47,12 +47,17 @@ class _StopHandler:
             raise Stopped
 
 
-def must_wait(outcome: Outcome) -> bool:
+def must_wait(outcome: LoadedConfiguration) -> bool:
     """Whether the file is valid, but the node cannot start yet."""
     return not outcome.errors and outcome.local is None
 
 
-def wait(outcome: Outcome, read: Callable[[], Outcome], log: EarlyLog, caller: background.Outcome | None) -> Outcome:
+def wait(
+    outcome: LoadedConfiguration,
+    read: Callable[[], LoadedConfiguration],
+    log: EarlyLog,
+    caller: background.StartupPipe | None,
+) -> LoadedConfiguration:
     """Reread the configuration until the node can start or the file has errors. Raises Stopped or StartError.
 
     The pid file is held meanwhile, so that the daemon can be stopped and a second one is refused.
@@ -81,7 +86,7 @@ def wait(outcome: Outcome, read: Callable[[], Outcome], log: EarlyLog, caller: b
     return outcome
 
 
-def _report(outcome: Outcome, log: EarlyLog, caller: background.Outcome | None) -> None:
+def _report(outcome: LoadedConfiguration, log: EarlyLog, caller: background.StartupPipe | None) -> None:
     reasons = list(dict.fromkeys(problem.message for problem in outcome.awaited))
     more = f" and {len(reasons) - REASONS_LISTED} more" if len(reasons) > REASONS_LISTED else ""
     reason = one_line(", ".join(reasons[:REASONS_LISTED]) + more)

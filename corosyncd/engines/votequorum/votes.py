@@ -170,7 +170,7 @@ class Calculation(NamedTuple):
     total: int
 
 
-class Outcome(NamedTuple):
+class Recount(NamedTuple):
     """The result of a recalculation."""
 
     votes: Votes
@@ -200,7 +200,7 @@ def calculate(votes: Votes, *, allow_decrease: bool, expected: int = 0) -> Calcu
     return Calculation(quorum, total)
 
 
-def recalculate(votes: Votes, *, allow_decrease: bool = False, by_nodes: bool = False) -> Outcome:
+def recalculate(votes: Votes, *, allow_decrease: bool = False, by_nodes: bool = False) -> Recount:
     """Update the expected votes, the quorum and the decision (RECALC).
 
     ``by_nodes`` sets the expected votes to the number of members, for last_man_standing or a leaving node.
@@ -219,7 +219,7 @@ def recalculate(votes: Votes, *, allow_decrease: bool = False, by_nodes: bool = 
     votes = replace(votes, quorum=quorum)
     if count:
         votes = votes.with_expected(count)
-    return Outcome(decide(votes, total), total, raised_to)
+    return Recount(decide(votes, total), total, raised_to)
 
 
 def decide(votes: Votes, total: int) -> Votes:

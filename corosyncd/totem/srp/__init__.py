@@ -1,6 +1,6 @@
 """The protocol of Amir et al., "The Totem Single-Ring Ordering and Membership Protocol", ACM TOCS 13(4), 1995.
 
-Read ``state`` and ``token`` first. On a first reading, skip the calls to ``state.traffic``, ``state.guards`` and
+Read ``state`` and ``token`` first. On a first reading, skip the calls to ``state.traffic``, ``state.protections`` and
 ``state.diagnostics``. Comments cite the paper by "section", and docs/protocol/totem.md by section sign.
 
 | Section | Modules | The paper's variables |

@@ -20,7 +20,7 @@ def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
     received = int(queue.aru == queue.high_seq)
     token = fill_entry(token, wire.CommitEntry(*queue.ring_id, queue.aru, queue.high_delivered, received))
     token = capabilities.count(capabilities.own(state.config), token)
-    state.guards.committing(token)
+    state.protections.committing(token)
     if state.membership.is_plausible(token.ring_sequence):
         state.membership.adopt_sequence(token.ring_sequence)
         state.effects.store(token.ring_sequence)
@@ -50,7 +50,7 @@ def commit_token_operational(state: RingState, frame: bytes, swapped: bool, now:
 def commit_token_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     """Handle the commit token's first rotation: enter COMMIT if it proposes the same ring as this node."""
     token = _commit_token(state, frame, swapped)
-    if state.guards.admits_commit_token(token.nodeid, now) and state.membership.accepts(token, state.ring_id):
+    if state.protections.admits_commit_token(token.nodeid, now) and state.membership.accepts(token, state.ring_id):
         enter_commit(state, token, now)
     else:
         state.statistics.drop(Reason.COMMIT_TOKEN)
@@ -114,6 +114,6 @@ def install(state: RingState, recovery: Recovery, now: float) -> None:
     state.effects.logger.notice("membership_formed", ring=str(ring), joined=joined, left=left)
     if unannounced:
         state.effects.logger.notice("leave_not_received", nodes=unannounced)
-    state.guards.installed(state.view(), recovery.commit_token, unannounced, now)
+    state.protections.installed(state.view(), recovery.commit_token, unannounced, now)
     state.diagnostics.installed(members, now)
     state.shift_to_operational(recovery)

@@ -11,7 +11,7 @@ from typing import Final
 
 from corosyncd.totem import wire
 from corosyncd.totem.events import GatherReason, RingId
-from corosyncd.totem.guards.view import Regather
+from corosyncd.totem.protections.view import Regather
 from corosyncd.totem.srp.commit import enter_commit
 from corosyncd.totem.srp.membership import Verdict
 from corosyncd.totem.srp.state import RingState, State
@@ -33,7 +33,7 @@ def enter_gather(state: RingState, reason: GatherReason, now: float, cause: Memb
     """
     membership, config = state.membership, state.config
     state.close_ring()
-    for node in state.guards.gather_began(state.view(), reason, cause, state.token.lost_at(), now):
+    for node in state.protections.gather_began(state.view(), reason, cause, state.token.lost_at(), now):
         membership.add(node)
     _fail_excluded(state)
     timeout = min(config.consensus, PARTING_JOINS * config.join) if membership.failed_to_receive else config.consensus
@@ -43,7 +43,7 @@ def enter_gather(state: RingState, reason: GatherReason, now: float, cause: Memb
 
 
 def regather(state: RingState, decision: Regather | None, now: float) -> bool:
-    """Enter GATHER if the guards have decided to form a new ring, and return whether they have."""
+    """Enter GATHER if the protections have decided to form a new ring, and return whether they have."""
     if decision is None:
         return False
     if decision.reason is GatherReason.FAILED_TO_RECEIVE:
@@ -55,13 +55,13 @@ def regather(state: RingState, decision: Regather | None, now: float) -> bool:
 
 
 def _fail_excluded(state: RingState, join: MembJoin | None = None) -> bool:
-    """Add the nodes that the guards exclude to the failed set; return whether it changed."""
-    return state.membership.add_failed(state.guards.failed(state.view(), join))
+    """Add the nodes that the protections exclude to the failed set; return whether it changed."""
+    return state.membership.add_failed(state.protections.failed(state.view(), join))
 
 
 def schedule_join(state: RingState, now: float) -> None:
     """Send a join, now or after a delay, and restart the Join timeout."""
-    if state.timers.schedule_join(state.config, state.guards.no_join_before(), now):
+    if state.timers.schedule_join(state.config, state.protections.no_join_before(), now):
         send_join(state)
 
 
@@ -73,7 +73,7 @@ def send_join(state: RingState) -> None:
         ring_seq=state.ring_id.sequence,
         proc=tuple(membership.proc),
         failed=tuple(membership.failed),
-        marked=state.guards.marks_joins(membership.members),
+        marked=state.protections.marks_joins(membership.members),
     )
     # The join is also looped back, so that a lone node reaches consensus when it receives its own join, after any earlier joins
     # from other nodes.
@@ -97,26 +97,26 @@ def _suspect_firewall(state: RingState, silent: tuple[int, ...], now: float) -> 
     statistics.continuous_gather += 1
     if statistics.continuous_gather > CONTINUOUS_GATHER_LIMIT:
         statistics.firewall_enabled_or_nic_failure = 1
-        state.diagnostics.no_ring(statistics.continuous_gather, silent, state.guards.heard(silent), now)
+        state.diagnostics.no_ring(statistics.continuous_gather, silent, state.protections.heard(silent), now)
 
 
 def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin | None:
-    """Decode a join, record its ring sequence number, and return it as the guards admit it, or None if it is to be ignored.
+    """Decode a join, record its ring sequence number, and return it as the protections admit it, or None if it is to be ignored.
 
-    If the guards decide that this node must withdraw, its sets are also reset, so that it forms a ring of its own.
+    If the protections decide that this node must withdraw, its sets are also reset, so that it forms a ring of its own.
     """
-    if state.config.join_flood_limit and state.guards.is_flood(frame, now):
+    if state.config.join_flood_limit and state.protections.is_flood(frame, now):
         state.statistics.drop(Reason.JOIN_FLOOD)
         return None
     decoded = wire.decode_memb_join(frame, swapped)
     state.statistics.memb_join_rx += 1
     membership, view = state.membership, state.view()
     if wire.is_exit_notice(decoded):  # Unlike a join, it is still true after a pause.
-        return decoded if state.guards.admits_exit_notice(view, decoded) else None
+        return decoded if state.protections.admits_exit_notice(view, decoded) else None
     if state.drop_joins:
         state.statistics.drop(Reason.STALE_JOIN)
         return None
-    join, withdraws = state.guards.check_join(view, decoded, now)
+    join, withdraws = state.protections.check_join(view, decoded, now)
     if withdraws:
         membership.reset_to_self()
         membership.restart()
@@ -129,7 +129,7 @@ def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin
     state.diagnostics.joined(join.system_from, now)
     if join.nodeid and join.system_from in join.failed and join.system_from != state.node_id:
         state.diagnostics.failed_to_receive(join.system_from, now)
-    return join if state.guards.admits_join(view, join, now) else None
+    return join if state.protections.admits_join(view, join, now) else None
 
 
 def _defers_merge(state: RingState) -> bool:
@@ -138,7 +138,7 @@ def _defers_merge(state: RingState) -> bool:
     A node that has just been dropped asks to merge at exactly that time, when some members may not have installed the ring. A
     gather would report those members as failed. This applies only while the quarantine is enforced.
     """
-    return state.just_installed() and state.guards.enforces_quarantine()
+    return state.just_installed() and state.protections.enforces_quarantine()
 
 
 def join_operational(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
@@ -171,7 +171,7 @@ def join_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> No
     if _fail_excluded(state, join) or verdict is Verdict.CHANGED:
         _gather_with(state, join, GatherReason.JOIN_CHANGED_SETS, now)
     else:
-        state.guards.follow_mark(join, state.membership.members, state.ring_id.sequence)
+        state.protections.follow_mark(join, state.membership.members, state.ring_id.sequence)
         follow(state, verdict, now)
 
 
@@ -204,8 +204,8 @@ def follow(state: RingState, verdict: Verdict, now: float) -> None:
 
     Nothing happens while a failed member may still be using the old ring.
     """
-    if verdict is Verdict.CREATE_RING and not state.guards.delays_commit(now):
-        if now < state.guards.no_join_before():
+    if verdict is Verdict.CREATE_RING and not state.protections.delays_commit(now):
+        if now < state.protections.no_join_before():
             send_join(state)  # Otherwise a node that hears only this one would not learn of its eviction, and keep its quorum.
         if state.membership.failed_to_receive:
             state.membership.reset_to_self()
@@ -243,11 +243,11 @@ def expire_consensus(state: RingState, reason: GatherReason, now: float) -> None
     """Handle the consensus timeout, or the token timeout in GATHER.
 
     Usually the silent nodes are failed and the gather restarts. If consensus has already been reached, this node waits for the
-    commit token instead. The guards may extend the timeout, to give a silent member time to give up the old ring.
+    commit token instead. The protections may extend the timeout, to give a silent member time to give up the old ring.
     """
     membership = state.membership
     silent = membership.silent()
-    not_before = state.guards.consensus_not_before(membership.members, silent, now)
+    not_before = state.protections.consensus_not_before(membership.members, silent, now)
     if now < not_before and not membership.failed_to_receive:
         state.timers.extend_consensus(not_before, now)
         return
@@ -260,7 +260,7 @@ def expire_consensus(state: RingState, reason: GatherReason, now: float) -> None
         # No candidates remain, and a join that lists every node as failed would make an upstream node abort.
         follow(state, Verdict.CREATE_RING, now)
     else:
-        state.guards.consensus_expired(state.view(), silent, now)
+        state.protections.consensus_expired(state.view(), silent, now)
         enter_gather(state, reason, now)
         if reason is GatherReason.CONSENSUS_TIMEOUT_EXPIRED:
             _suspect_firewall(state, silent, now)
@@ -278,7 +278,7 @@ def foreign(state: RingState, node: int, ring: RingId, reason: GatherReason, now
     elif node in membership.members and ring.sequence < state.ring_id.sequence:
         # A member's ring sequence numbers only increase, so this is a stale frame from a ring that both nodes have left.
         state.statistics.drop(Reason.STALE_RING)
-    elif _defers_merge(state) or not state.guards.admits_foreign(state.view(), node, now):
+    elif _defers_merge(state) or not state.protections.admits_foreign(state.view(), node, now):
         return
     elif membership.add(node) or state.memb_state is State.OPERATIONAL:
         # The frame has the effect of a join from its sender.
@@ -324,7 +324,7 @@ def merge_detect(state: RingState, frame: bytes, swapped: bool, now: float) -> N
     merge = wire.decode_merge_detect(frame, swapped)
     state.statistics.memb_merge_detect_rx += 1
     ring = wire.ring_id(merge)
-    if ring != state.ring_id and state.guards.admits_merge_detect(state.view(), merge.system_from, now):
+    if ring != state.ring_id and state.protections.admits_merge_detect(state.view(), merge.system_from, now):
         operational = state.memb_state is State.OPERATIONAL
         reason = GatherReason.MERGE_OPERATIONAL if operational else GatherReason.MERGE_GATHER
         foreign(state, merge.system_from, ring, reason, now)

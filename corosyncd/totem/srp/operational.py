@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import Final
 
 from corosyncd.totem.events import GatherReason, Queue, RingId
-from corosyncd.totem.guards.view import Regather, Visit
 from corosyncd.totem.messages.sort_queue import WINDOW, SortQueue
+from corosyncd.totem.protections.view import Regather, Visit
 from corosyncd.totem.sequence import MASK, precedes
 from corosyncd.totem.srp.commit import install
 from corosyncd.totem.srp.gather import detect_merge, enter_gather, regather
@@ -150,7 +150,7 @@ def _check_progress(state: RingState, arrived: OrfToken, leaving: OrfToken, queu
         ahead=() if recovery is None else recovery.ahead,
         waits_for_all=recovery is None and (state.packer.in_use is Queue.SYNC or state.delivery.awaits_stability(queue)),
     )
-    return not regather(state, state.guards.check_stall(state.view(), visit, now), now)
+    return not regather(state, state.protections.check_stall(state.view(), visit, now), now)
 
 
 def _end_visit(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> None:
@@ -174,7 +174,7 @@ def _end_visit(state: RingState, token: OrfToken, queue: SortQueue, now: float) 
     state.statistics.token_received(ordering.backlog_reported, now)
     if recovery is not None and recovery.complete:
         install(state, recovery, now)
-    elif state.guards.token_visited():
+    elif state.protections.token_visited():
         enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
 
 
@@ -191,9 +191,9 @@ def _rest_if_idle(state: RingState, now: float) -> None:
 
 def request_gather(state: RingState, now: float) -> None:
     """Re-form the ring: now if an early gather is safe, and otherwise after a full rotation."""
-    if state.guards.may_gather_early():
+    if state.protections.may_gather_early():
         enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
-    elif state.guards.request_gather():
+    elif state.protections.request_gather():
         cancel_hold(state)
 
 
@@ -248,8 +248,8 @@ def cancel_hold(state: RingState) -> None:
 
 def hold_cancel(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     """Process a hold cancel: reset the count of idle visits, and release the token if this node holds it."""
-    if not swapped and state.guards.owns(frame):  # The quarantine's frames have this type, so that Corosync ignores them.
-        regather(state, state.guards.receive(state.view(), frame, state.drop_joins, now), now)
+    if not swapped and state.protections.owns(frame):  # The quarantine's frames have this type, so that Corosync ignores them.
+        regather(state, state.protections.receive(state.view(), frame, state.drop_joins, now), now)
         return
     state.statistics.token_hold_cancel_rx += 1
     if state.memb_state is State.GATHER or ring_id(cancel := decode_token_hold_cancel(frame, swapped)) != state.ring_id:

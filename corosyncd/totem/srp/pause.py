@@ -20,7 +20,7 @@ def resume(state: RingState, gap: float, now: float) -> None:
     No deadline is extended: the other members' timers kept running, and they rely on this node giving up in time.
     """
     config = state.config
-    state.guards.resumed(now)
+    state.protections.resumed(now)
     gathering = state.memb_state is State.GATHER
     # In a gather, the others wait a consensus timeout for this node. Until then, their joins are the answers that it waits for.
     state.set_drop_joins(gap > (config.consensus if gathering else STALE_FRACTION * config.token))

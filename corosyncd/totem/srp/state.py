@@ -15,11 +15,11 @@ from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.diagnostics import Diagnostics
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.events import RingId
-from corosyncd.totem.guards.guards import Guards
-from corosyncd.totem.guards.view import View
 from corosyncd.totem.messages.delivery import Delivery
 from corosyncd.totem.messages.packing import Packer
 from corosyncd.totem.messages.sort_queue import SortQueue
+from corosyncd.totem.protections.protections import Protections
+from corosyncd.totem.protections.view import View
 from corosyncd.totem.srp.membership import Membership, from_later_rings
 from corosyncd.totem.srp.ordering import Ordering
 from corosyncd.totem.srp.recovery import Recovery
@@ -79,7 +79,7 @@ class RingState:
         self.packer: Final = Packer(node_id, config.net_mtu)
         self.delivery: Final = Delivery(self.effects, self.packer, self.statistics)
         self.traffic: Final = Traffic(node_id, config, self.effects, fragmenting)
-        self.guards: Final = Guards(node_id, config, self.effects, self.statistics, self.diagnostics, now)
+        self.protections: Final = Protections(node_id, config, self.effects, self.statistics, self.diagnostics, now)
 
     def close_ring(self) -> None:
         """Prepare for a gather: deliver what the installed ring has ordered, or abandon the ring that was being formed."""
@@ -113,7 +113,7 @@ class RingState:
         """Begin to exchange the old frames that the complete commit token shows to be missing."""
         self.memb_state = State.RECOVERY
         self.recovery = Recovery(self.node_id, token, self.queue, self.membership.members, self.config.first_sequence)
-        self.guards.recovering(self.recovery.transitional)
+        self.protections.recovering(self.recovery.transitional)
         self.traffic.recover(capabilities.shared(token, self.node_id).corosyncd)
         self.ordering.recover()
         self.statistics.recovery_entered += 1
@@ -143,7 +143,7 @@ class RingState:
 
     def nearest(self) -> float:
         """Return the earliest deadline of any part."""
-        return min(self.token.nearest(), min(self.timers.nearest(), self.guards.nearest()))
+        return min(self.token.nearest(), min(self.timers.nearest(), self.protections.nearest()))
 
     def exempt(self) -> tuple[int, ...]:
         """Return the nodes that it would do harm to fail now.
@@ -161,7 +161,7 @@ class RingState:
         return self.memb_state is State.OPERATIONAL and not self.ordering.visited_since_installation()
 
     def view(self) -> View:
-        """Return all that the guards may know of this state."""
+        """Return all that the protections may know of this state."""
         fields = (
             self.node_id,
             self.config,

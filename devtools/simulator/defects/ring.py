@@ -345,7 +345,7 @@ class ForgivesBrokenPairs(Mutation):
 
     def patch(self, core: RingCore) -> None:
         if isinstance(core, Ring):
-            core._state.guards._pairs.forget()
+            core._state.protections._pairs.forget()
 
 
 class SkipsEarlyGatherWait(Mutation):
@@ -353,7 +353,7 @@ class SkipsEarlyGatherWait(Mutation):
 
     def patch(self, core: RingCore) -> None:
         if isinstance(core, Ring) and core.state is State.GATHER:
-            core._state.guards._early_gather.all_wait = False
+            core._state.protections._early_gather.all_wait = False
 
 
 class HastyRelease(Mutation):

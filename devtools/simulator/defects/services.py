@@ -21,7 +21,7 @@ from corosyncd.executive.router import Router
 from corosyncd.executive.supervision import Supervision
 from corosyncd.icmap.values import Value
 from corosyncd.totem.events import Group, Queue, RingId
-from corosyncd.totem.guards.early_gather import EarlyGather
+from corosyncd.totem.protections.early_gather import EarlyGather
 from corosyncd.totem.ring import Ring
 from corosyncd.totem.srp.state import State
 from corosyncsim.cluster import Cluster
@@ -226,7 +226,7 @@ class _NeverWaits(EarlyGather):
 
 
 def _exclude_early(stack: Stack) -> None:
-    _ring(stack)._state.guards._early_gather.__class__ = _NeverWaits
+    _ring(stack)._state.protections._early_gather.__class__ = _NeverWaits
 
 
 def _give_up_late(stack: Stack) -> None:

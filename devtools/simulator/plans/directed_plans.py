@@ -1,4 +1,4 @@
-"""Two series of plans for a bare ring, each aimed at one of its guards. The command's ``--plans`` runs them."""
+"""Two series of plans for a bare ring, each aimed at one of its protections. The command's ``--plans`` runs them."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from corosyncd.config.conf_file import parse
-from corosyncd.config.problems import Outcome, Place, Problems
+from corosyncd.config.problems import LoadedConfiguration, Place, Problems
 from corosyncd.config.tree import Mapping, Node, Scalar
 from corosyncd.icmap.values import text, uint32
 from tests.support.config_files import errors, load_text, warnings
@@ -33,7 +33,7 @@ def tree(content: str) -> object:
     return plain(root)
 
 
-def load(tmp_path: Path, content: str) -> Outcome:
+def load(tmp_path: Path, content: str) -> LoadedConfiguration:
     return load_text(tmp_path, content, name="corosync.conf")
 
 

@@ -5,7 +5,7 @@ from datetime import datetime, timedelta
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot, Votes
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.history.event import event
-from corosyncctl.diagnose.model.case import Case, Network, Peer
+from corosyncctl.diagnose.model.observations import Network, Observations, Peer
 
 NOW = datetime.now().astimezone()
 NAMES = {1: "n1", 2: "n2", 3: "n3"}
@@ -69,7 +69,7 @@ def case(snapshot, *lines, records=None, heard=(), **more):
     snapshot = with_handshake(snapshot, "unanswered", *heard)
     names = {node.id: node.name for node in snapshot.nodes} if snapshot else NAMES
     records = ({1: record(*lines)} if lines else {}) | (records or {})
-    return Case(1, names, snapshot, records, now=NOW, boot="boot", **more)
+    return Observations(1, names, snapshot, records, now=NOW, boot="boot", **more)
 
 
 def ids(observed):

@@ -5,9 +5,9 @@ from corosyncd.ping_loss import Loss
 from corosyncd.totem import capabilities
 from corosyncd.totem.config import derive
 from corosyncd.totem.events import Multicast, Unicast
-from corosyncd.totem.guards.quarantine import wire
-from corosyncd.totem.guards.quarantine.wire import SMALL_PROBE, Notice, Probe, Report
-from corosyncd.totem.guards.view import Cause
+from corosyncd.totem.protections.quarantine import wire
+from corosyncd.totem.protections.quarantine.wire import SMALL_PROBE, Notice, Probe, Report
+from corosyncd.totem.protections.view import Cause
 from corosyncd.totem.ring import Ring, State
 from corosyncd.totem.srp import commit
 from corosyncd.totem.wire import CommitEntry, CommitToken, FrameType, MembJoin, MergeDetect, memb_join, memb_leave
@@ -54,7 +54,7 @@ class Local:
         token = CommitToken(0, members[0], 0, hops, members[0], sequence, 0, len(members), members, entries)
         for _ in members:
             token = capabilities.count(capabilities.own(state.config)._replace(**lacking), token)
-        state.guards.committing(token)
+        state.protections.committing(token)
         state.membership.adopt_sequence(sequence)
         state.shift_to_commit(token)
         return token
@@ -84,7 +84,7 @@ class Local:
         self._state.token.await_commit_token(self.now)
 
     def check_stall(self, visit):
-        decision = self._state.guards.check_stall(self._state.view(), visit, self.now)
+        decision = self._state.protections.check_stall(self._state.view(), visit, self.now)
         self._collect()
         return decision
 

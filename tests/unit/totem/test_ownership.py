@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 
 MODULES = sorted((Path(__file__).parents[3] / "corosyncd/totem").rglob("*.py"))
-INTERFACE = {"corosyncd.totem.guards.guards", "corosyncd.totem.guards.view"}
+INTERFACE = {"corosyncd.totem.protections.protections", "corosyncd.totem.protections.view"}
 
 
 def foreign_assignments(source):
@@ -34,13 +34,13 @@ def reached_through(source, name):
     return [".".join(tail) for tail in tails if len(tail) > 1 or (tail and tail[0].startswith("_"))]
 
 
-def test_protocol_uses_only_the_interface_of_the_guards():
-    assert reached_through("state.guards.a(); guards._b; state.guards.c.d()", "guards") == ["_b", "c.d"]
-    for path in [path for path in MODULES if "guards" not in path.parts]:
+def test_protocol_uses_only_the_interface_of_the_protections():
+    assert reached_through("state.protections.a(); protections._b; state.protections.c.d()", "protections") == ["_b", "c.d"]
+    for path in [path for path in MODULES if "protections" not in path.parts]:
         source = path.read_text()
         imported = {node.module for node in ast.walk(ast.parse(source)) if isinstance(node, ast.ImportFrom)}
-        inner = {module for module in imported if ".guards" in module} - INTERFACE
-        assert (path.name, inner, reached_through(source, "guards")) == (path.name, set(), [])
+        inner = {module for module in imported if ".protections" in module} - INTERFACE
+        assert (path.name, inner, reached_through(source, "protections")) == (path.name, set(), [])
 
 
 def test_only_the_decisions_change_a_nodes_state():

@@ -16,13 +16,13 @@ from corosyncctl.diagnose.analysis import ring
 from corosyncctl.diagnose.analysis.absence import why
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.analysis.vote_advice import quorum_advice
-from corosyncctl.diagnose.checks.facts import Facts
+from corosyncctl.diagnose.checks.measurements import HostMeasurements
 from corosyncctl.diagnose.checks.report import examine
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.diagnose.history.event import event
 from corosyncctl.diagnose.history.explanation import Cause
-from corosyncctl.diagnose.model.case import Case
 from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.monitor import metrics, overview
 from corosyncctl.monitor.readings import Reading
 from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NAMES, changed, record, view
@@ -69,7 +69,7 @@ def ctl(monkeypatch, capsys):
         monkeypatch.setattr(command, "Cmap", lambda *_: nullcontext(daemon))
         monkeypatch.setattr(command, "POLL_SECONDS", 0)
         for name in ("quickly", "thoroughly"):
-            monkeypatch.setattr(observe, name, lambda *_, **__: Case(1, NAMES, snapshot, {1: events} if events else {}))
+            monkeypatch.setattr(observe, name, lambda *_, **__: Observations(1, NAMES, snapshot, {1: events} if events else {}))
         return main(line.split()), "".join(capsys.readouterr())
 
     return run
@@ -119,8 +119,8 @@ def test_commands_say_who_why_and_until_when_and_blame_nothing_else(ctl, line, c
 
 @pytest.mark.parametrize("snapshot", [having(HELD), having(HELD, 1, members=(1,))], ids=["on a member", "on the node"])
 def test_doctor_and_the_page_report_it_instead_of_differing_node_lists(snapshot):
-    case = Case(1, NAMES, snapshot)
-    findings = examine(Facts(snapshot, findings=diagnose(case).findings))
+    case = Observations(1, NAMES, snapshot)
+    findings = examine(HostMeasurements(snapshot, findings=diagnose(case).findings))
     assert findings["quarantine"].severity is Severity.FAIL
     assert findings["configuration"].severity is Severity.PASS
     (problem,) = (each for each in overview.findings(sampler(snapshot), reading(snapshot)) if each.nodes)
@@ -144,7 +144,7 @@ def test_watch_prints_a_change_of_health_but_not_the_countdown():
 
 def test_the_underlying_fault_is_still_named():
     crash = "A processor failed, forming new configuration: node 3 reports that its daemon has exited"
-    case = Case(1, NAMES, having(HELD, up=(1, 2)), {1: record((99, ALL), (90.1, crash), (90, LEFT))})
+    case = Observations(1, NAMES, having(HELD, up=(1, 2)), {1: record((99, ALL), (90.1, crash), (90, LEFT))})
     assert why(case, 3).cause is Cause.DAEMON_FAILED
 
 
@@ -172,7 +172,7 @@ def test_a_watched_node_is_a_warning_from_its_second_fault(ctl, faults, code):
     for line in ("status", "quarantine"):
         result, text = ctl(snapshot, line)
         assert (result, "n3 is unstable (2 recent faults)" in text) == (code, bool(code))
-    facts = Facts(snapshot, findings=diagnose(Case(1, NAMES, snapshot)).findings)
+    facts = HostMeasurements(snapshot, findings=diagnose(Observations(1, NAMES, snapshot)).findings)
     assert examine(facts)["quarantine"].severity == code
 
 
@@ -195,7 +195,9 @@ WITH_DEVICE = view(2, (1, 2), votes=Votes(3, 2, 3, "Qdevice", 1, ()), device_hos
 )
 def test_taking_an_unstable_node_out_is_offered_where_it_works(ctl, snapshot, unstable, stop, expel):
     snapshot = changed(snapshot, *unstable, quarantine=Quarantine("watched", "unresponsive", faults=2))
-    doctor = examine(Facts(snapshot, findings=diagnose(Case(1, NAMES, snapshot)).findings))["quarantine"].next_step
+    doctor = examine(HostMeasurements(snapshot, findings=diagnose(Observations(1, NAMES, snapshot)).findings))[
+        "quarantine"
+    ].next_step
     commands = (f"on n{unstable[0]}: systemctl stop corosync", f"corosyncctl expel {unstable[0]}", "may be needed for quorum")
     for text in (ctl(snapshot, "status")[1], doctor):
         assert [each in text for each in commands] == [stop, expel, not stop]
@@ -208,7 +210,7 @@ def test_status_names_a_lossy_member_only_while_it_loses_packets(ctl, faults, na
 
 
 def test_a_node_that_was_taken_out_is_not_offered_again():
-    seen = Case(1, NAMES, having(Quarantine("watched", "departed", faults=3))).vantages[1]
+    seen = Observations(1, NAMES, having(Quarantine("watched", "departed", faults=3))).vantages[1]
     (found,) = ring.quarantines(seen, [Finding("daemon-killed", Severity.FAIL, "", "", (3,))])
     assert "systemctl stop" not in found.next_step
 

@@ -10,7 +10,7 @@ from corosyncctl.commands.new_cluster import NewNode, configuration
 from corosyncctl.config_files.editor import editor
 from corosyncctl.config_files.edits import INTERFACES, add_link, settings_of
 from corosyncctl.diagnose.checks.catalog import RULES
-from corosyncctl.diagnose.checks.facts import Facts
+from corosyncctl.diagnose.checks.measurements import HostMeasurements
 from corosyncctl.diagnose.model.findings import Severity
 from corosyncctl.host import cloud
 from corosyncd.totem.config import derive
@@ -19,7 +19,9 @@ from corosyncd.totem.config import derive
 def host(totem, size, **more):
     times = derive(totem, size).published
     written = {f"totem.{key}": value for key, value in totem.items()}
-    return Facts(written=written, node_count=size, token=times["token"] / 1000, consensus=times["consensus"] / 1000, **more)
+    return HostMeasurements(
+        written=written, node_count=size, token=times["token"] / 1000, consensus=times["consensus"] / 1000, **more
+    )
 
 
 @pytest.mark.parametrize("name", ["corosync.yaml", "corosync.conf"])

@@ -10,7 +10,7 @@ from corosyncctl.agent.protocol import HostFailure
 from corosyncctl.commands import report
 from corosyncctl.diagnose import bundle
 from corosyncctl.diagnose.collect import remote
-from corosyncctl.diagnose.model.case import Case, Daemon
+from corosyncctl.diagnose.model.observations import Daemon, Observations
 from corosyncctl.tool import Failed
 
 FROM_STATES = ("views", "strangers", "boots", "uptimes", "hung", "stopped", "unconfigured", "restarting", "files", "workload")
@@ -20,7 +20,7 @@ def write_report(live, folder, monkeypatch, options="--ssh"):
     """Return the path of the bundle. Each node contributes what it knows about itself, and the survey has the rest."""
 
     def collect(node):
-        own = Case(node, live.names, live.views.get(node), now=live.now, boot=live.boots.get(node, ""))
+        own = Observations(node, live.names, live.views.get(node), now=live.now, boot=live.boots.get(node, ""))
         own = replace(live, views={}, stopped=(), files={}, asked=False) if node == live.here else own
         monkeypatch.setattr(bundle, "thoroughly", lambda _: replace(own, records={node: live.records.get(node, [])}))
         return bundle.collect("none.conf")

@@ -11,7 +11,7 @@ from corosyncctl.cluster.workload import Outage, Workload
 from corosyncctl.diagnose import bundle, privacy
 from corosyncctl.diagnose.collect import stored_survey
 from corosyncctl.diagnose.collect.remote import with_states
-from corosyncctl.diagnose.model.case import Case, Files
+from corosyncctl.diagnose.model.observations import Files, Observations
 from corosyncctl.ssh import TargetHost
 from tests.support.checkout import ROOT
 from tests.unit.corosyncctl.diagnose.bundles import write_report
@@ -42,7 +42,7 @@ def test_everything_that_the_nodes_reply_is_restored():
     own = case(view(6, (1, 2)))
     live = with_states(own, {TargetHost(f"n{node}", node): each for node, each in states.items()})
     stored = stored_survey.restored(own, stored_survey.stored(live, live.files))
-    changed = [each.name for each in fields(Case) if getattr(live, each.name) != getattr(own, each.name)]
+    changed = [each.name for each in fields(Observations) if getattr(live, each.name) != getattr(own, each.name)]
     assert len(changed) == 11
     assert [name for name in changed if not getattr(stored, name)] == []
     assert stored_survey.stored(stored, {}).count("n3 is offline") == 1

@@ -15,7 +15,7 @@ from corosyncctl.diagnose.analysis.wording import WORDS
 from corosyncctl.diagnose.collect.events import parse
 from corosyncctl.diagnose.history.event import Event, event
 from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanation
-from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.observations import Observations
 from tests.support.departures import why_left
 
 BEGINNING = datetime(2026, 3, 1, 10, 0, 0).astimezone()
@@ -28,7 +28,7 @@ def line(seconds: float, text: str, subsystem: str = "TOTEM") -> Event:
 
 
 def text_of(records, *members, here=1, what="", **more):
-    case = Case(here, NAMES, snapshot(*members)._replace(node=here) if members else None, records, now=NOW, **more)
+    case = Observations(here, NAMES, snapshot(*members)._replace(node=here) if members else None, records, now=NOW, **more)
     return "\n\n".join(in_words(case, each) for each in answer(case, what)[0])
 
 
@@ -132,7 +132,7 @@ def test_a_node_whose_daemon_does_not_run_looks_at_its_own_record() -> None:
     records = {3: [line(0, START), line(1, ALL)]}
 
     def found(boot):
-        return why(Case(3, NAMES, None, records, now=NOW, boot=boot), 3)
+        return why(Observations(3, NAMES, None, records, now=NOW, boot=boot), 3)
 
     crash = found("one boot")
     assert (crash.cause, crash.since, crash.at) == (Cause.DAEMON_FAILED, records[3][-1].time, NOW)
@@ -149,20 +149,20 @@ def test_a_node_whose_packets_name_another_id_has_another_node_list() -> None:
         ObservedNode(node, name, node != 3, 1, (ObservedLink(0, f"10.0.0.{node}", connected=False),))
         for node, name in NAMES.items()
     )
-    case = Case(1, NAMES, Snapshot("test", 1, True, 1, 9, None, nodes, 1.0, None, None), records, now=NOW)
+    case = Observations(1, NAMES, Snapshot("test", 1, True, 1, 9, None, nodes, 1.0, None, None), records, now=NOW)
     assert why(case, 3).cause is Cause.NODE_LIST
     assert why(case, 2).cause is Cause.UNKNOWN
 
 
 def test_a_node_that_was_taken_out_of_the_configuration_is_not_explained() -> None:
     records = {1: [line(0, ALL), line(9, "A new membership (1.d) was formed. Members left: 3")]}
-    assert last_to_leave(Case(1, NAMES, snapshot(1, 2, 3), records)) == [3]
-    assert last_to_leave(Case(1, {1: "node1", 2: "node2"}, snapshot(1, 2, 3), records)) == []
+    assert last_to_leave(Observations(1, NAMES, snapshot(1, 2, 3), records)) == [3]
+    assert last_to_leave(Observations(1, {1: "node1", 2: "node2"}, snapshot(1, 2, 3), records)) == []
 
 
 def test_a_node_that_crashed_and_runs_again_is_the_one_that_left_last() -> None:
     records = {3: [line(0, START), line(1, ALL), line(60, START), line(62, ALL.replace("1.9", "1.d"))]}
-    assert last_to_leave(Case(3, NAMES, snapshot(1, 2, 3), records)) == [3]
+    assert last_to_leave(Observations(3, NAMES, snapshot(1, 2, 3), records)) == [3]
     found = why_left(records, 3, 3)
     assert (found.cause, found.since, found.at) == (Cause.DAEMON_FAILED, records[3][1].time, records[3][2].time)
 
@@ -184,7 +184,7 @@ def test_links_between_members_that_are_down(texts: list[str], expected: list[st
     )
     snapshot = Snapshot("test", 1, True, 1, 9, None, nodes, 1.0, None, None)
     records = {2: [line(place, text, "KNET") for place, text in enumerate(texts)]}
-    case = Case(1, NAMES, snapshot, records)
+    case = Observations(1, NAMES, snapshot, records)
     found = list(links_down(case))
     assert [text[: len(start)] for text, start in zip(found, expected, strict=True)] == expected
 

@@ -22,7 +22,7 @@ from coroipc.errors import AccessDenied
 from corosyncctl.commands import explain_input
 from corosyncctl.diagnose import log_files
 from corosyncctl.diagnose.collect import observe
-from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.logs import archives, formats
 from tests.support.checkout import ROOT
 from tests.support.journals import ALL, REST, Journals
@@ -189,7 +189,7 @@ def test_every_record_is_read_and_json_still_has_the_last_departure(explain, mon
     def observed(_):
         if host == "denied":
             raise AccessDenied
-        return Case(1, LOGS.hosts, view()) if host == "member" else Case(0, {0: "desk"}, None)
+        return Observations(1, LOGS.hosts, view()) if host == "member" else Observations(0, {0: "desk"}, None)
 
     monkeypatch.setattr(observe, "thoroughly", observed)
     logs = fenced().wait(600).stop().restart()
@@ -200,7 +200,7 @@ def test_every_record_is_read_and_json_still_has_the_last_departure(explain, mon
 
 
 def test_workstation_is_not_called_a_missing_member(explain, monkeypatch):
-    monkeypatch.setattr(observe, "thoroughly", lambda _: Case(0, {0: "desk"}, None))
+    monkeypatch.setattr(observe, "thoroughly", lambda _: Observations(0, {0: "desk"}, None))
     out, err = explain({}, "mesages", status=1)
     assert (out, "there is no file mesages" in err) == ("", True)
 

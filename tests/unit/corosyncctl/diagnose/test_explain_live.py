@@ -14,7 +14,7 @@ import pytest
 from corosyncctl.diagnose import bundle
 from corosyncctl.diagnose.collect import observe, remote
 from corosyncctl.diagnose.collect.events import parse
-from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.logs import system_log
 from corosyncctl.ssh import Reply, Ssh
 from corosyncctl.tool import Failed
@@ -65,7 +65,7 @@ def live(explain, monkeypatch, tmp_path):
         lines = {node: logs.lines(node, ahead=ahead if node == 3 else 0) for node in nodes}
         records = {node: list(parse(own)) for node, own in lines.items()}
         now = logs.now + timedelta(days=3)
-        case = Case(1, logs.hosts, view(members=members), records, asked=len(nodes) > 1, now=now, **observed)
+        case = Observations(1, logs.hosts, view(members=members), records, asked=len(nodes) > 1, now=now, **observed)
         monkeypatch.setattr(observe, "thoroughly", lambda _: case)
         monkeypatch.setattr(remote, "everywhere", lambda _: case)
         return explain({f"{logs.hosts[node]}/{file}": "".join(own) for node, own in lines.items()}, *words)

@@ -11,7 +11,7 @@ from corosyncctl.__main__ import main
 from corosyncctl.diagnose import bundle
 from corosyncctl.diagnose.collect import observe, remote
 from corosyncctl.diagnose.history.event import event
-from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.observations import Observations
 
 START = "Corosync Cluster Engine 3.1.7 starting up"
 KILLED = "Killed by node 1 : sick"
@@ -43,7 +43,7 @@ def logged(text, moment=NOW):
 
 
 def fetched():
-    case = Case(1, {1: "node1", 2: "node2"}, None)
+    case = Observations(1, {1: "node1", 2: "node2"}, None)
     return remote.records_of(case, remote.Ssh())[2]
 
 
@@ -93,7 +93,7 @@ def test_explain_takes_a_nodes_lines_from_a_central_syslog_file(tmp_path, monkey
     lines = {"node1": "A new membership (1.d) was formed. Members left: 2", "10.0.0.2": KILLED, "node3": "Killed by node 3 : no"}
     log = tmp_path / "syslog"
     log.write_text("".join(f"{NOW.isoformat()} {host} corosync[7]:   [MAIN  ] {lines[host]}\n" for host in sorted(lines)[::-1]))
-    case = Case(1, {1: "node1", 2: "node2"}, None, addresses={2: "10.0.0.2"})
+    case = Observations(1, {1: "node1", 2: "node2"}, None, addresses={2: "10.0.0.2"})
     monkeypatch.setattr(observe, "thoroughly", lambda *_, **__: case)
     assert main(["explain", "node2", "--record", f"node1={log}", f"node2={log}"]) == 0
     assert "node1 killed its daemon (sick)" in capsys.readouterr().out

@@ -14,7 +14,7 @@ from corosyncctl.logs.files import lines_of
 from corosyncctl.logs.reader import Reader
 from corosyncd.config import source
 from corosyncd.config.load import load
-from corosyncd.config.problems import Outcome
+from corosyncd.config.problems import LoadedConfiguration
 from tests.support.checkout import ROOT
 from tests.support.journals import Journals
 from tests.unit.corosyncctl.layouts import FILES, layouts
@@ -96,7 +96,7 @@ def test_only_the_time_and_the_program_of_a_last_line_are_kept(program):
 def test_a_pending_change_shows_the_values_of_the_daemon_s_settings_only(monkeypatch, key):
     changes = (Change("totem.token", "3000", "5000"), Change(key, "PRIVATE1", "PRIVATE2"), Change("nodelist", "", "n4"))
     monkeypatch.setattr(files, "predict", lambda *_, **__: DryRun(at_once=changes))
-    assert files.files_of(Outcome(), view()).pending == ["totem.token (3000 → 5000)", key, "nodelist (+ n4)"]
+    assert files.files_of(LoadedConfiguration(), view()).pending == ["totem.token (3000 → 5000)", key, "nodelist (+ n4)"]
 
 
 def test_two_files_that_differ_in_a_heuristic_do_not_quote_it(tmp_path, monkeypatch):

@@ -8,7 +8,7 @@ from corosyncd.log.event import LogEvent
 from corosyncd.totem.capabilities import QUARANTINE_COUNT
 from corosyncd.totem.config import derive
 from corosyncd.totem.events import Configuration, ConfigurationKind, Group, RingId
-from corosyncd.totem.guards.join_flood import JOIN_SPAN, JOINS_AT_MOST, REPEATED_JOINS
+from corosyncd.totem.protections.join_flood import JOIN_SPAN, JOINS_AT_MOST, REPEATED_JOINS
 from corosyncd.totem.ring import Ring, State
 from corosyncd.totem.srp.membership import Membership, Verdict
 from corosyncd.totem.wire import (

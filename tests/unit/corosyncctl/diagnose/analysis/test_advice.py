@@ -11,11 +11,11 @@ from corosyncctl.cluster.snapshot import ObservedLink, Votes
 from corosyncctl.diagnose.analysis import logged
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.analysis.vote_advice import quorum_advice
-from corosyncctl.diagnose.bundle import case_of
+from corosyncctl.diagnose.bundle import observations_of
 from corosyncctl.diagnose.checks.catalog import RULES
 from corosyncctl.diagnose.collect import observe
-from corosyncctl.diagnose.model.case import Files
 from corosyncctl.diagnose.model.findings import IDS
+from corosyncctl.diagnose.model.observations import Files
 from tests.support.log_calls import calls
 from tests.unit.corosyncctl.observations import ALL, BACK, EXIT, LEFT, START, UNANNOUNCED, case, changed, record, view
 
@@ -159,5 +159,5 @@ def test_a_bundle_adds_only_known_services_to_the_command(stored, others):
     observed = {"node": 1, "names": {1: "n1"}, "snapshot": None, "hung": False, "network": [None, {}, None], "boot": "boot"}
     (stop,) = record((9, EXIT))
     files = {"observed.json": json.dumps(observed | stored | {"time": stop.time.isoformat()})}
-    (step,) = diagnose(case_of(files, [stop])).findings[0].remedy.steps
+    (step,) = diagnose(observations_of(files, [stop])).findings[0].remedy.steps
     assert step.command == f"systemctl start corosync{others}"

@@ -16,11 +16,11 @@ from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.analysis.wording import WORDS
 from corosyncctl.diagnose.bundle import read_bundle
 from corosyncctl.diagnose.checks.catalog import RULES
-from corosyncctl.diagnose.checks.facts import Facts
+from corosyncctl.diagnose.checks.measurements import HostMeasurements
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.diagnose.history.explanation import Cause
-from corosyncctl.diagnose.model.case import Files, Network, Peer
 from corosyncctl.diagnose.model.findings import IDS, Severity, exit_status
+from corosyncctl.diagnose.model.observations import Files, Network, Peer
 from corosyncctl.monitor import metrics
 from corosyncctl.monitor.readings import Reading
 from corosyncd.daemon.system import sbd_reset
@@ -303,7 +303,7 @@ def test_every_view_shows_the_same_findings(name, monkeypatch, capsys):
     found = tuple(diagnose(observed).findings)
     monkeypatch.setattr(observe, "quickly", lambda *_: observed)
     monkeypatch.setattr(observe, "thoroughly", lambda *_, **__: observed)
-    monkeypatch.setattr(doctor, "gather", lambda _: Facts(observed.snapshot, findings=found))
+    monkeypatch.setattr(doctor, "gather", lambda _: HostMeasurements(observed.snapshot, findings=found))
     monkeypatch.setattr(quorum, "partition_of", lambda snapshot: quorum.Partition.of(snapshot, {}))
     for command in ("status", "doctor", "explain", *["quorum"] * bool(observed.snapshot)):
         main([command, "--json"])
@@ -340,7 +340,7 @@ def test_retransmits_are_a_part_of_the_total(monkeypatch, capsys):
     monkeypatch.setattr(observe, "quickly", lambda *_: observed)
     main(["status"])
     assert "Retransmits: 6,762 of 6,793." in capsys.readouterr().out
-    text = RULES["losses"].check(Facts(observed.snapshot, new_frames=(900, 4))).measured
+    text = RULES["losses"].check(HostMeasurements(observed.snapshot, new_frames=(900, 4))).measured
     assert re.findall(r"[\d,]+ of [\d,]+", text) == ["6,762 of 6,793", "900 of 904"]
 
 
@@ -384,7 +384,7 @@ def test_a_node_that_keeps_losing_all_others_blames_itself():
 )
 def test_the_exit_status_of_doctor(name, status, monkeypatch):
     observed = INCIDENTS[name][0]
-    facts = Facts(observed.snapshot, findings=tuple(diagnose(observed).findings), peers=pings(2, silent=[3]).peers)
+    facts = HostMeasurements(observed.snapshot, findings=tuple(diagnose(observed).findings), peers=pings(2, silent=[3]).peers)
     monkeypatch.setattr(doctor, "gather", lambda _: facts)
     assert main(["doctor"]) == status
 

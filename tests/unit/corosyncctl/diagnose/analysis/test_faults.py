@@ -11,7 +11,7 @@ from corosyncctl.diagnose.analysis.answer import links_down
 from corosyncctl.diagnose.analysis.vote_advice import quorum_advice
 from corosyncctl.diagnose.collect.events import parse
 from corosyncctl.diagnose.history.explanation import Cause
-from corosyncctl.diagnose.model.case import Case, Network
+from corosyncctl.diagnose.model.observations import Network, Observations
 from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NAMES, SAME, case, ids, pings, record, view
 
 DOWN = "link 0 to node 3 (n3) (192.0.2.3) is down: no response for 1.8 s"
@@ -80,7 +80,7 @@ def test_failed_attempts_to_join_do_not_make_the_ring_unstable():
 
 def test_an_old_record_without_link_up_calls_no_healed_link_broken():
     records = {2: record((99, ALL), (91, LEFT), (90, DOWN), (60, BACK))}
-    assert list(links_down(Case(1, NAMES, view(), records))) == []
+    assert list(links_down(Observations(1, NAMES, view(), records))) == []
 
 
 @pytest.mark.parametrize(
@@ -92,13 +92,13 @@ def test_an_old_record_without_link_up_calls_no_healed_link_broken():
 )
 def test_the_last_error_before_an_exit_is_quoted(last, status, cause):
     lines = (99, "Corosync Cluster Engine 3.1.7 starting up"), (98, last), (97, f"Corosync Cluster Engine exiting {status}")
-    found = why(Case(3, NAMES, None, {3: record(*lines)}), 3)
+    found = why(Observations(3, NAMES, None, {3: record(*lines)}), 3)
     assert (found.cause, last in [each.text for _, each in found.evidence]) == (cause, True)
 
 
 def test_a_missing_node_whose_links_are_up_is_not_a_network_failure():
     records = {1: record((99, ALL), (95, "Token has not been received in 750 ms"), (90, LEFT))}
-    assert why(Case(1, NAMES, view(members=(1, 2), up=(1, 2, 3)), records), 3).cause is Cause.NOT_JOINING
+    assert why(Observations(1, NAMES, view(members=(1, 2), up=(1, 2, 3)), records), 3).cause is Cause.NOT_JOINING
 
 
 @pytest.mark.parametrize(

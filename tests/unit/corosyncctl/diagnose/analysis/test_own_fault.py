@@ -8,7 +8,7 @@ from corosyncctl.cluster import handshakes
 from corosyncctl.diagnose.analysis.answer import last_incident
 from corosyncctl.diagnose.analysis.chain import moment
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
-from corosyncctl.diagnose.model.case import Network, Peer
+from corosyncctl.diagnose.model.observations import Network, Peer
 from tests.unit.corosyncctl.observations import ALL, START, case, changed, ids, pings, record, view
 
 ALONE = "A new membership (1.21) was formed. Members joined: 1"

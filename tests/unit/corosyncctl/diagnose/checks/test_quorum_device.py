@@ -7,7 +7,7 @@ import pytest
 from corosyncctl.cluster.snapshot import VOTING, ObservedNode, Snapshot
 from corosyncctl.device import heuristic, probe
 from corosyncctl.diagnose.checks.catalog import RULES
-from corosyncctl.diagnose.checks.facts import Facts
+from corosyncctl.diagnose.checks.measurements import HostMeasurements
 from corosyncctl.diagnose.collect import quorum_device
 from corosyncctl.diagnose.model.findings import Severity
 
@@ -33,7 +33,7 @@ def doctor(monkeypatch):
             running |= {f"nodelist.node.{place}.nodeid": node, f"nodelist.node.{place}.name": f"n{node}"}
         nodes = tuple(ObservedNode(node, f"n{node}", True, 1, (), device=vote) for node in ids)
         snapshot = Snapshot("example", 1, True, 1, 4, None, nodes, 3.65, 0, 0)
-        facts = Facts(snapshot, running, needing_corosync_conf=tools, device=quorum_device.inspect(running, snapshot))
+        facts = HostMeasurements(snapshot, running, needing_corosync_conf=tools, device=quorum_device.inspect(running, snapshot))
         return RULES["device"].check(facts), tried
 
     return examine

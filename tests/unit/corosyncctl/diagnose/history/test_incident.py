@@ -9,7 +9,7 @@ from corosyncctl.diagnose.analysis.answer import answer
 from corosyncctl.diagnose.analysis.local import crash_loops
 from corosyncctl.diagnose.collect.events import parse
 from corosyncctl.diagnose.history.records import prepared
-from corosyncctl.diagnose.model.case import Case
+from corosyncctl.diagnose.model.observations import Observations
 from tests.unit.corosyncctl.observations import ALL, EXIT, LATE_TOKEN, NAMES, NOW, START, record, view
 
 NO_QUORUM = "This node is within the non-primary component and will NOT provide any services."
@@ -38,7 +38,9 @@ def others(node):
 
 def ask(records, here, what="", members=(1, 2, 3), **more):
     snapshot = view(members=members, node=here) if here in members else None
-    return answer(Case(here, NAMES, snapshot, records, asked=len(records) > 1, now=NOW, **{"boot": "boot"} | more), what)[0]
+    return answer(Observations(here, NAMES, snapshot, records, asked=len(records) > 1, now=NOW, **{"boot": "boot"} | more), what)[
+        0
+    ]
 
 
 def same_everywhere(records, what=""):
@@ -245,4 +247,4 @@ def test_crash_loop_needs_restarts_within_one_boot(boots, is_loop):
 def test_crash_loop_in_a_log_without_boot_ids_counts_since_the_boot(uptime, is_loop):
     events = [replace(each, boot="") for age in (300, 200, 100) for each in record((age, START), (age - 1, ALL))]
     now = events[-1].time + timedelta(seconds=99)
-    assert bool(list(crash_loops(Case(1, {1: "a"}, None, {1: events}, now=now, uptimes={1: uptime})))) == is_loop
+    assert bool(list(crash_loops(Observations(1, {1: "a"}, None, {1: events}, now=now, uptimes={1: uptime})))) == is_loop

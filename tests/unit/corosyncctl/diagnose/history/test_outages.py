@@ -92,7 +92,7 @@ def read(folder, logs):
     for host, lines in logs.items():
         (folder / host).write_text("".join(lines))
         files.add(str(folder / host))
-    return files.case()
+    return files.observed()
 
 
 def told(case):
