@@ -62,6 +62,7 @@ def test_example_in_the_manual_ends_on_all_three_nodes(tmp_path):
             results = list(pool.map(run, lab))
             assert [each.returncode for each in results] == [0] * 3
             assert sorted(each.stdout.count("copying block") for each in results) == blocks
+            assert not [each.stderr for each in results if "lost the lock" in each.stderr]
 
 
 def test_threads_increment_without_losing_updates(start):
