@@ -363,9 +363,13 @@ class Supervision:
         """
         unsent = 0
         if self._is_enabled("system.drain_on_stop"):
-            ring, unsent = self._state.ring, self._round.late.size
+            ring, unsent, sync = self._state.ring, self._round.late.size, self._round.sync
+            # Without its engines, this node sends no further barrier. Waiting for that round would only hold up the others.
+            is_stuck = sync.queue_in_use and not sync.queue_closed
             for engine in self._state.engines.values():  # Sync data has a tag of its own, and is not awaited.
-                unsent += ring.queued_bytes(engine.service_id) + ring.queued_bytes(engine.service_id, Queue.SYNC)
+                unsent += ring.queued_bytes(engine.service_id, Queue.SYNC)
+                if not is_stuck:
+                    unsent += ring.queued_bytes(engine.service_id)
         return unsent + bool(self._control_messages.waiting)
 
     def _leave(self) -> None:

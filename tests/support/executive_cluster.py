@@ -60,6 +60,7 @@ class ScriptedRing:
         self.in_sync = True
         self.gathers = 0
         self.left = False
+        self._waits_in: dict[bytes, Queue] = {}
         self.hold_normal = False
         self.hold_sync = False
         self.delivered = 0
@@ -74,6 +75,7 @@ class ScriptedRing:
                 self.order.append((self.node_id, group, message))
             else:
                 self.waiting.append((tag, group, message))
+                self._waits_in[message] = queue
 
     def withdraw(self, tag: int) -> int:
         before = len(self.waiting)
@@ -82,7 +84,7 @@ class ScriptedRing:
 
     def queued_bytes(self, tag: int, queue: Queue = Queue.NORMAL) -> int:
         bodies = [message for other, _group, message in self.waiting if other == tag]
-        return sum(len(body) for body in bodies if (self.used_queue[body] is Queue.SYNC) == (queue is Queue.SYNC))
+        return sum(len(body) for body in bodies if (self._waits_in[body] is Queue.SYNC) == (queue is Queue.SYNC))
 
     def confirmed(self, place: int, *, everywhere: bool) -> bool:
         return self.proved and (self.received_everywhere or not everywhere)

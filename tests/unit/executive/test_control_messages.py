@@ -143,3 +143,17 @@ def test_only_a_requested_stop_is_announced(status: int, announcements: int) -> 
         node.executive.shutdown("a reason", node.now, status)
     cluster.settle()
     assert functions(cluster.nodes[1].engines["cfg"]) == [Function.SHUTDOWN] * announcements
+
+
+def test_a_stopping_node_does_not_hold_up_the_round_of_a_new_ring() -> None:
+    """Another node stops at the same time. This one's engines have gone, so its announcement cannot wait for the round."""
+    cluster, node, _cfg = two_nodes()
+    node.ring.proved = node.ring.hold_normal = True
+    node.executive.shutdown("a signal", node.now)
+    cluster.settle()
+    assert not node.ring.left
+    cluster.configure()
+    cluster.settle()
+    node.executive.ring_advanced(node.now)
+    assert node.executive.supervision.next_timer() <= node.now
+    assert functions(cluster.nodes[1].engines["cfg"]) == [Function.SHUTDOWN]
