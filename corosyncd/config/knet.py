@@ -23,9 +23,10 @@ SECAUTH: Final = {"totem.crypto_cipher": "aes256", "totem.crypto_hash": "sha256"
 """The defaults that ``secauth: on`` sets."""
 _UNSTATED: Final = (
     "there is a key, but the file does not say whether to encrypt, and Corosync's default depends on its version. To encrypt, as "
-    "3.2 does, add 'crypto_cipher: aes256' and 'crypto_hash: sha256' to the totem section on every node. To run in clear, as 3.1 "
-    "does, add 'crypto_cipher: none'"
+    "3.2 does, add 'crypto_cipher: aes256' and, if there is no hash, 'crypto_hash: sha256' to the totem section on every node. "
+    "To run in clear, as 3.1 does, add 'crypto_cipher: none'"
 )
+_NEEDS_HASH: Final = "needs a hash; add 'crypto_hash: sha256'"
 _OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 
 
@@ -51,7 +52,7 @@ def check(document: Document) -> None:
         )
         document.error("totem.crypto_cipher", message, "aes256, aes192, aes128, none")
     elif cipher != "none" and digest == "none":
-        message = f"{cipher} needs a hash; add 'crypto_hash: sha256'"
+        message = f"{cipher} {_NEEDS_HASH}"
         document.error("totem.crypto_hash", message, "sha256, sha384, sha512", found=digest)
     elif digest == "none" and not any(map(is_unclear, document.problems.errors)):
         message = "the ring's packets are not encrypted: any host on this network can read and forge them"
@@ -81,8 +82,8 @@ def check_stated(document: Document) -> None:
 
 
 def is_unclear(error: Problem) -> bool:
-    """Return whether an error means that the file does not tell whether to encrypt. Corosync may well run with that file."""
-    return error.key == "totem.secauth" or error.message == _UNSTATED
+    """Return whether an error means that the file does not tell whether or how to encrypt. Corosync may well run with it."""
+    return error.key == "totem.secauth" or error.message == _UNSTATED or error.message.endswith(_NEEDS_HASH)
 
 
 def check_libraries(document: Document) -> None:

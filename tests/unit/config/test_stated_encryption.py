@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from corosyncctl.__main__ import main
+from corosyncctl.commands import install
 from corosyncctl.config_files.conversion import convert
 from corosyncd.config import knet
 from corosyncd.config.load import THIS_HOST, load
@@ -27,6 +29,10 @@ REFUSED = {
     "secauth: On": ALWAYS,
     "secauth: yes\ntransport: udpu": ALWAYS,
     "crypto_cipher: aes-128-cbc\ncrypto_hash: sha256": ALWAYS,
+    "crypto_cipher: aes256": ALWAYS,
+    "secauth: on\nsecauth: yes": ALWAYS,
+    "transport: udpu\ntransport: knet": WITH_A_KEY,
+    "}\ntotem.secauth: on\ntotem {": NEVER,
     "secauth: on": NEVER,
     "\tsecauth :\toff \r": NEVER,
     "crypto_cipher: none": NEVER,
@@ -60,7 +66,7 @@ def test_the_daemon_and_the_package_refuse_the_same_files(tmp_path, key, setting
         key.unlink()
     path = written(tmp_path, settings)
     is_refused = REFUSED[settings] == ALWAYS or (REFUSED[settings] == WITH_A_KEY and has_key)
-    assert any(error.key in ("totem.crypto_cipher", "totem.secauth") for error in load(path).errors) == is_refused
+    assert any(error.key in knet.ENCRYPTION_KEYS for error in load(path).errors) == is_refused
     script = '. "$1"; CONFIGURATION=$2 KEY=$3 YAML=$2.absent; refuse_unclear_encryption'
     preinst = subprocess.run(["sh", "-ec", script, "sh", FUNCTIONS, path, key], capture_output=True, text=True, check=False)
     assert (preinst.returncode, preinst.stderr.startswith("corosyncd: ")) == (int(is_refused), is_refused)
@@ -69,12 +75,12 @@ def test_the_daemon_and_the_package_refuse_the_same_files(tmp_path, key, setting
 def test_the_refusal_shows_both_choices_and_does_not_call_the_ring_unencrypted(tmp_path, key):
     loaded = load(written(tmp_path, ""))
     (error,) = loaded.errors
-    assert "'crypto_cipher: aes256' and 'crypto_hash: sha256'" in error.message
+    assert "'crypto_cipher: aes256' and, if there is no hash, 'crypto_hash: sha256'" in error.message
     assert "'crypto_cipher: none'" in error.message
     assert loaded.warnings == []
 
 
-@pytest.mark.parametrize("settings", ["", "secauth: yes"])
+@pytest.mark.parametrize("settings", ["", "secauth: yes", "crypto_cipher: aes256"])
 def test_the_file_is_no_error_on_a_host_that_starts_corosync(tmp_path, key, settings):
     loaded = load(written(tmp_path, settings), host=replace(THIS_HOST, starts_corosync=lambda: True))
     assert loaded.errors == []
@@ -85,3 +91,10 @@ def test_the_file_is_no_error_on_a_host_that_starts_corosync(tmp_path, key, sett
 def test_a_conversion_does_not_decide_it(tmp_path, key, settings):
     converted = convert(written(tmp_path, settings))
     assert (converted.text, len(converted.errors)) == ("", 1)
+
+
+def test_install_refuses_before_it_writes_anything(tmp_path, key, monkeypatch, capsys):
+    monkeypatch.setenv("COROSYNC_MAIN_CONFIG_FILE", written(tmp_path, ""))
+    monkeypatch.setattr(install, "_plan", lambda *_, **__: pytest.fail("the installation has begun"))
+    assert main(["install", "--yes"]) == 1
+    assert "does not say whether to encrypt" in capsys.readouterr().err
