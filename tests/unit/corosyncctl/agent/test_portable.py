@@ -24,7 +24,7 @@ def test_the_copy_inspects_an_encrypted_node_with_the_standard_library_alone(tmp
     text = configuration([NewNode("n1", ("127.0.0.1",))], "test").replace("totem:\n", f"totem:\n  keyfile: {tmp_path}/key\n")
     (tmp_path / "corosync.yaml").write_text(f"{text}system:\n  state_dir: {tmp_path}\n")
     script = (
-        f"import sys; sys.path.insert(0, {copy!r}); from corosyncctl.change import portable; portable.FOLDER = {str(folder)!r}; "
+        f"import sys; sys.path.insert(0, {copy!r}); from corosyncctl.agent import portable; portable.FOLDER = {str(folder)!r}; "
         "from corosyncctl.__main__ import main; sys.exit(main())"
     )
     command = [

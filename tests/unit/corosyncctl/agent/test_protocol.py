@@ -24,10 +24,14 @@ RUNNING = next(each["reply"] for each in RECORDED if each["reply"].get("snapshot
 HOST = TargetHost("n2")
 
 
+RETIRED = {"encrypts_by_default"}
+"""Fields that have a default in the oldest release, and are no longer sent."""
+
+
 def restricted(new, old):
     """Return the part of ``new`` that a reader of ``old`` looks at."""
     if isinstance(old, dict):
-        return {key: restricted(new[key], value) for key, value in old.items()}
+        return {key: restricted(new[key], value) for key, value in old.items() if key not in RETIRED}
     return [restricted(*pair) for pair in zip(new, old, strict=True)] if isinstance(old, list) else new
 
 
@@ -35,7 +39,8 @@ def restricted(new, old):
 @pytest.mark.parametrize("part", ["request", "reply"])
 def test_released_messages_are_read_and_written_unchanged(exchange, part):
     kind = getattr(HANDLERS[exchange["operation"]].operation, part)
-    assert restricted(json.loads(json.dumps(encode(decode(kind, exchange[part])))), exchange[part]) == exchange[part]
+    released = exchange[part]
+    assert restricted(json.loads(json.dumps(encode(decode(kind, released)))), released) == restricted(released, released)
 
 
 def test_the_exchanges_are_those_of_the_oldest_release():

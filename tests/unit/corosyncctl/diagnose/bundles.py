@@ -33,7 +33,7 @@ def write_report(live, folder, monkeypatch, options="--ssh"):
     monkeypatch.setattr(bundle, "_COMMANDS", {})
     monkeypatch.setattr(bundle, "Cmap", Mock(side_effect=Failed("no daemon")))
     monkeypatch.setattr(bundle, "system_logs", lambda *_: {})
-    monkeypatch.setattr(bundle.facts, "gather", lambda *_: SimpleNamespace(running={}, written={}))
+    monkeypatch.setattr(bundle.measurements, "gather", lambda *_: SimpleNamespace(running={}, written={}))
     monkeypatch.setattr(bundle, "report", SimpleNamespace(examine=str, report=str))
     monkeypatch.setattr(report, "collect", lambda _: collect(live.here))
     monkeypatch.setattr(report, "Agents", lambda _: SimpleNamespace(ask=ask, ssh=None))

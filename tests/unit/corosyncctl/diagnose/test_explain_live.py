@@ -100,7 +100,7 @@ def test_live_and_bundle_agree(live, explain, monkeypatch, cause):
     output, whole = live(logs, "3", "--ssh"), remote.everywhere("")
     monkeypatch.setattr(bundle, "_COMMANDS", {})
     monkeypatch.setattr(bundle, "Cmap", Mock(side_effect=Failed("no daemon")))
-    monkeypatch.setattr(bundle.facts, "gather", lambda *_: SimpleNamespace(running={}, written={}))
+    monkeypatch.setattr(bundle.measurements, "gather", lambda *_: SimpleNamespace(running={}, written={}))
     monkeypatch.setattr(bundle, "report", SimpleNamespace(examine=str, report=str))
     members = {"manifest.json": '{"node": 1}'}
     for node in ALL:
