@@ -46,8 +46,9 @@ class StartPlan:
         for host in new_to_dlm:
             self.services[host] = in_start_order([*self.services[host], DLM])
             self._enable(host, stacks[host], DLM, others_do=True)
-        choices = {stack.at_boot.get(PACEMAKER) for host, stack in stacks.items() if host not in unused} - {None}
-        for host in self.new_to_pacemaker:
+        joining = [host for host in starting if host in unused or stacks[host].just_added]  # It may have kept the last CIB.
+        choices = {stack.at_boot.get(PACEMAKER) for host, stack in stacks.items() if host not in (*unused, *joining)} - {None}
+        for host in joining:
             self._enable(host, stacks[host], PACEMAKER, others_do=choices != {False})
         self.step = Start([host.id for host in hosts], [host.id for host in starting], [host.id for host in new_to_dlm])
 

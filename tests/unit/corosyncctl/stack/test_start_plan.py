@@ -181,3 +181,10 @@ def test_an_added_node_follows_the_others_dlm_once(cluster, others, own, follows
     assert (cluster.services[4] == ["dlm"], bool(cluster.at_boot[4].get("dlm"))) == (follows, follows)
     cluster.services[4], cluster.at_boot[4] = [], {"dlm": False}
     assert (main(["start", "n4"]), cluster.services[4], cluster.at_boot[4]) == (0, [], {"dlm": False})
+
+
+@pytest.mark.parametrize("others", [ENABLED, DISABLED])
+def test_an_added_node_that_has_kept_the_last_cib_follows_the_others_at_boot(cluster, others):
+    cluster.at_boot, cluster.cibs = {1: others, 2: others, 3: DISABLED}, {3: USED_CIB}
+    cluster.reported[3] |= {"just_added": True}
+    assert (main(["start", "n3"]), cluster.at_boot[3]) == (0, others)
