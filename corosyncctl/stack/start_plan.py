@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from corosyncctl.agent.state import known_hosts
 from corosyncctl.guard.steps import Start
 from corosyncctl.ssh import TargetHost
-from corosyncctl.stack.operations import DLM, PACEMAKER, Stack, in_start_order
+from corosyncctl.stack.operations import DAEMON, DLM, PACEMAKER, Stack, in_start_order
 from corosyncctl.stack.preconditions import Stacks
 
 
@@ -28,6 +28,9 @@ class StartPlan:
         """A sentence for each host that the administrator keeps out of Pacemaker, now or at boot."""
         self.enabling: dict[TargetHost, list[str]] = {host: [] for host in hosts if stacks[host].just_added}
         """The services to enable at boot, on each host that has any or has just been added."""
+        for host, names in self.enabling.items():  # In a stopped cluster, node add leaves the daemon as it is.
+            if stacks[host].enabled is False and any(stack.enabled for stack in stacks.values()):
+                names.append(DAEMON)
         without = [host for host in hosts if PACEMAKER not in stacks[host].services]
         is_running = any(PACEMAKER in stack.services for stack in stacks.values())
         is_starting = any(PACEMAKER in names for names in self.services.values())
@@ -57,7 +60,7 @@ class StartPlan:
             return
         if not others_do:
             self.notices.append(f"{service} does not start at boot on {host.name}, as on the other nodes.")
-        elif stack.enabled is False:  # The service would start the daemon.
+        elif stack.enabled is False and DAEMON not in self.enabling.get(host, ()):  # The service would start the daemon.
             self.notices.append(f"{service} does not start at boot on {host.name}, because the daemon does not.")
         else:
             self.enabling.setdefault(host, []).append(service)

@@ -188,3 +188,13 @@ def test_an_added_node_that_has_kept_the_last_cib_follows_the_others_at_boot(clu
     cluster.at_boot, cluster.cibs = {1: others, 2: others, 3: DISABLED}, {3: USED_CIB}
     cluster.reported[3] |= {"just_added": True}
     assert (main(["start", "n3"]), cluster.at_boot[3]) == (0, others)
+
+
+@pytest.mark.parametrize("others", [True, False])
+def test_a_node_that_was_added_to_a_stopped_cluster_follows_the_others_daemon_at_boot(cluster, others):
+    stop_all(cluster)
+    cluster.at_boot = {1: ENABLED, 2: ENABLED, 3: DISABLED}
+    cluster.reported |= {node: {"enabled": others} for node in (1, 2)}
+    cluster.reported[3] |= {"just_added": True, "enabled": False}
+    assert main(["start", "--all"]) == 0
+    assert cluster.at_boot[3] == ({"corosync": True, "pacemaker": True} if others else DISABLED)
