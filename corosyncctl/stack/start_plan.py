@@ -42,8 +42,8 @@ class StartPlan:
                 self._add_pacemaker(host, stacks[host], has_peer=is_running or is_starting)
         starting = [host for host in without if PACEMAKER in self.services[host]]
         unused = [host for host, stack in stacks.items() if not _has_run_pacemaker(stack)]
-        self.new_to_pacemaker = [host for host in starting if host in unused]
-        """The hosts on which Pacemaker starts for the first time in this cluster."""
+        self.new_to_pacemaker = [host for host in starting if host in unused and len(unused) < len(stacks)]
+        """The hosts on which Pacemaker starts for the first time, in a cluster in which it has run on another."""
         uses_dlm = any(stack.at_boot.get(DLM) for stack in stacks.values())
         new_to_dlm = [host for host in hosts if uses_dlm and stacks[host].just_added and stacks[host].at_boot.get(DLM) is False]
         for host in new_to_dlm:

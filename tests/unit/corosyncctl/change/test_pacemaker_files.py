@@ -159,6 +159,14 @@ def test_a_host_on_which_pacemaker_is_installed_later_gets_the_key_at_its_first_
     assert cluster.calls.index(("stack-start", 4)) > cluster.calls.index(("pacemaker-key-install", 4))
 
 
+def test_a_first_start_takes_no_key_from_a_node_that_only_votes(cluster):
+    for node in (1, 2, 3):
+        take_down(cluster, node)
+    cluster.store(keys := {1: "ours", 2: "ours", 3: "random"})
+    cluster.reported[3] = {"pacemaker_masked": True}
+    assert (run("start --all"), cluster.stored()) == (0, keys)
+
+
 @pytest.mark.parametrize("line", ["node add n3=192.0.2.3,198.51.100.3", "start n3"])
 def test_an_established_node_keeps_its_key(cluster, line):
     keys = {1: "random", 3: "ours"}
