@@ -80,7 +80,8 @@ def admit(rollout: Rollout, hosts: Collection[TargetHost], *, is_new: bool = Fal
     cibs = _read(rollout, {host: rollout.states[host] for host in hosts})
     foreign = _set_aside_foreign(rollout, cibs, is_new)
     established = [host for host, cib in cibs.items() if cib.has_resources and host not in foreign]
-    pacemaker_files.provide_key(rollout, [host for host in hosts if host not in established])
+    stopped = [host for host in hosts if rollout.states[host].snapshot is None]  # The others have joined already.
+    pacemaker_files.provide_key(rollout, [host for host in stopped if host not in established])
 
 
 def _set_aside_foreign(rollout: Rollout, stored: Cibs, is_new: bool) -> list[TargetHost]:

@@ -176,6 +176,12 @@ def test_an_established_node_keeps_its_key(cluster, line):
     assert (run(line), cluster.stored()) == (0, keys)
 
 
+def test_a_repeated_addition_leaves_a_member_s_key_alone(cluster):
+    cluster.store(keys := {1: "ours", 3: "random"})
+    cluster.cibs = dict.fromkeys((1, 2), IN_USE)
+    assert (run("node add n3=192.0.2.3,198.51.100.3"), cluster.stored()) == (0, keys)
+
+
 @pytest.mark.parametrize(("cibs", "expected"), [({2: IN_USE}, "ours"), ({}, "random")], ids=["again", "new"])
 def test_setup_spreads_only_the_key_of_a_cib_that_it_keeps(cluster, cibs, expected):
     for node in (1, 2, 3):
