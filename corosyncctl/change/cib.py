@@ -73,7 +73,7 @@ def foreign_to_existing(cibs: Cibs, cluster: Destination) -> list[TargetHost]:
 
 
 def admit(rollout: Rollout, hosts: Collection[TargetHost], *, is_new: bool = False) -> None:
-    """Set aside the CIBs that these hosts must not bring along, and give Pacemaker's key to those without resources.
+    """Set aside the CIBs that these hosts must not bring along, and give Pacemaker's key to those that need it.
 
     Call it between ``validate`` and ``apply``. ``is_new`` says that the command sets the cluster up. Raises Failed.
     """
@@ -81,7 +81,7 @@ def admit(rollout: Rollout, hosts: Collection[TargetHost], *, is_new: bool = Fal
     foreign = _set_aside_foreign(rollout, cibs, is_new)
     established = [host for host, cib in cibs.items() if cib.has_resources and host not in foreign]
     stopped = [host for host in hosts if rollout.states[host].snapshot is None]  # The others have joined already.
-    pacemaker_files.provide_key(rollout, [host for host in stopped if host not in established])
+    pacemaker_files.provide_key(rollout, stopped, established)
 
 
 def _set_aside_foreign(rollout: Rollout, stored: Cibs, is_new: bool) -> list[TargetHost]:

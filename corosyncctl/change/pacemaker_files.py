@@ -14,14 +14,15 @@ from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed, printable
 
 
-def provide_key(rollout: Rollout, newcomers: Collection[TargetHost]) -> None:
-    """Give the other hosts' key to the hosts that have not run the cluster's Pacemaker, unless they have one of those keys.
+def provide_key(rollout: Rollout, hosts: Collection[TargetHost], established: Collection[TargetHost] = ()) -> None:
+    """Give the other hosts' key to these hosts, unless they have one of those keys, or are ``established`` and have any.
 
     Hosts that have the resources count first. If they disagree, the most common key wins, and then this node's.
     """
-    if not newcomers or rollout.states.keys() <= set(newcomers):
+    if not hosts or rollout.states.keys() <= {*hosts} - {*established}:
         return
     files = _read(rollout, rollout.states)
+    newcomers = [host for host in hosts if not (host in established and files[host].key)]
     keys = {host: found.key for host, found in files.items() if found.key and host not in newcomers}
     keys = {host: key for host, key in keys.items() if _has_resources(rollout.states[host])} or keys
     lacking = [host for host in newcomers if files[host].key not in keys.values()]

@@ -182,6 +182,12 @@ def test_a_repeated_addition_leaves_a_member_s_key_alone(cluster):
     assert (run("node add n3=192.0.2.3,198.51.100.3"), cluster.stored()) == (0, keys)
 
 
+def test_a_host_that_returns_with_the_last_cib_gets_back_the_key_that_its_removal_deleted(cluster):
+    cluster.store({1: "ours"})
+    cluster.cibs = {4: IN_USE | {"nodes": ["n1", "n2", "n3", "n4"]}}
+    assert (run(ADD), cluster.stored()) == (0, {1: "ours", 4: "ours"})
+
+
 @pytest.mark.parametrize(("cibs", "expected"), [({2: IN_USE}, "ours"), ({}, "random")], ids=["again", "new"])
 def test_setup_spreads_only_the_key_of_a_cib_that_it_keeps(cluster, cibs, expected):
     for node in (1, 2, 3):
