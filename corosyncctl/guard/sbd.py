@@ -157,17 +157,17 @@ def _check_name(number: int, node: Node, sbd: Sbd, verdict: Verdict) -> None:
 
 
 def _check_name_at_start(nodes: Nodes, number: int, sbd: Sbd, cib: Dependents, verdict: Verdict) -> None:
-    """A new cluster starts before its fencing is configured, so an enabled sbd is then taken to be its fence."""
+    """A new cluster starts before its fencing is configured, and may never rely on sbd, so it is only warned."""
     node, is_new_cluster = nodes[number], all(other.is_new for other in nodes.values())
     fault = name_fault(number, node, sbd, cib, is_fence=is_new_cluster)
     stop_first = f"run corosyncctl stop {node.name} before you start it"
     if fault and sbd.unit_edited:
         verdict.warnings.append(f"unless its edited systemd unit passes the name, {fault}")
+    elif fault and not name_fault(number, node, sbd, cib):
+        verdict.warnings.append(f"{fault}, and run corosyncctl restart {node.name}, before the cluster relies on sbd")
     elif fault:
-        then = f", and {stop_first}" if sbd.running else ""
-        alternative = ". If sbd is not to be the fence, disable it instead" if is_new_cluster else ""
-        verdict.refuse(f"{fault}{then}{alternative}", forceable=True)
-    elif sbd.name_may_be_new and (is_new_cluster or _is_fence(node.name, sbd, cib)):
+        verdict.refuse(f"{fault}, and {stop_first}" if sbd.running else fault, forceable=True)
+    elif sbd.name_may_be_new and _is_fence(node.name, sbd, cib):
         text = f"sbd's file on {node.name} was edited after sbd started, so it may still look for the host's name"
         verdict.refuse(f"{text}; {stop_first}", forceable=True)
 

@@ -228,7 +228,7 @@ def test_sbd_with_a_disk_needs_no_panic():
         (Sbd(timeout=15, name="n1.example.com"), WATCHDOG, "looks for the node n1.example.com instead of n1"),
         (Sbd(timeout=15, name="n2"), WATCHDOG, "Set -n n1 in SBD_OPTS"),
         (replace(DISK, name="n1.example.com"), {}, "instead of n1"),
-        (Sbd(timeout=15, name="n1.example.com"), None, "If sbd is not to be the fence, disable it"),
+        (replace(DISK, name="n1.example.com"), None, "instead of n1"),
         (Sbd(timeout=15, name="n1", name_may_be_new=True), WATCHDOG, "edited after sbd started"),
         (Sbd(timeout=15, name="N1"), WATCHDOG, ""),
         (Sbd(timeout=15), WATCHDOG, ""),  # An earlier release has reported it.
@@ -246,6 +246,12 @@ def test_pacemaker_starts_only_if_sbd_knows_the_node_s_name(sbd, properties, rea
 def test_a_restart_does_not_give_sbd_a_name_that_pacemaker_lacks(name, reason):
     nodes = cluster(sbd=Sbd(timeout=15, name=name, name_may_be_new=True), pacemaker=replace(ONLINE, properties=WATCHDOG))
     expect(judge(nodes, [Stop([1], How.RESTART)]), reason)
+
+
+def test_a_new_cluster_is_only_warned_of_an_sbd_that_may_never_be_its_fence():
+    verdict = judge(cluster(sbd=Sbd(timeout=15, name="n1.example.com")), [Start([1], [1])])
+    assert not verdict.objections
+    assert any("instead of n1" in warning for warning in verdict.warnings)
 
 
 def test_a_new_node_s_sbd_is_not_taken_for_the_fence_of_an_established_cluster():
