@@ -6,10 +6,11 @@ from collections.abc import Callable, Collection
 from dataclasses import replace
 from typing import Final
 
+from corosyncd.config.ring_parameters import derive
 from corosyncd.config.totem_keys import totem_settings
 from corosyncd.icmap.values import text
 from corosyncd.knet.knet import Knet
-from corosyncd.totem.config import TotemConfig, derive
+from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import RingId
 from corosyncd.totem.ring import PAUSE_FRACTION, Ring
 from corosyncsim.kernel import Kernel

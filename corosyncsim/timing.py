@@ -9,8 +9,6 @@ from corosyncsim.plan.faults import Plan
 from corosyncsim.plan.options import SYNC_TIMEOUT, Options
 from corosyncsim.record.history import Timing
 
-CONSENSUS_FACTOR: Final = 1.2
-"""The default ``consensus`` timeout, as a multiple of ``token``."""
 JOINS: Final = 4
 """Join intervals needed for all members to agree on the sets of live and failed nodes."""
 ROTATIONS: Final = 20

@@ -28,7 +28,7 @@ _LEGACY_SECTIONS: Final = ("totem.interface.member", "logging.logging_daemon", "
 
 
 class Settings(SphinxDirective):
-    """A definition list of one section's keys, completed with the schema's types and reload behaviour."""
+    """A definition list of one section's keys, completed with the schema's types, defaults and reload behaviour."""
 
     required_arguments = 1
     has_content = True
@@ -49,7 +49,10 @@ class Settings(SphinxDirective):
                     raise self.error(f"{name} is not in the schema")
                 term["ids"].append(name)
                 self.env.domains.standard_domain.note_object("confval", name, name)
-            definition += nodes.paragraph(text=_facts(declared[keys[0]]), classes=["setting-facts"])
+            setting = declared[keys[0]]
+            if setting.default is not None and "Default:" in definition.astext():
+                raise self.error(f"the default of {name} comes from the schema; remove it from the text")
+            definition += nodes.paragraph(text=_facts(setting), classes=["setting-facts"])
             result += nodes.definition_list_item("", term, definition)
         return [result]
 
@@ -59,7 +62,8 @@ def _facts(setting: Setting) -> str:
     allowed = "a string" if isinstance(kind, Text) and not kind.described else _FULL_RANGE.sub("", kind.allowed)
     note = f" ({setting.note})" if setting.note else ""
     transports = "" if setting.transports == TRANSPORTS else f" Transport: {', '.join(setting.transports)}."
-    return f"Value: {allowed.removeprefix('one of: ')}. Reload: {setting.on_reload.value}{note}.{transports}"
+    default = "" if setting.default is None else f" Default: {setting.default}."
+    return f"Value: {allowed.removeprefix('one of: ')}.{default} Reload: {setting.on_reload.value}{note}.{transports}"
 
 
 def _check_settings(_app: Sphinx, env: BuildEnvironment) -> None:

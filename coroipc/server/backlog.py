@@ -16,11 +16,8 @@ from typing import Protocol
 
 from coroipc.server.queued_events import QueuedEvents
 
-OVERFLOW_LIMIT = 128 << 20
-"""Maximum bytes of events queued for one client."""
-
-USER_OVERFLOW_LIMIT = 2 * OVERFLOW_LIMIT
-"""Maximum bytes of events queued for all clients of one user. It scales with a configured per-client limit."""
+USER_OVERFLOW_FACTOR = 2
+"""The limit on the events queued for all clients of one user, in per-client limits."""
 
 SHORTEST_RETRY = 0.0005
 LONGEST_RETRY = 0.05
@@ -58,10 +55,10 @@ class Waiting(Protocol):
 class Backlog:
     """The clients of a server that have queued events."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, limit: int = OVERFLOW_LIMIT) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, limit: int) -> None:
         """``limit`` is the per-client limit in bytes."""
         self.limit = limit
-        self.user_limit = limit * USER_OVERFLOW_LIMIT // OVERFLOW_LIMIT
+        self.user_limit = limit * USER_OVERFLOW_FACTOR
         self._loop = loop
         self._waiting: dict[int, Waiting] = {}
         self._by_user: dict[int, QueuedEvents] = {}

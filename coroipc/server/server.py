@@ -15,7 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from coroipc.handshake import SMALL_MESSAGES, connection_response
-from coroipc.server.backlog import OVERFLOW_LIMIT, Backlog
+from coroipc.server.backlog import Backlog
 from coroipc.server.client_ring import ClientProcess, MemoryNote
 from coroipc.server.connection import Connection, Handler
 from coroipc.server.files import DEFAULT_DIRECTORY, ConnectionFiles, is_spare
@@ -28,9 +28,6 @@ MAX_MESSAGE_SIZE_LIMIT = 1 << 20
 
 Each client gets three rings of this size. Larger rings would use more of /dev/shm, and allocating them would delay other clients.
 """
-
-USER_CONNECTION_LIMIT = 512
-"""Maximum connections per user other than root."""
 
 READ_ONLY_CONNECTION_LIMIT = 32
 """Maximum read-only connections across all users."""
@@ -51,16 +48,18 @@ class Server:
         loop: asyncio.AbstractEventLoop,
         handler: Handler,
         *,
+        overflow_limit: int,
+        user_connection_limit: int,
         note: MemoryNote | None = None,
         may_accept: Callable[[], bool] = lambda: True,
         is_read_only: Callable[[ClientProcess, socket.socket], bool] = lambda _client, _socket: False,
         on_accept: Callable[[socket.socket], None] = lambda _client: None,
         on_accept_error: Callable[[str], None] = lambda _reason: None,
         directory: str = DEFAULT_DIRECTORY,
-        overflow_limit: int = OVERFLOW_LIMIT,
-        user_connection_limit: int = USER_CONNECTION_LIMIT,
     ) -> None:
-        """``note`` records whose memory is being accessed, and ``directory`` is where the rings are created.
+        """``overflow_limit`` is the bytes of events queued per client, and ``user_connection_limit`` does not apply to root.
+
+        ``note`` records whose memory is being accessed, and ``directory`` is where the rings are created.
 
         Nothing is accepted before ``start``. After ``may_accept`` returns False, clients queue on the socket until ``resume``.
         ``is_read_only`` admits a client without ``Handler.authorize``, under tighter limits; the handler restricts its requests.

@@ -12,6 +12,7 @@ from corosyncctl.cluster.reload_preview import has_effect
 from corosyncctl.config_files.edits import shared_settings
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed
+from corosyncd import DEFAULT_TRANSPORT
 from corosyncd.config.differences import differences
 
 
@@ -44,7 +45,7 @@ def _was_changed_without(source: State, target: State, key: str) -> bool:
 def _is_outvoted(source: State, running: Collection[State], key: str) -> bool:
     """Return whether the source merely runs with another value than most nodes. A change needs quorum, so few nodes miss it."""
     ours = _settings(source.files)
-    if _is_edited(source, key) or not has_effect(key, ours.get("totem.transport", "knet")):
+    if _is_edited(source, key) or not has_effect(key, ours.get("totem.transport", DEFAULT_TRANSPORT)):
         return False
     if all(_version_in_force(each) < _version_in_force(source) for each in running if each is not source):
         return False

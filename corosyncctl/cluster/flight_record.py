@@ -10,12 +10,12 @@ from typing import Final, NamedTuple
 
 from coroipc.errors import CorosyncError
 from corosyncctl.cluster.snapshot import Hung, time_limit
+from corosyncd import DEFAULT_STATE_DIRECTORY
 from corosyncd.log.event import NO_FIELDS, RESERVED, Fields
 from corosyncd.log.flight_files import FILES as NAMES
 from corosyncd.log.flight_files import newest
 from libcmap import Cmap
 
-DEFAULT_FOLDER: Final = "/var/lib/corosync"
 FILES: Final = "fdata-events-*.jsonl"
 ASK_SECONDS: Final = 3.0
 _LONGEST_UPTIME: Final = 1e10
@@ -44,7 +44,7 @@ def state_directory() -> str:
         with time_limit(ASK_SECONDS), Cmap() as cmap:
             return str(cmap.get("system.state_dir"))
     except (CorosyncError, Hung):
-        return _configured() or DEFAULT_FOLDER
+        return _configured() or DEFAULT_STATE_DIRECTORY
 
 
 def files_in(folder: str) -> list[Path]:

@@ -18,13 +18,13 @@ from corosyncctl.cluster.snapshot import Reader
 from corosyncctl.tool import printable
 from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.config.resolver import is_numeric
+from corosyncd.config.ring_parameters import derive
 from corosyncd.config.schema import setting_of
 from corosyncd.config.setting import OnReload
 from corosyncd.engines.votequorum import configuration as votes
 from corosyncd.executive.reload_plan import Links, compared_keys, plan, refusals, transport_of
 from corosyncd.icmap.runtime_keys import RESOLVED
 from corosyncd.icmap.values import Value, integer_of, text_of
-from corosyncd.totem.config import derive
 from corosyncd.transport.datagrams import bind
 from libcfg import Cfg
 from libcmap import Cmap

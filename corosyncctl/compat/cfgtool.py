@@ -13,6 +13,7 @@ from coroipc.errors import CorosyncError
 from corosyncctl.cluster.node_list import LINKS, configured_nodes, setting
 from corosyncctl.compat.conventions import LARGEST_U32, error_name, error_number, failure, parse_options, run, whole_number
 from corosyncctl.tool import Failed, retry_while_busy
+from corosyncd import DEFAULT_TRANSPORT
 from libcfg import Cfg, NodeStatus, ShutdownFlag
 from libcmap import Cmap
 
@@ -98,7 +99,7 @@ def _show(*, by_node: bool, brief: bool) -> None:
             cmap = Cmap()
         with cmap:
             configured = configured_nodes(cmap)
-            transport = str(setting(cmap, "totem.transport") or "knet")
+            transport = str(setting(cmap, "totem.transport") or DEFAULT_TRANSPORT)
             knet = transport not in ("udp", "udpu")
             used = {link for node in configured for link in node.addresses} if knet else set()
             kinds = [

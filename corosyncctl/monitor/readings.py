@@ -13,12 +13,12 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from coroipc.errors import CorosyncError, TryAgain
-from corosyncctl.cluster.flight_record import DEFAULT_FOLDER
 from corosyncctl.cluster.node_list import ConfiguredNode, node_list, setting
 from corosyncctl.cluster.probe import STALL_SECONDS, Probe
 from corosyncctl.cluster.snapshot import Reader, Snapshot, number
 from corosyncctl.diagnose.collect.files import daemon_errors, files_of, host_facts
 from corosyncctl.diagnose.model.observations import Files
+from corosyncd import DEFAULT_STATE_DIRECTORY
 from corosyncd.config import source
 from corosyncd.config.load import load
 from corosyncd.icmap.runtime_keys import RELOAD_ERROR, engine_deaths
@@ -65,7 +65,7 @@ class DaemonMonitor:
             self.state_directory = ""
             """The directory of the flight record; empty for Corosync."""
             if number(self._reader.statistics, "stats.totem.pauses") is not None:
-                self.state_directory = str(setting(self._reader.cmap, "system.state_dir") or DEFAULT_FOLDER)
+                self.state_directory = str(setting(self._reader.cmap, "system.state_dir") or DEFAULT_STATE_DIRECTORY)
             self._resources = stack.pop_all()
         self._nodelist: list[ConfiguredNode] | None = None
         self._probe: Probe | None = None

@@ -236,8 +236,8 @@ def _read_engines(document: Document, node: Node) -> None:
             "name": fields.text("name"),
             "import": fields.text("import"),
             "id": fields.number("id"),
-            "crash_policy": fields.text("crash_policy", "auto"),
-            "confinement": fields.text("confinement", "no") == "yes",
+            "crash_policy": fields.text("crash_policy", str(schema.LoadableEngine.crash_policy.default)),
+            "confinement": fields.text("confinement", str(schema.LoadableEngine.confinement.default)) == "yes",
         }
         for same in ("name", "id"):
             if any(other[same] == engine[same] and engine[same] for other in document.engines):

@@ -9,9 +9,9 @@ from collections.abc import Iterator
 
 from corosyncd.config import knet, schema
 from corosyncd.config.document import Document
+from corosyncd.config.ring_parameters import derive
 from corosyncd.config.setting import OnReload
 from corosyncd.config.settings import DaemonSettings
-from corosyncd.totem.config import derive
 
 
 def check(document: Document, settings: DaemonSettings) -> None:
@@ -49,14 +49,14 @@ def _overridden(document: Document, settings: DaemonSettings) -> Iterator[tuple[
             yield key, "knet_compression_model is not set"
     if document.number("totem.knet_mtu"):
         yield "totem.knet_pmtud_interval", "knet_mtu disables path MTU discovery"
-    if document.text("totem.link_mode", "passive") != "passive":
+    if document.text_or_default("totem.link_mode") != "passive":
         for link in document.links:
             yield f"totem.interface.{link}.knet_link_priority", "link_mode is not passive"
     if not document.number("totem.heartbeat_failures_allowed"):
         yield "totem.max_network_delay", "heartbeat_failures_allowed is not set"
     elif not derive(settings["totem"], settings["node_count"]).heartbeat:
         yield "totem.heartbeat_failures_allowed", "the token timeout would expire before the heartbeat timeout"
-    if document.text("totem.early_gather_wait", "yes") == "no" and document.text("totem.fast_failover", "") == "yes":
+    if document.text("totem.early_gather_wait") == "no" and document.text("totem.fast_failover", "") == "yes":
         yield "totem.fast_failover", "early_gather_wait is off"
     if not settings["totem"]["quarantine"]:
         yield "totem.quarantine_hold", "the quarantine is off"

@@ -32,7 +32,7 @@ _OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 
 def used(document: Document) -> bool:
     """Return whether the transport is knet, the default. An invalid transport does not count as knet."""
-    return document.text("totem.transport", "knet") == "knet" and not document.problems.refused("totem.transport")
+    return document.text_or_default("totem.transport") == "knet" and not document.problems.refused("totem.transport")
 
 
 def encryption(document: Document) -> tuple[str, str]:

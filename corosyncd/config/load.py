@@ -13,6 +13,7 @@ import socket
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from corosyncd.config import ineffective, knet, knet_settings, local_node, partial_start, rules, schema, source, udp
 from corosyncd.config.addresses import interface_addresses, is_elsewhere
@@ -24,13 +25,11 @@ from corosyncd.config.problems import STATUS_TOTEM, LoadedConfiguration, Place, 
 from corosyncd.config.reader import quoted
 from corosyncd.config.redaction import KEY_LENGTH, REDACTED, shown
 from corosyncd.config.resolver import Resolver, SystemResolver
+from corosyncd.config.ring_parameters import derive
 from corosyncd.config.settings import DaemonSettings, KnetSettings, MulticastSettings, default_state_directory
 from corosyncd.icmap import runtime_keys, values
 from corosyncd.knet.key import erase
-from corosyncd.totem.config import derive
 
-DEFAULT_RUN_DIRECTORY = "/run"
-DEFAULT_LOG_DIRECTORY = "/var/log/corosync"
 USERS_DIRECTORY = "uidgid.d"
 _MAY_HOLD_KEY = r"^totem\.(?!cluster_name:)|\bkey\b|^totem\.cluster_name: \S+\s"
 
@@ -256,22 +255,17 @@ def _settings(
     """Return the settings that the daemon needs before the map exists, with defaults applied."""
     text, number = document.text, document.number
     node_count = nodes_on_link_0(document)
+    system = _system_section(document) | {"state_dir": state_directory}
     return {
         "file": document.whole.file,
         "instance": text("system.instance"),
-        "run_dir": text("system.run_dir", DEFAULT_RUN_DIRECTORY),
+        "run_dir": system["run_dir"],
         "state_dir": state_directory,
-        "log_dir": text("system.log_dir", DEFAULT_LOG_DIRECTORY),
+        "log_dir": system["log_dir"],
         "socket_dir": text("system.socket_dir"),
-        "link_semaphores": text("system.link_semaphores", "posix"),
-        "client_queue_limit": number("system.client_queue_limit") or None,
-        "user_connection_limit": number("system.user_connection_limit") or None,
-        "sched_rr": "no" if text("system.sched_rr", "yes") == "no" else "yes",  # auto is a synonym of yes.
-        "priority": text("system.priority") or None,
-        "move_to_root_cgroup": text("system.move_to_root_cgroup", "auto"),
-        "confinement": text("system.confinement", "yes") == "yes",
+        "system": system,
         "quorum_provider": text("quorum.provider"),
-        "transport": text("totem.transport", "knet"),
+        "transport": document.text_or_default("totem.transport"),
         "ip_version": ip_version(document),
         "ip_dscp": number("totem.ip_dscp"),
         "totem": rules.totem_settings(document),
@@ -281,6 +275,18 @@ def _settings(
         "udp": multicast,
         "engines": document.engines,
     }
+
+
+def _system_section(document: Document) -> dict[str, Any]:
+    """Return every key of the system section, with its default if the file omits it."""
+    section: dict[str, Any] = {}
+    for name, setting in schema.System.settings().items():
+        key = f"system.{name}"
+        if isinstance(setting.default, int):
+            section[name] = document.number(key, setting.default)
+        else:
+            section[name] = document.text(key) or setting.default
+    return section
 
 
 def _knet_settings(document: Document, nodes: list[RingNode], node_count: int) -> KnetSettings | None:

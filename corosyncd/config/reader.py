@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from corosyncd.config.defaults import default_text
 from corosyncd.config.kinds import Kind
 from corosyncd.config.problems import STATUS_CONFIGURATION, STATUS_LOGGING, Place, Problems
 from corosyncd.config.redaction import REDACTED
@@ -79,6 +80,10 @@ class Reader:
     def text(self, name: str, default: str = "") -> str:
         """Return a stored key's value as text."""
         return str(self.values[name].python()) if name in self.values else default
+
+    def text_or_default(self, name: str) -> str:
+        """Return a setting's value as text, or its default if it is absent."""
+        return self.text(name) if name in self.values else default_text(name)
 
     def number(self, name: str, default: int = 0) -> int:
         """Return a stored integer key's value. A key written with a dotted name is stored as text, and yields ``default``."""

@@ -13,36 +13,31 @@ import os
 import re
 from collections.abc import Mapping
 
-from corosyncd.config import knet, totem_keys
+from corosyncd.config import knet, ring_parameters, totem_keys
 from corosyncd.config.document import Document
 from corosyncd.config.problems import STATUS_STATE_DIRECTORY
 from corosyncd.config.reader import quoted
 from corosyncd.config.resolver import is_numeric
-from corosyncd.totem import config
 
-FLAGS = {
-    "block_unlisted_ips": "yes",
-    "cancel_token_hold_on_retransmit": "no",
-    **dict.fromkeys(("extensions", *config.EXTENSIONS), "yes"),
-}
-"""The flags that are yes or no in the file but 0 or 1 at run time, with their defaults."""
+FLAGS = ("block_unlisted_ips", "cancel_token_hold_on_retransmit", "extensions", *ring_parameters.EXTENSIONS)
+"""The flags that are yes or no in the file but 0 or 1 at run time."""
 
-# Extracts the setting's name from a range error of ``config.derive``. Its other errors concern the token timeout.
+# Extracts the setting's name from a range error of ``ring_parameters.derive``. Its other errors concern the token timeout.
 _SETTING = re.compile(r"The (.*?)(?: timeout)? parameter .* (?:less than|between) ")
 WATCHDOG_SECONDS = (2, 120)
 _MISSING = "does not exist"
 
 
 def totem_settings(document: Document) -> dict[str, int]:
-    """Return the totem settings as input for ``config.derive``. Unset numbers are omitted, and flags are 0 or 1."""
+    """Return the totem settings as input for ``ring_parameters.derive``. Unset numbers are omitted, and flags are 0 or 1."""
     # Unlike the map, a file may have any word for "no".
     settings = totem_keys.totem_settings(item for item in document.values.items() if item[0].removeprefix("totem.") not in FLAGS)
-    for name, default in FLAGS.items():
-        if name not in config.EXTENSIONS or f"totem.{name}" in document.values:
-            settings[name] = int(document.text(f"totem.{name}", default) == "yes")
+    for name in FLAGS:
+        if name not in ring_parameters.EXTENSIONS or f"totem.{name}" in document.values:
+            settings[name] = int(document.text_or_default(f"totem.{name}") == "yes")
     if knet.used(document):
-        settings.setdefault("netmtu", config.MAXIMUM_NETMTU)  # knet fragments large frames itself.
-    return settings | config.extension_flags(settings)
+        settings.setdefault("netmtu", ring_parameters.MAXIMUM_NETMTU)  # knet fragments large frames itself.
+    return settings | ring_parameters.extension_flags(settings)
 
 
 def check(document: Document, node_count: int) -> None:
@@ -79,7 +74,7 @@ def check_timers(document: Document, settings: Mapping[str, int], node_count: in
     remaining = dict(settings)
     for _ in range(len(remaining) + 1):
         try:
-            config.derive(remaining, node_count)
+            ring_parameters.derive(remaining, node_count)
             return
         except ValueError as error:
             text = str(error)
@@ -99,7 +94,7 @@ def check_timers(document: Document, settings: Mapping[str, int], node_count: in
 
 def _check_links(document: Document) -> None:
     """Reject ``totem.interface`` keys that the transport does not support, and a non-numeric ``bindnetaddr``."""
-    transport = document.text("totem.transport", "knet")
+    transport = document.text_or_default("totem.transport")
     for link in sorted(document.links):
         prefix = f"totem.interface.{link}."
         if transport != "knet" and document.number(prefix + "knet_link_priority", 1) != 1:

@@ -1,4 +1,4 @@
-"""The declaration of a setting: its type, its reload behaviour, and the transports that it applies to."""
+"""The declaration of a setting: its type, default and reload behaviour, and the transports that it applies to."""
 
 from __future__ import annotations
 
@@ -30,21 +30,23 @@ class Setting(NamedTuple):
     """The transports to which the setting applies. Using it with any other transport produces a warning."""
     note: str = ""
     """A remark shown in the manual. For an ignored setting, the reason why it is ignored."""
+    default: int | str | None = None
+    """The value that applies if the file omits the key. None if there is none, or if it is derived from other settings."""
 
 
-def live(kind: Kind, *transports: str) -> Setting:
+def live(kind: Kind, *transports: str, default: int | str | None = None) -> Setting:
     """Declare a setting that a reload applies."""
-    return Setting(kind, OnReload.LIVE, transports or TRANSPORTS)
+    return Setting(kind, OnReload.LIVE, transports or TRANSPORTS, default=default)
 
 
-def restart(kind: Kind, *transports: str, note: str = "") -> Setting:
+def restart(kind: Kind, *transports: str, default: int | str | None = None, note: str = "") -> Setting:
     """Declare a setting that is read only at startup."""
-    return Setting(kind, OnReload.RESTART, transports or TRANSPORTS, note)
+    return Setting(kind, OnReload.RESTART, transports or TRANSPORTS, note, default)
 
 
-def refused(kind: Kind, *transports: str, note: str = "") -> Setting:
+def refused(kind: Kind, *transports: str, default: int | str | None = None, note: str = "") -> Setting:
     """Declare a setting that must not change under a running daemon."""
-    return Setting(kind, OnReload.REFUSED, transports or TRANSPORTS, note)
+    return Setting(kind, OnReload.REFUSED, transports or TRANSPORTS, note, default)
 
 
 def ignored(kind: Kind, reason: str = "") -> Setting:

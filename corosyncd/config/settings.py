@@ -4,9 +4,9 @@ These are typed dictionaries because the helper process sends them as msgpack.
 """
 
 import os
-from typing import NotRequired, TypedDict
+from typing import Any, NotRequired, TypedDict
 
-DEFAULT_STATE_DIRECTORY = "/var/lib/corosync"
+from corosyncd import DEFAULT_STATE_DIRECTORY
 
 EngineSettings = TypedDict("EngineSettings", {"name": str, "import": str, "id": int, "crash_policy": str, "confinement": bool})
 
@@ -37,28 +37,17 @@ class KnetSettings(TypedDict):
     hash: NotRequired[str]
 
 
-class EngineProcessSettings(TypedDict):
-    """Settings for starting engine processes. A limit of None selects the IPC server's default."""
-
-    run_dir: str
-    link_semaphores: str
-    sched_rr: str
-    client_queue_limit: int | None
-    user_connection_limit: int | None
-
-
-class DaemonSettings(EngineProcessSettings):
+class DaemonSettings(TypedDict):
     """All settings of one node."""
 
     file: str
     instance: str
+    run_dir: str
     state_dir: str
     log_dir: str
     socket_dir: str
-    priority: str | None
-    """The configured nice value, or None to leave the process's nice value unchanged."""
-    move_to_root_cgroup: str
-    confinement: bool
+    system: dict[str, Any]
+    """Every key of the ``system`` section, with its default if the file omits it, or None if it has no default."""
     quorum_provider: str
     transport: str
     ip_version: str

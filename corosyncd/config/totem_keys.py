@@ -5,15 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from corosyncd.config.ring_parameters import DEFAULTS, DEVICE_KEY, EXTENSIONS, FLAG_VALUES
 from corosyncd.icmap.values import Value
-from corosyncd.totem.config import DEFAULTS, DEVICE_KEY
 
-SETTINGS: Final = (*DEFAULTS, "token_retransmit", "hold", "consensus")
-_FLAGS: Final = {"yes": 1, "no": 0}
+SETTINGS: Final = (*DEFAULTS, *EXTENSIONS, "token_retransmit", "hold", "consensus")
 
 
 def totem_settings(keys: Iterable[tuple[str, Value]]) -> dict[str, int]:
-    """Return the arguments of ``totem.config.derive``. Raises ValueError unless each value is a number, yes or no."""
+    """Return the arguments of ``ring_parameters.derive``. Raises ValueError unless each value is a number, yes or no."""
     settings: dict[str, int] = {}
     for key, value in keys:
         if key == DEVICE_KEY and value.python():
@@ -27,7 +26,7 @@ def totem_settings(keys: Iterable[tuple[str, Value]]) -> dict[str, int]:
         content = value.python()
         if name == "quarantine_hold" and isinstance(content, str) and content.isdecimal():
             content = int(content)
-        number = content if isinstance(content, int) else _FLAGS.get(str(content))
+        number = content if isinstance(content, int) else FLAG_VALUES.get(str(content))
         if number is None or number < 0:
             raise ValueError(f"{key} is {content!r}, which is neither a number nor yes or no.")
         settings[name] = number

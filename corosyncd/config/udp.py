@@ -9,12 +9,12 @@ from collections.abc import Callable
 from ipaddress import ip_address
 
 from corosyncd.config.addresses import BROADCAST
+from corosyncd.config.defaults import default_number
 from corosyncd.config.document import Document
 from corosyncd.config.reader import quoted
 from corosyncd.config.resolver import is_numeric
 from corosyncd.config.settings import MulticastSettings
 from corosyncd.icmap.values import text, uint16
-from corosyncd.totem.config import DEFAULTS
 
 
 def used(document: Document) -> bool:
@@ -81,12 +81,12 @@ def settings(document: Document, own_address: str, port: int, address: str) -> M
         document.store(prefix + "mcastaddr", text(address), place)
     if prefix + "mcastport" not in document.values:
         document.store(prefix + "mcastport", uint16(port), place)
-    ttl = document.number(prefix + "ttl", 1)
+    ttl = document.number(prefix + "ttl", default_number(prefix + "ttl"))
     if not ttl and not ip_address(own_address).is_loopback:
         document.warning(prefix + "ttl", "with 0, multicasts would not reach other hosts; using 1", found="0")
         ttl = 1
     return {
         "address": address,
         "ttl": ttl,
-        "interface_check": (document.number("totem.downcheck") or DEFAULTS["downcheck"]) / 1000,
+        "interface_check": (document.number("totem.downcheck") or default_number("totem.downcheck")) / 1000,
     }

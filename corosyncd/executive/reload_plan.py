@@ -10,12 +10,11 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple, TypeVar
 
+from corosyncd.config.defaults import default_number, text_or_default
 from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.config.schema import DEFAULT_PORT, setting_of
 from corosyncd.config.setting import OnReload
-from corosyncd.engines.mon.engine import PERIOD_MS
 from corosyncd.engines.votequorum import configuration as votequorum
-from corosyncd.engines.wd.watchdog_timer import DEFAULT_TIMEOUT
 from corosyncd.icmap.runtime_keys import FILE_RESOURCES
 from corosyncd.icmap.values import Value, integer_of, text_of, uint32, uint64
 from corosyncd.totem.protections.node_list import contradictions
@@ -25,9 +24,12 @@ PRUNED: Final = ("logging.", "totem.", "nodelist.", "quorum.", "uidgid.config.",
 SUMMARY_LENGTH: Final = 400
 """Maximum length of the list of keys in a summary. A log line holds 512 bytes."""
 _RESOURCE_DEFAULTS: Final = {
-    "resources.watchdog_timeout": uint32(DEFAULT_TIMEOUT),
-    "resources.system.memory_used.poll_period": uint64(PERIOD_MS),
-    "resources.system.load_15min.poll_period": uint64(PERIOD_MS),
+    key: stored(default_number(key))
+    for key, stored in (
+        ("resources.watchdog_timeout", uint32),
+        ("resources.system.memory_used.poll_period", uint64),
+        ("resources.system.load_15min.poll_period", uint64),
+    )
 }
 """Values to which a reload resets these keys if the file omits them, since the engines keep a deleted key's last value."""
 _ADDRESS: Final = re.compile(r"nodelist\.node\.\d+\.ring(\d)_addr")
@@ -103,7 +105,7 @@ def plan(current: Mapping[str, Value], wanted: Mapping[str, Value]) -> Plan:
 
 def transport_of(keys: Mapping[str, Value]) -> str:
     """Return the transport of a running node's map."""
-    return text_of(keys.get("totem.transport")) or "knet"
+    return text_or_default(keys.get, "totem.transport")
 
 
 def _links(keys: Mapping[str, Value]) -> set[int]:

@@ -9,6 +9,8 @@ from collections.abc import Callable
 from math import inf
 from typing import Final
 
+from corosyncd.config.defaults import is_enabled
+from corosyncd.config.ring_parameters import default_consensus
 from corosyncd.executive.actions import DisableEngine, Exit, KillEngine, SpawnEngine
 from corosyncd.executive.config_map_owner import ConfigMapOwner
 from corosyncd.executive.control_messages import ControlMessages
@@ -168,8 +170,8 @@ class Supervision:
             self.spawn(engine)
 
     def _is_enabled(self, setting: str) -> bool:
-        """Return whether a setting that defaults to yes is enabled. It is read from the map, so reloads take effect."""
-        return text_of(self._keys.config_map.get(setting)) != "no"
+        """Return whether a yes-or-no setting is enabled. It is read from the map, so reloads take effect."""
+        return is_enabled(self._keys.config_map.get, setting)
 
     def _is_optional(self, engine: EngineState) -> bool:
         """Whether the node can continue without this engine. Startup needs all of them."""
@@ -207,7 +209,7 @@ class Supervision:
         """
         config_map = self._keys.config_map
         token = integer_of(config_map.get("runtime.config.totem.token"), round(self.token_timeout * 1000))
-        consensus = integer_of(config_map.get("runtime.config.totem.consensus"), token * 6 // 5)
+        consensus = integer_of(config_map.get("runtime.config.totem.consensus"), default_consensus(token))
         return (token + consensus) / 1000 + PROGRESS_MARGIN
 
     # Periodic checks of the engines.

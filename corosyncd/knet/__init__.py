@@ -2,3 +2,6 @@
 
 ``knet.Knet`` is the entry point; docs/protocol/knet.md is the specification.
 """
+
+DEFAULT_COMPRESSION_THRESHOLD = 100
+"""The size in bytes up to which libknet compresses nothing if its threshold is 0."""

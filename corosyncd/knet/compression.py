@@ -10,13 +10,12 @@ from collections.abc import Callable
 from importlib import import_module
 from typing import Final
 
+from corosyncd.knet import DEFAULT_COMPRESSION_THRESHOLD
 from corosyncd.knet.packets import HEADER_SIZE, LARGEST_MESSAGE
 
 NUMBERS: Final = {"none": 0, "zlib": 1, "lz4": 2, "lz4hc": 3, "lzma": 5, "bzip2": 6, "zstd": 7}
 PACKAGES: Final = {"lz4": "lz4", "lz4hc": "lz4", **({"zstd": "zstandard"} if sys.version_info < (3, 14) else {})}
 """The packages of the models that are not in the standard library."""
-DEFAULT_THRESHOLD: Final = 100
-"""Size in bytes up to which messages are sent uncompressed."""
 LIMIT: Final = LARGEST_MESSAGE + HEADER_SIZE
 """Maximum size of a decompressed message in bytes."""
 
@@ -41,7 +40,7 @@ class Compression:
         """``level`` must be valid for the model; 0 is its default. Raises ImportError if the library is not installed."""
         self._number = NUMBERS[model]
         self.enabled = self._number != 0
-        self._threshold = threshold or DEFAULT_THRESHOLD
+        self._threshold = threshold or DEFAULT_COMPRESSION_THRESHOLD
         self._pack = _packer(model, level)
 
     def compress(self, message: bytes) -> tuple[int, bytes]:
@@ -57,7 +56,7 @@ def why_unusable(model: str, level: int = 0) -> str:
     if model not in NUMBERS:
         return "unknown model"
     try:
-        _packer(model, level)(bytes(DEFAULT_THRESHOLD))
+        _packer(model, level)(bytes(DEFAULT_COMPRESSION_THRESHOLD))
     except Exception as error:  # Each library has its own exception types, and may be missing or broken.
         return str(error) or type(error).__name__
     return ""

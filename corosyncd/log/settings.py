@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import PurePath
 from typing import Any
 
+from corosyncd.config.defaults import default_text
 from corosyncd.icmap.values import Value
 from corosyncd.log.levels import BY_WORD, FACILITIES, Priority
 
@@ -23,18 +24,51 @@ ALWAYS_RECORDED = {"link_up": "KNET", "link_down": "KNET"}
 NEVER_RECORDED = ("retransmit_list",)
 """The notices that the flight recorder omits, because on a lossy network they would displace the history."""
 
+# Parsers for the keys' values. They raise KeyError for a value that is not allowed.
+_SWITCH = {"yes": True, "on": True, "no": False, "off": False}.__getitem__
+_ON_OFF = {"on": True, "off": False}.__getitem__
+_PRIORITY: Callable[[str], Any] = lambda word: BY_WORD[word.lower()]  # noqa: E731 - one of a row of parsers
+_DEBUG = {"off": 0, "on": int(Priority.DEBUG), "trace": int(Priority.TRACE)}.__getitem__
+
+# Maps each key to its settings field and its parser.
+_COMMON: dict[str, tuple[str, Callable[[str], Any]]] = {
+    "to_file": ("to_logfile", _SWITCH),
+    "to_logfile": ("to_logfile", _SWITCH),
+    "logfile": ("logfile", str),
+    "syslog_facility": ("syslog_facility", FACILITIES.__getitem__),
+    "syslog_level": ("syslog_priority", _PRIORITY),
+    "syslog_priority": ("syslog_priority", _PRIORITY),
+    "logfile_priority": ("logfile_priority", _PRIORITY),
+    "debug": ("debug", _DEBUG),
+}
+_GLOBAL: dict[str, tuple[str, Callable[[str], Any]]] = {
+    "format": ("format", {"corosync": "corosync", "json": "json", "stock": "corosync"}.__getitem__),
+    "timestamp": ("timestamp", {word: word for word in ("on", "off", "hires")}.__getitem__),
+    "fileline": ("fileline", _ON_OFF),
+    "function_name": ("function_name", _ON_OFF),
+    "to_stderr": ("to_stderr", _SWITCH),
+    "to_syslog": ("to_syslog", _SWITCH),
+    "blackbox": ("blackbox", _ON_OFF),
+}
+
+
+def _default(key: str) -> Any:
+    """Return the parsed default of a key of the logging section."""
+    _field, parse = (_COMMON | _GLOBAL)[key]
+    return parse(default_text(PREFIX + key))
+
 
 @dataclass(frozen=True, slots=True)
 class SubsystemSettings:
     """The log destinations and thresholds of one subsystem. Each priority is the least severe that is written."""
 
-    to_logfile: bool = False
+    to_logfile: bool = _default("to_logfile")
     logfile: str = ""
-    syslog_facility: int = FACILITIES["daemon"]
-    syslog_priority: int = Priority.INFO
-    logfile_priority: int = Priority.INFO
+    syslog_facility: int = _default("syslog_facility")
+    syslog_priority: int = _default("syslog_priority")
+    logfile_priority: int = _default("logfile_priority")
     """Also applies to stderr."""
-    debug: int = 0
+    debug: int = _default("debug")
     """0, Priority.DEBUG or Priority.TRACE. Enables that level on all targets, overriding their priorities."""
 
     def syslog_threshold(self) -> int:
@@ -50,15 +84,15 @@ class SubsystemSettings:
 class Settings:
     """The whole logging section."""
 
-    format: str = "corosync"
+    format: str = _default("format")
     """``corosync`` or ``json``."""
-    timestamp: str = "hires"
+    timestamp: str = _default("timestamp")
     """``on``, ``off`` or ``hires``."""
-    fileline: bool = False
-    function_name: bool = False
-    to_stderr: bool = True
-    to_syslog: bool = True
-    blackbox: bool = True
+    fileline: bool = _default("fileline")
+    function_name: bool = _default("function_name")
+    to_stderr: bool = _default("to_stderr")
+    to_syslog: bool = _default("to_syslog")
+    blackbox: bool = _default("blackbox")
     """Whether the flight recorder runs."""
     state_directory: str = ""
     """The flight recorder's directory. If empty, the recorder is disabled."""
@@ -95,34 +129,6 @@ class Settings:
         """Rebuild the settings from the output of ``asdict``. Raises TypeError or KeyError if it is malformed."""
         subsystems = {name: SubsystemSettings(**own) for name, own in document["subsystems"].items()}
         return cls(**{**document, "base": SubsystemSettings(**document["base"]), "subsystems": subsystems})
-
-
-# Parsers for the keys' values. They raise KeyError for a value that is not allowed.
-_SWITCH = {"yes": True, "on": True, "no": False, "off": False}.__getitem__
-_ON_OFF = {"on": True, "off": False}.__getitem__
-_PRIORITY: Callable[[str], Any] = lambda word: BY_WORD[word.lower()]  # noqa: E731 - one of a row of parsers
-_DEBUG = {"off": 0, "on": int(Priority.DEBUG), "trace": int(Priority.TRACE)}.__getitem__
-
-# Maps each key to its settings field and its parser.
-_COMMON: dict[str, tuple[str, Callable[[str], Any]]] = {
-    "to_file": ("to_logfile", _SWITCH),
-    "to_logfile": ("to_logfile", _SWITCH),
-    "logfile": ("logfile", str),
-    "syslog_facility": ("syslog_facility", FACILITIES.__getitem__),
-    "syslog_level": ("syslog_priority", _PRIORITY),
-    "syslog_priority": ("syslog_priority", _PRIORITY),
-    "logfile_priority": ("logfile_priority", _PRIORITY),
-    "debug": ("debug", _DEBUG),
-}
-_GLOBAL: dict[str, tuple[str, Callable[[str], Any]]] = {
-    "format": ("format", {"corosync": "corosync", "json": "json", "stock": "corosync"}.__getitem__),
-    "timestamp": ("timestamp", {word: word for word in ("on", "off", "hires")}.__getitem__),
-    "fileline": ("fileline", _ON_OFF),
-    "function_name": ("function_name", _ON_OFF),
-    "to_stderr": ("to_stderr", _SWITCH),
-    "to_syslog": ("to_syslog", _SWITCH),
-    "blackbox": ("blackbox", _ON_OFF),
-}
 
 
 def from_keys(

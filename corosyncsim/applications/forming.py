@@ -7,12 +7,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import fields
 from typing import Any, Final
 
+from corosyncd.config.ring_parameters import CONSENSUS_FACTOR
 from corosyncsim.cluster import Cluster, wait
 from corosyncsim.network import Conditions
 from corosyncsim.plan.faults import IDLE, Plan
 from corosyncsim.plan.options import Options
 from corosyncsim.record.payload import NODES_LIMIT
-from corosyncsim.timing import CONSENSUS_FACTOR
 
 SHORTEST_TOKEN: Final = 0.13
 """In seconds. The daemon refuses a token timeout that leaves less than 30 ms for each retransmission."""

@@ -6,8 +6,8 @@ from dataclasses import replace
 from random import Random
 from typing import Final
 
+from corosyncd.config.ring_parameters import DEFAULTS
 from corosyncd.knet.config import LinkMode
-from corosyncd.totem.config import DEFAULTS
 from corosyncsim.checkers.link_loss import LOSSES
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Fault, Plan, draw

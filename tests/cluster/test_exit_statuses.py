@@ -94,7 +94,7 @@ def lab(tmp_path, monkeypatch):
         own = {"COROSYNC_MAIN_CONFIG_FILE": str(lab[1].file), "STATE_DIRECTORY": str(lab[1].state)}
         for name, value in (lab[1].environment() | own).items():
             monkeypatch.setenv(name, value)
-        monkeypatch.setattr("corosyncctl.diagnose.collect.observe.DEFAULT_FOLDER", str(tmp_path))
+        monkeypatch.setattr("corosyncctl.diagnose.collect.observe.DEFAULT_STATE_DIRECTORY", str(tmp_path))
         monkeypatch.chdir(tmp_path)
         Path("empty").touch()
         yield lab

@@ -92,7 +92,7 @@ class OneKey:
 async def main() -> None:
     loop = asyncio.get_running_loop()
     handler = OneKey()
-    server = Server("cmap", listen("cmap"), loop, handler)
+    server = Server("cmap", listen("cmap"), loop, handler, overflow_limit=128 << 20, user_connection_limit=512)
     server.start()
     print("ready", flush=True)
     await loop.run_in_executor(None, sys.stdin.read)

@@ -102,7 +102,7 @@ class Recorder:
 async def main(service: str, socket_directory: str, rings: str, options: dict[str, Any]) -> None:
     loop = asyncio.get_running_loop()
     handler = Recorder(options)
-    limits = options.get("limits", {})
+    limits = {"overflow_limit": 128 << 20, "user_connection_limit": 512} | options.get("limits", {})
     for name, value in options.get("handshakes", {}).items():
         setattr(pending_handshakes, name, value)
     server = Server(service, listen(service, directory=socket_directory), loop, handler, directory=rings, **limits)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from corosyncd.totem.config import DEFAULTS
+from corosyncd.config.ring_parameters import DEFAULTS
 from corosynclab import Lab, Node
 from corosynclab.lab import merged
 from corosynclab.overrides import NO_REAL_TIME

@@ -2,7 +2,7 @@
 
 import pytest
 
-from corosyncd.totem.config import derive
+from corosyncd.config.ring_parameters import derive
 from corosyncsim.checkers.early_suspicion import EarlySuspicions
 from corosyncsim.record.wiretap import Join
 

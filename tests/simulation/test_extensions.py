@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from bench.extensions import EXPERIMENTS, LIMIT
-from corosyncd.totem.config import EXTENSIONS
+from corosyncd.config.ring_parameters import EXTENSIONS
 
 PAGE = (Path(__file__).parents[2] / "docs/reference/differences.md").read_text()
 SETTINGS = {*EXTENSIONS, "knet_fast_ping"}

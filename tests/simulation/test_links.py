@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from corosyncd.totem.config import DEFAULTS
+from corosyncd.config.ring_parameters import DEFAULTS
 from corosyncsim.checkers import link_loss
 from corosyncsim.injection.link_faults import SETTLED, draw_with_links
 from corosyncsim.network import Conditions

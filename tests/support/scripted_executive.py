@@ -35,6 +35,7 @@ from corosyncd.link.messages import (
 )
 from corosyncd.log.log_relay import log_channel, read_events
 from corosyncd.totem.events import RingId
+from tests.support.system_section import SYSTEM
 
 TOY = f"{__name__}:ToyEngine"
 RING = RingId(1, 4)
@@ -134,7 +135,7 @@ class Executive:
         self.end, description, doorbell = LinkEnd.create("toy", kind)
         self.log, log = log_channel()
         self.heard: list[tuple[RingId, Any]] = []
-        options = EngineOptions(engine, 1, description, saved_state, daemon_uid=os.getuid())
+        options = EngineOptions(engine, 1, description, SYSTEM, saved_state, daemon_uid=os.getuid())
         fork_server.spawn([NewEngine("toy", options, (doorbell, log, self.listener))], realtime)
         doorbell.close()
         log.close()

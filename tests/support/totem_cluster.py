@@ -9,8 +9,9 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
+from corosyncd.config.ring_parameters import derive
 from corosyncd.log.event import LogEvent
-from corosyncd.totem.config import TotemConfig, derive
+from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import (
     Configuration,
     ConfigurationKind,

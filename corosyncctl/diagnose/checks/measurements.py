@@ -35,12 +35,14 @@ from corosyncctl.diagnose.model.observations import Network, Observations, Peer
 from corosyncctl.guard.facts import Dependents
 from corosyncctl.host import dependents
 from corosyncctl.tool import printable
+from corosyncd import DEFAULT_TRANSPORT
 from corosyncd.config import source
 from corosyncd.config.addresses import interface_of
-from corosyncd.config.load import DEFAULT_RUN_DIRECTORY, load
+from corosyncd.config.defaults import default_text
+from corosyncd.config.load import load
 from corosyncd.config.problems import LoadedConfiguration
+from corosyncd.config.ring_parameters import derive
 from corosyncd.log.settings import from_keys
-from corosyncd.totem.config import derive
 from libcmap import Cmap, Map, Plain
 
 MAP_PREFIXES: Final = ("config.", "resources.", "runtime.", "uidgid.", "logging.", "nodelist.", "quorum.", "system.", "totem.")
@@ -77,7 +79,7 @@ class HostMeasurements:
     """Why the file's settings are not known; empty if they are."""
     warnings: tuple[str, ...] = ()
     """The file's warnings, except the one about missing encryption."""
-    transport: str = "knet"
+    transport: str = DEFAULT_TRANSPORT
     encrypted: bool = True
     unclear_encryption: str = ""
     """Why the file does not tell whether to encrypt."""
@@ -155,7 +157,7 @@ def gather(path: str = "", observed: Observations | None = None) -> HostMeasurem
         if isinstance(value := running.get(f"runtime.config.totem.{name}"), int):
             known[name] = value / 1000
     found = diagnose(observed).findings
-    run_dir = str(running.get("system.run_dir") or DEFAULT_RUN_DIRECTORY)
+    run_dir = str(running.get("system.run_dir") or default_text("system.run_dir"))
     above = dependents.read()
     return HostMeasurements(
         snapshot=snapshot,
@@ -212,7 +214,7 @@ def _without_file(observed: Observations, running: Mapping[str, Plain]) -> dict[
         "unknown": "the configuration has errors"
         if observed.here in observed.files
         else "this user may not inspect the daemon's files",
-        "transport": str(running.get("totem.transport", "knet")),
+        "transport": str(running.get("totem.transport", DEFAULT_TRANSPORT)),
         "node_count": len(observed.names),
         "peers": observed.network.peers or (),
         "disk": None,

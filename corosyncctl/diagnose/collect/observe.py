@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from coroipc.errors import CorosyncError, LibraryError, TimedOut
 from corosyncctl.cluster import restart_record
-from corosyncctl.cluster.flight_record import ASK_SECONDS, DEFAULT_FOLDER, state_directory
+from corosyncctl.cluster.flight_record import ASK_SECONDS, state_directory
 from corosyncctl.cluster.handshakes import listen
 from corosyncctl.cluster.node_list import setting
 from corosyncctl.cluster.pacemaker_presence import runs_pacemaker
@@ -27,6 +27,7 @@ from corosyncctl.diagnose.collect.events import events_in, recent, recorded, sup
 from corosyncctl.diagnose.history.event import Event
 from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.tool import UNREACHABLE, Failed, printable
+from corosyncd import DEFAULT_STATE_DIRECTORY
 from libcmap import Cmap
 
 if TYPE_CHECKING:
@@ -169,17 +170,18 @@ def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -
     The local node's id is 0 if the file does not identify it.
     """
     from corosyncctl.diagnose.collect.files import files_of, host_facts
-    from corosyncd.config.load import DEFAULT_RUN_DIRECTORY, load
+    from corosyncd.config.defaults import default_text
+    from corosyncd.config.load import load
 
     loaded = load(config, starting=True, host=host_facts(None))
     here = loaded.local.node_id if loaded.local else 0
     names = {node.node_id: printable(node.name) or f"node {node.node_id}" for node in loaded.nodes}
     names.setdefault(here, socket.gethostname())
-    events = (_record if thorough else recent)(loaded.settings.get("state_dir") or DEFAULT_FOLDER)
+    events = (_record if thorough else recent)(loaded.settings.get("state_dir") or DEFAULT_STATE_DIRECTORY)
     if thorough and supersedes(logged := _log({key: value.python() for key, value in loaded.keys}.get), events):
         events = logged
     files = files_of(loaded, None)
-    pid_file = Path(loaded.settings.get("run_dir") or DEFAULT_RUN_DIRECTORY, "corosync.pid")
+    pid_file = Path(loaded.settings.get("run_dir") or default_text("system.run_dir"), "corosync.pid")
     observed = Observations(
         here,
         names,

@@ -13,10 +13,9 @@ import signal
 import socket
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
-from typing import Final
+from typing import Any, Final
 
 from coroipc.server.listener import close_listener
-from corosyncd.config.settings import EngineProcessSettings
 from corosyncd.confinement.policy import Policy
 from corosyncd.daemon.children.client_sockets import ClientSockets
 from corosyncd.daemon.children.engine_specs import EngineSpec
@@ -67,20 +66,20 @@ class EngineLinks:
         specs: Iterable[EngineSpec],
         listeners: Mapping[str, socket.socket],
         node_id: int,
-        settings: EngineProcessSettings,
+        system: dict[str, Any],
         log: Logger,
         policies: Mapping[str, Policy] | None = None,
     ) -> None:
         """``listeners`` has the sockets of the engines that serve clients, and ``policies`` covers those that are confined.
 
-        ``settings`` supplies the semaphore type of the engine links, the engines' priority and the client limits.
+        ``system`` is ``DaemonSettings.system``, which each engine receives too.
         """
         self._loop = loop
         self._fork_server = fork_server
         self._specs = {spec.name: spec for spec in specs}
         self._listeners = listeners
         self._node_id = node_id
-        self._settings = settings
+        self._system = system
         self._log = log
         self._policies = policies or {}
         self._client_sockets: ClientSockets | None = None
@@ -109,7 +108,7 @@ class EngineLinks:
         """Start an engine's process; see SpawnEngine."""
         spec = self._specs[name]
         try:
-            end, description, doorbell = LinkEnd.create(name, self._settings["link_semaphores"], spec.ring_bytes)
+            end, description, doorbell = LinkEnd.create(name, self._system["link_semaphores"], spec.ring_bytes)
         except OSError as error:
             if error.errno == errno.ENOSPC and not serves_later:
                 self._loop.call_soon(self._no_space, str(error.strerror))
@@ -128,9 +127,7 @@ class EngineLinks:
             daemon_uid=os.getuid(),
             refused_users=tuple(self._refused_users),
             refused_groups=self._refused_groups(),
-            client_queue_limit=self._settings["client_queue_limit"],
-            user_connection_limit=self._settings["user_connection_limit"],
-            run_dir=self._settings["run_dir"],
+            system=self._system,
         )
         assert self._client_sockets is not None
         listener = self._listeners.get(name)
@@ -158,7 +155,7 @@ class EngineLinks:
     def _fork(self, engines: list[NewEngine]) -> None:
         """Start one process for these engines."""
         try:
-            self._fork_server.spawn(engines, realtime=self._settings["sched_rr"] == "yes")
+            self._fork_server.spawn(engines, realtime=self._system["sched_rr"] != "no")
         except OSError as error:
             for engine in engines:
                 child = self._children[engine.name]

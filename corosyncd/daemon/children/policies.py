@@ -9,13 +9,13 @@ from typing import Final
 
 from coroipc.server.files import DEFAULT_DIRECTORY as SHARED_MEMORY
 from coroipc.server.local_group import GROUP_FILE
+from corosyncd.config.defaults import text_or_default
 from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.confinement.capabilities import Capability
 from corosyncd.confinement.policy import Policy, fatal_mechanisms
 from corosyncd.confinement.syscalls import assembled_base
 from corosyncd.daemon.children.engine_specs import EngineSpec
 from corosyncd.daemon.system.watchdog_marker import WatchdogMarker
-from corosyncd.icmap.values import text_of
 from corosyncd.knet.key import KEY_FILE
 from corosyncd.log.boot_id import BOOT_ID_FILE
 from corosyncd.log.settings import Settings
@@ -35,10 +35,10 @@ class Policies:
         """Call this before starting any other process or thread."""
         keys = dict(outcome.keys)
         self._settings = outcome.settings
-        self._enabled = outcome.settings["confinement"]
+        self._enabled = outcome.settings["system"]["confinement"] == "yes"
         self._specs = specs
-        self._secrets = (outcome.settings["file"], KEY_FILE, text_of(keys.get("totem.keyfile")) or KEY_FILE)
-        self._watchdog = text_of(keys.get("resources.watchdog_device")) or "off"
+        self._secrets = (outcome.settings["file"], KEY_FILE, text_or_default(keys.get, "totem.keyfile"))
+        self._watchdog = text_or_default(keys.get, "resources.watchdog_device")
         if self._enabled:  # Children inherit the cached results.
             fatal_mechanisms()
             with suppress(OSError):  # Each process reports this when it is confined.
@@ -104,7 +104,7 @@ class Policies:
         )
 
     def _link_calls(self) -> list[str]:
-        return ["sysv"] if self._settings["link_semaphores"] == "sysv" else []
+        return ["sysv"] if self._settings["system"]["link_semaphores"] == "sysv" else []
 
     def _sandbox(self, capabilities: Capability) -> Policy:
         return Policy(capabilities, modules=["corosyncd"], secrets=self._secrets)

@@ -73,7 +73,7 @@ class EngineDriver:
             self._clients = IpcClients(loop, listener, engine.description, options, end.memory_note, self, socket_channel)
         writer, write = end.writer, self._log.write
         self.host = EngineHost(
-            engine, options.node_id, options.saved_state, writer, self._clients, write, LocalMachine(options.run_dir)
+            engine, options.node_id, options.saved_state, writer, self._clients, write, LocalMachine(options.system["run_dir"])
         )
         self._end = end
         self._link = LinkLoop(loop, end, self._frames, self.finish_turn, self._link_ended)

@@ -9,12 +9,13 @@ from dataclasses import replace
 from typing import Self
 
 from corosyncd.config import knet_settings
+from corosyncd.config.defaults import is_enabled
 from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.config.settings import KnetSettings
 from corosyncd.daemon.runtime.knet_keys import connected_keys, handshake_keys, knet_keys, node_keys, settings_keys, state_keys
 from corosyncd.executive.key_change import CryptoKeyChange
 from corosyncd.icmap import runtime_keys
-from corosyncd.icmap.values import Value, text_of
+from corosyncd.icmap.values import Value
 from corosyncd.knet.compression import why_unusable
 from corosyncd.knet.config import KnetConfig, LinkConfig, LinkMode
 from corosyncd.knet.crypto import Encryption
@@ -80,7 +81,7 @@ def _own_links(outcome: LoadedConfiguration) -> tuple[dict[int, str], dict[int, 
 def _live_config(outcome: LoadedConfiguration, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> KnetConfig:
     """Return the configuration that the map's keys give the links of ``outcome``."""
     knet = knet_settings.derive(keys, _own_links(outcome)[1], ring_settings["token"])
-    return replace(_config(outcome, knet), block_unlisted=text_of(keys.get("totem.block_unlisted_ips")) != "no")
+    return replace(_config(outcome, knet), block_unlisted=is_enabled(keys.get, "totem.block_unlisted_ips"))
 
 
 def _config(outcome: LoadedConfiguration, knet: KnetSettings) -> KnetConfig:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from corosyncd.config.problems import LoadedConfiguration
+from corosyncd.config.ring_parameters import derive
 from corosyncd.config.schema import setting_of
 from corosyncd.config.totem_keys import totem_settings
 from corosyncd.daemon.runtime.transports import TransportControl, announce_links, set_socket_options
@@ -23,7 +24,7 @@ from corosyncd.icmap.values import Value, text, text_of
 from corosyncd.knet.key import erase
 from corosyncd.log.producer import Channel
 from corosyncd.log.settings import Settings, from_keys, without_foreign_files
-from corosyncd.totem.config import TotemConfig, derive
+from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.ring import Ring
 from corosyncd.transport.datagrams import BindError
 
@@ -126,7 +127,7 @@ class Reload:
     def _prepare_logging(outcome: LoadedConfiguration, keys: Sequence[tuple[str, Value]]) -> _Logging:
         daemon = outcome.settings
         refused: list[str] = []
-        if daemon["confinement"]:
+        if daemon["system"]["confinement"] == "yes":
             keys, refused = without_foreign_files(keys, outcome.keys, daemon["log_dir"])
         settings, complaints = from_keys(keys, daemon["log_dir"], daemon["state_dir"])
         return _Logging(settings, refused + complaints)

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Protocol
 
+from corosyncd.config.defaults import is_enabled
 from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.daemon.runtime.udp_control import UdpControl
-from corosyncd.icmap.values import Value, integer_of, text_of
+from corosyncd.icmap.values import Value, integer_of
 from corosyncd.log.api import Logger
 from corosyncd.totem.ring import Ring
 from corosyncd.transport.protocol import Transport
@@ -95,5 +96,5 @@ def announce_links(outcome: LoadedConfiguration, log: Logger) -> None:
 
 def set_socket_options(transport: Transport, keys: Mapping[str, Value]) -> None:
     """Apply the settings that all transports share. Raises OSError if the packets cannot be marked."""
-    transport.offload.enabled = text_of(keys.get("totem.segment_offload")) != "no"
+    transport.offload.enabled = is_enabled(keys.get, "totem.segment_offload")
     transport.set_dscp(integer_of(keys.get("totem.ip_dscp"), 0))

@@ -7,9 +7,10 @@ from collections.abc import Callable, Iterable, Mapping
 from math import inf
 from typing import Self
 
+from corosyncd.config.defaults import is_enabled
 from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.icmap import runtime_keys
-from corosyncd.icmap.values import Value, text_of
+from corosyncd.icmap.values import Value
 from corosyncd.log.api import Logger
 from corosyncd.totem.ring import Ring
 from corosyncd.transport.udp import MulticastConfig, UdpTransport
@@ -46,7 +47,7 @@ class UdpControl:
         """Do nothing, because every value is usable."""
 
     def apply_settings(self, outcome: LoadedConfiguration, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
-        self.transport.block_unlisted = text_of(keys.get("totem.block_unlisted_ips")) != "no"
+        self.transport.block_unlisted = is_enabled(keys.get, "totem.block_unlisted_ips")
         if isinstance(self.transport, UdpTransport):
             self.transport.config = self.transport.config._replace(interface_check=ring_settings["downcheck"] / 1000)
 

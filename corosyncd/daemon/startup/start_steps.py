@@ -117,5 +117,5 @@ def check_shared_memory(specs: Iterable[EngineSpec], settings: DaemonSettings) -
     """Check up front that /dev/shm has room for all engine links. Raises StartError."""
     room = os.statvfs(files.DEFAULT_DIRECTORY)
     needed = sum(segment_bytes(spec.ring_bytes) + 2 * room.f_frsize for spec in specs)  # Each semaphore takes one block.
-    if settings["link_semaphores"] == "posix" and room.f_bavail * room.f_frsize < needed:
+    if settings["system"]["link_semaphores"] == "posix" and room.f_bavail * room.f_frsize < needed:
         raise StartError(shortage("this node", needed), EXIT_SERVICES)

@@ -15,6 +15,8 @@ class EngineOptions:
     node_id: int
     link: dict[str, Any]
     """The engine link's description, from ``LinkEnd.create``."""
+    system: dict[str, Any]
+    """The ``system`` section as it was at startup, with defaults applied."""
     saved_state: bytes | None = None
     """The state saved by the engine's previous process."""
     serves_later: bool = False
@@ -25,9 +27,3 @@ class EngineOptions:
     """Users banned for crashing an engine by truncating shared files. Never includes root or the daemon's own user."""
     refused_groups: tuple[int, ...] = ()
     """Groups that no longer grant access, because several of their members are banned."""
-    client_queue_limit: int | None = None
-    """Maximum bytes of events queued for one client, or None for the IPC server's default."""
-    user_connection_limit: int | None = None
-    """Maximum connections per user other than root, or None for the IPC server's default."""
-    run_dir: str | None = None
-    """The directory in which an armed watchdog is recorded."""

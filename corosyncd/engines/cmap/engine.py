@@ -16,6 +16,7 @@ from typing import Any, ClassVar
 from coroipc.errors import MessageError, Status
 from coroipc.layouts import decode, encode, status_response
 from coroipc.map_values import ValueType
+from corosyncd.config.defaults import is_enabled
 from corosyncd.engines.cmap import wire
 from corosyncd.engines.cmap.connection import CmapConnection, KeyIteration, Snapshot
 from corosyncd.engines.cmap.notifier import CONTINUE, Notifier
@@ -159,10 +160,9 @@ class CmapEngine(Engine):
 
     def _change(self, connection: CmapConnection, request: Request, operation: KeyOperation) -> bytes | None:
         """Forward a change to the executive. Protected settings can be changed only by administrators."""
-        if not connection.client.administrator and rules.is_setting(operation.name, operation.value.data):
-            protection = self.host.key(rules.PROTECTION_KEY)
-            if protection is None or protection.python() != "no":
-                return status_response(RESPONSE_IDS[request], Status.ACCESS)
+        needs_administrator = not connection.client.administrator and rules.is_setting(operation.name, operation.value.data)
+        if needs_administrator and is_enabled(self.host.key, rules.PROTECTION_KEY):
+            return status_response(RESPONSE_IDS[request], Status.ACCESS)
         self.host.change_keys([operation], (connection, RESPONSE_IDS[request]))
         return None
 

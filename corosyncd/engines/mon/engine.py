@@ -10,11 +10,12 @@ from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from coroipc.map_values import ValueType
+from corosyncd.config.defaults import default_number
 from corosyncd.engines.engine import Description, Engine, Host, KeyChange
 from corosyncd.engines.resources import FAILED, NANOSECONDS, PREFIX, RUNNING, STOPPED, leading_number, poll_period, publish
 from corosyncd.icmap.values import number, text, uint64
 
-PERIOD_MS: Final = 3000
+PERIOD_MS: Final = default_number("resources.system.memory_used.poll_period")
 SYSTEM: Final = f"{PREFIX}system."
 
 

@@ -12,14 +12,12 @@ from dataclasses import dataclass, field, replace
 from typing import Protocol
 from zlib import crc32
 
+from corosyncd.config.defaults import default_number, default_text
 from corosyncd.engines.engine import ConfigurationError
 from corosyncd.engines.votequorum.votes import LARGEST_NUMBER, LARGEST_VOTE_SUM, Rules, TieBreaker
 from corosyncd.icmap.rules import EXPECTED_VOTES_TRACKING_KEYS
 from corosyncd.icmap.values import Value, integer_of, text_of
 
-DEFAULT_WINDOW_MS = 10000
-DEFAULT_DEVICE_TIMEOUT_MS = 10000
-DEFAULT_DEVICE_SYNC_TIMEOUT_MS = 30000
 ABSENT = -1
 """The device's votes if ``quorum.device.votes`` is not set."""
 PREFIXES = ("quorum.", "nodelist.")
@@ -70,9 +68,9 @@ class Settings:
     device_usable: bool
     """Whether clients may register a quorum device and cast its vote."""
     device_votes: int
-    window_ms: int = DEFAULT_WINDOW_MS
-    device_timeout_ms: int = DEFAULT_DEVICE_TIMEOUT_MS
-    device_sync_timeout_ms: int = DEFAULT_DEVICE_SYNC_TIMEOUT_MS
+    window_ms: int = default_number("quorum.last_man_standing_window")
+    device_timeout_ms: int = default_number("quorum.device.timeout")
+    device_sync_timeout_ms: int = default_number("quorum.device.sync_timeout")
     fingerprint: int = 0
     """A checksum of the keys, from which a restarted engine detects changes that it missed."""
 
@@ -137,8 +135,8 @@ class _Reader:
             device_usable=self._device_usable,
             device_votes=device_votes,
             window_ms=self._window(),
-            device_timeout_ms=self._number("quorum.device.timeout", DEFAULT_DEVICE_TIMEOUT_MS),
-            device_sync_timeout_ms=self._number("quorum.device.sync_timeout", DEFAULT_DEVICE_SYNC_TIMEOUT_MS),
+            device_timeout_ms=self._setting("quorum.device.timeout"),
+            device_sync_timeout_ms=self._setting("quorum.device.sync_timeout"),
             fingerprint=fingerprint(self._keys),
         )
         self._check_sums(settings, nodelist)
@@ -151,20 +149,23 @@ class _Reader:
         # Clients can store any number. Treat values outside the u32 range as unset.
         return number if 0 <= number <= LARGEST_NUMBER else default
 
+    def _setting(self, name: str) -> int:
+        return self._number(name, default_number(name))
+
     def _flag(self, name: str) -> bool:
-        return self._number(name, 0) != 0
+        return self._setting(name) != 0
 
     def _window(self) -> int:
         if self._previous is not None:
             return self._previous.window_ms
-        return self._number("quorum.last_man_standing_window", DEFAULT_WINDOW_MS)
+        return self._setting("quorum.last_man_standing_window")
 
     def _nodelist(self) -> _NodeList:
         positions = {name[len(_NODE_PREFIX) :].partition(".")[0] for name, _ in self._keys.keys(_NODE_PREFIX)}
         total = 0
         own = 1
         for position in positions:
-            votes = self._number(f"{_NODE_PREFIX}{position}.quorum_votes", 1)
+            votes = self._setting(f"{_NODE_PREFIX}{position}.quorum_votes")
             total += votes
             if self._number(f"{_NODE_PREFIX}{position}.nodeid", 0) == self._own_id:
                 own = votes
@@ -187,7 +188,7 @@ class _Reader:
     def _rules_at_start(self) -> Rules:
         tie_breaker, nodes = self._tie_breaker()
         return Rules(
-            wait_for_all=self._flag("quorum.wait_for_all"),
+            wait_for_all=self._number("quorum.wait_for_all", 0) != 0,
             last_man_standing=self._flag("quorum.last_man_standing"),
             tie_breaker=tie_breaker,
             tie_breaker_nodes=nodes,
@@ -201,7 +202,8 @@ class _Reader:
             if words:
                 self._note("warning", "auto_tie_breaker_node has no effect without auto_tie_breaker")
             return TieBreaker.NONE, ()
-        if words in ([], ["lowest"]):
+        words = words or [default_text("quorum.auto_tie_breaker_node")]
+        if words == ["lowest"]:
             return TieBreaker.LOWEST, ()
         if words == ["highest"]:
             return TieBreaker.HIGHEST, ()

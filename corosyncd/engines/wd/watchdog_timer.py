@@ -11,11 +11,12 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Final
 
+from corosyncd.config.defaults import default_number, default_text
 from corosyncd.engines.engine import Host
 from corosyncd.engines.machine import Watchdog
 from corosyncd.icmap.values import Value
 
-DEFAULT_TIMEOUT: Final = 6
+DEFAULT_TIMEOUT: Final = default_number("resources.watchdog_timeout")
 TIMEOUTS: Final = range(2, 121)
 ASK: Final = "watchdog"
 """The token of the probe timer."""
@@ -34,7 +35,7 @@ class WatchdogTimer:
 
     def open(self, configured: Value | None) -> None:
         """Open the device named by ``resources.watchdog_device``. As in Corosync, the node runs even if there is none."""
-        path = "" if configured is None else str(configured.python())
+        path = default_text("resources.watchdog_device") if configured is None else str(configured.python())
         if path in _OFF:
             self._host.logger.warning("watchdog_off", explicit=configured is not None)
             return

@@ -35,7 +35,7 @@ from dataclasses import dataclass, field, fields, replace
 from enum import Enum
 from typing import Any, Final
 
-from corosyncd.totem.config import EXTENSIONS
+from corosyncd.config.ring_parameters import CONSENSUS_FACTOR, EXTENSIONS
 from corosyncsim.injection.link_faults import PER_LINK_KINDS
 from corosyncsim.model.knet import LINKS_LIMIT
 from corosyncsim.network import Conditions
@@ -43,7 +43,6 @@ from corosyncsim.plan import faults
 from corosyncsim.plan.faults import IDLE, TYPE_NAMES, Fault, Load, Plan
 from corosyncsim.plan.options import KnetOptions, Options
 from corosyncsim.services import service_faults
-from corosyncsim.timing import CONSENSUS_FACTOR
 
 SEPARATOR: Final = "----"
 KIND_OF_VERB: Final[Mapping[str, str]] = {

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from statistics import median
 from typing import Final, NamedTuple
 
-from corosyncd.totem.config import EXTENSIONS
+from corosyncd.config.ring_parameters import EXTENSIONS
 from corosyncsim.checkers import spare_node
 from devtools.simulator.search.false_evictions import (
     LIGHT_LOSS,

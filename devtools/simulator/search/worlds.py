@@ -6,7 +6,7 @@ from dataclasses import replace
 from random import Random
 from typing import Final, NamedTuple
 
-from corosyncd.totem.config import derive
+from corosyncd.config.ring_parameters import derive
 from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import IDLE, Fault, Plan

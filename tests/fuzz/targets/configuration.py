@@ -19,9 +19,9 @@ from msgpack import packb
 from coroipc.syscalls import memfd_create
 from corosyncd.config import helper
 from corosyncd.config.load import HostFacts, load
+from corosyncd.config.ring_parameters import derive
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.log.settings import from_keys
-from corosyncd.totem.config import derive
 from tests.fuzz.target import claim
 from tests.support.config_files import MINIMAL
 

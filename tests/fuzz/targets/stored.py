@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final
 
 from coroipc.syscalls import memfd_create
+from corosyncd.config.ring_parameters import derive
 from corosyncd.daemon.children.persistent_counter import StoreError, highest_expected_votes, ring_sequence
-from corosyncd.totem.config import derive
 from corosyncd.totem.events import Multicast, Unicast
 from corosyncd.totem.ring import Ring, State
 from tests.fuzz.target import claim

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from corosyncd.config.problems import RingNode
+from corosyncd.config.ring_parameters import EXTENSIONS
 from corosyncd.icmap.values import text, uint32
-from corosyncd.totem.config import EXTENSIONS
 from tests.support.config_files import MINIMAL, QUORUM, FakeResolver, errors, load_text, warnings, with_section, with_totem
 
 HEAD = "totem: {version: 2, transport: udpu}\n"
@@ -343,13 +343,11 @@ def test_settings_hold_the_defaults(tmp_path: Path) -> None:
         "state_dir": str(tmp_path),
         "log_dir": "/var/log/corosync",
         "socket_dir": "",
-        "link_semaphores": "posix",
-        "client_queue_limit": None,
-        "user_connection_limit": None,
-        "sched_rr": "yes",
-        "priority": None,
-        "move_to_root_cgroup": "auto",
-        "confinement": True,
+        "system": dict.fromkeys(("qb_ipc_type", "priority", "allow_knet_handle_fallback", "instance", "socket_dir", "local_node"))
+        | dict.fromkeys(("sched_rr", "protect_settings", "confinement", "engine_restart", "drain_on_stop"), "yes")
+        | {"move_to_root_cgroup": "auto", "link_semaphores": "posix", "strict": "no"}
+        | {"state_dir": str(tmp_path), "run_dir": "/run", "log_dir": "/var/log/corosync"}
+        | {"client_queue_limit": 128 << 20, "user_connection_limit": 512},
         "quorum_provider": "corosync_votequorum",
         "transport": "udpu",
         "port": 5405,
@@ -378,10 +376,6 @@ def test_multicast_turns_stall_recovery_off_unless_it_is_set(transport, line, in
     assert load_text(tmp_path, text).settings["totem"]["stall_recovery"] == in_force
 
 
-def test_sched_rr_auto_means_yes(tmp_path):
-    assert load_text(tmp_path, MINIMAL + "system: {sched_rr: auto}\n").settings["sched_rr"] == "yes"
-
-
 def test_settings_hold_what_the_file_says(tmp_path: Path) -> None:
     section = (
         "system: {instance: x, run_dir: /r, log_dir: /l, link_semaphores: sysv, sched_rr: no, priority: min, socket_dir: /s,\n"
@@ -398,10 +392,9 @@ def test_settings_hold_what_the_file_says(tmp_path: Path) -> None:
         "extensions": 1,
         "fast_failover": 0,
     }
-    chosen = {
-        name: settings[name]
-        for name in ("instance", "run_dir", "log_dir", "link_semaphores", "sched_rr", "priority", "socket_dir")
-    } | {name: settings[name] for name in ("client_queue_limit", "user_connection_limit")}
+    chosen = {name: settings[name] for name in ("instance", "run_dir", "log_dir", "socket_dir")}
+    for name in ("link_semaphores", "sched_rr", "priority", "client_queue_limit", "user_connection_limit"):
+        chosen[name] = settings["system"][name]
     assert chosen == {
         "instance": "x", "run_dir": "/r", "log_dir": "/l", "link_semaphores": "sysv", "sched_rr": "no", "priority": "min",
         "socket_dir": "/s", "client_queue_limit": 4000000, "user_connection_limit": 9,

@@ -30,6 +30,8 @@ from coroipc.server.server import Server
 from tests.data.coroipc_process import PATIENCE, ROOT, SERVICE, ServerProcess, raw_connection, running_server
 from tests.data.coroipc_server import COUNT, ECHO, EVENTS, FLOW, RAISE
 
+LIMITS = {"overflow_limit": 1 << 20, "user_connection_limit": 512}
+
 
 def _events(number: int, size: int) -> bytes:
     return request(EVENTS, struct.pack("<II", number, size))
@@ -325,7 +327,7 @@ class _Quiet:
 def test_one_user_cannot_take_all_connections(tmp_path: Path) -> None:
     loop = asyncio.new_event_loop()
     listening = listen("tst", directory=os.path.relpath(tmp_path))
-    server = Server("tst", listening, loop, _Quiet(), directory=str(tmp_path), user_connection_limit=2)
+    server = Server("tst", listening, loop, _Quiet(), directory=str(tmp_path), user_connection_limit=2, overflow_limit=1 << 20)
     server.start()
     peers = []
 
@@ -356,7 +358,7 @@ def test_running_out_of_descriptors_is_reported_with_the_largest_holder(tmp_path
     handler.not_connected = lambda _client, reason: reasons.append(reason)
     loop = asyncio.new_event_loop()
     listening = listen("tst", directory=os.path.relpath(tmp_path))
-    server = Server("tst", listening, loop, handler, directory=str(tmp_path), on_accept_error=reasons.append)
+    server = Server("tst", listening, loop, handler, directory=str(tmp_path), on_accept_error=reasons.append, **LIMITS)
     peers = []
 
     def connect(pid):
@@ -396,7 +398,7 @@ def test_a_connection_that_shared_memory_has_no_room_for_is_refused_in_one_sente
     reasons: list[tuple[tuple[int, int, int], str]] = []
     monkeypatch.setattr("coroipc.ringbuffer.os.posix_fallocate", refuse)
     loop = asyncio.new_event_loop()
-    server = Server("tst", listen("tst", directory=os.path.relpath(tmp_path)), loop, Noting(), directory=str(tmp_path))
+    server = Server("tst", listen("tst", directory=os.path.relpath(tmp_path)), loop, Noting(), directory=str(tmp_path), **LIMITS)
     own, peer = socket.socketpair()
     with peer:
         server._complete(own, ClientProcess(7, 8, 9), 1 << 20)
@@ -453,7 +455,9 @@ def test_memory_owner_is_recorded_for_lost_response(
     create = RingBuffer.create
     monkeypatch.setattr(RingBuffer, "create", lambda *arguments: _Witness(create(*arguments), note, seen))
     loop = asyncio.new_event_loop()
-    server = Server("tst", listen("tst", directory=os.path.relpath(tmp_path)), loop, _Quiet(), note=note, directory=str(tmp_path))
+    server = Server(
+        "tst", listen("tst", directory=os.path.relpath(tmp_path)), loop, _Quiet(), note=note, directory=str(tmp_path), **LIMITS
+    )
     client = ClientProcess(os.getpid(), 1000, 1001)
     own, peer = socket.socketpair()
     own.setblocking(False)
@@ -478,7 +482,7 @@ def test_memory_owner_is_recorded_for_lost_response(
 def test_connection_burst_does_not_starve_clients(tmp_path: Path) -> None:
     loop = asyncio.new_event_loop()
     directory = os.path.relpath(tmp_path)
-    server = Server("tst", listen("tst", directory=directory), loop, _Quiet(), directory=str(tmp_path))
+    server = Server("tst", listen("tst", directory=directory), loop, _Quiet(), directory=str(tmp_path), **LIMITS)
     server.start()
     peers = [socket.socket(socket.AF_UNIX) for _ in range(3)]
     present = []

@@ -4,10 +4,10 @@ from unittest.mock import Mock
 
 import yaml
 
+from corosyncd.config.ring_parameters import derive
 from corosyncd.daemon.runtime.knet_control import KnetControl
 from corosyncd.daemon.runtime.reload import file_keys, totem_settings
 from corosyncd.executive.reload_plan import plan, refusals
-from corosyncd.totem.config import derive
 from corosynclab.lab import merged
 from tests.support.config_files import load_text
 

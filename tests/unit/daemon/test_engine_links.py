@@ -25,6 +25,7 @@ from corosyncd.link.frames import decode
 from corosyncd.link.link import segment_bytes
 from corosyncd.link.messages import Refuse
 from corosyncd.log.api import make_logger
+from tests.support.system_section import SYSTEM
 
 pytestmark = pytest.mark.pure
 STRANGER = os.getuid() + 4711
@@ -105,7 +106,7 @@ def test_the_other_engines_are_told_which_user_is_refused() -> None:
 def programs() -> Iterator[IpcClients]:
     """Of an engine that was started after one user of a group, and one of root's group, had ended others."""
     listener = socket.socket(socket.AF_UNIX)
-    options = EngineOptions("", 1, {}, serves_later=True, refused_users=(STRANGER,), refused_groups=(GROUP, 0))
+    options = EngineOptions("", 1, {}, SYSTEM, serves_later=True, refused_users=(STRANGER,), refused_groups=(GROUP, 0))
     host = SimpleNamespace(
         allowed=lambda uid, gid: uid == 1000 or gid in (GROUP, GROUP + 1),
         logger=make_logger(lambda event: None),

@@ -4,8 +4,8 @@ from itertools import pairwise
 
 import pytest
 
+from corosyncd.config.ring_parameters import EXTENSIONS
 from corosyncd.link.messages import Multicast
-from corosyncd.totem.config import EXTENSIONS
 from corosyncd.totem.ring import State
 from corosyncd.totem.traffic.pacing import PERIOD
 from corosyncd.totem.wire import FrameType, encode_memb_join, memb_join

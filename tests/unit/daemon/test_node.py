@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 
+from corosyncd.config.ring_parameters import derive
 from corosyncd.daemon.runtime.node import EXIT_FAILED, NodeRuntime
 from corosyncd.executive.actions import StartRing
 from corosyncd.executive.driver import FEW_FRAMES, Driver
 from corosyncd.log.api import make_logger
-from corosyncd.totem.config import derive
 from corosyncd.totem.events import Deliver, Multicast, Unicast
 from corosyncd.totem.ring import Ring
 

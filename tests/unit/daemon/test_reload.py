@@ -19,6 +19,7 @@ import pytest
 
 from coroipc.errors import Status
 from corosyncd.config.problems import UnresolvedLink
+from corosyncd.config.ring_parameters import derive
 from corosyncd.daemon.runtime import reload as module
 from corosyncd.daemon.runtime.late_names import LateNames
 from corosyncd.daemon.runtime.transports import open_transport
@@ -28,7 +29,6 @@ from corosyncd.executive.node_list_change import NodeListChange
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.values import text, uint32
 from corosyncd.log.api import make_logger
-from corosyncd.totem.config import derive
 from corosyncd.totem.ring import Ring
 from tests.support.config_files import QUORUM, errors, load_text
 

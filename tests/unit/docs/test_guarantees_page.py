@@ -4,15 +4,17 @@ import re
 
 import pytest
 
-from corosyncctl.cluster.timers import PROFILES, SYNC_TIMEOUT_MS, Timers
+from corosyncctl.cluster.timers import PROFILES, Timers
 from corosyncctl.guard.sbd import advised_timeouts
-from corosyncd.totem.config import derive
+from corosyncd.config.defaults import default_number
+from corosyncd.config.ring_parameters import derive
 from corosyncsim.checkers.quorum_overlap import clean_bound, general_bound
 from corosyncsim.record.history import Timing
 from tests.support.checkout import ROOT
 
 PAGE = (ROOT / "docs/reference/guarantees.md").read_text()
 FORMING = 0.25
+SYNC_TIMEOUT_MS = default_number("quorum.device.sync_timeout")
 SYNC_TIMEOUT = SYNC_TIMEOUT_MS / 1000
 
 

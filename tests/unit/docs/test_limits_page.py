@@ -6,6 +6,7 @@ import ast
 import importlib
 import re
 from collections.abc import Iterator
+from operator import attrgetter
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,7 @@ import pytest
 pytestmark = pytest.mark.extensive
 
 CHECKOUT = Path(__file__).parents[3]
-UNITS = {"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "s": 1, "ms": 0.001}
+UNITS = {"": 1, "times the above": 1, "KiB": 1 << 10, "MiB": 1 << 20, "s": 1, "ms": 0.001}
 LISTED = ("coroipc/server", "corosyncd/engines", "corosyncd/icmap")
 """Folders whose limits programs can reach."""
 LIMIT = re.compile(r"MAXIMUM_\w+|\w+_(LIMIT|OF_ONE_CLIENT|OF_ONE_USER)")
@@ -43,7 +44,7 @@ def limits_in_code() -> Iterator[str]:
 def test_a_limit_on_the_page_is_the_one_in_force(constant: str, limit: str) -> None:
     module, name = constant.split(":")
     number, _, unit = limit.partition(" ")
-    assert getattr(importlib.import_module(module), name) == int(number) * UNITS[unit]
+    assert attrgetter(name)(importlib.import_module(module)) == int(number) * UNITS[unit]
 
 
 def test_every_limit_that_programs_can_reach_is_on_the_page() -> None:

@@ -27,6 +27,7 @@ from libcfg.messages import RingStatusRequest
 from libcmap import Track
 from libcmap.messages import TrackAddRequest
 from libcpg.messages import Iteration, IterationRequest, PingRequest, PingResponse
+from tests.support.system_section import SYSTEM
 
 
 def connect(node, uid, *, read_only=True):
@@ -49,7 +50,7 @@ def test_an_engine_without_reading_requests_admits_no_monitor(monkeypatch, readi
     turns = SimpleNamespace(begin_turn=lambda: SimpleNamespace(allowed=lambda _uid, _gid: False))
     description = Description("toy", 9, "toy", "toy", requests=1, reading=reading)
     with closing(asyncio.new_event_loop()) as loop, socket.socket(socket.AF_UNIX) as listener:
-        clients = IpcClients(loop, listener, description, EngineOptions("", 1, {}), MemoryNote(), turns)
+        clients = IpcClients(loop, listener, description, EngineOptions("", 1, {}, SYSTEM), MemoryNote(), turns)
         clients.accept(True)
         assert clients._is_read_only(ClientProcess(1, 4701, 77), listener) is bool(reading)
         clients.close_all()

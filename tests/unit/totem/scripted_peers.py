@@ -1,9 +1,9 @@
 """One real ring, by default node 2's. The test acts as the other nodes, and installs rings directly, so no token rotates."""
 
+from corosyncd.config.ring_parameters import derive
 from corosyncd.log.event import LogEvent
 from corosyncd.ping_loss import Loss
 from corosyncd.totem import capabilities
-from corosyncd.totem.config import derive
 from corosyncd.totem.events import Multicast, Unicast
 from corosyncd.totem.protections.quarantine import wire
 from corosyncd.totem.protections.quarantine.wire import SMALL_PROBE, Notice, Probe, Report

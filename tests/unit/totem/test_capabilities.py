@@ -2,8 +2,8 @@
 
 import pytest
 
+from corosyncd.config.ring_parameters import derive
 from corosyncd.totem.capabilities import Capabilities, count, own, shared
-from corosyncd.totem.config import derive
 from corosyncd.totem.sequence import MASK
 from corosyncd.totem.wire import CommitToken
 

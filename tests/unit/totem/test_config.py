@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 
-from corosyncd.totem.config import derive
+from corosyncd.config.ring_parameters import derive
 
 
 @pytest.mark.parametrize(

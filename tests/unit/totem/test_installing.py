@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from corosyncd.totem.config import derive
+from corosyncd.config.ring_parameters import derive
 from corosyncd.totem.events import Configuration, ConfigurationKind, Group, Multicast, Output, Queue, RingId
 from corosyncd.totem.messages.packing import Packer
 from corosyncd.totem.ring import Ring

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from corosyncd.config.ring_parameters import derive
 from corosyncd.log.event import LogEvent
 from corosyncd.totem import wire
-from corosyncd.totem.config import derive
 from corosyncd.totem.events import Deliver, Group, Multicast, Queue, Unicast
 from corosyncd.totem.ring import Ring, State
 from corosyncd.totem.srp.timers import STOPPED

@@ -13,7 +13,7 @@ from corosyncctl.diagnose.checks.catalog import RULES
 from corosyncctl.diagnose.checks.measurements import HostMeasurements
 from corosyncctl.diagnose.model.findings import Severity
 from corosyncctl.host import cloud
-from corosyncd.totem.config import derive
+from corosyncd.config.ring_parameters import derive
 
 
 def host(totem, size, **more):

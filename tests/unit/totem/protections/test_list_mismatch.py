@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from corosyncd.config.ring_parameters import derive
 from corosyncd.log.event import LogEvent
-from corosyncd.totem.config import derive
 from corosyncd.totem.events import Multicast, Unicast
 from corosyncd.totem.protections.quarantine.majority import Majority
 from corosyncd.totem.ring import Ring

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from corosyncd.totem.config import derive
+from corosyncd.config.ring_parameters import derive
 from corosyncd.totem.effects import EffectQueue, Silence
 from corosyncd.totem.events import Multicast, Output
 from corosyncd.totem.ring import Ring

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from corosyncd.config.ring_parameters import derive
 from corosyncd.log.event import LogEvent
 from corosyncd.totem.capabilities import QUARANTINE_COUNT
-from corosyncd.totem.config import derive
 from corosyncd.totem.events import Configuration, ConfigurationKind, Group, RingId
 from corosyncd.totem.protections.join_flood import JOIN_SPAN, JOINS_AT_MOST, REPEATED_JOINS
 from corosyncd.totem.ring import Ring, State

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from corosyncd.totem.config import MAXIMUM_WINDOW, derive
+from corosyncd.config.ring_parameters import MAXIMUM_WINDOW, derive
 from corosyncd.totem.events import RingId
 from corosyncd.totem.messages.sort_queue import WINDOW, SortQueue
 from corosyncd.totem.sequence import BEFORE_ZERO, MASK, lower, precedes

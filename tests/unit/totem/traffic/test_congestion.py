@@ -2,8 +2,8 @@
 
 import pytest
 
+from corosyncd.config.ring_parameters import derive
 from corosyncd.knet.knet import COPIED_FROM
-from corosyncd.totem.config import derive
 from corosyncd.totem.traffic.congestion import SendBudget, even_frame_size
 from corosyncd.totem.traffic.loss import SMALLEST_FRAME, FrameSizer
 

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from corosyncd.config.ring_parameters import derive
 from corosyncd.totem import capabilities
-from corosyncd.totem.config import derive
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.srp.operational import BRIEF_HOLD, BRIEF_HOLDS
 from corosyncd.totem.srp.token import REPEAT, TokenSlot

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from corosyncd.totem.config import derive
+from corosyncd.config.ring_parameters import derive
 from corosyncd.totem.messages.packing import UNLIMITED
 from corosyncd.totem.traffic.congestion import SendBudget, even_frame_size
 

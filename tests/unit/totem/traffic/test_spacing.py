@@ -2,7 +2,7 @@
 
 import pytest
 
-from corosyncd.totem.config import derive
+from corosyncd.config.ring_parameters import derive
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.traffic.control import Traffic
 from corosyncd.totem.wire import MAGIC, MCAST, VERSION, FrameType, RetransmitRequest, sequence_of

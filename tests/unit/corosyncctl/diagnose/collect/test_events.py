@@ -9,10 +9,11 @@ from pathlib import Path
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.cluster.flight_record import DEFAULT_FOLDER, state_directory
+from corosyncctl.cluster.flight_record import state_directory
 from corosyncctl.commands.events import since
 from corosyncctl.diagnose.collect.events import parse, read
 from corosyncctl.diagnose.history.event import event
+from corosyncd import DEFAULT_STATE_DIRECTORY
 from corosyncd.config.source import FILE_VARIABLE
 
 TEXTS = {
@@ -93,7 +94,7 @@ def test_a_moment_is_given_as_people_write_it() -> None:
 
 
 @pytest.mark.parametrize(
-    ("content", "folder"), [("system: {state_dir: /srv/state}", "/srv/state"), ("totem: {}", DEFAULT_FOLDER)]
+    ("content", "folder"), [("system: {state_dir: /srv/state}", "/srv/state"), ("totem: {}", DEFAULT_STATE_DIRECTORY)]
 )
 def test_the_record_of_a_daemon_that_does_not_run_is_where_its_configuration_says(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, content: str, folder: str

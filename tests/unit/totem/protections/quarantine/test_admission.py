@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from corosyncd.config.ring_parameters import derive
 from corosyncd.log.event import LogEvent
-from corosyncd.totem.config import derive
 from corosyncd.totem.protections.quarantine.decisions import Release
 from corosyncd.totem.srp.gather import _fail_excluded
 from corosyncd.totem.srp.state import RingState, State

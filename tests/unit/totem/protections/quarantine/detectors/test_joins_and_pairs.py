@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
+from corosyncd.config.ring_parameters import derive
 from corosyncd.log.api import make_logger
-from corosyncd.totem.config import derive
 from corosyncd.totem.protections.quarantine.admission import Admission
 from corosyncd.totem.protections.quarantine.decisions import FIRST_TRIAL, MEMORY, Quarantine, Release
 from corosyncd.totem.protections.quarantine.detectors.joins import JoinLog
