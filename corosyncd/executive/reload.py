@@ -26,13 +26,13 @@ MAXIMUM_ERROR_LENGTH = 1000
 class Reloads:
     """Reads the file when a reload is delivered, and gives the cfg engine the result when it asks."""
 
-    def __init__(self, state: ExecutiveState, keys: ConfigMapOwner) -> None:
+    def __init__(self, state: ExecutiveState, keys: ConfigMapOwner, read: Callable[[float], Sequence[str] | None]) -> None:
+        """``read`` is ``Hooks.read_configuration``."""
         self.requested = False
         """Whether a cluster-wide reload was requested on this node and has not been forwarded yet."""
         self.sending = False
         """Whether a message of the cfg engine, which may be a reload, has yet to leave this node."""
-        self.read: Callable[[float], Sequence[str] | None] = lambda _now: ()
-        """Applies the file, or returns the reasons for refusing it, or None if ``resume`` will follow. Set by the node."""
+        self._read = read
         self._state = state
         self._keys = keys
         self._read_at: tuple[float, int] | None = None
@@ -81,7 +81,7 @@ class Reloads:
     def _reload(self) -> None:
         if self._answered:
             self._written, self._answered = set(), False
-        problems = self.read(self._state.now)
+        problems = self._read(self._state.now)
         self._status = None if problems is None else Status.INVALID_PARAM if problems else Status.OK
         if problems:
             self._refuse(problems)

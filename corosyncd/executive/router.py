@@ -5,11 +5,12 @@ A ring message's first word, little endian, is (service id << 16) | function (do
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from corosyncd.engines.wire import HEADER_SIZE, MESSAGE_ID
 from corosyncd.executive.engine_state import EngineState
+from corosyncd.executive.hooks import Watcher
 from corosyncd.icmap.values import Value, uint64
 from corosyncd.link.messages import FUNCTION_MASK, RUN, RingMessage
 from corosyncd.totem.messages import runs
@@ -28,7 +29,9 @@ def _service_and_function(body: bytes) -> tuple[int, int]:
 class Router:
     """The table of services. ``dropped`` counts undeliverable messages by reason."""
 
-    def __init__(self, withhold: Callable[[EngineState, list[RingMessage]], list[RingMessage]]) -> None:
+    def __init__(
+        self, withhold: Callable[[EngineState, list[RingMessage]], list[RingMessage]], watchers: Iterable[tuple[str, Watcher]]
+    ) -> None:
         """``withhold`` keeps back the unconfirmed control messages of a batch and returns the rest."""
         self._withhold = withhold
         self.services: dict[int, EngineState] = {}
@@ -39,8 +42,10 @@ class Router:
         self._batches: dict[EngineState, list[RingMessage]] = {}
         self._held: dict[EngineState, list[RingMessage]] = {}
         self._holding = False
-        self.watchers: dict[str, list[Callable[[int, int, bytes], None]]] = {}
-        """By engine name: callbacks that see each message (source, function, body) on delivery, before the engine does."""
+        self.watchers: dict[str, list[Watcher]] = {}
+        """By engine name: callbacks that see each message on delivery, before the engine does."""
+        for name, watcher in watchers:
+            self.watchers.setdefault(name, []).append(watcher)
 
     def add(self, source: int, body: bytes, mark: int = 0) -> None:
         """Add a delivered message to its engine's batch. For the flags in ``mark``, see ``link.messages.TRANSITIONAL``."""

@@ -16,6 +16,7 @@ from corosyncd.executive.config_map_owner import ConfigMapOwner
 from corosyncd.executive.control_messages import ControlMessages
 from corosyncd.executive.engine_round import EngineRound
 from corosyncd.executive.engine_state import DEATH_LIMIT, SYNC_TAG, EngineState, Phase
+from corosyncd.executive.hooks import Hooks
 from corosyncd.executive.state import ExecutiveState
 from corosyncd.icmap.runtime_keys import engine_deaths
 from corosyncd.icmap.values import counter32, integer_of, text, text_of
@@ -62,6 +63,7 @@ class Supervision:
         token_timeout: float,
         waits_for: Callable[[EngineState], bool],
         engine_gone: Callable[[EngineState], None],
+        hooks: Hooks,
     ) -> None:
         """``token_timeout`` is in seconds.
 
@@ -75,10 +77,7 @@ class Supervision:
         self.token_timeout = token_timeout
         self._waits_for = waits_for
         self._engine_gone = engine_gone
-        self.cpu_time: Callable[[str], float | None] = lambda _engine: None
-        """Returns the CPU seconds used by a runnable engine, or None if it is not runnable. Set by the driver."""
-        self.links_reliable_until: Callable[[], float] = lambda: inf
-        """Returns the time after which the transport may reach no other member. Set by the driver."""
+        self._hooks = hooks
         self._next_check = 0.0
         self._check_was_late = False
         """Whether the last check was late."""
@@ -224,7 +223,7 @@ class Supervision:
         """Return the time at which ``handle_timer`` is due."""
         if self._leave_at is not None:
             # Leave while a member can still be told. Otherwise the others wait for the token and consensus timeouts.
-            return min(self._leave_at, max(self._earliest_leave, self.links_reliable_until()))
+            return min(self._leave_at, max(self._earliest_leave, self._hooks.links_reliable_until()))
         return self._next_check
 
     def handle_timer(self, now: float) -> None:
@@ -299,7 +298,7 @@ class Supervision:
 
     def _cpu_starvation(self, engine: EngineState, elapsed: float) -> float:
         """Return the seconds since the last check in which the engine was runnable but got no CPU, and so was not hung."""
-        before, engine.cpu_time = engine.cpu_time, self.cpu_time(engine.name)
+        before, engine.cpu_time = engine.cpu_time, self._hooks.cpu_time(engine.name)
         if before is None or engine.cpu_time is None:
             return 0.0
         return max(0.0, elapsed - (engine.cpu_time - before))

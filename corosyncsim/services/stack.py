@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
+from math import inf
 from typing import Final, Protocol
 
 from corosyncd.engines.cfg.engine import CfgEngine
@@ -27,6 +28,7 @@ from corosyncd.executive.actions import (
 from corosyncd.executive.driver import dispatch
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.executive import Executive
+from corosyncd.executive.hooks import Hooks
 from corosyncd.executive.key_change import CryptoKeyChange
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
@@ -197,7 +199,15 @@ class Stack:
             config_map,
             [EngineState(engine.description.name) for engine in ENGINES],
             services.addresses,
-            dict,
+            Hooks(
+                statistics=dict,
+                link_statistics=lambda _node_id, _states_only: {},
+                clear_statistics={},
+                cpu_time=lambda _engine: None,
+                links_reliable_until=lambda: inf,
+                read_configuration=lambda now: self.read_files(now),
+                watchers=[("cfg", self._watch_cfg)],
+            ),
             parameters.token_retransmit / 4,
             parameters.token,
         )
@@ -207,8 +217,10 @@ class Stack:
         if self.key_file is not None and node.links is not None and isinstance(core, Ring):
             random = salts(0, f"{node.process} after a rotation")
             self.key_change = CryptoKeyChange(node.now, random, core, node.links.knet, self.key_file, self.executive.state.logger)
-            self.executive.router.watchers["cfg"].append(self.key_change.delivered)
-        self.executive.reloads.read = self._read_files
+
+    def _watch_cfg(self, source: int, function: int, message: bytes) -> None:
+        if self.key_change is not None:
+            self.key_change.delivered(source, function, message)
 
     # Called by the driver: see RingUser.
 
@@ -437,7 +449,7 @@ class Stack:
             self._apply_settings(self.clock())
             self.node.step()
 
-    def _read_files(self, now: float) -> Sequence[str]:
+    def read_files(self, now: float) -> Sequence[str]:
         self._apply_settings(now)
         if self.key_change is not None:
             self.key_file = self.services.key_file()

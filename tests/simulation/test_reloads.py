@@ -99,8 +99,8 @@ def test_a_reload_leaves_its_sender_before_the_file_is_read():
     """The read would delay the other nodes' reads, and the new file may close the links."""
     cluster = formed(replace(plan(), services=Options()))
     node, reads = cluster.nodes[1], []
-    node.upper.executive.reloads.read = lambda _now: cluster.partition([1])
-    cluster.nodes[2].upper.executive.reloads.read = reads.append
+    node.upper.read_files = lambda _now: cluster.partition([1])
+    cluster.nodes[2].upper.read_files = reads.append
     node.upper.executive.request_reload(node.now())
     node.step()
     cluster.run(1.0)

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
+from math import inf
 from typing import Any
 
 from corosyncd.executive.actions import Action, Exit, KillEngine, SpawnEngine
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.executive import Executive
+from corosyncd.executive.hooks import Hooks
 from corosyncd.executive.sync import Phase
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.link.frames import Frame
@@ -154,6 +156,28 @@ class ScriptedEngine:
         return ((self.service_id << 16) | function).to_bytes(8, "little") + (16 + len(body)).to_bytes(8, "little") + body
 
 
+class ScriptedHooks:
+    """An executive's hooks, which do nothing until a test replaces them."""
+
+    def __init__(self) -> None:
+        self.link_statistics = lambda _node_id, _states_only: {}
+        self.clear_statistics = {}
+        self.cpu_time = lambda _engine: None
+        self.links_reliable_until = lambda: inf
+        self.read_configuration = lambda _now: ()
+
+    def forwarding(self) -> Hooks:
+        return Hooks(
+            statistics=dict,
+            link_statistics=lambda *arguments: self.link_statistics(*arguments),
+            clear_statistics=self.clear_statistics,
+            cpu_time=lambda engine: self.cpu_time(engine),
+            links_reliable_until=lambda: self.links_reliable_until(),
+            read_configuration=lambda now: self.read_configuration(now),
+            watchers=(),
+        )
+
+
 class ScriptedNode:
     """One executive with its engines."""
 
@@ -162,7 +186,9 @@ class ScriptedNode:
         self.config_map = ConfigMap()
         self.engines = {engine.name: engine for engine in engines}
         records = [EngineState(engine.name) for engine in engines]
-        self.executive = Executive(node_id, self.ring, self.config_map, records, {1: "10.0.0.1", 2: "10.0.0.2"}, dict, 0.2, 3.65)
+        self.hooks = ScriptedHooks()
+        addresses = {1: "10.0.0.1", 2: "10.0.0.2"}
+        self.executive = Executive(node_id, self.ring, self.config_map, records, addresses, self.hooks.forwarding(), 0.2, 3.65)
         self.actions: list[Action] = []
         self.now = 0.0
 

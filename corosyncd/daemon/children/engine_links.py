@@ -12,14 +12,14 @@ import os
 import signal
 import socket
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from coroipc.server.listener import close_listener
-from corosyncd.confinement.policy import Policy
+from corosyncd.confinement.policy import Policy, Result
 from corosyncd.daemon.children.client_sockets import ClientSockets
 from corosyncd.daemon.children.engine_specs import EngineSpec
-from corosyncd.daemon.children.fork_server import Exited, ForkServer, NewEngine, PriorityRefused, Spawned, SpawnFailed
+from corosyncd.daemon.children.fork_server import Confined, Exited, ForkServer, NewEngine, PriorityRefused, Spawned, SpawnFailed
 from corosyncd.daemon.system import process
 from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.daemon.system.process import runs_in_real_time
@@ -68,11 +68,13 @@ class EngineLinks:
         node_id: int,
         system: dict[str, Any],
         log: Logger,
-        policies: Mapping[str, Policy] | None = None,
+        policies: Mapping[str, Policy],
+        on_confined: Callable[[Sequence[str], Result], None],
     ) -> None:
         """``listeners`` has the sockets of the engines that serve clients, and ``policies`` covers those that are confined.
 
-        ``system`` is ``DaemonSettings.system``, which each engine receives too.
+        ``system`` is ``DaemonSettings.system``, which each engine receives too. ``on_confined`` is called with the names and
+        the result of each process that the fork server has confined, including helpers.
         """
         self._loop = loop
         self._fork_server = fork_server
@@ -81,7 +83,8 @@ class EngineLinks:
         self._node_id = node_id
         self._system = system
         self._log = log
-        self._policies = policies or {}
+        self._policies = policies
+        self._on_confined = on_confined
         self._client_sockets: ClientSockets | None = None
         self._children: dict[str, _Child] = {}
         self._touched: list[_Child] = []
@@ -245,6 +248,9 @@ class EngineLinks:
 
     def _on_reports(self) -> None:
         for report in self._fork_server.read_reports():
+            if isinstance(report, Confined):
+                self._on_confined(report.names, Result(report.active, report.missing))
+                continue
             if isinstance(report, PriorityRefused):
                 if runs_in_real_time():  # Otherwise the executive has reported its own refusal.
                     self._log.warning("engine_realtime_denied", reason=report.reason)

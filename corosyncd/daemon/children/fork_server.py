@@ -28,7 +28,7 @@ from coroipc.liveness import is_dead
 from coroipc.server import files
 from coroipc.server.local_group import MONITOR_GROUP, LocalGroup
 from coroipc.syscalls import memfd_create, pidfd_open
-from corosyncd.confinement.policy import Policy, Result
+from corosyncd.confinement.policy import Policy
 from corosyncd.daemon.children.socket_copies import SocketCopies
 from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.daemon.system.life_cycle import crash, set_up
@@ -88,7 +88,7 @@ class PriorityRefused(NamedTuple):
     reason: str
 
 
-class _Confined(NamedTuple):
+class Confined(NamedTuple):
     """A process's report of the confinement in effect. The process sends it itself, before reading any input."""
 
     names: list[str]
@@ -96,8 +96,10 @@ class _Confined(NamedTuple):
     missing: dict[str, str]
 
 
-Report = Spawned | SpawnFailed | Exited | PriorityRefused
-_REPORTS: Final[dict[str, type[Any]]] = {kind.__name__: kind for kind in (Spawned, SpawnFailed, Exited, PriorityRefused)}
+Report = Spawned | SpawnFailed | Exited | PriorityRefused | Confined
+_REPORTS: Final[dict[str, type[Any]]] = {
+    kind.__name__: kind for kind in (Spawned, SpawnFailed, Exited, PriorityRefused, Confined)
+}
 
 
 class ServerGone(ConnectionError):
@@ -113,8 +115,6 @@ class ForkServer:
         self.socket_channel = socket_channel
         """The channel to the server's ``SocketCopies``. It is separate, so that new clients cannot crowd out a request."""
         self.closed = False
-        self.on_confined: Callable[[Sequence[str], Result], None] = lambda _names, _result: None
-        """Callback that ``read_reports`` calls with a confined process's names and the result of confining it."""
         self._control = control
         self._status: int | None = None
 
@@ -206,10 +206,7 @@ class ForkServer:
                 self.closed = True
                 break
             kind, *fields = unpackb(datagram)
-            if kind == _Confined.__name__:
-                self.on_confined(fields[0], Result(*fields[1:]))
-            else:
-                reports.append(_REPORTS[kind](*fields))
+            reports.append(_REPORTS[kind](*fields))
         return reports
 
     def close(self) -> int:
@@ -225,7 +222,7 @@ class ForkServer:
 
 
 def engine_label(name: str) -> str:
-    """Return an engine's name as passed to ``on_confined``, distinct from that of any helper."""
+    """Return an engine's name in a ``Confined`` report, distinct from that of any helper."""
     return f"engine {name}"
 
 
@@ -373,7 +370,7 @@ class _Server:
     def _set_up(self, role: str, names: list[str], policy: Policy | None) -> None:
         # The executive has the same memory limit, and logs a failure to lock once for all processes.
         if (result := set_up(role, policy).confinement) is not None:
-            self._report(_Confined(names, list(result.active), result.missing))
+            self._report(Confined(names, list(result.active), result.missing))
 
     def _reap(self, descriptor: int) -> None:
         kind, names, pid = self._children.pop(descriptor)
@@ -396,7 +393,7 @@ class _Server:
                 os.waitpid(pid, 0)
                 del self._children[descriptor]
 
-    def _report(self, report: Report | _Confined) -> None:
+    def _report(self, report: Report) -> None:
         try:
             self._control.send(packb([type(report).__name__, *report]))
         except OSError:

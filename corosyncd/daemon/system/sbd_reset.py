@@ -39,15 +39,17 @@ def is_relied_on(instance: str) -> bool:
 class SbdReset:
     """Decides whether the failure before this start has led to an eviction by nodes that can fence."""
 
-    def __init__(self, ring: Ring, instance: str, marker: WatchdogMarker, clock: Callable[[], float]) -> None:
+    def __init__(
+        self, ring: Ring, instance: str, marker: WatchdogMarker, clock: Callable[[], float], on_due: Callable[[], object]
+    ) -> None:
+        """``on_due`` is called when the daemon must exit."""
         self._ring = ring
         self._instance = instance
         self._marker = marker
         self._clock = clock
         self._expected_until = clock() + LONGEST_TIMEOUT
         self._heard: set[int] = set()
-        self.on_due: Callable[[], object] = lambda: None
-        """Called when the daemon must exit."""
+        self._on_due = on_due
 
     def delivered(self, source: int, function: int, message: bytes) -> None:
         """Handle a message of the votequorum service.
@@ -67,4 +69,4 @@ class SbdReset:
         if info.flags & NodeFlag.QUORATE and self._clock() < self._expected_until and is_relied_on(self._instance):
             with suppress(OSError):  # Then the next daemon does not wait, but finds the eviction again.
                 self._marker.write(LONGEST_TIMEOUT)
-            self.on_due()
+            self._on_due()

@@ -37,7 +37,7 @@ class Ends:
 
     def __init__(self) -> None:
         nothing = cast(Any, None)
-        self.links = EngineLinks(nothing, nothing, (), {}, 1, {}, make_logger(lambda event: None))
+        self.links = EngineLinks(nothing, nothing, (), {}, 1, {}, make_logger(lambda event: None), {}, nothing)
 
     def end(self, status: int, client: ClientProcess | None) -> tuple[str, bool]:
         """The reason, and whether a client is the cause that is refused from now on."""

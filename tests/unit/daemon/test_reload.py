@@ -31,6 +31,7 @@ from corosyncd.icmap.values import text, uint32
 from corosyncd.log.api import make_logger
 from corosyncd.totem.ring import Ring
 from tests.support.config_files import QUORUM, errors, load_text
+from tests.support.executive_cluster import ScriptedHooks
 
 ADDRESS = f"127.83.{os.getpid() % 250}"
 PORT = 20_000 + os.getpid() % 10_000
@@ -61,7 +62,7 @@ class Node:
         self.control = open_transport(outcome)
         self.close = self.control.transport.close
         self.map = ConfigMap(())
-        self.executive = Executive(1, self.ring, self.map, [], outcome.addresses, dict, 0.1, 3.0)
+        self.executive = Executive(1, self.ring, self.map, [], outcome.addresses, ScriptedHooks().forwarding(), 0.1, 3.0)
         self.executive.keys.publish(outcome.keys)
         self.change = self.control.key_change(outcome, time.monotonic, self.ring, self.log.logger)
         parts = (self.ring, self.control, self.executive, self.change, self.log)

@@ -42,7 +42,7 @@ def node(tmp_path, names):
     class Node:
         file = tmp_path / "corosync.yaml"
         loop = Mock()
-        reader = Rereader(loop, str(file), False, 1)
+        reader = Rereader(loop, str(file), False, 1, Mock())
 
         def write(self, more="", **nodes):
             listed = ", ".join(

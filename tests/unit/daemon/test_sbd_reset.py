@@ -98,8 +98,7 @@ def test_an_evicted_node_leaves_only_if_the_others_can_expect_its_reset(
 ):
     monkeypatch.setattr(sbd_reset, "is_relied_on", lambda _: sbd_runs)
     marker, times, due = WatchdogMarker(str(tmp_path)), iter([0, seconds]), []
-    reset = sbd_reset.SbdReset(SimpleNamespace(evicted_by={1}), "", marker, lambda: next(times))
-    reset.on_due = lambda: due.append(True)
+    reset = sbd_reset.SbdReset(SimpleNamespace(evicted_by={1}), "", marker, lambda: next(times), lambda: due.append(True))
     reset.delivered(1, Function.NODE_INFO, bytes(16))
     for source, node, flags in reports:
         reset.delivered(source, Function.NODE_INFO, encode(NodeInfo(node, 1, 3, flags)))

@@ -94,7 +94,7 @@ def test_an_engine_that_starts_slowly_because_it_gets_no_cpu_is_not_given_up() -
     node.engines["cpg"].slow_start = True
     node.kill(node.engines["cpg"])
     cluster.settle()
-    node.executive.supervision.cpu_time = lambda _engine: 0.1 * node.now
+    node.hooks.cpu_time = lambda _engine: 0.1 * node.now
     let_time_pass(node, 10 * PROGRESS_LIMIT - 5)
     assert killed(node) == []
     let_time_pass(node, 10.0)
@@ -310,7 +310,7 @@ def test_time_without_cpu_does_not_count_towards_an_engines_timeout() -> None:
     cluster, node = idle_node()
     begin_a_step(cluster, node)
     node.engines["cpg"].hangs = True
-    node.executive.supervision.cpu_time = lambda engine: 0.1 * node.now if engine == "cpg" else None
+    node.hooks.cpu_time = lambda engine: 0.1 * node.now if engine == "cpg" else None
     live(cluster, node, 10 * PROGRESS_LIMIT - 3)
     assert killed(node) == []
     live(cluster, node, 4.0)
@@ -321,7 +321,7 @@ def test_starved_engine_keeps_timeout_after_late_check() -> None:
     cluster, node = idle_node()
     begin_a_step(cluster, node)
     node.engines["cpg"].hangs = True
-    node.executive.supervision.cpu_time = lambda _engine: 0.0
+    node.hooks.cpu_time = lambda _engine: 0.0
     for _ in range(400):
         node.now += 1.8 * CHECK_PERIOD
         node.executive.handle_timer(node.now)
@@ -332,7 +332,7 @@ def test_an_engine_that_has_the_processor_and_does_not_answer_is_killed() -> Non
     cluster, node = idle_node()
     begin_a_step(cluster, node)
     node.engines["cpg"].hangs = True
-    node.executive.supervision.cpu_time = lambda _engine: node.now
+    node.hooks.cpu_time = lambda _engine: node.now
     live(cluster, node, PROGRESS_LIMIT + 1)
     assert killed(node) == ["cpg"]
 

@@ -529,7 +529,7 @@ def test_the_statistics_of_one_nodes_links_need_no_other_engine(prefix, asked):
 def test_only_a_request_for_link_states_omits_a_nodes_counters():
     _, node = idle_node()
     asked = []
-    node.executive.link_statistics = lambda *arguments: asked.append(arguments) or {}
+    node.hooks.link_statistics = lambda *arguments: asked.append(arguments) or {}
     for prefix in (links_to(12), states_of_links_to(12)):
         node.send(node.engines["cfg"], RequestStatistics(7, prefix))
     assert asked == [(12, False), (12, True)]
@@ -598,7 +598,7 @@ def test_statistics_are_cleared_by_group(what: str, cleared: list[str], engines_
     cluster, node = idle_node()
     done: list[str] = []
     for group in ("totem", "schedmiss"):
-        node.executive.on_clear(group, partial(done.append, group))
+        node.hooks.clear_statistics[group] = partial(done.append, group)
     node.send(node.engines["cmap"], ClearStatistics(what))
     cluster.settle()
     assert done == cleared

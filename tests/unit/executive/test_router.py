@@ -31,7 +31,7 @@ def body(service: int) -> bytes:
 
 
 def router() -> Router:
-    made = Router(lambda engine, batch: batch)
+    made = Router(lambda engine, batch: batch, ())
     for service in (1, 2):
         engine = made.services[service] = EngineState(f"engine{service}")
         engine.service_id = service

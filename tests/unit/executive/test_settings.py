@@ -51,7 +51,7 @@ def test_simultaneous_setting_changes_apply_once() -> None:
 
 def test_reloads_that_are_delivered_together_share_one_read_and_are_all_answered():
     cluster, node = idle_node()
-    read = node.executive.reloads.read = Mock(side_effect=[[], ["a mistake"]])
+    read = node.hooks.read_configuration = Mock(side_effect=[[], ["a mistake"]])
     deliver_reloads(node)
     assert read.call_count == 1
     ask(node, "cfg", [1])
@@ -64,7 +64,7 @@ def test_reloads_that_are_delivered_together_share_one_read_and_are_all_answered
 
 def test_a_postponed_reload_is_answered_later_but_not_to_a_restarted_engine():
     cluster, node = idle_node()
-    node.executive.reloads.read = Mock(side_effect=[None, []])
+    node.hooks.read_configuration = Mock(side_effect=[None, []])
     deliver_reloads(node)
     ask(node, "cfg", [1])
     node.kill(node.engines["cfg"])
@@ -79,7 +79,7 @@ def test_a_postponed_reload_is_answered_later_but_not_to_a_restarted_engine():
 
 def test_the_request_is_logged_before_its_result():
     _cluster, node = idle_node()
-    node.executive.reloads.read = lambda _now: ["a mistake"]
+    node.hooks.read_configuration = lambda _now: ["a mistake"]
     deliver_reloads(node)
     assert [(event.subsystem, event.level, event.text) for event in node.executive.actions()] == [
         ("CFG", "notice", "Config reload requested by node 1"),
@@ -89,7 +89,7 @@ def test_the_request_is_logged_before_its_result():
 
 def test_another_engines_request_reads_the_file():
     cluster, node = idle_node()
-    node.executive.reloads.read = lambda _now: ["a mistake"]
+    node.hooks.read_configuration = lambda _now: ["a mistake"]
     ask(node, "cpg", [1])
     cluster.settle()
     assert answers(node, "cpg") == [Reloaded(1, Status.INVALID_PARAM)]
@@ -99,7 +99,7 @@ def finish_read(node, slow, *, refused):
     """Finish a reload that changes a key of votequorum, while one engine does not confirm."""
     node.engines[slow].silent = {KeysChanged}
     keys = [("quorum.expected_votes", uint32(7))]
-    node.executive.reloads.read = lambda now: ["a mistake"] if refused else node.executive.apply_configuration(keys, now) or []
+    node.hooks.read_configuration = lambda now: ["a mistake"] if refused else node.executive.apply_configuration(keys, now) or []
     deliver_reloads(node)
     ask(node, "cfg", [1])
 

@@ -64,7 +64,7 @@ def test_a_stopping_engine_keeps_its_full_timeout_when_the_executive_was_paused(
 def test_unsent_messages_delay_leave_while_links_last(links_last, stays):
     cluster, node = idle_node()
     deadline = node.now + links_last
-    node.executive.supervision.links_reliable_until = lambda: deadline
+    node.hooks.links_reliable_until = lambda: deadline
     node.ring.hold_normal = True
     cpg = node.engines["cpg"]
     message = cpg.message(1, b"goodbye")
