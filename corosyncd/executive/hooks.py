@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from corosyncd.executive.statistics import Values
+from corosyncd.executive.statistics import Parts, Values
 
 Watcher = Callable[[int, int, bytes], None]
 """Sees a delivered message's source, function and body."""
@@ -14,10 +14,10 @@ Watcher = Callable[[int, int, bytes], None]
 class Hooks(NamedTuple):
     """What the daemon or the simulator supplies. No field has a default, so that none can be forgotten."""
 
-    statistics: Callable[[], Values]
-    """Returns the counters of the ring, the transport and the process."""
-    link_statistics: Callable[[int | None, bool], Values]
-    """Returns the counters, or only the states, of the links to one node, at a cost that does not grow with the cluster."""
+    statistics: Callable[[], Parts]
+    """Returns the parts of the statistics that concern the ring, the transport and the process."""
+    link_states: Callable[[int | None], Values]
+    """Returns the current state of the links to one node, or whether each link to any node is connected."""
     clear_statistics: Mapping[str, Callable[[], None]]
     """The function that resets each group of counters: totem, knet (the transport) and schedmiss."""
     cpu_time: Callable[[str], float | None]

@@ -1,22 +1,26 @@
-"""The statistics map: a snapshot of every process's counters, at most 100 ms old.
+"""The statistics map: every process's counters, at most 100 ms old.
 
-Names and types are in docs/protocol/client-api.md §2.5, and in docs/reference/statistics.md for keys that upstream lacks. The
-engines' counters are requested by message; the main process's are read directly.
+The map is kept in parts, each with its own age, so that a read refreshes only the parts that it covers. Every reply is assembled
+from the same parts, and a part is only ever replaced by a newer one. Hence no counter runs backwards from one reply to the next.
+
+The engines' counters form one part, which is requested by message. The main process's parts are read directly. Names and types
+are in docs/protocol/client-api.md §2.5, and in docs/reference/statistics.md for keys that upstream lacks.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from math import inf
+from typing import NamedTuple
 
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.icmap.values import Value, uint64
 from corosyncd.link.messages import ConnectionChanged, RequestStatistics, Statistics
 
 SNAPSHOT_AGE = 0.1
-"""Seconds for which a snapshot is reused."""
+"""Seconds for which a part is reused."""
 WAITING_LIMIT = 256
-"""Maximum number of requests that wait for a snapshot. Further requests get the previous snapshot."""
+"""Maximum number of requests that wait for the engines. Further requests get their previous counters."""
 
 CONNECTIONS_LIMIT = 65_536
 """Maximum number of connections per engine. An engine cannot open more file descriptors than this."""
@@ -24,41 +28,58 @@ _U64 = (1 << 64) - 1
 
 Values = dict[str, Value]
 """Counters by their keys in the stats map."""
+Parts = Mapping[str, Callable[[], Values]]
+"""The function that reads each part, by the prefix that its keys share."""
+_OF_ENGINES = ("stats.ipcs.", "stats.services.")
+
+
+def _overlap(one: str, other: str) -> bool:
+    """Return whether a key can start with both prefixes."""
+    return one.startswith(other) or other.startswith(one)
+
+
+class _Request(NamedTuple):
+    engine: EngineState
+    token: int
+    prefix: str
 
 
 class Snapshots:
-    """Collects the counters on request, and caches the result briefly."""
+    """Collects the counters on request, and caches each part briefly."""
 
-    def __init__(self, engines: Callable[[], Iterable[EngineState]], own: Callable[[], Values]) -> None:
-        """``own`` returns the executive's own counters."""
+    def __init__(self, engines: Callable[[], Iterable[EngineState]], own: Callable[[], Parts]) -> None:
+        """``own`` returns the executive's own parts, which change with the nodelist."""
         self._engines = engines
         self._own = own
-        self._values: Values = {}
-        self._taken_at = -inf
+        self._own_parts: dict[str, tuple[float, Values]] = {}
+        """The time and the result of the last read of each part."""
+        self._of_engines: Values = {}
+        self._collected_at = -inf
         self._token = 0
         self._missing: set[str] = set()
-        self._parts: Values = {}
-        self._waiting: list[tuple[EngineState, int]] = []
+        self._answers: Values = {}
+        self._waiting: list[_Request] = []
         self._outdated = False
-        """Whether ``forget`` has been called since the last snapshot was started."""
-        self._later: list[tuple[EngineState, int]] = []
-        """Requests that need a newer snapshot than the one being collected."""
+        """Whether the engines' counters have been invalidated since they were last requested."""
+        self._later: list[_Request] = []
+        """Requests that need newer counters than those being collected."""
 
-    def request(self, engine: EngineState, token: int, now: float) -> None:
-        """Reply to an engine's request from the cache, or queue it for a new snapshot."""
-        fresh = not self._outdated and now - self._taken_at <= SNAPSHOT_AGE
-        if fresh or len(self._waiting) + len(self._later) >= WAITING_LIMIT:
-            engine.send(Statistics(token, self._values))
+    def request(self, engine: EngineState, token: int, prefix: str, now: float) -> None:
+        """Reply with the parts that can have keys under ``prefix``, once any that are too old have been refreshed."""
+        request = _Request(engine, token, prefix)
+        fresh = not self._outdated and now - self._collected_at <= SNAPSHOT_AGE
+        if fresh or not _concerns_engines(prefix) or len(self._waiting) + len(self._later) >= WAITING_LIMIT:
+            self._reply(request, now)
             return
         if self._waiting and self._outdated:
-            self._later.append((engine, token))
+            self._later.append(request)
             return
-        self._waiting.append((engine, token))
+        self._waiting.append(request)
         if len(self._waiting) > 1:
             return
         self._token += 1
-        self._outdated, self._taken_at = False, -inf
-        self._parts = {}
+        self._outdated, self._collected_at = False, -inf
+        self._answers = {}
         self._missing = set()
         for other in self._engines():
             if other.requests or other.functions:
@@ -67,49 +88,67 @@ class Snapshots:
         self._finish_if_complete(now)
 
     def answer(self, engine: EngineState, token: int, values: Values, now: float) -> None:
-        """Add an engine's counters to the snapshot being collected."""
+        """Add an engine's counters to those being collected."""
         if token == self._token and engine.name in self._missing:
-            self._parts.update(values)
+            self._answers.update(values)
             self._missing.discard(engine.name)
             self._finish_if_complete(now)
 
     def engine_gone(self, engine: EngineState, now: float) -> None:
         """Drop a dead engine's requests and stop waiting for its counters."""
-        self._waiting = [(other, token) for other, token in self._waiting if other is not engine]
-        self._later = [(other, token) for other, token in self._later if other is not engine]
+        self._waiting = [request for request in self._waiting if request.engine is not engine]
+        self._later = [request for request in self._later if request.engine is not engine]
         self._missing.discard(engine.name)
         self._finish_if_complete(now)
         if not self._waiting:
             self._serve_later(now)
 
     def waits_for(self, engine: EngineState) -> bool:
-        """Return whether the snapshot being collected awaits this engine's counters."""
+        """Return whether this engine's counters are awaited."""
         return engine.name in self._missing
 
     def forget(self) -> None:
-        """Invalidate the cached snapshot."""
+        """Invalidate every part."""
+        self._own_parts.clear()
+        self.forget_engines()
+
+    def forget_engines(self) -> None:
+        """Invalidate the engines' counters."""
         self._outdated = True
+
+    def _reply(self, request: _Request, now: float) -> None:
+        values: Values = {}
+        for prefix, read in self._own().items():
+            if _overlap(prefix, request.prefix):
+                if prefix not in self._own_parts or now - self._own_parts[prefix][0] > SNAPSHOT_AGE:
+                    self._own_parts[prefix] = now, read()
+                values |= self._own_parts[prefix][1]
+        if _concerns_engines(request.prefix):
+            values |= self._of_engines
+        request.engine.send(Statistics(request.token, values))
 
     def _finish_if_complete(self, now: float) -> None:
         if self._missing or not self._waiting:
             return
-        self._values = {**self._own(), **self._parts}
-        active = {name.rsplit(".", 1)[0] for name in self._parts if name.startswith("stats.ipcs.service")}
-        closed = sum(
-            int.from_bytes(self._values.pop(name).data, "little") for name in list(self._values) if name.endswith("\0closed")
-        )
-        self._values["stats.ipcs.global.active"] = uint64(len(active))
-        self._values["stats.ipcs.global.closed"] = uint64(closed & _U64)
-        self._taken_at = now
+        values = self._of_engines = self._answers
+        active = {name.rsplit(".", 1)[0] for name in values if name.startswith("stats.ipcs.service")}
+        closed = sum(int.from_bytes(values.pop(name).data, "little") for name in list(values) if name.endswith("\0closed"))
+        values["stats.ipcs.global.active"] = uint64(len(active))
+        values["stats.ipcs.global.closed"] = uint64(closed & _U64)
+        self._collected_at = now
         waiting, self._waiting = self._waiting, []
-        for engine, token in waiting:
-            engine.send(Statistics(token, self._values))
+        for request in waiting:
+            self._reply(request, now)
         self._serve_later(now)
 
     def _serve_later(self, now: float) -> None:
         later, self._later = self._later, []
-        for engine, token in later:
-            self.request(engine, token, now)
+        for engine, token, prefix in later:
+            self.request(engine, token, prefix, now)
+
+
+def _concerns_engines(prefix: str) -> bool:
+    return any(_overlap(prefix, theirs) for theirs in _OF_ENGINES)
 
 
 class Connections:

@@ -201,7 +201,7 @@ class Stack:
             services.addresses,
             Hooks(
                 statistics=dict,
-                link_statistics=lambda _node_id, _states_only: {},
+                link_states=lambda _node_id: {},
                 clear_statistics={},
                 cpu_time=lambda _engine: None,
                 links_reliable_until=lambda: inf,

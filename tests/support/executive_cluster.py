@@ -160,7 +160,8 @@ class ScriptedHooks:
     """An executive's hooks, which do nothing until a test replaces them."""
 
     def __init__(self) -> None:
-        self.link_statistics = lambda _node_id, _states_only: {}
+        self.statistics = {}
+        self.link_states = lambda _node_id: {}
         self.clear_statistics = {}
         self.cpu_time = lambda _engine: None
         self.links_reliable_until = lambda: inf
@@ -168,8 +169,8 @@ class ScriptedHooks:
 
     def forwarding(self) -> Hooks:
         return Hooks(
-            statistics=dict,
-            link_statistics=lambda *arguments: self.link_statistics(*arguments),
+            statistics=lambda: self.statistics,
+            link_states=lambda node_id: self.link_states(node_id),
             clear_statistics=self.clear_statistics,
             cpu_time=lambda engine: self.cpu_time(engine),
             links_reliable_until=lambda: self.links_reliable_until(),

@@ -12,8 +12,14 @@ from corosyncd.config import knet_settings
 from corosyncd.config.defaults import is_enabled
 from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.config.settings import KnetSettings
-from corosyncd.daemon.runtime.knet_keys import connected_keys, handshake_keys, knet_keys, node_keys, settings_keys, state_keys
+from corosyncd.daemon.runtime.knet_keys import (
+    connected_keys,
+    settings_keys,
+    state_keys,
+    statistics_parts,
+)
 from corosyncd.executive.key_change import CryptoKeyChange
+from corosyncd.executive.statistics import Parts
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value
 from corosyncd.knet.compression import why_unusable
@@ -58,11 +64,12 @@ class KnetControl:
         common = runtime_keys.totem_parameters({**ring_settings, "block_unlisted_ips": config.block_unlisted})
         return {name: value for name, value in common if ".knet_" not in name} | settings_keys(config, self.transport.ports)
 
-    def link_statistics(self, node_id: int | None = None, states_only: bool = False) -> dict[str, Value]:
-        knet, now = self.transport.knet, time.monotonic()
-        if node_id is None:
-            return connected_keys(knet) if states_only else knet_keys(knet, now) | handshake_keys(knet, now)
-        return (state_keys if states_only else node_keys)(knet, node_id, now)
+    def statistics(self) -> Parts:
+        return statistics_parts(self.transport.knet, time.monotonic())
+
+    def link_states(self, node_id: int | None) -> dict[str, Value]:
+        knet = self.transport.knet
+        return connected_keys(knet) if node_id is None else state_keys(knet, node_id, time.monotonic())
 
     @staticmethod
     def encryption(outcome: LoadedConfiguration) -> Encryption:

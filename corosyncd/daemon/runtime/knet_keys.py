@@ -6,8 +6,10 @@ Source: docs/protocol/knet.md §8.2 and §8.3. Only nodes that use knet import t
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
+from corosyncd.executive.statistics import Parts
 from corosyncd.icmap.link_statistics import links_to
 from corosyncd.icmap.runtime_keys import HANDSHAKES
 from corosyncd.icmap.values import Value, counter32, int32, text, uint8, uint16, uint32, uint64
@@ -18,14 +20,20 @@ from corosyncd.knet.loss_rate import LossRate
 from corosyncd.knet.packets import LARGEST_PACKET, Overhead
 from corosyncd.knet.path_mtu import PathMtu
 
+HANDLE: Final = "stats.knet.handle."
 _TIMED: Final = ("tx_compress", "rx_compress", "tx_crypt", "rx_crypt")
 """Timing counters that upstream measures. corosyncd does not, so they keep their initial values."""
 _NEVER: Final = (1 << 64) - 1
 
 
-def knet_keys(knet: Knet, now: float) -> dict[str, Value]:
-    """Return ``stats.knet.*``: the counters of every link, including the local loopback link, and of encryption."""
-    keys = {name: value for node in (knet.config.node_id, *knet.hosts) for name, value in node_keys(knet, node, now).items()}
+def statistics_parts(knet: Knet, now: float) -> Parts:
+    """Return the parts of knet's statistics: the links to each node including this one, the handle, and the handshakes."""
+    parts = {links_to(node): partial(node_keys, knet, node, now) for node in (knet.config.node_id, *knet.hosts)}
+    return parts | {HANDLE: partial(handle_keys, knet), HANDSHAKES: partial(handshake_keys, knet, now)}
+
+
+def handle_keys(knet: Knet) -> dict[str, Value]:
+    """Return ``stats.knet.handle.*``, the counters of encryption and compression."""
     handle = dict.fromkeys(
         ("tx_crypt_byte_overhead", *(f"{timed}_time_{what}" for timed in _TIMED for what in ("ave", "max"))), 0
     )
@@ -35,7 +43,7 @@ def knet_keys(knet: Knet, now: float) -> dict[str, Value]:
     for way, counted in (("tx", knet.compressed), ("rx", knet.decompressed)):
         handle |= {f"{way}_compressed_{what}": getattr(counted, what) for what in ("packets", "original_bytes", "size_bytes")}
     handle |= {"key_number": knet.key, "key_fingerprint": knet.fingerprint}
-    return keys | {f"stats.knet.handle.{name}": uint64(value) for name, value in handle.items()}
+    return {f"{HANDLE}{name}": uint64(value) for name, value in handle.items()}
 
 
 def node_keys(knet: Knet, node_id: int, now: float) -> dict[str, Value]:

@@ -12,10 +12,12 @@ from math import ceil
 from typing import Final
 
 from coroipc.map_values import ValueType
+from corosyncd.executive.statistics import Parts
 from corosyncd.icmap.runtime_keys import MEMORY_LOCKED_KEY, REALTIME_KEY
 from corosyncd.icmap.values import Value, counter32, number, text, uint8, uint32, uint64
 from corosyncd.log.api import Logger
 from corosyncd.totem.protections.view import PairStatus, QuarantineStatus
+from corosyncd.totem.ring import Ring
 from corosyncd.totem.statistics import COUNTERS, OWN_COUNTERS, Statistics
 from corosyncd.totem.wire import Reason
 from corosyncd.transport.datagrams import Counters
@@ -28,17 +30,35 @@ _TRANSPORT: Final = ("foreign_source", "send_full", "send_refused", "send_unreac
 _U32: Final = ("continuous_gather", "continuous_sendmsg_failures", "mtt_rx_token", "avg_token_workload", "avg_backlog_calc")
 
 
-def ring_keys(statistics: Statistics) -> dict[str, Value]:
-    """Return ``stats.srp.*``, ``stats.pg.*``, and corosyncd's own counters under ``stats.totem.*``."""
+def ring_parts(ring: Ring, counters: Counters, clock: Callable[[], float]) -> Parts:
+    """Return the parts of the statistics that describe the ring and its socket."""
+    statistics = ring.statistics
+
+    def current_srp_keys() -> dict[str, Value]:
+        statistics.refresh(clock())
+        statistics.continuous_sendmsg_failures = counters.multicast_failures
+        return srp_keys(statistics)
+
+    def totem_keys() -> dict[str, Value]:
+        keys = {f"stats.totem.{name}": uint64(getattr(statistics, name)) for name in OWN_COUNTERS}
+        return keys | link_keys(ring.broken_pairs(clock())) | quarantine_keys(ring.quarantined(clock()))
+
+    return {
+        "stats.srp.": current_srp_keys,
+        "stats.srp.dropped.": lambda: {f"stats.srp.dropped.{why}": uint64(statistics.dropped.get(why, 0)) for why in Reason},
+        "stats.totem.": totem_keys,
+        # Upstream never updates msg_queue_avail, but tools that compare the maps expect both keys.
+        "stats.pg.": lambda: {"stats.pg.msg_queue_avail": uint32(0), "stats.pg.msg_reserved": uint32(1)},
+        "stats.net.": lambda: transport_keys(counters),
+    }
+
+
+def srp_keys(statistics: Statistics) -> dict[str, Value]:
+    """Return upstream's ``stats.srp.*``."""
     keys: dict[str, Value] = {f"stats.srp.{name}": uint64(getattr(statistics, name)) for name in COUNTERS}
-    keys |= {f"stats.totem.{name}": uint64(getattr(statistics, name)) for name in OWN_COUNTERS}
     keys["stats.srp.time_since_token_last_received"] = uint64(statistics.time_since_token_last_received)
     keys |= {f"stats.srp.{name}": counter32(getattr(statistics, name)) for name in _U32}
     keys["stats.srp.firewall_enabled_or_nic_failure"] = uint8(statistics.firewall_enabled_or_nic_failure)
-    # Upstream never updates msg_queue_avail, but tools that compare the maps expect both keys.
-    keys["stats.pg.msg_queue_avail"] = uint32(0)
-    keys["stats.pg.msg_reserved"] = uint32(1)
-    keys |= {f"stats.srp.dropped.{reason}": uint64(statistics.dropped.get(reason, 0)) for reason in Reason}
     return keys
 
 

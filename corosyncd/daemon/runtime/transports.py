@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 from corosyncd.config.defaults import is_enabled
 from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.daemon.runtime.udp_control import UdpControl
+from corosyncd.executive.statistics import Parts
 from corosyncd.icmap.values import Value, integer_of
 from corosyncd.log.api import Logger
 from corosyncd.totem.ring import Ring
@@ -50,8 +51,11 @@ class TransportControl(Protocol):
     def settings_in_force(self, ring_settings: Mapping[str, int]) -> dict[str, Value]:
         """Return the ``runtime.config.totem.`` keys of the running ring and transport."""
 
-    def link_statistics(self, node_id: int | None = None, states_only: bool = False) -> dict[str, Value]:
-        """Return the per-link keys of the statistics map, or only the links' states, or knet's counters for one node."""
+    def statistics(self) -> Parts:
+        """Return the parts of the statistics that describe the links."""
+
+    def link_states(self, node_id: int | None) -> dict[str, Value]:
+        """See ``Hooks.link_states``."""
 
     def encryption(self, outcome: LoadedConfiguration) -> Encryption | None:
         """Return the cipher, hash and key of ``outcome``; None if the transport cannot encrypt."""

@@ -9,6 +9,7 @@ from typing import Self
 
 from corosyncd.config.defaults import is_enabled
 from corosyncd.config.problems import LoadedConfiguration
+from corosyncd.executive.statistics import Parts
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value
 from corosyncd.log.api import Logger
@@ -54,7 +55,10 @@ class UdpControl:
     def settings_in_force(self, ring_settings: Mapping[str, int]) -> dict[str, Value]:
         return dict(runtime_keys.totem_parameters({**ring_settings, "block_unlisted_ips": self.transport.block_unlisted}))
 
-    def link_statistics(self, node_id: int | None = None, states_only: bool = False) -> dict[str, Value]:
+    def statistics(self) -> Parts:
+        return {}
+
+    def link_states(self, node_id: int | None) -> dict[str, Value]:
         return {}
 
     def encryption(self, outcome: LoadedConfiguration) -> None:

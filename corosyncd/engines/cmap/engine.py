@@ -11,7 +11,7 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections.abc import Callable, Hashable, Mapping
 from itertools import count
-from typing import Any, ClassVar
+from typing import Any, ClassVar, NamedTuple
 
 from coroipc.errors import MessageError, Status
 from coroipc.layouts import decode, encode, status_response
@@ -42,9 +42,9 @@ REQUESTS_WAITING = 32
 LISTED_SECONDS = 1.0
 """Seconds for which a get request may use the cached statistics that an iteration has just returned."""
 REUSE_SECONDS_PER_KEY = 50e-6
-"""Seconds per key for which a statistics snapshot is reused.
+"""Seconds per key for which the last reply with statistics is reused.
 
-The time grows with the snapshot's cost, so that reading every key takes a constant number of snapshots.
+The time grows with the reply's cost, so that reading every key of a part takes a constant number of replies.
 """
 GET_BUFFER_MAX = 1048576 - 40
 """The largest get buffer for which the padded reply still fits a client's ring buffer."""
@@ -54,6 +54,14 @@ _ASK = "statistics for clients"
 
 WithStatistics = Callable[[Snapshot], bytes]
 """Builds a client's reply from a statistics snapshot."""
+
+
+class _Question(NamedTuple):
+    """A client's request that waits for the statistics under ``prefix``."""
+
+    connection: CmapConnection
+    prefix: str
+    answer: WithStatistics
 
 
 class CmapEngine(Engine):
@@ -93,8 +101,8 @@ class CmapEngine(Engine):
         self._poll = StatisticsPoll(host, self._tracking[Map.STATS])
         self._handles = count(1)
         # The requests that wait for the snapshot in progress, and those that wait for the next one.
-        self._asked: list[tuple[CmapConnection, WithStatistics]] = []
-        self._asking: list[tuple[CmapConnection, WithStatistics]] = []
+        self._asked: list[_Question] = []
+        self._asking: list[_Question] = []
         self._recent: Mapping[str, Value] = {}
         self._recent_until = 0.0
         self._outdated_since_asked = False
@@ -173,9 +181,9 @@ class CmapEngine(Engine):
         response = status_response(response_id, statuses[0])
         self._notifier.afterwards(connection.client.account, lambda: self._answer(connection, response))
 
-    def _ask_statistics(self, connection: CmapConnection, answer: WithStatistics) -> None:
+    def _ask_statistics(self, connection: CmapConnection, prefix: str, answer: WithStatistics) -> None:
         """Queue a request for the next snapshot, since a snapshot in progress could predate the client's reset of a counter."""
-        self._asking.append((connection, answer))
+        self._asking.append(_Question(connection, prefix, answer))
         self._request_statistics()
 
     def _forget_statistics(self) -> None:
@@ -183,9 +191,11 @@ class CmapEngine(Engine):
 
     def _request_statistics(self) -> None:
         if self._asking and not self._asked:
-            self._asked, self._asking = self._asking, []
+            prefix = self._asking[0].prefix
+            self._asked = [question for question in self._asking if question.prefix == prefix]
+            self._asking = [question for question in self._asking if question.prefix != prefix]
             self._outdated_since_asked = False
-            self.host.request_statistics(_ASK)
+            self.host.request_statistics(_ASK, prefix)
 
     # Requests that read and change keys.
 
@@ -216,7 +226,9 @@ class CmapEngine(Engine):
                 return _get_response(connection.listed[request.key], request.room)
             if now < self._recent_until and request.key in self._recent:
                 return _get_response(self._recent[request.key], request.room)
-            self._ask_statistics(connection, lambda snapshot: _get_response(snapshot.values.get(request.key), request.room))
+            self._ask_statistics(
+                connection, request.key, lambda snapshot: _get_response(snapshot.values.get(request.key), request.room)
+            )
             return None
         return _get_response(self.host.key(request.key), request.room)
 
@@ -234,7 +246,7 @@ class CmapEngine(Engine):
             return encode(messages.IterationResponse(handle))
 
         if connection.map is Map.STATS:
-            self._ask_statistics(connection, lambda snapshot: opened(snapshot.iterate(request.prefix)))
+            self._ask_statistics(connection, request.prefix, lambda snapshot: opened(snapshot.iterate(request.prefix)))
             return None
         return opened(KeyIteration(self._names, self.host.key, request.prefix))
 
@@ -309,12 +321,13 @@ class CmapEngine(Engine):
     def statistics(self, token: Hashable, values: Mapping[str, Value]) -> None:
         """Handle a statistics snapshot that was requested for clients or for trackers."""
         if token != _ASK:
+            self._recent = {}  # A read must not return an older value than a tracker has seen.
             self._poll.statistics(token, values)
             return
         snapshot = Snapshot(values)
         if not self._outdated_since_asked:
             self._recent, self._recent_until = values, self.host.now() + REUSE_SECONDS_PER_KEY * len(values)
-        for connection, answer in self._asked:
+        for connection, _prefix, answer in self._asked:
             if not connection.gone:
                 self._answer(connection, answer(snapshot))
         self._asked = []

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from corosyncd.daemon.runtime.statistics_keys import DELAYS_KEPT, Delays, ring_keys, transport_keys
+from types import SimpleNamespace
+
+from corosyncd.daemon.runtime.statistics_keys import DELAYS_KEPT, Delays, ring_parts, transport_keys
 from corosyncd.icmap.values import Value, uint64
 from corosyncd.log.api import make_logger
 from corosyncd.totem.statistics import TOKENS_PER_AVERAGE, Statistics
@@ -13,7 +15,7 @@ from corosyncd.transport.datagrams import Counters
 def test_every_reason_for_a_drop_has_a_key_from_the_start() -> None:
     statistics = Statistics()
     statistics.drop(Reason.STALE_RING)
-    keys = ring_keys(statistics)
+    keys = ring_parts(SimpleNamespace(statistics=statistics), Counters(), float)["stats.srp.dropped."]()
     dropped = {name: Value(*value).python() for name, value in keys.items() if name.startswith("stats.srp.dropped.")}
     assert dropped == {f"stats.srp.dropped.{reason}": int(reason is Reason.STALE_RING) for reason in Reason}
 

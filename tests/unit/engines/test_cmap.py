@@ -501,14 +501,13 @@ def test_concurrent_statistics_reads_share_a_snapshot(node: Node) -> None:
 
 
 @pytest.mark.parametrize("key", ["stats.srp.mcast_tx", "stats.knet.node2.link0.tx_total_packets"])
-def test_counters_come_only_from_whole_snapshots(node, key, monkeypatch):
-    """A fresh value beside a cached snapshot would make the counter run backwards."""
+def test_a_read_asks_only_for_its_key(node, key, monkeypatch):
     prefixes = []
     monkeypatch.setattr(node.host, "request_statistics", lambda token, prefix="": prefixes.append(prefix))
     reader = Program(node)
     reader.ask(encode(SetCurrentMapRequest(Map.STATS)))
     node.request(reader.client, encode(GetRequest(key, 8)))
-    assert prefixes == [""]
+    assert prefixes == [key]
 
 
 def test_iterations_over_statistics_of_one_user_are_few(node: Node) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from itertools import product
 from typing import Any
 
 import pytest
@@ -10,7 +11,7 @@ import pytest
 from corosyncd.executive.actions import Exit, Ready, SpawnEngine, StartRing, StoreExpectedVotes
 from corosyncd.executive.sync import Phase
 from corosyncd.icmap.changes import KeyOperation
-from corosyncd.icmap.link_statistics import links_to, states_of_links_to
+from corosyncd.icmap.link_statistics import STATES_ONLY, states_of_links_to
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER as BARRIER
 from corosyncd.icmap.rules import writable_by_clients
 from corosyncd.icmap.runtime_keys import RELEASE_KEY
@@ -516,23 +517,66 @@ def test_a_new_client_is_not_given_statistics_from_before_its_connection(under_w
     assert len(cmap.received(RequestStatistics)) == 2
 
 
+PARTS = ("stats.srp.", "stats.srp.dropped.", "stats.knet.node1.", "stats.knet.node12.")
+
+
+def counting_parts(node):
+    """Give the node parts whose one counter rises with every read, and return the list of the parts that were read."""
+    reads = []
+
+    def read(part):
+        reads.append(part)
+        return {f"{part}count": uint32(len(reads))}
+
+    node.hooks.statistics = {part: partial(read, part) for part in PARTS}
+    return reads
+
+
 @pytest.mark.parametrize(
-    ("prefix", "asked"), [("stats.srp.mcast_tx", 1), ("stats.knet.node12.", 0), ("stats.knet.node1", 1), ("", 1)]
+    ("prefix", "parts", "engines_asked"),
+    [
+        ("stats.srp.mcast_tx", PARTS[:1], 0),
+        ("stats.srp.", PARTS[:2], 0),
+        ("stats.knet.node12.link0.mtu", PARTS[3:], 0),
+        ("stats.knet.node1", PARTS[2:], 0),
+        ("stats.ipcs.global.active", (), 1),
+        ("stats.s", PARTS[:2], 1),
+        ("", PARTS, 1),
+    ],
 )
-def test_the_statistics_of_one_nodes_links_need_no_other_engine(prefix, asked):
+def test_a_read_refreshes_only_the_parts_that_it_covers(prefix, parts, engines_asked):
     cluster, node = idle_node()
+    reads = counting_parts(node)
     node.send(node.engines["cfg"], RequestStatistics(7, prefix))
     cluster.settle()
-    assert (len(node.engines["cfg"].received(Statistics)), len(node.engines["cpg"].received(RequestStatistics))) == (1, asked)
+    assert len(node.engines["cfg"].received(Statistics)) == 1
+    assert (tuple(reads), len(node.engines["cpg"].received(RequestStatistics))) == (parts, engines_asked)
 
 
-def test_only_a_request_for_link_states_omits_a_nodes_counters():
+@pytest.mark.parametrize("order", list(product(("", "stats.srp.count", "stats.knet."), repeat=3)))
+@pytest.mark.parametrize("pause", [0.0, 0.06, 0.2])
+def test_no_counter_runs_backwards_in_any_order_of_reads_and_listings(order, pause):
+    cluster, node = idle_node()
+    counting_parts(node)
+    for token, prefix in enumerate(order * 2):
+        node.now += pause
+        node.send(node.engines["cmap"], RequestStatistics(token, prefix))
+        if token % 2:  # Otherwise the next request overtakes one that waits for the engines.
+            cluster.settle()
+    replies = [values for _token, values in node.engines["cmap"].received(Statistics)]
+    assert len(replies) == 6
+    for part in PARTS:
+        seen = [values[f"{part}count"].python() for values in replies if f"{part}count" in values]
+        assert seen == sorted(seen)
+
+
+def test_the_states_of_links_are_never_cached():
     _, node = idle_node()
     asked = []
-    node.hooks.link_statistics = lambda *arguments: asked.append(arguments) or {}
-    for prefix in (links_to(12), states_of_links_to(12)):
+    node.hooks.link_states = lambda node_id: asked.append(node_id) or {}
+    for prefix in (states_of_links_to(12), states_of_links_to(12), STATES_ONLY):
         node.send(node.engines["cfg"], RequestStatistics(7, prefix))
-    assert asked == [(12, False), (12, True)]
+    assert asked == [12, 12, None]
 
 
 def test_the_votes_and_the_operator_s_release_reach_the_ring():

@@ -1,6 +1,6 @@
 """Rules of docs/protocol/knet.md for failure paths and counters."""
 
-from corosyncd.daemon.runtime.knet_keys import knet_keys
+from corosyncd.daemon.runtime.knet_keys import handle_keys, node_keys
 from corosyncd.knet.packets import fragments
 from tests.support.knet_network import Network, address, crypto, frame
 
@@ -51,10 +51,10 @@ def test_compressed_messages_are_counted():
     network.nodes[1].send([large, frame(b"")])
     network.run(0.01)
     sent, received = (
-        {name.removeprefix("stats.knet.handle."): value.python() for name, value in knet_keys(node, 0.0).items()}
+        {name.removeprefix("stats.knet.handle."): value.python() for name, value in handle_keys(node).items()}
         for node in network.nodes.values()
     )
     assert sent["tx_compressed_packets"] == received["rx_compressed_packets"] == sent["tx_uncompressed_packets"] == 1
     assert sent["tx_compressed_original_bytes"] == received["rx_compressed_original_bytes"] == len(large)
     assert 0 < sent["tx_compressed_size_bytes"] == received["rx_compressed_size_bytes"] < 100
-    assert sent["stats.knet.node1.link0.down_count"] == 0
+    assert node_keys(network.nodes[1], 1, 0.0)["stats.knet.node1.link0.down_count"].python() == 0
