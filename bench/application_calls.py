@@ -1,8 +1,8 @@
 """Times the calls that applications make on a replicated dictionary, beside a three-member etcd, at two sizes.
 
-``python -m bench.application_calls`` needs Debian's etcd-server and nghttp2-client, and takes about five minutes. Both systems
-keep their data on the same disk, and are called at the leader. etcd's client is h2load, except for locks and watches, which go
-through its slower JSON gateway.
+``python -m bench.application_calls`` needs root, Debian's etcd-server and nghttp2-client, and takes about five minutes.
+Both systems keep their data on the same disk, and are called at the leader. etcd's client is h2load, except for locks and
+watches, which go through its slower JSON gateway.
 """
 
 from __future__ import annotations
@@ -26,9 +26,8 @@ from typing import Any, Final, NamedTuple
 
 from bench import command_line, etcd
 from bench.programs import require_programs
-from bench.replication import KEYS, NODES, VALUE, other_replicas
+from bench.replication import KEYS, NODES, VALUE, add_lab_options, other_replicas, running_lab
 from corosynclab import Lab
-from corosynclab.node import PACKAGES
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, ReplicatedDictionary
 
 _FIRST, _SECOND = (key.encode() for key in KEYS[:2])
@@ -53,7 +52,7 @@ class Run(NamedTuple):
 def _service(run: Run) -> Iterator[dict[str, Any]]:
     """Run the followers, and yield the arguments with which to open the leader."""
     group = os.urandom(8).hex()
-    with other_replicas(run.lab, group, 1, run.folder):
+    with other_replicas(run.lab, group, 1, run.folder), run.lab[1].network():
         yield {"group": group, "replicas": NODES, "create": True, "state_directory": run.folder, "instance": run.lab[1].instance}
 
 
@@ -136,8 +135,7 @@ def _median_interval_ms(times: list[float]) -> float:
 
 
 def _with_etcd(measure: Callable[[str, Run], float], run: Run) -> float:
-    with etcd.members(len(NODES), run.folder) as members:
-        url = next(filter(etcd.leads, members))
+    with etcd.cluster(run.lab, run.folder) as (url, _pid):
         for key in (_FIRST, _SECOND):
             etcd.post(url, "kv/put", {"key": _text(key), "value": _text(VALUE)})
         return measure(url, run)
@@ -197,22 +195,20 @@ ROWS: Final = {
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="bench.application_calls", description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--build", type=Path, default=PACKAGES, metavar="FOLDER", help="another build, such as build/compiled")
+    add_lab_options(parser)
     parser.add_argument("--disk", default="/var/tmp", metavar="FOLDER", help="where both systems keep their data (/var/tmp)")
     parser.add_argument("--seconds", type=command_line.seconds, default=2.0, help="of each load (2)")
     parser.add_argument("--repeats", type=command_line.count, default=3, help="report the medians of this many runs (3)")
     parser.add_argument("--only", default="", metavar="TEXT", help="only the rows that contain this")
     options = parser.parse_args()
     require_programs(etcd="etcd-server", h2load="nghttp2-client")
-    command_line.switch_to_build(options.build)
     logging.disable(logging.WARNING)
 
     def measure(system: Callable[[Run], float], size: int) -> float:
         with TemporaryDirectory(dir=options.disk) as folder:
             return system(Run(lab, size, options.seconds, Path(folder)))
 
-    with Lab(len(NODES), totem={"transport": "udpu"}) as lab:
-        lab.start()
+    with running_lab(options) as lab:
         print("| Call | At once | Ours | etcd | Ours, ten times as many | etcd, ten times as many |\n|---|--:|--:|--:|--:|--:|")
         for name, row in ROWS.items():
             if options.only in name:

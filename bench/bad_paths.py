@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from bench.lab import BenchLab
 from bench.trial import scheduling
 from corosynclab import DEADLINE, Lab
 from corosynclab.namespaces import Namespaces
@@ -29,7 +30,7 @@ TOO_LARGE: Final = 'iifname "eth0" ip length > 1500 drop'
 
 def _lab(packages: Path, sched_rr: str, *, upstream: bool, links: int) -> Lab:
     system = scheduling(sched_rr)
-    return Lab(3, namespaces=True, links=links, upstream=NODES if upstream else (), packages=packages, system=system)
+    return BenchLab(3, namespaces=True, links=links, upstream=NODES if upstream else (), packages=packages, system=system)
 
 
 @contextmanager

@@ -16,6 +16,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from bench import command_line
+from bench.lab import BenchLab
 from bench.programs import BenchError, Client, compile_program
 from bench.sizes.table import medians
 from bench.usage import exact_processor_time
@@ -57,7 +58,9 @@ def list_absent_nodes(lab: Lab, nodes: int) -> None:
 @contextmanager
 def running(program: Path, packages: Path | None, nodes: int, clients: int = 0, keys: int = 0) -> Iterator[Node]:
     """Run corosyncd from ``packages``, or else Corosync."""
-    with Lab(1, namespaces=True, upstream=() if packages else (1,), packages=packages or PACKAGES, totem=ENCRYPTED_KNET) as lab:
+    with BenchLab(
+        1, namespaces=True, upstream=() if packages else (1,), packages=packages or PACKAGES, totem=ENCRYPTED_KNET
+    ) as lab:
         list_absent_nodes(lab, nodes)
         lab.start()
         Client(lab[1], program.with_name(lab.name), program, "populate", str(clients), str(keys)).wait_ready()

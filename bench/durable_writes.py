@@ -1,8 +1,8 @@
 """Compares the replicated dictionary with state directories against a three-member etcd on the same disk.
 
-``python -m bench.durable_writes`` needs Debian's etcd-server and nghttp2-client, and takes about two minutes. In both systems a
-write is confirmed once a majority of three processes has synced it. etcd's client is h2load, which speaks gRPC from C, so that
-the client does not limit it.
+``python -m bench.durable_writes`` needs root, Debian's etcd-server and nghttp2-client, and takes about two minutes. In both
+systems a write is confirmed once a majority of three processes has synced it. etcd's client is h2load, which speaks gRPC from C,
+so that the client does not limit it.
 """
 
 from __future__ import annotations
@@ -15,34 +15,30 @@ from tempfile import TemporaryDirectory
 
 from bench import command_line, etcd
 from bench.programs import require_programs
-from bench.replication import NODES, VALUE, WINDOW, measure_dictionary
+from bench.replication import VALUE, WINDOW, add_lab_options, measure_dictionary, running_lab
 from corosynclab import Lab
-from corosynclab.node import PACKAGES
 
 
-def measure_etcd(at_leader: bool, seconds: float, folder: Path) -> tuple[float, ...]:
+def measure_etcd(lab: Lab, at_leader: bool, seconds: float, folder: Path) -> tuple[float, ...]:
     """Return the median latency of a single write in ms, and the writes per second."""
-    with etcd.members(len(NODES), folder) as members:
-        url = next(url for url in members if etcd.leads(url) == at_leader)
+    with etcd.cluster(lab, folder, at_leader=at_leader) as (url, _pid):
         load = partial(etcd.load, url, "KV/Put", etcd.message(b"key 1", VALUE), folder)
         return statistics.median(load(1, seconds / 3)) / 1000, len(load(WINDOW, seconds)) / seconds
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="bench.durable_writes", description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--build", type=Path, default=PACKAGES, metavar="FOLDER", help="another build, such as build/compiled")
+    add_lab_options(parser)
     parser.add_argument("--disk", default="/var/tmp", metavar="FOLDER", help="where both systems keep their data (/var/tmp)")
     parser.add_argument("--seconds", type=float, default=3.0, help="of each load (3)")
     parser.add_argument("--repeats", type=int, default=5, help="report the medians of this many interleaved runs (5)")
     options = parser.parse_args()
     require_programs(etcd="etcd-server", h2load="nghttp2-client")
-    command_line.switch_to_build(options.build)
-    with Lab(len(NODES), totem={"transport": "udpu"}) as lab:
-        lab.start()
+    with running_lab(options) as lab:
         systems = {}
         for place, node in (("the leader", 1), ("a follower", 2)):
             systems[f"`libcpg.replication`, at {place}"] = partial(measure_dictionary, lab, node)
-            systems[f"etcd, at {place}"] = partial(measure_etcd, node == 1)
+            systems[f"etcd, at {place}"] = partial(measure_etcd, lab, node == 1)
         samples: dict[str, list[tuple[float, ...]]] = {name: [] for name in systems}
         for name in list(systems) * options.repeats:
             with TemporaryDirectory(dir=options.disk) as folder:

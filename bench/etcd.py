@@ -1,4 +1,4 @@
-"""Runs etcd on the loopback interface, as a peer for the replicated dictionary.
+"""Runs etcd on a lab's nodes, as a peer for the replicated dictionary.
 
 Loads come from h2load, which speaks gRPC from C. Single requests go through etcd's JSON gateway, which is several times as slow.
 """
@@ -14,7 +14,7 @@ from http.client import HTTPResponse
 from pathlib import Path
 from typing import Any
 
-from corosynclab import wait_until
+from corosynclab import Lab, wait_until
 from corosynclab.loopback import free_port
 
 _DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -86,21 +86,30 @@ def load(url: str, method: str, message: bytes, folder: Path, window: int, secon
 
 
 @contextmanager
-def members(count: int, folder: Path, *options: str) -> Iterator[dict[str, int]]:
-    """Run a cluster. Yield each member's URL with its pid, once there is a leader."""
-    port = free_port(["127.0.0.1"])[0]
-    clients, peers = ([f"http://127.0.0.1:{port + offset + node}" for node in range(1, count + 1)] for offset in (0, count))
-    cluster = ",".join(f"{node}={url}" for node, url in enumerate(peers))
+def cluster(lab: Lab, folder: Path, *options: str, at_leader: bool = True) -> Iterator[tuple[str, int]]:
+    """Run a member on every node, and yield the URL and the pid of the leader or of a follower.
+
+    In the block, the caller and the threads and programs that it starts are on that member's node, as a replica's caller is.
+    """
+    addresses = {node.number: lab.network.addresses(node.number)[0] for node in lab}
+    first = free_port(["127.0.0.1"])[0]
+    clients, peers = (
+        {number: f"http://{address}:{port}" for number, address in addresses.items()} for port in (first, first + 1)
+    )
+    initial = ",".join(f"{number}={url}" for number, url in peers.items())
     with ExitStack() as stack:
         pids = {}
-        for node, (client, peer) in enumerate(zip(clients, peers, strict=True)):
-            command = [
-                *("etcd", f"--name={node}", f"--data-dir={folder}/{node}", f"--initial-cluster={cluster}", *options),
+        for number, client in clients.items():
+            member = lab[number].popen(
+                *("etcd", f"--name={number}", f"--data-dir={folder}/{number}", f"--initial-cluster={initial}", *options),
                 *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
-                *(f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"),
-            ]
-            member = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+                *(f"--listen-peer-urls={peers[number]}", f"--initial-advertise-peer-urls={peers[number]}"),
+            )
+            stack.callback(member.wait)
             stack.callback(member.kill)
-            pids[client] = member.pid
-        wait_until(lambda: all(status(url).get("leader") for url in clients), "a leader of etcd")
-        yield pids
+            pids[number] = member.pid
+        with lab[1].network():
+            wait_until(lambda: all(status(url).get("leader") for url in clients.values()), "a leader of etcd")
+            chosen = next(number for number, url in clients.items() if leads(url) == at_leader)
+        with lab[chosen].network():
+            yield clients[chosen], pids[chosen]

@@ -34,10 +34,16 @@ def pin(node: Node, number: int) -> None:
 
 
 def add_delay(lab: Lab, delay_ms: float) -> None:
-    """Delay the packets in each direction. The delay line runs in real time, or the daemons would add to the delay."""
+    """Delay the packets between any two nodes, in each direction.
+
+    The delay lines run in real time, or the daemons would add to the delay. Two nodes need only one line.
+    """
     assert isinstance(lab.network, Namespaces)
     with TemporaryDirectory() as folder:
-        shape(lab.network, 2, Cable(delay_ms=delay_ms), compile_program(DELAY_LINE, Path(folder)))
+        program = compile_program(DELAY_LINE, Path(folder))
+        delays = {2: delay_ms} if len(lab.nodes) == 2 else dict.fromkeys(lab.nodes, delay_ms / 2)
+        for number, delay in delays.items():
+            shape(lab.network, number, Cable(delay_ms=delay), program)
     for pid in execute("ip", "netns", "pids", lab.network.switch).stdout.split():
         try:
             set_realtime(int(pid))

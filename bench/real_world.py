@@ -12,6 +12,7 @@ from itertools import count, takewhile
 from math import inf
 from typing import Final
 
+from bench.lab import BenchLab
 from coroipc.errors import CorosyncError, TimedOut
 from corosyncd.totem.events import RingId
 from corosynclab import DEADLINE, Lab, Node
@@ -108,7 +109,9 @@ def _lab(world: World, upstream: bool, settings: Mapping[str, str]) -> Iterator[
     transport = {} if plan.knet else {"transport": "udp" if plan.multicast else "udpu"}
     nodes, quorum = len(plan.node_ids), {"two_node": 1} if plan.services.two_node else {}
     totem = {**plan.timeouts, **settings, **transport}
-    with Lab(nodes, namespaces=True, upstream=plan.node_ids * upstream, totem=totem, quorum=quorum, system=NO_REAL_TIME) as lab:
+    with BenchLab(
+        nodes, namespaces=True, upstream=plan.node_ids * upstream, totem=totem, quorum=quorum, system=NO_REAL_TIME
+    ) as lab:
         assert isinstance(lab.network, Namespaces)
         for node in conditions.far:
             shape(lab.network, node, Cable(delay_ms=1000 * conditions.distance), compile_program(DELAY_LINE, lab.folder))

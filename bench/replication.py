@@ -1,6 +1,6 @@
 """Compares the replicated dictionary with PySyncObj's.
 
-``python -m bench.replication`` needs ``pip install pysyncobj``, and takes about a minute. In both systems a write is
+``python -m bench.replication`` needs root and ``pip install pysyncobj``, and takes about a minute. In both systems a write is
 confirmed once a majority of three processes has it in memory. PySyncObj runs with and without batching, at its leader.
 """
 
@@ -22,10 +22,11 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import Any, Final
 
-from bench import command_line
+from bench import command_line, own_cores
+from bench.figures import LAN
+from bench.lab import BenchLab
 from bench.programs import MissingRequirement
 from corosynclab import Lab, wait_until
-from corosynclab.loopback import free_port
 from corosynclab.node import PACKAGES
 from libcpg.replication import ReplicatedDictionary
 from libcpg.replication.state.commands import write_command
@@ -40,11 +41,31 @@ PYSYNCOBJ: Final[dict[str, dict[str, Any]]] = {
 }
 """The PySyncObj settings to measure. With the defaults, every write waits for a 100 ms timer."""
 MODULE: Final = (sys.executable, "-m", "bench.replication")
+_PORTS: Final = count(20_000)
 
 Write = Callable[[str, Callable[[bool], None]], object]
 """Starts writing a key, and later calls back with whether that was confirmed."""
 Figures = tuple[float, float, float]
 """Median latency of a single write in ms, writes per second, and CPU time per write across all processes in µs."""
+
+
+def add_lab_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--build", type=Path, default=PACKAGES, metavar="FOLDER", help="another build, such as build/compiled")
+    parser.add_argument(
+        "--delay", type=float, default=LAN.delay_ms, metavar="MS", help=f"between two nodes, in each direction ({LAN.delay_ms})"
+    )
+
+
+@contextmanager
+def running_lab(options: argparse.Namespace) -> Iterator[Lab]:
+    """Run three daemons with the default settings, on the build and with the delay that ``options`` select."""
+    command_line.require_lab()
+    command_line.switch_to_build(options.build)
+    with BenchLab(len(NODES), namespaces=True) as lab:
+        if options.delay:
+            own_cores.add_delay(lab, options.delay)
+        lab.start()
+        yield lab
 
 
 def cpu_seconds(pids: list[int]) -> float:
@@ -102,6 +123,7 @@ def dictionary(
     """Run one replica here and two in other processes. Node 1 normally leads."""
     with (
         other_replicas(lab, group, node, folder) as others,
+        lab[node].network(),
         lab[node].connect(ReplicatedDictionary, group, NODES, create=True, state_directory=folder) as replica,
     ):
         replica.wait_ready(60)
@@ -138,18 +160,18 @@ def start_pysyncobj(addresses: list[str], **settings: Any) -> tuple[Any, Any]:
     return pysyncobj.SyncObj(addresses[0], addresses[1:], configuration, consumers=[data]), data
 
 
-def measure_pysyncobj(variant: str, seconds: float) -> Figures:
-    port = free_port(["127.0.0.1"])[0]
-    addresses = [f"127.0.0.1:{port + number}" for number in NODES]
+def measure_pysyncobj(lab: Lab, variant: str, seconds: float) -> Figures:
+    port = next(_PORTS)
+    addresses = [f"{lab.network.addresses(number)[0]}:{port}" for number in NODES]
     with ExitStack() as stack:
         followers = []
-        for number in (1, 2):
-            command = [*MODULE, "--follower", variant, *addresses[number:], *addresses[:number]]
-            followers.append(
-                stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
-            )
-            stack.callback(followers[-1].kill)
-            read_line(followers[-1])
+        for position in (1, 2):
+            follower = lab[NODES[position]].popen(*MODULE, "--follower", variant, *addresses[position:], *addresses[:position])
+            stack.callback(follower.wait)
+            stack.callback(follower.kill)
+            read_line(follower)
+            followers.append(follower)
+        stack.enter_context(lab[NODES[0]].network())
         node, data = start_pysyncobj(addresses, **PYSYNCOBJ[variant])
         stack.callback(node.destroy_synchronous)
         wait_until(lambda: node.isReady() and node._isLeader(), "a leader of PySyncObj")
@@ -169,13 +191,11 @@ def run_follower(variant: str, *addresses: str) -> None:
 
 
 def compare(options: argparse.Namespace) -> None:
-    command_line.switch_to_build(options.build)
-    with Lab(len(NODES), totem={"transport": options.transport}) as lab:
-        lab.start()
+    with running_lab(options) as lab:
         systems = {
             "libcpg.replication, at the leader": partial(measure_dictionary, lab, 1),
             "libcpg.replication, at a follower": partial(measure_dictionary, lab, 2),
-        } | {f"PySyncObj, {variant}": partial(measure_pysyncobj, variant) for variant in PYSYNCOBJ}
+        } | {f"PySyncObj, {variant}": partial(measure_pysyncobj, lab, variant) for variant in PYSYNCOBJ}
         rounds = [[system(options.seconds) for system in systems.values()] for _ in range(options.repeats)]
         print(f"| | one write, median | writes/s, {WINDOW} in flight | CPU time per write |\n|---|--:|--:|--:|")
         for name, samples in zip(systems, zip(*rounds, strict=True), strict=True):
@@ -185,8 +205,7 @@ def compare(options: argparse.Namespace) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="bench.replication", description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--build", type=Path, default=PACKAGES, metavar="FOLDER", help="another build, such as build/compiled")
-    parser.add_argument("--transport", choices=("udpu", "knet"), default="udpu", help="unencrypted, like PySyncObj (udpu)")
+    add_lab_options(parser)
     parser.add_argument("--seconds", type=float, default=2.0, help="of each load (2)")
     parser.add_argument("--repeats", type=int, default=3, help="report the medians of this many runs (3)")
     parser.add_argument("--replica", help=argparse.SUPPRESS)

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from bench import own_cores
 from bench.figures import COMPILED, OWN_CORES, PURE, UPSTREAM, Window
+from bench.lab import BenchLab
 from bench.programs import SOURCES, BenchError, Client, Programs
 from bench.usage import processor_share, processor_time, proportional_set_size
 from corosynclab import DEADLINE, Lab
@@ -98,7 +99,7 @@ def cluster(side: str, window: Window, sched_rr: str | None, packages: Path = PA
     system = scheduling(sched_rr)
     nodes = own_cores.nodes() if window.own_cores else NODES
     upstream = nodes if side == UPSTREAM else ()
-    with Lab(len(nodes), namespaces=True, upstream=upstream, packages=packages, totem=window.totem, system=system) as lab:
+    with BenchLab(len(nodes), namespaces=True, upstream=upstream, packages=packages, totem=window.totem, system=system) as lab:
         if window.delay_ms:
             own_cores.add_delay(lab, window.delay_ms)
         for node in lab:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from bench.lab import BenchLab
 from bench.pacemaker import pair
 from bench.pacemaker.hosts import Host, history, now
 from bench.usage import spinning
@@ -188,7 +189,7 @@ def booted(
     members: Collection[int], upstream: bool, logs: Path, packages: Path = PACKAGES, options: Options = USUAL
 ) -> Iterator[Cluster]:
     """Yield a cluster whose hosts run only systemd."""
-    lab = Lab(3, namespaces=True, upstream=members if upstream else (), packages=packages, totem=ENCRYPTED_KNET)
+    lab = BenchLab(3, namespaces=True, upstream=members if upstream else (), packages=packages, totem=ENCRYPTED_KNET)
     with lab, contextlib.ExitStack() as stack:
         for node in lab:
             stack.callback(shutil.copytree, node.output.parent, logs / node.folder.name)

@@ -19,11 +19,12 @@ from queue import SimpleQueue
 from typing import Final
 
 from bench import etcd
+from bench.lab import BenchLab
 from bench.programs import BenchError
 from bench.replication import MODULE, NODES, WINDOW, dictionary, read_line
 from bench.sizes.table import medians, print_head, print_row
 from bench.usage import exact_processor_time, peak_mebibytes
-from corosynclab import Lab, wait_until
+from corosynclab import wait_until
 from libcpg.replication import ReplicatedDictionary
 from libcpg.replication.state.commands import Operation, extended_command, write_command
 
@@ -192,14 +193,13 @@ def measure(packages: Path, folder: Path, repeats: int) -> None:
             print_row(label, sizes, unit, [each[i] for i in range(row, len(figures[0]), len(labels)) for each in figures])
 
     with ExitStack() as stack:
-        lab = stack.enter_context(Lab(len(NODES), packages=packages, totem={"transport": "udpu"}))
+        lab = stack.enter_context(BenchLab(len(NODES), packages=packages, totem={"transport": "udpu"}))
         lab.start()
         replica, others = stack.enter_context(dictionary(lab, group, 1))
         if not replica.status.is_leader:
             raise BenchError("node 1 did not become the leader")
-        members = stack.enter_context(etcd.members(len(NODES), folder, f"--max-txn-ops={BURST}"))
-        url = next(filter(etcd.leads, members))
-        ours, peer = systems = Ours(replica), Etcd(url, members[url], folder)
+        url, pid = stack.enter_context(etcd.cluster(lab, folder, f"--max-txn-ops={BURST}"))
+        ours, peer = systems = Ours(replica), Etcd(url, pid, folder)
         print_head("etcd")
         reads, writes, large = [], [], []
         for count in KEYS:
