@@ -8,7 +8,6 @@ from contextlib import contextmanager
 
 _PACKAGES = {
     "ctl": "pyyaml rich shtab",
-    "knet": "cryptography",
     "compression": "lz4" if sys.version_info >= (3, 14) else "lz4 zstandard",
 }
 """The extras that a user of the plain wheel may need, who has no source tree."""

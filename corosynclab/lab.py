@@ -6,7 +6,6 @@ import os
 import signal
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing
-from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import TracebackType
@@ -50,15 +49,12 @@ class Lab:
         for the nodes to run.
 
         ``sections`` are merged one level deep into the lab's configuration, as in ``totem={"token": 1000}``. Unless they set
-        ``totem.transport``, the nodes use encrypted knet, or udpu if the ``knet`` extra is not installed. Timers and failure
-        handling keep the daemon's defaults.
+        ``totem.transport``, the nodes use encrypted knet. Timers and failure handling keep the daemon's defaults.
         """
         self.sections = sections
         self.packages = packages
         self._partition = object()
         self._earlier_files = {file.name for file in shared_files()}
-        can_encrypt = find_spec("cryptography") is not None and Path(packages, "corosyncd", "knet").is_dir()
-        self._default_transport = ENCRYPTED_KNET if can_encrypt else {"transport": "udpu"}
         numbers = range(1, nodes + 1)
         if links > 1 and not namespaces:
             raise LabError("nodes on loopback have one link; pass namespaces=True for several")
@@ -115,7 +111,7 @@ class Lab:
             usual["system"] = {"run_dir": str(node.run_dir), "state_dir": str(node.state), "log_dir": str(node.output.parent)}
         sections = merged(merged(merged(usual, self.network.sections(node.number, node.key_file)), self.sections), changes)
         if "transport" not in sections["totem"]:
-            sections["totem"] |= self._default_transport | sections["totem"]
+            sections["totem"] |= ENCRYPTED_KNET | sections["totem"]
         return sections
 
     def configure(self, node: Node, **changes: Mapping[str, Any] | list[Any]) -> None:

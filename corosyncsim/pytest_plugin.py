@@ -77,7 +77,7 @@ def _seed_of(item: Any) -> int | None:
 def _importing_simulator() -> Iterator[None]:
     """Explain a missing package. The imports are lazy, so that the plugin does not slow down projects that do not use it."""
     try:
-        with needs("daemon"):
+        with needs("simulator"):
             yield
     except SystemExit as missing:
         raise pytest.fail.Exception(f"simulated_cluster: {missing}", pytrace=False) from None

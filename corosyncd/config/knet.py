@@ -90,8 +90,8 @@ def check_libraries(document: Document) -> None:
     """Check that this Python can encrypt and compress as configured. Settings that ``check`` has rejected are skipped."""
     cipher, digest = encryption(document)
     if digest != "none" and find_spec("cryptography") is None:
-        message = f"cipher and hash need the Python package cryptography; {how_to_install('knet')}"
-        document.error("totem.crypto_hash", message, "none", found=digest)
+        message = "cipher and hash need the Python package cryptography; run pip install cryptography"
+        document.error("totem.crypto_hash", message, found=digest)
     elif digest != "none":
         _try_encryption(document, cipher, digest)
     model = document.text("totem.knet_compression_model", "none")

@@ -12,7 +12,7 @@ PACEMAKER = "apt-get install --yes pacemaker pacemaker-cli-utils"
 INSTALL = {"pip": "/opt/corosyncd/bin/corosyncctl install --yes", "package": "apt-get install --yes /root/corosyncd.deb"}
 """The last step of each installation method, which is left to the test."""
 _FETCH = {
-    "pip": "rm -rf build; python3 -m venv /opt/corosyncd; /opt/corosyncd/bin/pip install --quiet '.[daemon,knet,fast]'",
+    "pip": "rm -rf build; python3 -m venv /opt/corosyncd; /opt/corosyncd/bin/pip install --quiet '.[daemon]'",
     "package": f"{INSTALL['package']} --download-only",
 }
 

@@ -32,7 +32,7 @@ dpkg-scanpackages . >Packages
 """
 EDITABLE = """
 python3 -m venv /opt/corosyncd
-/opt/corosyncd/bin/pip install --quiet --editable '.[daemon,knet,compression,fast]'
+/opt/corosyncd/bin/pip install --quiet --editable '.[daemon,compression]'
 mv /opt/corosyncd /root/dist
 """
 

@@ -10,7 +10,7 @@ from tests.release.qemu_guest import TIME_LIMIT, Guest, Switch, build_image
 
 WITH_WATCHDOG = r"""
 python3 -m venv /opt/corosyncd
-/opt/corosyncd/bin/pip install --quiet '.[daemon,knet]'
+/opt/corosyncd/bin/pip install --quiet '.[daemon]'
 /opt/corosyncd/bin/corosyncctl install --yes
 /opt/corosyncd/bin/corosyncctl config new node1=10.0.0.1 --output /etc/corosync/corosync.conf
 sed -i 's/^\(\s*token:\).*/\1 30000/' /etc/corosync/corosync.conf

@@ -24,7 +24,7 @@ def dist(tmp_path_factory):
 
 
 def install(python, url, **variables):
-    shell('"$PYTHON" -m pip install --quiet "corosyncd[daemon,knet,fast] @ $URL"', cwd="/", PYTHON=python, URL=url, **variables)
+    shell('"$PYTHON" -m pip install --quiet "corosyncd[daemon] @ $URL"', cwd="/", PYTHON=python, URL=url, **variables)
 
 
 @pytest.mark.parametrize("kind", ["sdist", "wheel", "git"])
@@ -43,7 +43,7 @@ def test_compiled_wheel_from_the_sdist_installs_without_a_compiler(dist, tmp_pat
     shell(build, cwd=tmp_path, PYTHON=python, DIST=dist)
     (wheel,) = tmp_path.glob("*.whl")
     # Some libraries publish no wheel for this Python, so the manual says to build them.
-    libraries = '"$PYTHON" -m pip wheel --quiet --wheel-dir libraries "$WHEEL[daemon,knet,fast]"'
+    libraries = '"$PYTHON" -m pip wheel --quiet --wheel-dir libraries "$WHEEL[daemon]"'
     shell(libraries, cwd=tmp_path, PYTHON=python, WHEEL=wheel)
     install(python, wheel.as_uri(), CC="false", PIP_FIND_LINKS=tmp_path / "libraries", PIP_NO_INDEX=1)
     assert encrypted_ring(python) == "compiled"

@@ -10,7 +10,7 @@ from tests.release.cache import CHECKOUT, copy_source, shell
 from tests.release.interpreters import NEWEST, OLDEST, SUPPORTED, conda_forge, encrypted_ring, environment
 
 EXTRAS = tomllib.loads((CHECKOUT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
-RUNTIME_EXTRAS = ("ctl", "daemon", "knet", "compression", "fast", "metrics", "serve")
+RUNTIME_EXTRAS = ("ctl", "daemon", "simulator", "compression", "metrics", "serve")
 
 
 def install(python, folder, *requirements):
@@ -38,7 +38,7 @@ def test_conda_forge_python_replays_a_seed_alike(tmp_path):
         return shell('"$PYTHON" tests/simulation/applications/history.py 3', PYTHON=python)
 
     python = environment(conda_forge(OLDEST), tmp_path)
-    install(python, tmp_path, "./source[daemon]")
+    install(python, tmp_path, "./source[simulator]")
     assert history(python) == history(sys.executable)
 
 

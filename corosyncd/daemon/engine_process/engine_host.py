@@ -13,11 +13,12 @@ import time
 from collections.abc import Sequence
 from typing import Any, Final
 
+from uvloop import new_event_loop
+
 from corosyncd.daemon.children.fork_server import EXIT_ENGINE_FAILED
 from corosyncd.daemon.engine_process.ipc_clients import IpcClients
 from corosyncd.daemon.engine_process.machine import LocalMachine
 from corosyncd.daemon.system.engine_options import EngineOptions
-from corosyncd.daemon.system.event_loop import new_event_loop
 from corosyncd.daemon.system.life_cycle import crash, describe
 from corosyncd.daemon.system.process import ignore_stop_signals
 from corosyncd.engines.clients import Clients

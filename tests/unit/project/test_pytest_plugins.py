@@ -30,6 +30,6 @@ def test_without_extras_other_tests_pass_and_fixtures_name_the_extra(tmp_path, m
     command = [sys.executable, "-c", WITHOUT_EXTRAS, "-q", "-rN", "-Werror", *(f"-p{plugin}" for plugin in PLUGINS)]
     output = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
     assert "1 passed, 2 errors" in output
-    for fixture in ("local_cluster", "simulated_cluster"):
+    for fixture, extra in (("local_cluster", "daemon"), ("simulated_cluster", "simulator")):
         (line,) = [line for line in output.splitlines() if line.startswith(f"{fixture}: ")]
-        assert "pip install '.[daemon]'" in line
+        assert f"pip install '.[{extra}]'" in line
