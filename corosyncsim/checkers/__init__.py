@@ -49,7 +49,6 @@ __all__ = [
     "ABOVE_THE_RING",
     "HISTORY_CHECKERS",
     "ON_BARE_RINGS",
-    "ON_WHOLE_NODES",
     "PROPERTIES",
     "Checker",
     "Property",
