@@ -1,9 +1,8 @@
-"""The campaign runner. A campaign generates cases that check themselves; the runner runs, records, resumes and counts them."""
+"""The campaign runner. A campaign generates cases that check themselves; the runner runs, records and counts them."""
 
 from __future__ import annotations
 
 import argparse
-import hashlib
 import itertools
 import json
 import shlex
@@ -19,7 +18,6 @@ from corosynclab.namespaces import missing_requirements
 from corosynclab.node import PACKAGES
 from devtools.lab.workers import in_parallel, interrupt_once
 
-CHECKOUT: Final = Path(__file__).parents[1]
 FAILED, CANNOT_START, INTERRUPTED = 1, 2, 130
 SEEDS_LIMIT: Final = 100_000
 """The most seeds of one campaign, whose cases are all drawn before it starts."""
@@ -33,7 +31,7 @@ class Result(NamedTuple):
     details: Mapping[str, Any] = {}
     """Further fields for results.jsonl and the summary."""
     doubtful: bool = False
-    """The case passed on an overloaded host, so ``--resume`` runs it again."""
+    """The case passed on an overloaded host, so it should be run again."""
 
 
 class Case(NamedTuple):
@@ -86,7 +84,6 @@ def parser(module: str, description: str | None, output: str, jobs: int = 1) -> 
     new = argparse.ArgumentParser(prog=f"python -m {module}", description=description, epilog=STATUSES)
     new.add_argument("--jobs", type=positive, default=jobs, help="cases at a time (%(default)s)")
     new.add_argument("--output", "--results", type=Path, default=Path(output), help="for results and logs (%(default)s)")
-    new.add_argument("--resume", action="store_true", help="skip the cases that have a result from the same code")
     new.add_argument("--part", type=_part, default="1/1", metavar="N/PARTS", help="run only this share of the cases (1/1)")
     new.add_argument("--list", action="store_true", help="only print the cases")
     new.set_defaults(program=new.prog, packages=PACKAGES)
@@ -136,13 +133,13 @@ def main(
         print(f"error: {error}", file=sys.stderr)
         return CANNOT_START
     except KeyboardInterrupt:
-        print("Interrupted; continue with --resume.", file=sys.stderr)
+        print("Interrupted.", file=sys.stderr)
         return INTERRUPTED
     shortfall = summarise(records)
     failed = [record for record in records.values() if record["findings"]]
     print(f"{len(records) - len(failed)} of {len(records)} passed. Results and logs are in {options.output}.")
     if doubtful := [name for name, record in records.items() if record["doubtful"]]:
-        print("Passed on an overloaded host, and run again by --resume:", *doubtful)
+        print("Passed on an overloaded host, and worth running again:", *doubtful)
     for record in failed:
         print(f"{record['case']} failed: {'; '.join(record['findings'])}\n  Replay: {record['replay']}")
     if shortfall:
@@ -151,24 +148,22 @@ def main(
 
 
 def _run(options: argparse.Namespace, cases: Sequence[Case]) -> Records:
-    output, code = options.output.resolve(), _digest(options.packages)
+    output = options.output.resolve()
     build = "" if options.packages == PACKAGES else f" --packages {shlex.quote(str(options.packages))}"
     replay = {case.name: f"{options.program} {case.arguments}{build}" for case in cases}
     output.mkdir(parents=True, exist_ok=True)
-    file = output / "results.jsonl"
-    with file.open("a") as lines:
-        known = _read(file, code) if options.resume else {}
-        due = [case for case in cases if replay[case.name] not in known or known[replay[case.name]]["doubtful"]]
+    records: Records = {}
+    with (output / "results.jsonl").open("a") as lines:
         for alone, jobs in ((False, options.jobs), (True, 1)):
-            calls = {case.name: partial(_play, case, output) for case in due if case.alone == alone}
+            calls = {case.name: partial(_play, case, output) for case in cases if case.alone == alone}
             with closing(in_parallel(calls, jobs, lambda reason: Result(findings=[reason]))) as results:
                 for name, result in results:
-                    record = {"case": name, "replay": replay[name], "code": code, "doubtful": result.doubtful}
+                    record = {"case": name, "replay": replay[name], "doubtful": result.doubtful}
                     line = json.dumps({**record, "findings": result.findings, **result.details})
                     print(line, file=lines, flush=True)
-                    known[replay[name]] = json.loads(line)
+                    records[name] = json.loads(line)
                     print(result.report or f"{name}: {'FAILED' if result.findings else 'passed'}", flush=True)
-    return {name: known[command] for name, command in replay.items()}
+    return {case.name: records[case.name] for case in cases}
 
 
 def _play(case: Case, output: Path) -> Result:
@@ -181,21 +176,3 @@ def _play(case: Case, output: Path) -> Result:
     finally:
         with suppress(OSError):  # It is not empty.
             folder.rmdir()
-
-
-def _read(file: Path, code: str) -> dict[str, dict[str, Any]]:
-    """Return the latest record of each replay command that this code has produced."""
-    try:
-        return {each["replay"]: each for each in map(json.loads, file.read_text().splitlines()) if each.get("code") == code}
-    except (ValueError, KeyError, AttributeError) as error:
-        raise LabError(f"{file} is damaged: {error}") from error
-
-
-def _digest(packages: Path) -> str:
-    """Hash the harness and the build under test."""
-    digest = hashlib.sha256()
-    for root in (CHECKOUT, packages):
-        for pattern in ("*.so", "coro*/**/*", "lib*/**/*", "tests/**/*", "bench/**/*"):
-            for path in sorted(path for path in root.glob(pattern) if path.suffix in (".py", ".c", ".so")):
-                digest.update(path.read_bytes())
-    return digest.hexdigest()[:12]

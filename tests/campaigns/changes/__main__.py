@@ -45,7 +45,6 @@ def main():
     name, option, player = "seed", "", play
     if options.sequences:
         name, option, player = "sequence", " --sequences", partial(play_sequence, options.packages)
-    print(f"To resume, pass --seed {options.seed} too.", flush=True)
     sizes = [min(STEPS_PER_LAB, options.steps - done) for done in range(0, options.steps, STEPS_PER_LAB)]
     cases = [
         runner.Case(f"{name}-{seed}", f"--seed {seed} --steps {steps}{option}", partial(player, seed, steps))

@@ -31,7 +31,6 @@ def main() -> int:
     which.add_argument("--single", nargs="+", metavar="PATTERN", help="run the single faults whose names match, such as '*'")
     which.add_argument("--seed", type=int, nargs="+", default=[1], help="the first seed, or several (1)")
     parser.add_argument("--scenarios", type=runner.positive, default=1, help="consecutive seeds to run from each (1)")
-    parser.add_argument("--reuse", type=Path, metavar="DIRECTORY", help="keep and reuse runs; delete it after changing a fault")
     runner.add_build_option(parser)
     options = parser.parse_args()
     if options.single:
@@ -47,7 +46,7 @@ def main() -> int:
         build = cache(partial(Build.prepare, options.packages, Path(programs)))
 
         def play(scenario: Scenario, folder: Path) -> runner.Result:
-            rings = partial(play_rings, build(), reuse=options.reuse and options.reuse.resolve())
+            rings = partial(play_rings, build())
             return decide(scenario, rings, folder).for_runner()
 
         cases = [

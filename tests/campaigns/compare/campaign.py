@@ -11,7 +11,7 @@ from pathlib import Path
 
 from devtools.lab import runner
 from devtools.lab.workers import in_parallel
-from tests.campaigns.compare import archive, ring, verdict
+from tests.campaigns.compare import ring, verdict
 from tests.campaigns.compare.accepted import Evidence, accepted
 from tests.campaigns.compare.build import Build
 from tests.campaigns.compare.metrics import Metric
@@ -72,12 +72,9 @@ def _summary(run: Run) -> dict[str, object]:
     return {"figures": run.figures, "lag": run.lag, "worse": sorted(map(str, verdict.differences(run)))}
 
 
-def play_rings(
-    build: Build, scenario: Scenario, logs: Path, names: Sequence[Ring], reuse: Path | None = None
-) -> dict[Ring, ring.Outcome]:
-    """Run each ring in its own process, so that none delays the faults of another. ``reuse`` is an archive of runs."""
-    run = partial(archive.run, reuse) if reuse else ring.run
-    calls = {name: partial(run, scenario, name, build, logs / name.name.lower()) for name in names}
+def play_rings(build: Build, scenario: Scenario, logs: Path, names: Sequence[Ring]) -> dict[Ring, ring.Outcome]:
+    """Run each ring in its own process, so that none delays the faults of another."""
+    calls = {name: partial(ring.run, scenario, name, build, logs / name.name.lower()) for name in names}
     outcomes = dict(
         in_parallel(calls, 1 if scenario.needs_host else len(calls), lambda reason: ring.Outcome(None, [reason], 0.0))
     )

@@ -118,7 +118,7 @@ def test_every_long_interruption_also_runs_with_fencing():
 
 
 def test_single_faults_run_with_the_default_settings():
-    build = Build(Path(), {"token": 1}, Path(), Path(), "", "")
+    build = Build(Path(), {"token": 1}, Path(), Path())
     for each in scenarios():
         assert settings(each, Ring.COROSYNCD, build) == {"totem": UNENCRYPTED if each.name.startswith("tokens-lost") else {}}
 

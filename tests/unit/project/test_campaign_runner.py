@@ -17,8 +17,7 @@ pytestmark = pytest.mark.extensive
 def campaign(tmp_path, monkeypatch):
     monkeypatch.setattr(runner, "missing_requirements", list)
     monkeypatch.setattr(runner, "interrupt_once", lambda: None)
-    monkeypatch.setattr(runner, "CHECKOUT", tmp_path)
-    options = runner.parser("example", "", str(tmp_path)).parse_args(["--resume"])
+    options = runner.parser("example", "", str(tmp_path)).parse_args([])
     return lambda **cases: runner.main(options, [Case(name, f"--only {name}", run) for name, run in cases.items()])
 
 
@@ -49,13 +48,8 @@ def test_the_parts_have_every_case_once(capsys):
     assert capsys.readouterr().out.split() == list("abcdefg")
 
 
-def test_resume_trusts_only_sure_results_of_the_same_code(campaign, tmp_path):
-    assert campaign(a=passes, b=lambda _: Result(doubtful=True)) == 0
-    assert (campaign(a=fails), campaign(b=fails)) == (0, 1)
-    (tmp_path / "ring.so").write_text("changed")
-    assert campaign(a=fails) == 1
-    (tmp_path / "results.jsonl").write_text("{")
-    assert campaign(a=passes) == 2
+def test_an_earlier_pass_does_not_count(campaign):
+    assert (campaign(a=passes), campaign(a=fails)) == (0, 1)
 
 
 def test_interruption_waits_for_the_cleanup(campaign, tmp_path, monkeypatch):
