@@ -25,6 +25,18 @@ class Message:
         """What a reply reports as wrong, although the operation has run. A step fails if there is anything."""
         return ()
 
+    @property
+    def changed(self) -> bool:
+        """Whether an operation that needs the lock has changed its host. It has, unless its reply has a field of this name."""
+        return True
+
+
+@dataclass(frozen=True)
+class Effect(Message):
+    """A reply that only says whether the operation had anything to do."""
+
+    changed: bool = True
+
 
 Request = TypeVar("Request", bound=Message)
 Reply = TypeVar("Reply", bound=Message)
@@ -38,6 +50,7 @@ class Operation(Generic[Request, Reply]):
     request: type[Request]
     reply: type[Reply]
     needs_lock: bool = True
+    """Whether it can change the host."""
     seconds: float = 60.0
     """How long the caller waits for the reply."""
 

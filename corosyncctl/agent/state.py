@@ -145,6 +145,14 @@ def facts_of(states: Mapping[TargetHost, State]) -> Nodes:
     return nodes
 
 
+def with_old_agent(states: Mapping[TargetHost, State]) -> list[TargetHost]:
+    """Return the hosts whose corosyncctl is 3.0.0. The inspection must have asked for the details or the dependents.
+
+    That release cannot handle Pacemaker's key, and does not say whether it has changed corosync-qdevice.
+    """
+    return [host for host, state in states.items() if state.pacemaker_files is None]
+
+
 def known_hosts(state: State) -> list[TargetHost]:
     """Return the nodes in a host's configuration file, plus any that only its running daemon still lists."""
     hosts = []

@@ -105,7 +105,6 @@ def _set_aside_foreign(rollout: Rollout, stored: Cibs, is_new: bool) -> list[Tar
     if foreign and rollout.dry_run:
         print(printable(f"The former Pacemaker configuration of {listed(host.name for host in foreign)} would be set aside."))
     elif foreign:
-        rollout.begun = True
         with rollout.agents.own_copy_on(_outdated(rollout.states)):
             rollout.step("cib", operations.SET_CIB_ASIDE, dict.fromkeys(foreign, Message()), lambda reply: reply.how)
     return foreign

@@ -38,7 +38,7 @@ def rolling_out(options: argparse.Namespace) -> Iterator[Rollout]:
     except Halted:
         raise
     except Failed as error:
-        outcome = "The change is incomplete. Rerun the same command to finish it." if rollout.begun else "Nothing was changed."
+        outcome = "The change is incomplete. Rerun the same command to finish it." if rollout.changed else "Nothing was changed."
         raise Failed(f"{error}.\n{outcome}") from None
     finally:
         for number, handler in before.items():
@@ -46,10 +46,10 @@ def rolling_out(options: argparse.Namespace) -> Iterator[Rollout]:
         rollout.agents.lock.release()
 
 
-def conclude(options: argparse.Namespace, message: str, *, changed: bool = True) -> int:
+def conclude(options: argparse.Namespace, rollout: Rollout, message: str) -> int:
     """Print the outcome of a command, and return its exit status."""
     print(printable("Dry run: nothing was changed." if options.dry_run else message))
-    if not changed and not options.dry_run:
+    if not rollout.changed and not options.dry_run:
         print(NOTHING_TO_DO)
     if getattr(options, "skip", None) and not options.dry_run:
         print(printable(f"As soon as ssh reaches {listed(options.skip)} again, run corosyncctl config sync on this node."))

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 
 from corosyncctl.agent import operations
 from corosyncctl.agent.protocol import HostFailure, Message
-from corosyncctl.agent.state import State
+from corosyncctl.agent.state import State, with_old_agent
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.host.pacemaker_files import KEY_FILE, PacemakerFiles
 from corosyncctl.ssh import TargetHost
@@ -36,14 +36,11 @@ def provide_key(rollout: Rollout, hosts: Collection[TargetHost], established: Co
     if rollout.dry_run:
         print(printable(f"{listed(host.name for host in lacking)} would get {KEY_FILE} from {source.name}."))
         return
-    with rollout.agents.own_copy_on(_outdated(rollout.states)):
+    with rollout.agents.own_copy_on(with_old_agent(rollout.states)):
         key = rollout.agents.ask(operations.PACEMAKER_KEY, {source: Message()})[source]
         if isinstance(key, HostFailure):
             raise Failed(f"{source.name}: {key.reason}")
-        had_begun, rollout.begun = rollout.begun, True
-        requests = dict.fromkeys(lacking, key)
-        replies = rollout.step("key", operations.INSTALL_PACEMAKER_KEY, requests, lambda reply: reply.how)
-    rollout.begun = had_begun or any(reply.changed for reply in replies.values())
+        rollout.step("key", operations.INSTALL_PACEMAKER_KEY, dict.fromkeys(lacking, key), lambda reply: reply.how)
 
 
 def _has_resources(state: State) -> bool:
@@ -85,15 +82,10 @@ class LeaversKey:
         rollout = self._rollout
         requests = dict.fromkeys(self._holders, operations.DeletePacemakerKey(self._copies))
         if requests:
-            with rollout.agents.own_copy_on(_outdated(rollout.leaver_states)):
+            with rollout.agents.own_copy_on(with_old_agent(rollout.leaver_states)):
                 rollout.step("key", operations.DELETE_PACEMAKER_KEY, requests, f"{KEY_FILE} is deleted")
 
 
-def _outdated(states: Mapping[TargetHost, State]) -> list[TargetHost]:
-    """Return the hosts whose corosyncctl is too old to deal with these files."""
-    return [host for host, state in states.items() if state.pacemaker_files is None]
-
-
 def _read(rollout: Rollout, states: Mapping[TargetHost, State]) -> dict[TargetHost, PacemakerFiles]:
-    current = {**states, **rollout.agents.states_from_own_copy(_outdated(states))}
+    current = {**states, **rollout.agents.states_from_own_copy(with_old_agent(states))}
     return {host: state.pacemaker_files or PacemakerFiles() for host, state in current.items()}

@@ -12,7 +12,7 @@ import base64
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
-from typing import Final
+from typing import Final, TypeVar
 
 from corosyncctl import terminal
 from corosyncctl.agent import operations
@@ -50,6 +50,8 @@ LONGEST_POLL: Final = 10
 FIRST_EXPLAIN_SECONDS: Final = 10.0
 EXPLAIN_SECONDS: Final = 30.0
 """When a wait first prints its reason, and how often it repeats it."""
+
+T = TypeVar("T")
 
 
 class Rollout:
@@ -100,7 +102,7 @@ class Rollout:
         """False once the leaving node has deleted the key."""
         self.needs_restart: list[str] = []
         """The settings of the validated files that a reload does not apply."""
-        self.begun = False
+        self._effects: list[bool] = []
         self._may_skip = hasattr(options, "skip")
         self._edited: set[TargetHost] = set()
         self._said: set[str] = set()
@@ -171,6 +173,37 @@ class Rollout:
         """This node's state, as inspected under the lock."""
         return next(state for host, state in self.states.items() if host.local)
 
+    @property
+    def changed(self) -> bool:
+        """Whether a host has been changed, or may have been by an action that failed or was interrupted."""
+        return any(self._effects)
+
+    @property
+    def has_acted(self) -> bool:
+        """Whether the command has got past its checks, to an action that can change a host."""
+        return bool(self._effects)
+
+    def act(self, action: Callable[[], T], is_change: Callable[[T], bool]) -> T:
+        """Run an action that can change a host, and return its result. It counts as a change until ``is_change`` denies that."""
+        self._effects.append(True)
+        result = action()
+        self._effects[-1] = is_change(result)
+        return result
+
+    def ask(
+        self,
+        operation: Operation[Request, Reply],
+        requests: Mapping[TargetHost, Request],
+        done: Callable[[TargetHost, Reply | HostFailure], None] | None = None,
+    ) -> dict[TargetHost, Reply | HostFailure]:
+        """Run an operation on these hosts in parallel, and record whether it has changed any. ``done`` gets each reply."""
+        if not (operation.needs_lock and requests):
+            return self.agents.ask(operation, requests, done)
+        return self.act(
+            lambda: self.agents.ask(operation, requests, done),
+            lambda replies: any(isinstance(reply, HostFailure) or reply.changed for reply in replies.values()),
+        )
+
     def step(
         self,
         title: str,
@@ -190,7 +223,7 @@ class Rollout:
                 else:
                     finished(host.name, result if isinstance(result, str) else result(reply), True)
 
-            replies = self.agents.ask(operation, requests, done)
+            replies = self.ask(operation, requests, done)
         good = {host: reply for host, reply in replies.items() if not isinstance(reply, HostFailure) and not reply.problems}
         if failed := [host.name for host in replies if host not in good]:
             down = [host for host, reply in replies.items() if isinstance(reply, HostFailure) and reply.unreachable]
@@ -371,8 +404,8 @@ class Rollout:
                 self._retire(self.leaver)
                 for clean_up in on_retired:
                     clean_up()
-            self._write(host for host in self.files if host not in self.joiners)
-            self._reload()
+            has_written = self._write(host for host in self.files if host not in self.joiners)
+            self._reload(has_written)
             self._write(self.joiners)
         self._validated = False
 
@@ -381,7 +414,6 @@ class Rollout:
             node = state.snapshot and state.snapshot.find(str(leaver.id))
             return f"{leaver.name} is still a member" if node and node.member else ""
 
-        self.begun = True
         alone = list(self.views) if self._stand_alone else []
         if alone:
             self.step("prepare", operations.STAND_ALONE, dict.fromkeys(alone, operations.StandAlone(True)), "may continue alone")
@@ -393,12 +425,12 @@ class Rollout:
             self.leaver_has_key = self.step("stop", operations.RETIRE, {leaver: Message()}, result)[leaver].has_key
         except Failed:
             if not any(isinstance(each, str) or not obstacle(each) for each in self.agents.states(alone, compare=False).values()):
-                self.agents.ask(operations.STAND_ALONE, dict.fromkeys(alone, operations.StandAlone(False)))
+                self.ask(operations.STAND_ALONE, dict.fromkeys(alone, operations.StandAlone(False)))
             raise
         self.wait("leave", self.views, f"continues without {leaver.name}", obstacle)
 
-    def _write(self, hosts: Iterable[TargetHost]) -> None:
-        """Install the changed files."""
+    def _write(self, hosts: Iterable[TargetHost]) -> bool:
+        """Install the changed files. Return whether there were any."""
         requests = {}
         is_private = any(state.private for host, state in self.states.items() if host.local)
         for host in sorted(hosts):
@@ -406,16 +438,15 @@ class Rollout:
             key, users, is_added = self.keys.get(host), self.users.get(host, {}), host == self.added
             if files := uploads(self.states[host], self.files[host], key, users, private=private, is_added=is_added):
                 requests[host] = operations.Write(files, self.superseded.get(host, []), self._backup)
-        self.begun |= bool(requests)
         if requests:
             self.step("write", operations.WRITE, requests, "written")
+        return bool(requests)
 
-    def _reload(self) -> None:
+    def _reload(self, has_written: bool) -> None:
         """Reload each partition once, unless everything is in force, and verify the result on every running node."""
         views = {host: view for host, view in self.views.items() if host in self.files}
-        if not views or not (self.begun or any(self.states[host].pending for host in views)):
+        if not views or not (has_written or any(self.states[host].pending for host in views)):
             return
-        self.begun = True
         partitions = {tuple(node.id for node in view.nodes if node.member): host for host, view in reversed(views.items())}
         self.step("reload", operations.RELOAD, dict.fromkeys(partitions.values(), Message()), "reloaded its partition")
         result = "in force, except for what needs a restart" if self.needs_restart else "in force"
@@ -423,9 +454,7 @@ class Rollout:
 
     def start(self, hosts: Iterable[TargetHost]) -> None:
         """Start and enable the daemons."""
-        had_begun, self.begun = self.begun, True
-        replies = self.step("start", operations.START, dict.fromkeys(hosts, Message()), lambda reply: reply.how)
-        self.begun = had_begun or any(reply.changed for reply in replies.values())
+        self.step("start", operations.START, dict.fromkeys(hosts, Message()), lambda reply: reply.how)
 
     def wait(
         self, title: str, hosts: Iterable[TargetHost], result: str, obstacle: Callable[[State], object], *, compare: bool = False

@@ -6,11 +6,11 @@ import argparse
 import re
 from collections.abc import Collection
 from contextlib import suppress
+from typing import Final
 
 from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.options import add_common_arguments
 from corosyncctl.change.rollout import Rollout
-from corosyncctl.cluster.snapshot import VOTING
 from corosyncctl.config_files.editor import Editor, editor
 from corosyncctl.config_files.edits import DEVICE, NET, NODES, QUORUM, TOTEM, addresses_of, is_on, name_of
 from corosyncctl.device import clients, heuristic, settings
@@ -19,6 +19,8 @@ from corosyncctl.device.server import Server, ServerState
 from corosyncctl.guard.verdict import Harm
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed, printable
+
+_NO_DEVICE: Final = "The cluster has no quorum device."
 
 
 def add_device(parser: argparse.ArgumentParser) -> None:
@@ -78,10 +80,8 @@ def _add(options: argparse.Namespace) -> int:
         rollout.edit(hosts, configure)
         restart = nodes.must_restart(found.authority)
         rollout.validate(device_stopped=restart)
-        is_done = not restart and found.port is not None and all(_has_vote(rollout, each) for each in hosts)
         if not options.dry_run:
-            rollout.begun = True
-            started = server.start()
+            started = rollout.act(server.start, found.differs_from)
             if started.port != nodes.port:
                 raise Failed(f"corosync-qnetd on {host.name} has started on port {started.port}, not {nodes.port}")
             if started.admits_plain_clients:
@@ -101,7 +101,7 @@ def _add(options: argparse.Namespace) -> int:
         print(printable(f"Rerun this command when {listed(options.skip)} can be reached, to set up corosync-qdevice there."))
     state = "votes" if any(view.quorate for view in rollout.views.values()) else "is configured"
     message = f"The quorum device on {host.name} {state}, with the algorithm {algorithm} and TLS."
-    return conclude(options, message, changed=not is_done)
+    return conclude(options, rollout, message)
 
 
 def _default_algorithm(rollout: Rollout) -> str:
@@ -116,13 +116,6 @@ def _default_algorithm(rollout: Rollout) -> str:
             "whose vote tolerates no further failure, or --algorithm lms, which can leave two partitions quorate"
         )
     return settings.DEFAULT_ALGORITHM
-
-
-def _has_vote(rollout: Rollout, host: TargetHost) -> bool:
-    """Return whether a node already runs with the planned file, and has the device's vote."""
-    state = rollout.states[host]
-    own = state.snapshot and state.snapshot.find(str(host.id))
-    return bool(own and own.device == VOTING) and rollout.files[host] == state.files and not state.pending
 
 
 def _refuse_unsuitable(rollout: Rollout, host: TargetHost) -> None:
@@ -180,7 +173,7 @@ def _remove(options: argparse.Namespace) -> int:
     with rolling_out(options) as rollout:
         hosts = rollout.begin()
         if not _has_had_device(rollout, hosts):
-            return conclude(options, "The cluster has no quorum device.", changed=rollout.begun)
+            return conclude(options, rollout, _NO_DEVICE)
         rollout.edit(hosts, lambda file: settings.remove(file, two_node=options.two_node))
         # The cluster may need the device's vote until the reload lowers the quorum.
         stop_first = not rollout.judge(device_stopped=True).predicts(Harm.QUORUM)
@@ -197,7 +190,9 @@ def _remove(options: argparse.Namespace) -> int:
             print("two_node is set: either node may continue alone, so configure fencing.")
         else:
             print("With two nodes, the loss of either now costs quorum. If you have fencing, rerun this with --two-node.")
-    return conclude(options, "The quorum device was removed. Its server was left as it is.")
+    return conclude(
+        options, rollout, "The quorum device was removed. Its server was left as it is." if rollout.changed else _NO_DEVICE
+    )
 
 
 def _has_had_device(rollout: Rollout, hosts: Collection[TargetHost]) -> bool:

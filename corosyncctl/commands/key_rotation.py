@@ -62,7 +62,7 @@ def rotate(rollout: Rollout, hosts: list[TargetHost], path: str, loaded: LoadedC
 def _reload_others(rollout: Rollout, hosts: list[TargetHost]) -> None:
     """Reload each of the other partitions once, because they could not rejoin with the old key."""
     rings = {host: tuple(node.id for node in view.nodes if node.member) for host, view in rollout.views.items() if host in hosts}
-    replies = rollout.agents.ask(RELOAD, dict.fromkeys({ring: host for host, ring in rings.items()}.values(), Message()))
+    replies = rollout.ask(RELOAD, dict.fromkeys({ring: host for host, ring in rings.items()}.values(), Message()))
     reloaded = {
         node for host, reply in replies.items() if isinstance(reply, Reloaded) and not reply.failed for node in rings[host]
     }

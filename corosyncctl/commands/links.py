@@ -53,7 +53,7 @@ def _add(options: argparse.Namespace) -> int:
         rollout.apply()
         if not options.dry_run:
             rollout.wait("connect", rollout.views, f"link {link} is up", lambda state: _down(state, link))
-    return conclude(options, f"Link {link} was added." if rollout.begun else f"Link {link} exists.", changed=rollout.begun)
+    return conclude(options, rollout, f"Link {link} was added." if rollout.changed else f"Link {link} exists.")
 
 
 def _number(rollout: Rollout, addresses: dict[str, str], wanted: int | None) -> int:
@@ -86,5 +86,5 @@ def _remove(options: argparse.Namespace) -> int:
         rollout.edit(hosts, lambda file: edits.remove_link(file, options.link))
         rollout.validate()
         rollout.apply()
-    message = f"Link {options.link} was removed." if rollout.begun else f"There is no link {options.link}."
-    return conclude(options, message, changed=rollout.begun)
+    message = f"Link {options.link} was removed." if rollout.changed else f"There is no link {options.link}."
+    return conclude(options, rollout, message)

@@ -105,7 +105,7 @@ def _setup(options: argparse.Namespace) -> int:
     _mention_format(rollout, hosts)
     _mention_two_node(rollout)
     message = f"The cluster '{options.name}' is running with {counted(len(hosts), 'node')}, encrypted."
-    return conclude(options, message, changed=rollout.begun)
+    return conclude(options, rollout, message)
 
 
 def _first_configuration(rollout: Rollout, options: argparse.Namespace) -> tuple[str, Editor]:
@@ -243,7 +243,7 @@ def _conclude_addition(options: argparse.Namespace, rollout: Rollout, joiner: Ta
             " It has not joined Pacemaker. Once it can be fenced, and has the resources' software and files, "
             f"run corosyncctl start {joiner.name}"
         )
-    return conclude(options, message, changed=rollout.begun)
+    return conclude(options, rollout, message)
 
 
 def _is_outside_pacemaker(rollout: Rollout, joiner: TargetHost) -> bool:
@@ -335,7 +335,7 @@ def _remove(options: argparse.Namespace) -> int:
                 if device:
                     device.follow(hosts, options.algorithm)
                 pacemaker.require_complete()
-                return conclude(options, f"{options.node} has already been removed.", changed=rollout.begun)
+                return conclude(options, rollout, f"{options.node} has already been removed.")
             names = [host.name for host in rollout.local.hosts()]
             raise Failed(f"unknown node {options.node}; the nodes are {listed(names, len(names))}")
         rollout.edit(hosts, lambda file: edits.remove_node(file, leaver.name, two_node=options.two_node))
@@ -361,7 +361,7 @@ def _remove(options: argparse.Namespace) -> int:
         key = f"It keeps only {PACEMAKER_KEY_FILE}, which no remaining node has."
     else:
         key = "No key is left on it."
-    status = conclude(options, f"{leaver.name} was removed. {key}")
+    status = conclude(options, rollout, f"{leaver.name} was removed. {key}")
     pacemaker.require_complete()
     return status
 

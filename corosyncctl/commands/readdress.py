@@ -58,7 +58,7 @@ def readdress(options: argparse.Namespace) -> int:
         cluster.require([Reconfigure({host.id: all_keys_of(files) for host, files in final.items()})])
         if options.dry_run:
             review.show_diffs(rollout.states, final)
-            return conclude(options, "")
+            return conclude(options, rollout, "")
         with cluster.shown_on_failure():
             if not is_in_force:
                 if restart:
@@ -71,7 +71,7 @@ def readdress(options: argparse.Namespace) -> int:
                 checks.verify_resources(cluster)
                 cycle.store(cluster, {node: None})
     state = "" if node in cluster.running else f" It is stopped; to start it, run corosyncctl start {new.name}."
-    return conclude(options, f"{new.name} has the address {listed(new.addresses, 8)}.{state}", changed=rollout.begun)
+    return conclude(options, rollout, f"{new.name} has the address {listed(new.addresses, 8)}.{state}")
 
 
 def _begin(rollout: Rollout, new: NewNode) -> tuple[list[TargetHost], TargetHost]:

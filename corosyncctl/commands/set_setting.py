@@ -76,8 +76,8 @@ def set_settings(options: argparse.Namespace) -> int:
     if rollout.views and not options.dry_run and device:
         _advise_restart(device)
     subject = f"{listed(host.name for host in hosts)} {'have' if hosts[1:] else 'has'}"
-    result = "the new configuration" if rollout.begun else "these settings already"
-    return conclude(options, f"{subject} {result}.", changed=rollout.begun)
+    result = "the new configuration" if rollout.changed else "these settings already"
+    return conclude(options, rollout, f"{subject} {result}.")
 
 
 def _advise_restart(keys: list[str]) -> None:

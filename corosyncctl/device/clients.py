@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from corosyncctl.agent.protocol import Message
-from corosyncctl.agent.state import State
+from corosyncctl.agent.state import State, with_old_agent
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.config_files.editor import Editor, editor
 from corosyncctl.config_files.edits import DEVICE, NET, NODES, TOTEM
@@ -152,7 +152,6 @@ class Clients:
         holders = self.holders(authority)
         if not (lacking := [host for host in hosts if host not in holders]):
             return
-        self._rollout.begun = True
         step = self._rollout.step
         if holders:
             credentials = step("certify", operations.EXPORT, {holders[0]: Message()}, "exported the certificate")[holders[0]]
@@ -171,9 +170,10 @@ class Clients:
         ``outdated`` names nodes that may be connected to the server with another nodelist.
         """
         rollout = self._rollout
-        rollout.begun = True
         running = [host for host in hosts if host in rollout.views]
-        rollout.step("start", operations.START, {host: operations.Enable(host in running) for host in hosts}, "corosync-qdevice")
+        requests = {host: operations.Enable(host in running) for host in hosts}
+        with rollout.agents.own_copy_on(with_old_agent(rollout.states)):
+            rollout.step("start", operations.START, requests, "corosync-qdevice")
         if not self._reach_server(hosts):
             print(printable(f"Warning: the quorum device {self.address} is unreachable, so its vote was not verified."))
             return
@@ -258,9 +258,9 @@ class Clients:
 
 def stop(rollout: Rollout, hosts: Collection[TargetHost], *, forget: bool = False) -> None:
     """Stop and disable corosync-qdevice, and wait until its vote is gone. ``forget`` also deletes the certificate."""
-    rollout.begun = True
     result = "corosync-qdevice" + ", and deleted its certificate" * forget
-    rollout.step("stop", operations.STOP, dict.fromkeys(hosts, operations.Disable(forget)), result)
+    with rollout.agents.own_copy_on(with_old_agent(rollout.states)):
+        rollout.step("stop", operations.STOP, dict.fromkeys(hosts, operations.Disable(forget)), result)
     voters = [host for host in hosts if host in rollout.views and _has_vote(rollout.states[host])]
     rollout.wait("stop", voters, "no longer has the device's vote", lambda state: _has_vote(state) and "the device still votes")
 

@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from corosyncctl.agent.protocol import Message
+from corosyncctl.agent.protocol import Effect, Message
 from corosyncctl.cluster.programs import NoReply, brief, run
 from corosyncctl.device import heuristic, operations, probe
 from corosyncctl.device.probe import SERVICE
@@ -163,10 +163,13 @@ def _import(_config: str, request: operations.Credentials) -> Message:
     return Message()
 
 
-def _start(_config: str, request: operations.Enable) -> Message:
-    if is_managed := init_system.has(SERVICE):
+def _start(_config: str, request: operations.Enable) -> Effect:
+    is_managed = init_system.has(SERVICE)
+    must_enable = is_managed and not init_system.is_enabled(SERVICE)
+    if must_enable:
         init_system.enable(SERVICE, True)
-    if request.now and not _status():
+    must_start = request.now and not _status()
+    if must_start:
         if is_managed:
             init_system.start(SERVICE, PROGRAM_SECONDS)
         else:
@@ -174,17 +177,18 @@ def _start(_config: str, request: operations.Enable) -> Message:
             status, output = run(SERVICE, seconds=PROGRAM_SECONDS)
             if status:
                 raise Failed(f"{SERVICE} failed with status {status}: {brief(output)}")
-    return Message()
+    return Effect(changed=must_enable or must_start)
 
 
-def _stop(_config: str, request: operations.Disable) -> Message:
-    stop(forget=request.forget)
-    return Message()
+def _stop(_config: str, request: operations.Disable) -> Effect:
+    return Effect(changed=stop(forget=request.forget))
 
 
-def stop(*, forget: bool) -> None:
-    """Stop and disable the service. With ``forget``, also delete the certificate. Raises Failed."""
+def stop(*, forget: bool) -> bool:
+    """Stop and disable the service, and with ``forget`` delete the certificate. Return whether that was needed. Raises Failed."""
+    changed = bool(_status())
     if init_system.has(SERVICE):
+        changed |= bool(init_system.is_enabled(SERVICE)) or init_system.is_active(SERVICE)
         init_system.retire(SERVICE)
     with suppress(Failed):
         _run("corosync-qdevice-tool", "-H")  # It may have been started by hand.
@@ -192,7 +196,9 @@ def stop(*, forget: bool) -> None:
         raise Failed(f"{SERVICE} is still running")
     if forget:
         for database in (DATABASE, DATABASE.with_suffix(".bak")):
+            changed |= database.exists()
             shutil.rmtree(database, ignore_errors=True)
+    return changed
 
 
 HANDLERS: Final = (

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from corosyncctl.agent.protocol import Message, Operation
+from corosyncctl.agent.protocol import Effect, Message, Operation
 
 
 @dataclass(frozen=True)
@@ -87,7 +87,7 @@ class Enable(Message):
     now: bool
 
 
-START: Final = Operation("device-start", Enable, Message)
+START: Final = Operation("device-start", Enable, Effect)
 
 
 @dataclass(frozen=True)
@@ -97,4 +97,4 @@ class Disable(Message):
     forget: bool
 
 
-STOP: Final = Operation("device-stop", Disable, Message, seconds=120)
+STOP: Final = Operation("device-stop", Disable, Effect, seconds=120)

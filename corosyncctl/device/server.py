@@ -32,6 +32,7 @@ if [ -e "$db" ] && [ ! -r "$db" ]; then echo "$db: Permission denied" >&2; exit 
 certutil -L -d "$db" -n '{AUTHORITY}' -a 2>/dev/null || :
 corosync-qnetd-tool -s 2>/dev/null && corosync-qnetd-tool -l -c "$cluster" || :
 if [ -e "$db/cluster-$cluster.crt" ]; then echo Signed before; fi
+if {server_service.is_enabled(SERVICE)}; then echo Starts at boot; fi
 """
 # By default, corosync-qnetd also admits clients without TLS. One with this cluster's name could then keep the vote from it.
 # Debian's package starts the server, so a new one may be running. Its options are the administrator's choice if they have -s,
@@ -95,6 +96,12 @@ class ServerState(NamedTuple):
     """Whether the server has already issued a certificate for the cluster's name."""
     admits_plain_clients: bool = False
     """Whether it is running, and does not require TLS."""
+    enabled: bool = False
+    """Whether it starts at boot."""
+
+    def differs_from(self, other: ServerState) -> bool:
+        """Return whether the server has been set up differently. Its clients come and go by themselves."""
+        return self._replace(clients=other.clients) != other
 
 
 class Server:
@@ -117,7 +124,14 @@ class Server:
             )
         clients = frozenset(map(int, re.findall(r"^ +Node ID (\d+):", output, re.MULTILINE)))
         is_optional = re.search(r"^TLS:\s*Supported", output, re.MULTILINE) is not None
-        return ServerState(pem_body(output), int(port[1]) if port else None, clients, "Signed before" in output, is_optional)
+        return ServerState(
+            authority=pem_body(output),
+            port=int(port[1]) if port else None,
+            clients=clients,
+            signed_before="Signed before" in output,
+            admits_plain_clients=is_optional,
+            enabled="Starts at boot" in output,
+        )
 
     def start(self) -> ServerState:
         """Create the certificate authority if there is none, make a new server require TLS, and start and enable the service."""

@@ -12,6 +12,15 @@ def enable(service: str) -> str:
     return _CHOICE.format(systemd=f"systemctl enable {service}", openrc=f"rc-update add {service}", neither=":")
 
 
+def is_enabled(service: str) -> str:
+    """Return the command that succeeds if a service starts at boot."""
+    return _CHOICE.format(
+        systemd=f"systemctl is-enabled {service} >/dev/null 2>&1",
+        openrc=f"rc-update show | grep -q '^ *{service} '",
+        neither="false",
+    )
+
+
 def start(service: str, options: str = "") -> str:
     """Return the command that starts a service unless it is running. ``options`` is shell text, used without an init system."""
     choice = _CHOICE.format(

@@ -139,11 +139,11 @@ class Cluster:
 
     @contextmanager
     def shown_on_failure(self) -> Iterator[None]:
-        """If the block fails after it has changed anything, print each node's state, and report a fence as the cause."""
+        """If the block fails after its checks, print each node's state, and report a fence as the cause."""
         try:
             yield
         except Failed as failure:
-            if self.rollout.begun:
+            if self.rollout.has_acted:
                 self._show()
                 if fenced := self.resources.fenced(self.pacemakers):
                     raise Halted(

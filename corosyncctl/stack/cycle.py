@@ -41,9 +41,8 @@ PATIENCE_SECONDS: Final = 30.0
 def store(cluster: Cluster, records: Mapping[TargetHost, Record | None]) -> None:
     """Store or delete the hosts' records."""
     cluster.rollout.agents.lock.verify()
-    cluster.rollout.begun = True
     requests = {host: operations.Store(record) for host, record in records.items()}
-    for host, reply in cluster.rollout.agents.ask(operations.STORE, requests).items():
+    for host, reply in cluster.rollout.ask(operations.STORE, requests).items():
         if isinstance(reply, HostFailure):
             raise Failed(f"{host.name}: {reply.reason}")
         cluster.stacks[host] = replace(cluster.stacks[host], record=records[host], record_seconds=0)
@@ -89,7 +88,6 @@ def stop(cluster: Cluster, hosts: Collection[TargetHost], step: Stop) -> None:
 
     If the other nodes have not taken the resources over in between, bring the hosts back instead.
     """
-    cluster.rollout.begun = True
     cluster.resources.expect(cluster.pacemakers)
     already_lost = [role.resource for role in cluster.resources.missing(cluster.pacemakers, instances=False)]
     services = {host: cluster.stacks[host].services for host in hosts}
@@ -137,7 +135,7 @@ def run(cluster: Cluster, host: TargetHost, command: operations.Command) -> None
     cluster.rollout.agents.lock.verify()
     cluster.resources.upgraded.add(host.id)
     with terminal.progress("run", [host.name]) as finished:
-        ran = cluster.rollout.agents.ask(operations.RUN, {host: command})[host]
+        ran = cluster.rollout.ask(operations.RUN, {host: command})[host]
         problem = ran.reason if isinstance(ran, HostFailure) else f"exit status {ran.status}" if ran.status else ""
         finished(host.name, problem or "the command has succeeded", not problem)
     for line in () if isinstance(ran, HostFailure) else (*(ran.output if problem else ()), *ran.adapted):
@@ -151,11 +149,10 @@ def enable(cluster: Cluster, services: Mapping[TargetHost, Sequence[str]]) -> No
     """Have these services start at boot, and say so. That ends the time in which a host counts as just added."""
     cluster.rollout.agents.lock.verify()
     requests = {host: Services(names) for host, names in services.items()}
-    for host, reply in cluster.rollout.agents.ask(operations.ENABLE, requests).items():
+    for host, reply in cluster.rollout.ask(operations.ENABLE, requests).items():
         if isinstance(reply, HostFailure):
             raise Failed(f"{host.name}: {reply.reason}")
         if services[host]:
-            cluster.rollout.begun = True
             print(printable(f"Enabled {listed(services[host])} at boot on {host.name}."), flush=True)
 
 
@@ -172,7 +169,6 @@ def bring_up(
     """
     rollout, stacks = cluster.rollout, cluster.stacks
     wanted = services or {host: stacks[host].configured for host in hosts}
-    rollout.begun = True
     rollout.step("start", operations.START, dict.fromkeys(hosts, Services([DAEMON])), lambda reply: reply.how)
     cluster.wait("join", hosts, "is a member", lambda host: _not_joined(cluster, host, hosts), watched=stacks)
     records = {host: record for host in hosts if (record := stacks[host].unfinished)}

@@ -53,7 +53,8 @@ def _forget(_config: str, request: operations.Forget) -> Done:
             f"could not edit {PACEMAKER_CIB}, so Pacemaker would fence the node: {reason}. If this cluster no longer uses "
             "Pacemaker, empty that directory"
         )
-    return Done(f"Pacemaker is stopped, and {'its CIB no longer has' if was_stored else 'has no CIB with'} the node")
+    result = "its CIB no longer has" if was_stored else "has no CIB with"
+    return Done(f"Pacemaker is stopped, and {result} the node", changed=was_stored)
 
 
 def _is_stored(request: operations.Forget) -> bool:

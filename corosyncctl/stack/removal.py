@@ -37,7 +37,6 @@ class Removal:
         if cluster.rollout.dry_run:
             print("The node would then be removed from Pacemaker.")
             return
-        cluster.rollout.begun = True
         cluster.reinspect()
         if running := [host for host, stack in cluster.stacks.items() if stack.pacemaker]:
             self._remove_online(cluster, running)  # The stopped nodes adopt the newer CIB when they start.
@@ -66,7 +65,7 @@ class Removal:
             holders = [host for host in running if host in failures or self._is_known(cluster, host)]
             problem = "" if clean_before and not holders else f"Pacemaker still lists {self._leaver.name}; see crm_node --list"
             clean_before = not holders
-            replies = cluster.rollout.agents.ask(operations.FORGET, dict.fromkeys(holders, self._request))
+            replies = cluster.rollout.ask(operations.FORGET, dict.fromkeys(holders, self._request))
             failures |= {host: reply.reason for host, reply in replies.items() if isinstance(reply, HostFailure)}
             return {host: failures.get(host, problem) for host in waiting}
 

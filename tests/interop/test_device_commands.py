@@ -27,6 +27,15 @@ def server_view(cluster):
     return cluster[SERVER].run("corosync-qnetd-tool", "-l", "-v").stdout
 
 
+def assert_nothing_to_do(cluster, line):
+    def processes():
+        return [pid_in(node, file) for node in cluster.lab for file in (DAEMON_PID, DEVICE_PID, SERVER_PID)]
+
+    before, output = processes(), run(cluster, line)
+    assert "There is nothing to do." in output.splitlines()
+    assert ("written" in output, "reloaded" in output, processes()) == (False, False, before)
+
+
 @pytest.fixture
 def hosts():
     with unconfigured_hosts(links=1) as cluster:
@@ -39,7 +48,8 @@ def test_two_commands_give_a_cluster_that_survives_the_loss_of_either_node(hosts
     output = run(hosts, f"device add {server}")
     assert "MII" not in output  # How every key and certificate begins in base64.
     assert server_view(hosts).count("Yes (client certificate verified)") == 2
-    assert ["nothing to do" in text for text in (output, run(hosts, f"device add {server}"))] == [False, True]
+    assert "nothing to do" not in output
+    assert_nothing_to_do(hosts, f"device add {server}")
 
     for lost, survivor in ((1, 2), (2, 1)):
         watcher = hosts[survivor].popen(sys.executable, "-c", QUORUM_WATCH)
@@ -54,11 +64,14 @@ def test_two_commands_give_a_cluster_that_survives_the_loss_of_either_node(hosts
     watchers = [hosts[number].popen(sys.executable, "-c", QUORUM_WATCH) for number in (1, 2)]
     kill_after(hosts, f"node add {three}", "certify")
     assert "corosyncctl device remove" in run(hosts, f"node add {three}")
+    assert_nothing_to_do(hosts, f"node add {three}")
     assert [votes(hosts, number) for number in (1, 3)] == [(True, 4, 4)] * 2
     assert ("Fifty-Fifty" in server_view(hosts), server_view(hosts).count("client certificate verified")) == (True, 3)
     run(hosts, "node remove node3")
+    assert_nothing_to_do(hosts, "node remove node3")
     assert (votes(hosts, 2), "Fifty-Fifty" in server_view(hosts)) == ((True, 3, 3), True)
-    run(hosts, "device remove")
+    assert "nothing to do" not in run(hosts, "device remove")
+    assert_nothing_to_do(hosts, "device remove")
     assert [votes(hosts, number) for number in (1, 2)] == [(True, 2, 2)] * 2
     assert [finish(watcher) for watcher in watchers] == [0, 0]
     for node in (hosts[1], hosts[2], hosts[3]):
@@ -80,7 +93,8 @@ SERVERS = {
 def test_only_a_new_server_is_made_to_require_tls(configured, running, is_shared, requires_tls):
     with operated(1, links=1) as cluster:
         host, file = cluster[1], "/etc/default/corosync-qnetd"
-        start = "from corosyncctl.device.server import *; print(Server(Ssh(), TargetHost('q', local=True), 'web').start()[-1])"
+        server = "Server(Ssh(), TargetHost('q', local=True), 'web')"
+        start = f"from corosyncctl.device.server import *; print({server}.start().admits_plain_clients)"
         host.run("sh", "-c", f"""echo 'COROSYNC_QNETD_OPTIONS="{configured}"' >{file}; corosync-qnetd-certutil -i -G""")
         if is_shared:
             host.run("touch", "/etc/corosync/qnetd/nssdb/cluster-other.crt")

@@ -105,9 +105,10 @@ class Cluster:
         return {"failed": []}
 
     def start(self, node, _request):
+        changed = node not in self.members
         self.members.add(node)
         self.in_force = self.in_force or self.files[node]
-        return {"how": "started"}
+        return {"how": "started", "changed": changed}
 
     def retire(self, node, _request):
         self.members.discard(node)

@@ -82,20 +82,22 @@ class DeviceCluster(Cluster):
         return {}
 
     def device_start(self, node, request):
+        changed = request["now"] and node not in self.running
         if request["now"]:
             assert node in self.certified
             self.running.setdefault(node, self.algorithm())
-        return {}
+        return {"changed": changed}
 
     def device_stop(self, node, request):
+        changed = node in self.running or (request["forget"] and node in self.certified)
         self.running.pop(node, None)
         self.certified -= {node} if request["forget"] else set()
-        return {}
+        return {"changed": changed}
 
 
-def installed(monkeypatch):
+def installed(monkeypatch, kind=DeviceCluster):
     """Return scripted hosts that the commands reach instead of real ones."""
-    scripted = DeviceCluster()
+    scripted = kind()
     monkeypatch.setattr(client.Agents, "ask", scripted.ask)
     monkeypatch.setattr(lock.ClusterLock, "acquire", scripted.acquire)
     monkeypatch.setattr(rollout, "SETTLE_SECONDS", 0)

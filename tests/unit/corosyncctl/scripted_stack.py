@@ -107,6 +107,7 @@ class Stacks(Cluster):
         return {}
 
     def stack_stop(self, node, request):
+        before = self._running_on(node)
         if "pacemaker" in request["names"]:
             self.stops.append((node, self.in_maintenance))
             self.transient[node] = {}
@@ -115,9 +116,10 @@ class Stacks(Cluster):
             assert "pacemaker" not in self.services[node]
             self.members.discard(node)
             self.services[node] = []
-        return {"how": "stopped"}
+        return {"how": "stopped", "changed": self._running_on(node) != before}
 
     def stack_start(self, node, request):
+        before = self._running_on(node)
         for name in request["names"]:
             if name == "corosync" and node not in self.members:
                 self.members.add(node)
@@ -126,12 +128,15 @@ class Stacks(Cluster):
                 assert node in self.members
                 self.services[node].append(name)
                 self._note_standby(node)
-        return {"how": "started"}
+        return {"how": "started", "changed": self._running_on(node) != before}
+
+    def _running_on(self, node):
+        return node in self.members, [*self.services[node]]
 
     def stack_enable(self, node, request):
         self.at_boot[node] = self.at_boot.get(node, {}) | dict.fromkeys(request["names"], True)
         self.written.get(node, {}).pop(MARK, None)
-        return {}
+        return {"changed": bool(request["names"])}
 
     def _note_standby(self, node):
         if (self.permanent[node] | self.transient[node]).get("standby") != "on":

@@ -11,7 +11,7 @@ import pytest
 from coroipc.errors import LibraryError
 from corosyncctl.__main__ import main
 from corosyncctl.agent.codec import encode
-from corosyncctl.agent.operations import Inspect
+from corosyncctl.agent.operations import Done, Inspect
 from corosyncctl.agent.protocol import Message
 from corosyncctl.change import inspection
 from corosyncctl.change.uploads import ADDED_MARK
@@ -61,9 +61,11 @@ def host(request, tmp_path, monkeypatch):
 
 @pytest.mark.extensive
 def test_services_stop_and_start_in_order_and_repeatably(host):
-    assert [node._stop("", ALL).how for _ in range(2)] == ["stopped pacemaker, corosync-qdevice and corosync", "already stopped"]
+    assert node._stop("", ALL) == Done("stopped pacemaker, corosync-qdevice and corosync")
+    assert node._stop("", ALL) == Done("already stopped", changed=False)
     assert (host / "stopped").read_text().split() == ["pacemaker", "corosync-qdevice", "corosync"]
-    assert [node._start("", Services(["corosync"])).how for _ in range(2)] == ["started corosync", "already running"]
+    assert node._start("", Services(["corosync"])) == Done("started corosync")
+    assert node._start("", Services(["corosync"])) == Done("already running", changed=False)
 
 
 def test_the_daemon_is_never_stopped_under_pacemaker(host):
