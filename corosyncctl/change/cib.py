@@ -12,10 +12,10 @@ from typing import NamedTuple
 
 from corosyncctl.agent import operations
 from corosyncctl.agent.protocol import Message
+from corosyncctl.agent.session import ClusterSession, Leaver
 from corosyncctl.agent.state import State, known_hosts
 from corosyncctl.change import pacemaker_files
-from corosyncctl.change.rollout import Rollout
-from corosyncctl.config_files.editor import editor
+from corosyncctl.change.plan import ChangePlan
 from corosyncctl.config_files.edits import NODES, name_of
 from corosyncctl.host.stored_cib import FILE, StoredCib
 from corosyncctl.ssh import TargetHost
@@ -72,41 +72,40 @@ def foreign_to_existing(cibs: Cibs, cluster: Destination) -> list[TargetHost]:
     return [host for host, cib in cibs.items() if not is_last_copy(host, cib)]
 
 
-def admit(rollout: Rollout, hosts: Collection[TargetHost], *, is_new: bool = False) -> None:
+def admit(session: ClusterSession, plan: ChangePlan, hosts: Collection[TargetHost], *, is_new: bool = False) -> None:
     """Set aside the CIBs that these hosts must not bring along, and give Pacemaker's key to those that need it.
 
-    Call it between ``validate`` and ``apply``. ``is_new`` says that the command sets the cluster up. Raises Failed.
+    Call it with the validated plan, before that is applied. ``is_new`` says that the command sets the cluster up. Raises Failed.
     """
-    cibs = _read(rollout, {host: rollout.states[host] for host in hosts})
-    foreign = _set_aside_foreign(rollout, cibs, is_new)
+    cibs = _read(session, {host: session.states[host] for host in hosts})
+    foreign = _set_aside_foreign(session, plan, cibs, is_new)
     established = [host for host, cib in cibs.items() if cib.has_resources and host not in foreign]
-    stopped = [host for host in hosts if rollout.states[host].snapshot is None]  # The others have joined already.
-    pacemaker_files.provide_key(rollout, stopped, established)
+    stopped = [host for host in hosts if session.states[host].snapshot is None]  # The others have joined already.
+    pacemaker_files.provide_key(session, stopped, established)
 
 
-def _set_aside_foreign(rollout: Rollout, stored: Cibs, is_new: bool) -> list[TargetHost]:
-    file = editor(*next(iter(next(iter(rollout.files.values())).items())))
-    nodes = [name_of(node) for node in file.sections(NODES)]
-    cibs = {host: cib for host, cib in stored.items() if not _is_at_home(rollout, host, cib, nodes)}
+def _set_aside_foreign(session: ClusterSession, plan: ChangePlan, stored: Cibs, is_new: bool) -> list[TargetHost]:
+    nodes = [name_of(node) for node in plan.first_file.sections(NODES)]
+    cibs = {host: cib for host, cib in stored.items() if not _is_at_home(session, plan, host, cib, nodes)}
     if not cibs:
         return []
-    members = {host: state for host, state in rollout.states.items() if host not in cibs and host not in rollout.joiners}
-    returning = [host for host in cibs if _is_listed(rollout, host)]
-    cluster = Destination(nodes, _read(rollout, members), returning, bool(rollout.unaccounted))
+    members = {host: state for host, state in session.states.items() if host not in cibs and host not in plan.joiners}
+    returning = [host for host in cibs if _is_listed(session, plan, host)]
+    cluster = Destination(nodes, _read(session, members), returning, bool(session.unaccounted()))
     if is_new and not any(members[host].snapshot for host in cluster.cibs):
         foreign = sorted(foreign_to_new(cibs, cluster))
-        _refuse_to_drop_resources({**cluster.cibs, **cibs}, foreign, rollout.states, nodes)
+        _refuse_to_drop_resources({**cluster.cibs, **cibs}, foreign, session.states, nodes)
     else:
         foreign = sorted(foreign_to_existing(cibs, cluster))
         if not any(map(_runs_pacemaker, members.values())):
             _refuse_to_drop_latest({host: cibs[host] for host in foreign if host in returning}, cluster)
-    if running := [host.name for host in foreign if _runs_pacemaker(rollout.states[host])]:
+    if running := [host.name for host in foreign if _runs_pacemaker(session.states[host])]:
         raise Failed(f"Pacemaker is running on {listed(running)} for another cluster; stop it first: systemctl stop pacemaker")
-    if foreign and rollout.dry_run:
+    if foreign and session.dry_run:
         print(printable(f"The former Pacemaker configuration of {listed(host.name for host in foreign)} would be set aside."))
     elif foreign:
-        with rollout.agents.own_copy_on(_outdated(rollout.states)):
-            rollout.step("cib", operations.SET_CIB_ASIDE, dict.fromkeys(foreign, Message()), lambda reply: reply.how)
+        with session.agents.own_copy_on(_outdated(session.states)):
+            session.step("cib", operations.SET_CIB_ASIDE, dict.fromkeys(foreign, Message()), lambda reply: reply.how)
     return foreign
 
 
@@ -149,16 +148,16 @@ def _refuse_to_drop_latest(cibs: Cibs, cluster: Destination) -> None:
             )
 
 
-def _is_at_home(rollout: Rollout, host: TargetHost, cib: StoredCib, nodes: Collection[str]) -> bool:
+def _is_at_home(session: ClusterSession, plan: ChangePlan, host: TargetHost, cib: StoredCib, nodes: Collection[str]) -> bool:
     """Return whether a host is a node of the cluster already, and has used this CIB there. It may still list a former node."""
-    own = rollout.states[host]
+    own = session.states[host]
     has_damaged_file = bool(own.files) and not known_hosts(own)
-    if host in rollout.joiners and not (has_damaged_file and rollout.states.keys() - rollout.joiners):
+    if host in plan.joiners and not (has_damaged_file and session.states.keys() - plan.joiners):
         return False
     if own.snapshot and _runs_pacemaker(own):
         return True
     names_peer = cib.names_any([name for name in nodes if name != host.name])
-    return _is_listed(rollout, host) and names_peer and _may_have_run_on(host, cib)
+    return _is_listed(session, plan, host) and names_peer and _may_have_run_on(host, cib)
 
 
 def _may_have_run_on(host: TargetHost, cib: StoredCib) -> bool:
@@ -166,9 +165,9 @@ def _may_have_run_on(host: TargetHost, cib: StoredCib) -> bool:
     return not cib.nodes or cib.names_any([host.name])
 
 
-def _is_listed(rollout: Rollout, host: TargetHost) -> bool:
+def _is_listed(session: ClusterSession, plan: ChangePlan, host: TargetHost) -> bool:
     """Return whether every node that the cluster already has lists this host."""
-    members = (state for member, state in rollout.states.items() if member not in rollout.joiners)
+    members = (state for member, state in session.states.items() if member not in plan.joiners)
     return all(host.name in (node.name for node in known_hosts(state)) for state in members)
 
 
@@ -179,13 +178,14 @@ def _runs_pacemaker(state: State) -> bool:
 class LeaversCib:
     """The CIB of a node that is being removed. Each method raises Failed."""
 
-    def __init__(self, rollout: Rollout, hosts: Collection[TargetHost]) -> None:
+    def __init__(self, session: ClusterSession, leaver: Leaver, hosts: Collection[TargetHost]) -> None:
         """Look at the leaving node, if it was reached, and at the ``hosts`` that stay."""
-        self._rollout = rollout
-        self._cibs = _read(rollout, rollout.leaver_states)
-        states = {host: rollout.states[host] for host in hosts}
-        is_used = rollout.leaver_states and (self._cibs or any(state.has_pacemaker for state in states.values()))
-        self._copies = list(_read(rollout, states).values()) if is_used else []
+        self._session = session
+        self._leaver = leaver
+        self._cibs = _read(session, leaver.states)
+        states = {host: session.states[host] for host in hosts}
+        is_used = leaver.state and (self._cibs or any(state.has_pacemaker for state in states.values()))
+        self._copies = list(_read(session, states).values()) if is_used else []
 
     def announce(self) -> None:
         """Say what ``delete`` would do, for a dry run."""
@@ -197,11 +197,11 @@ class LeaversCib:
 
     def delete(self) -> None:
         """Have the stopped node delete its CIB, which it does only if another node has a copy that is as recent."""
-        rollout = self._rollout
+        session = self._session
         if self._cibs or self._copies:
-            requests = dict.fromkeys(rollout.leaver_states, operations.DeleteCib(self._copies))
-            with rollout.agents.own_copy_on(_outdated(rollout.leaver_states)):
-                rollout.step("cib", operations.DELETE_CIB, requests, lambda reply: reply.how)
+            requests = dict.fromkeys(self._leaver.states, operations.DeleteCib(self._copies))
+            with session.agents.own_copy_on(_outdated(self._leaver.states)):
+                session.step("cib", operations.DELETE_CIB, requests, lambda reply: reply.how)
 
 
 def _outdated(states: Mapping[TargetHost, State]) -> list[TargetHost]:
@@ -209,7 +209,7 @@ def _outdated(states: Mapping[TargetHost, State]) -> list[TargetHost]:
     return [host for host, state in states.items() if state.cib is None]
 
 
-def _read(rollout: Rollout, states: Mapping[TargetHost, State]) -> dict[TargetHost, StoredCib]:
+def _read(session: ClusterSession, states: Mapping[TargetHost, State]) -> dict[TargetHost, StoredCib]:
     """Return the CIBs of those hosts that have one."""
-    current = {**states, **rollout.agents.states_from_own_copy(_outdated(states))}
+    current = {**states, **session.agents.states_from_own_copy(_outdated(states))}
     return {host: state.cib for host, state in current.items() if state.cib and state.cib.exists}

@@ -8,8 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final, NoReturn
 
-from corosyncctl.change import review
-from corosyncctl.change.rollout import Rollout
+from corosyncctl.agent.session import ClusterSession
 from corosyncctl.tool import Failed, listed, printable
 
 NOTHING_TO_DO: Final = "There is nothing to do."
@@ -21,35 +20,31 @@ class Halted(Failed):
 
 
 @contextmanager
-def rolling_out(options: argparse.Namespace) -> Iterator[Rollout]:
-    """Yield a rollout, and release its lock on exit. After a failure or an interrupt, report whether anything was changed."""
+def cluster_session(options: argparse.Namespace) -> Iterator[ClusterSession]:
+    """Yield a session, and release its lock on exit. After a failure or an interrupt, report whether anything was changed."""
 
     def interrupt(number: int, _frame: object) -> NoReturn:
         raise Failed(f"interrupted by {signal.Signals(number).name}")
 
-    rollout = Rollout(options)
+    session = ClusterSession(options)
     before = {number: signal.signal(number, interrupt) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
-        yield rollout
-        if rollout.dry_run:
-            review.show_end_state(rollout.states, rollout.files)
-        if rollout.needs_restart and not rollout.dry_run:
-            print(printable(f"To apply {listed(rollout.needs_restart)}, run corosyncctl restart --all."))
+        yield session
     except Halted:
         raise
     except Failed as error:
-        outcome = "The change is incomplete. Rerun the same command to finish it." if rollout.changed else "Nothing was changed."
+        outcome = "The change is incomplete. Rerun the same command to finish it." if session.changed else "Nothing was changed."
         raise Failed(f"{error}.\n{outcome}") from None
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
-        rollout.agents.lock.release()
+        session.agents.lock.release()
 
 
-def conclude(options: argparse.Namespace, rollout: Rollout, message: str) -> int:
+def conclude(options: argparse.Namespace, session: ClusterSession, message: str) -> int:
     """Print the outcome of a command, and return its exit status."""
     print(printable("Dry run: nothing was changed." if options.dry_run else message))
-    if not rollout.changed and not options.dry_run:
+    if not session.changed and not options.dry_run:
         print(NOTHING_TO_DO)
     if getattr(options, "skip", None) and not options.dry_run:
         print(printable(f"As soon as ssh reaches {listed(options.skip)} again, run corosyncctl config sync on this node."))

@@ -9,37 +9,15 @@ from collections.abc import Collection, Iterable, Mapping
 from ipaddress import ip_address
 
 from corosyncctl.agent.operations import Checked
-from corosyncctl.agent.protocol import PROXMOX_FILE
+from corosyncctl.agent.session import Leaver
 from corosyncctl.agent.state import State
 from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.unconfigured import EXAMPLE, REJOIN
-from corosyncctl.cluster.versions import is_too_old
 from corosyncctl.config_files.edits import NODES, addresses_of, name_of, settings_of
 from corosyncctl.host.pacemaker import manages_single_node
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed, printable_lines
-from corosyncd import OLDEST_RELEASE
-
-
-def refuse_old_release(state: State, name: str) -> None:
-    """Raise Failed if a host's daemon or package predates OLDEST_RELEASE. The inspection must have asked for ``installed``."""
-    if state.snapshot and is_too_old(state.version):
-        found = f"runs {state.version}"
-    elif is_too_old(installed := state.installed or state.version):
-        found = f"has {installed} installed"
-    else:
-        return
-    raise Failed(f"{name} {found}; first upgrade it to {OLDEST_RELEASE}, and restart it with the corosyncctl of that release")
-
-
-def refuse_proxmox(state: State, name: str) -> None:
-    """Raise Failed on a host where pmxcfs would overwrite the file."""
-    if state.proxmox:
-        raise Failed(
-            f"Proxmox VE manages the configuration of {name}: use pvecm (create, add, delnode), or edit {PROXMOX_FILE} as its "
-            "manual describes"
-        )
 
 
 def refuse_loopback(replies: Mapping[TargetHost, Checked]) -> None:
@@ -70,8 +48,7 @@ def refuse_bystanders(
     views: Mapping[TargetHost, Snapshot],
     replies: Mapping[TargetHost, Checked],
     assumed_down: Collection[str],
-    leaver: TargetHost | None,
-    leaver_failure: str,
+    leaver: Leaver | None,
 ) -> None:
     """Refuse a change that leaves out a running node."""
     taking_part = {host.id for host in replies}
@@ -80,9 +57,9 @@ def refuse_bystanders(
             answers = node.member or node.reachable
             if node.name in assumed_down and answers:
                 raise Failed(f"{node.name} is not down: it answers {host.name}")
-            if leaver and node.id == leaver.id:
-                if leaver_failure and answers:
-                    raise Failed(f"{node.name} is running but cannot be reached ({leaver_failure}); stop its daemon first")
+            if leaver and node.id == leaver.host.id:
+                if leaver.failure and answers:
+                    raise Failed(f"{node.name} is running but cannot be reached ({leaver.failure}); stop its daemon first")
             elif node.member and node.id in replies[host].links and node.id not in taking_part:
                 raise Failed(f"cannot skip {node.name}: expected a node that is not a member")
 

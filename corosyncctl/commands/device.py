@@ -6,11 +6,14 @@ import argparse
 import re
 from collections.abc import Collection
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
-from corosyncctl.change.command import conclude, rolling_out
+from corosyncctl.agent.session import ClusterSession
+from corosyncctl.change import rollout
+from corosyncctl.change.command import cluster_session, conclude
 from corosyncctl.change.options import add_common_arguments
-from corosyncctl.change.rollout import Rollout
+from corosyncctl.change.plan import plan_edit
 from corosyncctl.config_files.editor import Editor, editor
 from corosyncctl.config_files.edits import DEVICE, NET, NODES, QUORUM, TOTEM, addresses_of, is_on, name_of
 from corosyncctl.device import clients, heuristic, settings
@@ -58,30 +61,30 @@ def _parse_host(text: str) -> TargetHost:
 
 def _add(options: argparse.Namespace) -> int:
     host: TargetHost = options.host
-    with rolling_out(options) as rollout:
-        hosts = rollout.begin()
-        _refuse_unsuitable(rollout, host)
-        file = rollout.local.file()
-        algorithm = options.algorithm or _default_algorithm(rollout)
-        server = Server(rollout.agents.ssh, host, file.get(TOTEM, "cluster_name") or "")
+    with cluster_session(options) as session:
+        hosts = session.begin()
+        _refuse_unsuitable(session, host)
+        file = session.local.file()
+        algorithm = options.algorithm or _default_algorithm(session)
+        server = Server(session.agents.ssh, host, file.get(TOTEM, "cluster_name") or "")
         found = server.inspect()
-        nodes = Clients(rollout, host.address, found.port or settings.port_of(file))
+        nodes = Clients(session, host.address, found.port or settings.port_of(file))
         nodes.require_name()
         nodes.inspect(hosts)
         nodes.require_port(hosts, listening=found.port is not None)
-        _refuse_namesake(rollout, nodes, found, host)
-        _refuse_mixed_algorithms(rollout, found, algorithm)
+        _refuse_namesake(session, nodes, found, host)
+        _refuse_mixed_algorithms(session, found, algorithm)
         pinged = nodes.choose_heuristic(hosts, algorithm)
 
         def configure(file: Editor) -> None:
             settings.add(file, host.address, nodes.port, algorithm)
             heuristic.put(file, pinged)
 
-        rollout.edit(hosts, configure)
-        restart = nodes.must_restart(found.authority)
-        rollout.validate(device_stopped=restart)
+        plan = plan_edit(session, hosts, configure)
+        restart = nodes.must_restart(plan, found.authority)
+        change = rollout.validate(session, plan, device_stopped=restart)
         if not options.dry_run:
-            started = rollout.act(server.start, found.differs_from)
+            started = session.act(server.start, found.differs_from)
             if started.port != nodes.port:
                 raise Failed(f"corosync-qnetd on {host.name} has started on port {started.port}, not {nodes.port}")
             if started.admits_plain_clients:
@@ -90,27 +93,28 @@ def _add(options: argparse.Namespace) -> int:
                 nodes.inspect(hosts)
                 nodes.require_port(hosts)
             if restart:
-                clients.stop(rollout, hosts)
+                clients.stop(session, hosts)
             nodes.certify(hosts, started.authority, server)
-            rollout.apply()
+            rollout.apply(session, change)
             nodes.start(hosts)
+        rollout.summarize(session, change)
     nodes.mention_drawback(algorithm, len(file.sections(NODES)))
     if algorithm == "lms" and is_on(file, "wait_for_all"):
         print("With lms and wait_for_all, a cut-off node keeps the device's vote, so only fencing prevents two quorums.")
     if options.skip and not options.dry_run:
         print(printable(f"Rerun this command when {listed(options.skip)} can be reached, to set up corosync-qdevice there."))
-    state = "votes" if any(view.quorate for view in rollout.views.values()) else "is configured"
+    state = "votes" if any(view.quorate for view in session.views.values()) else "is configured"
     message = f"The quorum device on {host.name} {state}, with the algorithm {algorithm} and TLS."
-    return conclude(options, rollout, message)
+    return conclude(options, session, message)
 
 
-def _default_algorithm(rollout: Rollout) -> str:
+def _default_algorithm(session: ClusterSession) -> str:
     """Return the algorithm of an existing device, or the one for a new device. Raises Failed if the user must choose."""
-    files = [state.file() for state in rollout.states.values() if state.files]
+    files = [state.file() for state in session.states.values() if state.files]
     # After an interrupted run, only some files have the device.
     if configured := [file for file in files if file.get(DEVICE, "model")]:
         return settings.algorithm_of(configured[0])
-    if (count := len(rollout.local.file().sections(NODES))) % 2:
+    if (count := len(session.local.file().sections(NODES))) % 2:
         raise Failed(
             f"{count} nodes cannot split evenly, so they need no quorum device. To add one anyway, choose --algorithm ffsplit, "
             "whose vote tolerates no further failure, or --algorithm lms, which can leave two partitions quorate"
@@ -118,8 +122,8 @@ def _default_algorithm(rollout: Rollout) -> str:
     return settings.DEFAULT_ALGORITHM
 
 
-def _refuse_unsuitable(rollout: Rollout, host: TargetHost) -> None:
-    file = rollout.local.file()
+def _refuse_unsuitable(session: ClusterSession, host: TargetHost) -> None:
+    file = session.local.file()
     nodes = file.sections(NODES)
     if file.get(QUORUM, "provider") != "corosync_votequorum" or len(nodes) < 2:
         raise Failed("a quorum device needs at least two nodes, and 'provider: corosync_votequorum' in the quorum section")
@@ -128,7 +132,7 @@ def _refuse_unsuitable(rollout: Rollout, host: TargetHost) -> None:
     for node in nodes:
         if {host.name, host.address} & {name_of(node), *addresses_of(node).values()}:
             raise Failed(f"{host.name} is the node {name_of(node)}; a quorum device must not fail together with a node")
-    for each in (state.file() for state in rollout.states.values() if state.files):
+    for each in (state.file() for state in session.states.values() if state.files):
         model, address = each.get(DEVICE, "model"), each.get(NET, "host")
         if model not in (None, "net"):
             raise Failed(f"the cluster already has a quorum device of the model {model}; run corosyncctl device remove first")
@@ -137,7 +141,7 @@ def _refuse_unsuitable(rollout: Rollout, host: TargetHost) -> None:
                 f"the cluster already has the quorum device {address}. If {host.name} is that server, run corosyncctl device add "
                 f"{host.name}={address}. To replace the server, run corosyncctl device remove first"
             )
-    in_force = {feature for view in rollout.views.values() if view.votes for feature in view.votes.features}
+    in_force = {feature for view in session.views.values() if view.votes for feature in view.votes.features}
     if conflicts := [option for option in settings.INCOMPATIBLE if option in in_force or is_on(file, option)]:
         raise Failed(
             f"a quorum device cannot be combined with {listed(conflicts)}, which a reload cannot turn off. Remove that from the "
@@ -145,9 +149,9 @@ def _refuse_unsuitable(rollout: Rollout, host: TargetHost) -> None:
         )
 
 
-def _refuse_namesake(rollout: Rollout, nodes: Clients, server: ServerState, host: TargetHost) -> None:
+def _refuse_namesake(session: ClusterSession, nodes: Clients, server: ServerState, host: TargetHost) -> None:
     """Refuse a server that already serves another cluster of this name. qnetd would treat both as partitions of one cluster."""
-    absent = {each.id for each in rollout.local.hosts()} - {each.id for each in nodes.reports}
+    absent = {each.id for each in session.local.hosts()} - {each.id for each in nodes.reports}
     ours = {each.id for each, report in nodes.reports.items() if report.running}
     certified = nodes.holders(server.authority)
     if server.clients - ours - (absent if certified else set()):
@@ -159,10 +163,10 @@ def _refuse_namesake(rollout: Rollout, nodes: Clients, server: ServerState, host
         print(printable(f"Warning: {host.name} has served a cluster named '{nodes.cluster}' before. Names must be unique."))
 
 
-def _refuse_mixed_algorithms(rollout: Rollout, server: ServerState, algorithm: str) -> None:
+def _refuse_mixed_algorithms(session: ClusterSession, server: ServerState, algorithm: str) -> None:
     """Refuse a new algorithm while a skipped node is connected with the old one: qnetd would reject the restarted clients."""
-    connected = [host.name for host in rollout.local.hosts() if host.id in server.clients and host not in rollout.states]
-    if connected and algorithm != (current := settings.algorithm_of(rollout.local.file())):
+    connected = [host.name for host in session.local.hosts() if host.id in server.clients and host not in session.states]
+    if connected and algorithm != (current := settings.algorithm_of(session.local.file())):
         raise Failed(
             f"{listed(connected)} is still connected to the quorum device with {current}, and all nodes need the same algorithm; "
             f"restore the connection first, or add --algorithm {current}"
@@ -170,36 +174,38 @@ def _refuse_mixed_algorithms(rollout: Rollout, server: ServerState, algorithm: s
 
 
 def _remove(options: argparse.Namespace) -> int:
-    with rolling_out(options) as rollout:
-        hosts = rollout.begin()
-        if not _has_had_device(rollout, hosts):
-            return conclude(options, rollout, _NO_DEVICE)
-        rollout.edit(hosts, lambda file: settings.remove(file, two_node=options.two_node))
+    with cluster_session(options) as session:
+        hosts = session.begin()
+        if not _has_had_device(session, hosts):
+            return conclude(options, session, _NO_DEVICE)
+        plan = plan_edit(session, hosts, lambda file: settings.remove(file, two_node=options.two_node))
+        plan = replace(plan, two_node=options.two_node)
         # The cluster may need the device's vote until the reload lowers the quorum.
-        stop_first = not rollout.judge(device_stopped=True).predicts(Harm.QUORUM)
-        rollout.validate(device_stopped=stop_first)
+        stop_first = not rollout.judge(session, plan, device_stopped=True).predicts(Harm.QUORUM)
+        change = rollout.validate(session, plan, device_stopped=stop_first)
         if not options.dry_run:
             if stop_first:
-                clients.stop(rollout, hosts)
-            rollout.apply()
-            rollout.plan_again(hosts)
-            clients.stop(rollout, hosts, forget=True)
-    file = rollout.local.file()
+                clients.stop(session, hosts)
+            rollout.apply(session, change)
+            session.inspect(hosts)
+            clients.stop(session, hosts, forget=True)
+        rollout.summarize(session, change)
+    file = session.local.file()
     if len(file.sections(NODES)) == 2 and not options.dry_run:
         if is_on(file, "two_node"):
             print("two_node is set: either node may continue alone, so configure fencing.")
         else:
             print("With two nodes, the loss of either now costs quorum. If you have fencing, rerun this with --two-node.")
     return conclude(
-        options, rollout, "The quorum device was removed. Its server was left as it is." if rollout.changed else _NO_DEVICE
+        options, session, "The quorum device was removed. Its server was left as it is." if session.changed else _NO_DEVICE
     )
 
 
-def _has_had_device(rollout: Rollout, hosts: Collection[TargetHost]) -> bool:
+def _has_had_device(session: ClusterSession, hosts: Collection[TargetHost]) -> bool:
     """Return whether a device is registered or configured. After an interrupted run, only the backups may mention it."""
-    for state in (rollout.states[host] for host in hosts):
+    for state in (session.states[host] for host in hosts):
         for path, text in (*state.files.items(), *state.previous_files.items()):
             with suppress(Failed):  # A backup file may be invalid.
                 if editor(path, text).sections(DEVICE):
                     return True
-    return any(view.votes and view.votes.device is not None for view in rollout.views.values())
+    return any(view.votes and view.votes.device is not None for view in session.views.values())

@@ -57,13 +57,13 @@ def _rotate(options: argparse.Namespace) -> int:
     if not options.ssh:
         print(by_hand([printable(host.name) for host in hosts], _rotatable(options.config)[0]))
         return 0
-    from corosyncctl.change.rollout import Rollout  # Imported lazily, because it loads rich, which is slow.
+    from corosyncctl.agent.session import ClusterSession  # Imported lazily, because it loads rich, which is slow.
     from corosyncctl.commands.key_rotation import rotate
 
-    rollout = Rollout(options)
+    session = ClusterSession(options)
     try:
         try:
-            rollout.lock(hosts)
+            session.lock(hosts)
         except Failed as failure:
             raise Failed(f"{failure}.\nNothing was changed.") from None
         path, loaded, edits = _rotatable(options.config)
@@ -73,9 +73,9 @@ def _rotate(options: argparse.Namespace) -> int:
             raise Failed(f"Nothing was changed: the configuration does not take its key from {path}.")
         if edits:
             print(printable(f"The rotation also applies pending edits of the configuration: {', '.join(edits)}"), flush=True)
-        rotate(rollout, hosts, path, loaded, os.urandom(KEY_BYTES))
+        rotate(session, hosts, path, loaded, os.urandom(KEY_BYTES))
     finally:
-        rollout.agents.lock.release()
+        session.agents.lock.release()
     return 0
 
 

@@ -14,11 +14,13 @@ from dataclasses import replace
 from typing import Final, NoReturn
 
 from coroipc.errors import CorosyncError, TryAgain
+from corosyncctl.agent.eligibility import refuse_old_release
 from corosyncctl.agent.operations import RELOAD, Reloaded
 from corosyncctl.agent.protocol import Message
+from corosyncctl.agent.session import ClusterSession
+from corosyncctl.change import rollout
 from corosyncctl.change.key_files import KeyFiles, Unfinished, checksum
-from corosyncctl.change.refusals import refuse_old_release
-from corosyncctl.change.rollout import Rollout
+from corosyncctl.change.plan import ChangePlan
 from corosyncctl.cluster.encryption import fingerprint_in_force, fingerprint_of
 from corosyncctl.cluster.reload import reload_cluster, table
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
@@ -34,24 +36,24 @@ _INTERRUPTS: Final = (signal.SIGINT, signal.SIGTERM)
 _RERUN: Final = "Run 'corosyncctl key rotate --ssh' again before you restart any node."
 
 
-def rotate(rollout: Rollout, hosts: list[TargetHost], path: str, loaded: LoadedConfiguration, key: bytes) -> None:
+def rotate(session: ClusterSession, hosts: list[TargetHost], path: str, loaded: LoadedConfiguration, key: bytes) -> None:
     """Install ``key`` at ``path`` on the locked hosts and bring it into force. ``loaded`` is the local file. Raises Failed."""
-    files = KeyFiles(rollout.agents.ssh, hosts, path, rollout.agents.lock.verify)
+    files = KeyFiles(session.agents.ssh, hosts, path, session.agents.lock.verify)
     for number in _INTERRUPTS:
         signal.signal(number, _interrupt)
     try:
-        members = _check_reload(rollout, hosts)
+        members = _check_reload(session, hosts)
         _prepare(files, path, loaded)
     except Unfinished as failure:
         raise Failed(f"{failure}\nNothing was changed: every configured node must be able to take the new key.") from None
     _distribute(files, key)
     try:
-        rollout.agents.lock.verify()
+        session.agents.lock.verify()
         confirmed = _activate(replace(loaded, knet_key=key))
     except (Unfinished, CorosyncError, Failed) as failure:
         raise Failed(f"{failure}\nEvery node has the new key file, but the ring may not use it yet. {_RERUN}") from None
     _step(4, "reload", "every node uses the new key" if confirmed else "every node reads the new key")
-    _reload_others(rollout, [host for host in hosts if host.id not in members])
+    _reload_others(session, [host for host in hosts if host.id not in members])
     try:
         files.remove_previous(checksum(key))
     except Unfinished as failure:
@@ -59,10 +61,10 @@ def rotate(rollout: Rollout, hosts: list[TargetHost], path: str, loaded: LoadedC
             _say(f"{line}; remove {path}.old there")
 
 
-def _reload_others(rollout: Rollout, hosts: list[TargetHost]) -> None:
+def _reload_others(session: ClusterSession, hosts: list[TargetHost]) -> None:
     """Reload each of the other partitions once, because they could not rejoin with the old key."""
-    rings = {host: tuple(node.id for node in view.nodes if node.member) for host, view in rollout.views.items() if host in hosts}
-    replies = rollout.ask(RELOAD, dict.fromkeys({ring: host for host, ring in rings.items()}.values(), Message()))
+    rings = {host: tuple(node.id for node in view.nodes if node.member) for host, view in session.views.items() if host in hosts}
+    replies = session.ask(RELOAD, dict.fromkeys({ring: host for host, ring in rings.items()}.values(), Message()))
     reloaded = {
         node for host, reply in replies.items() if isinstance(reply, Reloaded) and not reply.failed for node in rings[host]
     }
@@ -73,12 +75,12 @@ def _reload_others(rollout: Rollout, hosts: list[TargetHost]) -> None:
             _say(f"{host.name} is not a member. It has the new key file; if its daemon is running, reload it there.")
 
 
-def _check_reload(rollout: Rollout, hosts: list[TargetHost]) -> Collection[int]:
+def _check_reload(session: ClusterSession, hosts: list[TargetHost]) -> Collection[int]:
     """Refuse if a reload, which applies each member's pending edits, would do harm. Return the members.
 
     A node without a usable corosyncctl is assumed to have this node's file, and to run Corosync.
     """
-    states = rollout.agents.states(hosts, compare=False, details=True, installed=True)
+    states = session.agents.states(hosts, compare=False, details=True, installed=True)
     local = next(state for host, state in states.items() if host.local)
     if isinstance(local, str) or local.snapshot is None:
         raise Failed(f"Nothing was changed: {local if isinstance(local, str) else 'the daemon has stopped'}.")
@@ -91,16 +93,17 @@ def _check_reload(rollout: Rollout, hosts: list[TargetHost]) -> Collection[int]:
     members = [node.id for node in local.snapshot.nodes if node.member]
     unknown = [host for host, state in states.items() if isinstance(state, str) and host.id in members]
     if not os.environ.get("COROSYNC_INSTANCE"):  # A member without corosyncctl is the most likely to run Corosync.
-        with rollout.agents.own_copy_on(unknown):
-            states |= rollout.agents.states(unknown, compare=False, details=True)
+        with session.agents.own_copy_on(unknown):
+            states |= session.agents.states(unknown, compare=False, details=True)
     for host, state in states.items():
         if isinstance(state, str) or state.node != host.id or state.errors:
             own = None if isinstance(state, str) else state.snapshot
             view = local.snapshot._replace(node=host.id, corosyncd=bool(own and own.corosyncd))
             state = replace(local, snapshot=view if host.id in members else None)
-        rollout.states[host], rollout.files[host] = state, state.files
+        session.assume({host: state})
+    plan = ChangePlan({host: state.files for host, state in session.states.items()})
     try:
-        rollout.obey(rollout.judge(new_key=True))
+        session.obey(rollout.judge(session, plan, new_key=True))
     except Failed as refusal:
         raise Failed(f"Nothing was changed: a rotation reloads the configuration, and {refusal}.") from None
     return members

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import argparse
 
+from corosyncctl.agent.session import ClusterSession
 from corosyncctl.agent.state import State
-from corosyncctl.change.command import conclude, rolling_out
+from corosyncctl.change import rollout
+from corosyncctl.change.command import cluster_session, conclude
 from corosyncctl.change.options import add_common_arguments
-from corosyncctl.change.rollout import Rollout
+from corosyncctl.change.plan import plan_edit
 from corosyncctl.cluster.node_list import LINKS
 from corosyncctl.commands import new_cluster
 from corosyncctl.commands.new_cluster import NewNode
@@ -36,30 +38,31 @@ def add_link(parser: argparse.ArgumentParser) -> None:
 
 def _add(options: argparse.Namespace) -> int:
     nodes: list[NewNode] = options.node
-    with rolling_out(options) as rollout:
+    with cluster_session(options) as session:
         if fault := new_cluster.fault_of(nodes, new_cluster.DEFAULT_NAME):
             raise Failed(fault)
-        hosts = rollout.begin()
-        local = rollout.local
+        hosts = session.begin()
+        local = session.local
         addresses = {node.name: node.addresses[0] for node in nodes}
         names = [host.name for host in local.hosts()]
         if sorted(addresses) != sorted(names) or len(nodes[0].addresses) != 1:
             raise Failed(f"expected one address for each of {listed(names, len(names))}")
         if local.file().get(TOTEM, "transport") in ("udp", "udpu"):
             raise Failed("only the transport knet has several links")
-        link = _number(rollout, addresses, options.link)
-        rollout.edit(hosts, lambda file: edits.add_link(file, link, addresses))
-        rollout.validate()
-        rollout.apply()
+        link = _number(session, addresses, options.link)
+        plan = plan_edit(session, hosts, lambda file: edits.add_link(file, link, addresses))
+        change = rollout.validate(session, plan)
+        rollout.apply(session, change)
         if not options.dry_run:
-            rollout.wait("connect", rollout.views, f"link {link} is up", lambda state: _down(state, link))
-    return conclude(options, rollout, f"Link {link} was added." if rollout.changed else f"Link {link} exists.")
+            session.wait("connect", session.views, f"link {link} is up", lambda state: _down(state, link))
+        rollout.summarize(session, change)
+    return conclude(options, session, f"Link {link} was added." if session.changed else f"Link {link} exists.")
 
 
-def _number(rollout: Rollout, addresses: dict[str, str], wanted: int | None) -> int:
+def _number(session: ClusterSession, addresses: dict[str, str], wanted: int | None) -> int:
     """Choose the link number, reusing that of an interrupted run if any file already has these addresses."""
     used: dict[int, dict[str, str]] = {}
-    for state in rollout.states.values():
+    for state in session.states.values():
         for node in state.file().sections(NODES):
             for link, address in addresses_of(node).items():
                 used.setdefault(link, {})[name_of(node)] = address
@@ -78,13 +81,14 @@ def _down(state: State, number: int) -> str:
 
 
 def _remove(options: argparse.Namespace) -> int:
-    with rolling_out(options) as rollout:
-        hosts = rollout.begin()
-        local = rollout.local
+    with cluster_session(options) as session:
+        hosts = session.begin()
+        local = session.local
         if any(addresses_of(node).keys() == {options.link} for node in local.file().sections(NODES)):
             raise Failed(f"link {options.link} is the only link; add another one first")
-        rollout.edit(hosts, lambda file: edits.remove_link(file, options.link))
-        rollout.validate()
-        rollout.apply()
-    message = f"Link {options.link} was removed." if rollout.changed else f"There is no link {options.link}."
-    return conclude(options, rollout, message)
+        plan = plan_edit(session, hosts, lambda file: edits.remove_link(file, options.link))
+        change = rollout.validate(session, plan)
+        rollout.apply(session, change)
+        rollout.summarize(session, change)
+    message = f"Link {options.link} was removed." if session.changed else f"There is no link {options.link}."
+    return conclude(options, session, message)

@@ -8,12 +8,13 @@ import os
 from collections.abc import Iterable
 from dataclasses import replace
 
+from corosyncctl.agent.session import ClusterSession, Leaver
 from corosyncctl.agent.state import State, known_hosts
-from corosyncctl.change import cib, pacemaker_files
-from corosyncctl.change.command import conclude, rolling_out
+from corosyncctl.change import cib, pacemaker_files, rollout
+from corosyncctl.change.command import cluster_session, conclude
 from corosyncctl.change.new_key import KEY_BYTES
 from corosyncctl.change.options import add_common_arguments, add_outage_argument
-from corosyncctl.change.rollout import Rollout
+from corosyncctl.change.plan import ChangePlan, edited, plan_edit
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.timers import PROFILES, Profile, choose_profile
 from corosyncctl.commands import new_cluster
@@ -79,36 +80,38 @@ def add_node(parser: argparse.ArgumentParser) -> None:
 
 def _setup(options: argparse.Namespace) -> int:
     nodes: list[NewNode] = options.node
-    with rolling_out(options) as rollout:
+    with cluster_session(options) as session:
         if fault := new_cluster.fault_of(nodes, options.name):
             raise Failed(fault)
         own = set(interface_addresses())
         hosts = [
             TargetHost(node.name, number, node.addresses[0], node.addresses[0] in own) for number, node in enumerate(nodes, 1)
         ]
-        rollout.lock(hosts)
-        rollout.inspect(hosts, key_file=KEY_FILE)
-        notice, file = _first_configuration(rollout, options)
+        session.lock(hosts)
+        session.inspect(hosts, key_file=KEY_FILE)
+        notice, file = _first_configuration(session, options)
+        plan = ChangePlan(two_node=options.two_node)
         for host in hosts:
-            _provide(rollout, host, file.name, file.text, options)
+            plan = _with_configuration(session, plan, host, file, options)
         # Reuse the key of an interrupted run, but not that of a joining host, which may belong to another cluster.
-        holders = [host for host in hosts if host not in rollout.joiners and rollout.states[host].key_digest]
-        holders.sort(key=lambda host: rollout.states[host].daemon != "running")
-        _provide_key(rollout, hosts, rollout.fetch_key(holders[0]) if holders else os.urandom(KEY_BYTES), options.force)
-        rollout.validate()
-        cib.admit(rollout, hosts, is_new=True)
-        rollout.apply()
+        holders = [host for host in hosts if host not in plan.joiners and session.states[host].key_digest]
+        holders.sort(key=lambda host: session.states[host].daemon != "running")
+        plan = _with_key(session, plan, hosts, session.fetch_key(holders[0]) if holders else os.urandom(KEY_BYTES))
+        change = rollout.validate(session, plan)
+        cib.admit(session, change.plan, hosts, is_new=True)
+        rollout.apply(session, change)
         if not options.dry_run:
-            rollout.start(hosts)
-            rollout.wait_connected(hosts)
+            rollout.start(session, hosts)
+            session.wait_connected(hosts)
+        rollout.summarize(session, change)
     print(notice)
-    _mention_format(rollout, hosts)
-    _mention_two_node(rollout)
+    _mention_format(session, plan, hosts)
+    _mention_two_node(plan)
     message = f"The cluster '{options.name}' is running with {counted(len(hosts), 'node')}, encrypted."
-    return conclude(options, rollout, message)
+    return conclude(options, session, message)
 
 
-def _first_configuration(rollout: Rollout, options: argparse.Namespace) -> tuple[str, Editor]:
+def _first_configuration(session: ClusterSession, options: argparse.Namespace) -> tuple[str, Editor]:
     """Return the notice on a new cluster's timers, and its file. Omitted options keep what an earlier run has written."""
 
     def generate(timers: Profile, two_node: bool) -> Editor:
@@ -119,11 +122,11 @@ def _first_configuration(rollout: Rollout, options: argparse.Namespace) -> tuple
 
     def is_written(timers: Profile, two_node: bool) -> bool:
         file = generate(timers, two_node)
-        return any(_has_settings(state, file.name, file.text) for state in rollout.states.values())
+        return any(_has_settings(state, file.name, file.text) for state in session.states.values())
 
     # If the hosts disagree, the longest timers win.
     found = (each for each in reversed(PROFILES.values()) if is_written(each, True) or is_written(each, options.two_node))
-    cloud = next((state.cloud for state in rollout.states.values() if state.cloud), "")
+    cloud = next((state.cloud for state in session.states.values() if state.cloud), "")
     timers, reason = choose_profile(options.timers, next(found, None), cloud)
     return timers.notice(reason), generate(timers, options.two_node or is_written(timers, True))
 
@@ -132,12 +135,13 @@ def _has_settings(state: State, path: str, text: str) -> bool:
     return bool(state.files) and all(shared_settings(*file) == shared_settings(path, text) for file in state.files.items())
 
 
-def _provide(rollout: Rollout, host: TargetHost, path: str, text: str, options: argparse.Namespace) -> None:
-    """Plan the configuration of a joining host. An existing file is kept if it has this cluster's settings."""
-    state = rollout.states[host]
+def _with_configuration(
+    session: ClusterSession, plan: ChangePlan, host: TargetHost, file: Editor, options: argparse.Namespace
+) -> ChangePlan:
+    """Return the plan with a copy of ``file`` for a joining host. The host keeps a file that has this cluster's settings."""
+    state, path, text = session.states[host], file.name, file.text
     if _has_settings(state, path, text):
-        rollout.files[host] = dict(state.files)
-        return
+        return plan.with_files(host, state.files)
     if state.snapshot and sum(node.member for node in state.snapshot.nodes) > 1:
         raise Failed(
             f"{host.name} runs a daemon with a different configuration, as a member of a cluster. To change that cluster, "
@@ -148,115 +152,136 @@ def _provide(rollout: Rollout, host: TargetHost, path: str, text: str, options: 
     existing = [] if state.has_only_example else list(state.files)
     if existing and not options.force:
         raise Failed(f"{host.name} already has a different {existing[0]}; add --force to replace it")
-    rollout.joiners.add(host)
+    plan = replace(plan, joiners=plan.joiners | {host})
     yaml_path, conf_path = source.DEFAULT_FILES
     targets = existing or [state.default_file]
     if not options.config and state.default_file in source.DEFAULT_FILES:
-        if state.default_file == conf_path or _needing_corosync_conf(rollout):
+        if state.default_file == conf_path or _needing_corosync_conf(session):
             targets = [conf_path]
-            rollout.superseded[host] = [yaml_path]
+            plan = replace(plan, superseded={**plan.superseded, host: [yaml_path]})
         elif path == conf_path and not existing:
             targets = [conf_path]
-    rollout.files[host] = {target: copy_for(host.name, path, text, target) for target in targets}
+    return plan.with_files(host, {target: copy_for(host.name, path, text, target) for target in targets})
 
 
-def _needing_corosync_conf(rollout: Rollout) -> list[str]:
+def _needing_corosync_conf(session: ClusterSession) -> list[str]:
     """Return the programs installed on any node that need corosync.conf. Such programs manage the files of all nodes."""
-    return [name for state in rollout.states.values() for name in state.needing_corosync_conf]
+    return [name for state in session.states.values() for name in state.needing_corosync_conf]
 
 
-def _mention_format(rollout: Rollout, hosts: Iterable[TargetHost]) -> None:
-    if tools := _needing_corosync_conf(rollout):
-        paths = [path for host in hosts for path in rollout.files[host]]
+def _mention_format(session: ClusterSession, plan: ChangePlan, hosts: Iterable[TargetHost]) -> None:
+    if tools := _needing_corosync_conf(session):
+        paths = [path for host in hosts for path in plan.files[host]]
         print(printable(new_cluster.format_notice(tools, is_corosync_conf=all(map(source.is_corosync_conf, paths)))))
 
 
-def _provide_key(rollout: Rollout, hosts: Iterable[TargetHost], key: bytes, force: bool) -> None:
+def _with_key(session: ClusterSession, plan: ChangePlan, hosts: Iterable[TargetHost], key: bytes) -> ChangePlan:
+    """Return the plan with this key for those of the hosts that lack it."""
+    keys = {}
     for host in hosts:
-        state = rollout.states[host]
+        state = session.states[host]
         if state.key_digest != hashlib.sha256(key).hexdigest():
             if state.daemon != "stopped":
                 raise Failed(f"{host.name} runs a daemon with a different key; stop it first: systemctl stop corosync")
-            if state.key_digest and not force:
+            if state.key_digest and not session.force:
                 raise Failed(f"{host.name} already has a different {state.key_file}; add --force to replace it")
-            rollout.keys[host] = key
+            keys[host] = key
+    return replace(plan, keys=keys)
 
 
 def _add(options: argparse.Namespace) -> int:
     new: NewNode = options.node
-    with rolling_out(options) as rollout:
+    with cluster_session(options) as session:
         if fault := new_cluster.fault_of([new], new_cluster.DEFAULT_NAME):
             raise Failed(fault)
-        hosts = rollout.begin(joiner=TargetHost(new.name, 0, new.addresses[0]))
-        local = rollout.local
-        joiner, addresses = _identify(rollout, local, new, options.id)
+        hosts = session.begin(joiner=TargetHost(new.name, 0, new.addresses[0]))
+        local = session.local
+        joiner, addresses = _identify(session, local, new, options.id)
         if joiner.id == local.node:
             raise Failed(f"{new.name} is this node; run the command on another node")
-        _require_one_ring(rollout, joiner)
-        if device := Clients.configured(rollout):
+        _require_one_ring(session, joiner)
+        device = Clients.configured(session)
+        if device:
             device.admit(hosts, joiner)
             if _has_joined(local, joiner):
                 # The node has already joined, so an interrupted run can have missed only the update of the quorum device.
-                device.follow([*hosts, joiner], options.algorithm)
-                return _conclude_addition(options, rollout, joiner, "a member")
-        rollout.edit(hosts, lambda file: _enter(file, joiner, addresses, options.two_node))
-        rollout.inspect([joiner], key_file=local.key_file)
-        path, text = next(iter(rollout.files[hosts[0]].items()))
-        _provide(rollout, joiner, path, text, options)
-        rollout.added = joiner if joiner in rollout.joiners else None
-        rollout.set_version(version := edits.version_of(path, text), bool(version))
-        if local.key_digest:
-            if KEY in rollout.states[hosts[0]].pending:
-                raise Failed("this node's key file is not the one in force; see corosyncctl doctor")
-            _provide_key(rollout, [joiner], rollout.fetch_key(hosts[0]), options.force)
-        _provide_users(rollout, joiner)
-        running = [host for host in rollout.views if host != joiner]
-        final = dict(rollout.files[hosts[0]])
-        if in_two_steps := _would_cost_lone_node_quorum(rollout):
-            print(f"{new.name} gets its vote once it has joined, so that {hosts[0].name} keeps quorum.")
-            rollout.files[hosts[0]] = {path: _with_vote(editor(path, text), new.name, 0).text for path, text in final.items()}
-        rollout.validate()
-        cib.admit(rollout, [joiner])
-        pacemaker_files.mention_others(rollout, joiner)
-        rollout.apply()
-        rollout.files[hosts[0]] = final
-        if running and not options.dry_run:
-            rollout.start([joiner])
-            rollout.wait_connected([*running, joiner])
-            if in_two_steps:
-                rollout.inspect([*hosts, joiner])
-                rollout.joiners, rollout.keys, rollout.users, rollout.added = set(), {}, {}, None
-                rollout.validate()
-                rollout.apply()
-        _mention_format(rollout, [joiner])
-        _mention_two_node(rollout)
+                no_change = rollout.Validated(ChangePlan(two_node=options.two_node))
+                rollout.summarize(session, device.follow([*hosts, joiner], options.algorithm, no_change))
+                return _conclude_addition(options, session, joiner, "a member")
+        plan = _plan_addition(session, hosts, joiner, addresses, options)
+        running = [host for host in session.views if host != joiner]
+        change = _join(session, plan, joiner, running)
+        _mention_format(session, plan, [joiner])
+        _mention_two_node(plan)
         if device:
-            device.follow([*hosts, joiner], options.algorithm)
-    return _conclude_addition(options, rollout, joiner, "a member" if running else "configured")
+            change = device.follow([*hosts, joiner], options.algorithm, change)
+        rollout.summarize(session, change)
+    return _conclude_addition(options, session, joiner, "a member" if running else "configured")
 
 
-def _conclude_addition(options: argparse.Namespace, rollout: Rollout, joiner: TargetHost, state: str) -> int:
+def _plan_addition(
+    session: ClusterSession, hosts: list[TargetHost], joiner: TargetHost, addresses: dict[int, str], options: argparse.Namespace
+) -> ChangePlan:
+    """Return the plan that enters a node into the hosts' files, and gives it the first host's file, key and users."""
+    local = session.local
+    plan = plan_edit(session, hosts, lambda file: _enter(file, joiner, addresses, options.two_node))
+    session.inspect([joiner], key_file=local.key_file)
+    file = plan.first_file
+    plan = _with_configuration(session, plan, joiner, file, options)
+    plan = replace(plan, two_node=options.two_node, added=joiner if joiner in plan.joiners else None)
+    if version := edits.version_of(file.name, file.text):
+        plan = plan.with_version(version)
+    if local.key_digest:
+        if KEY in local.pending:
+            raise Failed("this node's key file is not the one in force; see corosyncctl doctor")
+        plan = _with_key(session, plan, [joiner], session.fetch_key(hosts[0]))
+    return _with_users(session, plan, joiner)
+
+
+def _join(session: ClusterSession, plan: ChangePlan, joiner: TargetHost, running: list[TargetHost]) -> rollout.Validated:
+    """Roll an addition out, and start the new node if any other is ``running``. Return the last change, with the final files."""
+    first_step = plan
+    in_two_steps = _would_cost_lone_node_quorum(session, plan)
+    if in_two_steps:
+        lone = next(iter(plan.files))
+        print(f"{joiner.name} gets its vote once it has joined, so that {lone.name} keeps quorum.")
+        first_step = plan.with_files(lone, edited(plan.files[lone], lambda file: _set_vote(file, joiner.name, 0)))
+    change = rollout.validate(session, first_step)
+    cib.admit(session, change.plan, [joiner])
+    pacemaker_files.mention_others(session, joiner)
+    rollout.apply(session, change)
+    if running and not session.dry_run:
+        rollout.start(session, [joiner])
+        session.wait_connected([*running, joiner])
+        if in_two_steps:
+            session.inspect(plan.files)
+            change = rollout.validate(session, replace(plan, joiners=frozenset(), keys={}, users={}, added=None))
+            rollout.apply(session, change)
+    return change._replace(plan=plan)
+
+
+def _conclude_addition(options: argparse.Namespace, session: ClusterSession, joiner: TargetHost, state: str) -> int:
     """Pacemaker is left to ``start``: it would place resources on a node that no fence device may know yet."""
     message = f"{joiner.name} is {state}, with node id {joiner.id}."
-    if _is_outside_pacemaker(rollout, joiner):
+    if _is_outside_pacemaker(session, joiner):
         message += (
             " It has not joined Pacemaker. Once it can be fenced, and has the resources' software and files, "
             f"run corosyncctl start {joiner.name}"
         )
-    return conclude(options, rollout, message)
+    return conclude(options, session, message)
 
 
-def _is_outside_pacemaker(rollout: Rollout, joiner: TargetHost) -> bool:
-    others = {host: state for host, state in rollout.states.items() if host.id != joiner.id}
+def _is_outside_pacemaker(session: ClusterSession, joiner: TargetHost) -> bool:
+    others = {host: state for host, state in session.states.items() if host.id != joiner.id}
     for state in others.values():
         if state.dependents and (view := state.dependents.pacemaker):
             return joiner.id not in view.nodes or not view.nodes[joiner.id].online
     return any(state.has_pacemaker and not (state.cib and state.cib.is_blank) for state in others.values())
 
 
-def _require_one_ring(rollout: Rollout, joiner: TargetHost) -> None:
+def _require_one_ring(session: ClusterSession, joiner: TargetHost) -> None:
     """Refuse to add a node to a partitioned cluster: it could join either side, and would disrupt both."""
-    views = {host: view for host, view in rollout.views.items() if host.id != joiner.id}
+    views = {host: view for host, view in session.views.items() if host.id != joiner.id}
     for host, view in views.items():
         members = {node.id for node in view.nodes if node.member}
         if apart := [other.name for other in views if other.id not in members]:
@@ -267,10 +292,10 @@ def _enter(file: Editor, joiner: TargetHost, addresses: dict[int, str], two_node
     edits.add_node(file, joiner.name, joiner.id, addresses, two_node=two_node)
     nodes = file.sections(NODES)
     if len(nodes) == 2 and any(name_of(node) == joiner.name and node.get("quorum_votes") == "0" for node in nodes):
-        _with_vote(file, joiner.name, 1)  # Complete an interrupted run that added the node without its vote.
+        _set_vote(file, joiner.name, 1)  # Complete an interrupted run that added the node without its vote.
 
 
-def _with_vote(file: Editor, name: str, vote: int) -> Editor:
+def _set_vote(file: Editor, name: str, vote: int) -> None:
     """Set a node's vote to 0 or 1, and adjust the expected votes to match."""
     index = list(map(name_of, file.sections(NODES))).index(name)
     if expected := int(settings_of(file.name, file.text).get("quorum.expected_votes", 0)):
@@ -279,12 +304,12 @@ def _with_vote(file: Editor, name: str, vote: int) -> Editor:
         file.delete(NODES, index, "quorum_votes")
     else:
         file.set(NODES, index, "quorum_votes", "0")
-    return file
 
 
-def _would_cost_lone_node_quorum(rollout: Rollout) -> bool:
+def _would_cost_lone_node_quorum(session: ClusterSession, plan: ChangePlan) -> bool:
     """Return whether a one-node cluster would lose quorum between the reload and the second node's arrival."""
-    return len({host.id for host in (*rollout.local.hosts(), *rollout.files)}) == 2 and rollout.judge().predicts(Harm.QUORUM)
+    nodes = {host.id for host in (*session.local.hosts(), *plan.files)}
+    return len(nodes) == 2 and rollout.judge(session, plan).predicts(Harm.QUORUM)
 
 
 def _has_joined(local: State, joiner: TargetHost) -> bool:
@@ -292,23 +317,22 @@ def _has_joined(local: State, joiner: TargetHost) -> bool:
     return bool(node and node.member) and any((host.name, host.id) == (joiner.name, joiner.id) for host in local.hosts())
 
 
-def _provide_users(rollout: Rollout, joiner: TargetHost) -> None:
-    """Plan copying the files in uidgid.d to the joining host. Files that exist only on that host are kept."""
-    present = rollout.states[joiner].users
-    users = {name: text for name, text in rollout.local.users.items() if present.get(name) != text}
-    if (different := sorted(users.keys() & present.keys())) and not rollout.force:
+def _with_users(session: ClusterSession, plan: ChangePlan, joiner: TargetHost) -> ChangePlan:
+    """Return the plan with this node's files in uidgid.d for the joining host. Files that exist only on that host are kept."""
+    present = session.states[joiner].users
+    users = {name: text for name, text in session.local.users.items() if present.get(name) != text}
+    if (different := sorted(users.keys() & present.keys())) and not session.force:
         raise Failed(f"{joiner.name} already has a different {USERS_DIRECTORY}/{different[0]}; add --force to replace it")
-    if users:
-        rollout.users[joiner] = users
+    return replace(plan, users={joiner: users}) if users else plan
 
 
-def _identify(rollout: Rollout, local: State, new: NewNode, wanted_id: int | None) -> tuple[TargetHost, dict[int, str]]:
+def _identify(session: ClusterSession, local: State, new: NewNode, wanted_id: int | None) -> tuple[TargetHost, dict[int, str]]:
     """Return the new node's id and addresses. After an interrupted run, some files may already list it."""
     links = list(addresses_of(local.file().sections(NODES)[0]))
     if len(new.addresses) != len(links):
         raise Failed(f"the cluster has {counted(len(links), 'link')}; give {new.name} one address on each, separated by commas")
     addresses = dict(zip(links, new.addresses, strict=True))
-    known = [node for state in rollout.states.values() if state.files for node in state.file().sections(NODES)]
+    known = [node for state in session.states.values() if state.files for node in state.file().sections(NODES)]
     ids = {int(node["nodeid"]): name_of(node) for node in known if node.get("nodeid", "").isdecimal()}
     own = next((node for node, name in ids.items() if name == new.name), None)
     node_id = wanted_id if wanted_id is not None else own or max(ids) + 1
@@ -320,61 +344,77 @@ def _identify(rollout: Rollout, local: State, new: NewNode, wanted_id: int | Non
 
 
 def _remove(options: argparse.Namespace) -> int:
-    with rolling_out(options) as rollout:
-        hosts = rollout.begin(leaver=options.node)
-        device = Clients.configured(rollout)
-        if rollout.leaver is None:
+    with cluster_session(options) as session:
+        hosts = session.begin(leaver=options.node)
+        device = Clients.configured(session)
+        leaver = session.leaver
+        if leaver is None:
             # After an interrupted run, only other nodes may still list the node. It was stopped before any file was written.
-            rollout.leaver, rollout.leaver_failure = _find(options.node, rollout.states.values()), "this node no longer lists it"
-        if (leaver := rollout.leaver) is None:
-            if former := _find(options.node, (replace(each, files=each.previous_files) for each in rollout.states.values())):
-                rollout.recall_leaver(former)
-                rollout.obey(rollout.judge())
-                pacemaker = Removal(rollout, hosts, former)
-                pacemaker.finish()
-                if device:
-                    device.follow(hosts, options.algorithm)
-                pacemaker.require_complete()
-                return conclude(options, rollout, f"{options.node} has already been removed.")
-            names = [host.name for host in rollout.local.hosts()]
-            raise Failed(f"unknown node {options.node}; the nodes are {listed(names, len(names))}")
-        rollout.edit(hosts, lambda file: edits.remove_node(file, leaver.name, two_node=options.two_node))
-        pacemaker = Removal(rollout, hosts, leaver)
-        rollout.validate()
-        leavers_cib, leavers_key = cib.LeaversCib(rollout, hosts), pacemaker_files.LeaversKey(rollout, hosts)
+            listed_elsewhere = _find(options.node, session.states.values())
+            if listed_elsewhere is None:
+                return _repeat_removal(session, hosts, device, options)
+            leaver = Leaver(listed_elsewhere, "this node no longer lists it")
+        name = leaver.host.name
+        plan = plan_edit(session, hosts, lambda file: edits.remove_node(file, name, two_node=options.two_node))
+        plan = replace(plan, leaver=leaver, two_node=options.two_node)
+        pacemaker = Removal(session, hosts, leaver.host)
+        change = rollout.validate(session, plan)
+        leavers_cib, leavers_key = cib.LeaversCib(session, leaver, hosts), pacemaker_files.LeaversKey(session, leaver, hosts)
+        has_key = True
         if options.dry_run:
             leavers_cib.announce()
             leavers_key.announce()
-        rollout.apply(leavers_cib.delete, leavers_key.delete)
+        elif not leaver.failure:
+            has_key = rollout.retire(session, change).has_key
+            leavers_cib.delete()
+            leavers_key.delete()
+        rollout.apply(session, change)
         pacemaker.finish()
-        _mention_two_node(rollout)
+        _mention_two_node(plan)
         if device:
-            device.follow(hosts, options.algorithm)
-    if rollout.leaver_failure:
+            change = device.follow(hosts, options.algorithm, change)
+        rollout.summarize(session, change)
+    if leaver.failure:
         steps = "disable its daemon and remove its configuration"
-        if any(rollout.states[host].has_pacemaker for host in hosts):
+        if any(session.states[host].has_pacemaker for host in hosts):
             steps = "disable its daemon and Pacemaker, and remove their configurations and keys"
-        print(printable(f"{leaver.name} was not reached: before it starts again, {steps}."))
-    if rollout.leaver_has_key:
+        print(printable(f"{name} was not reached: before it starts again, {steps}."))
+    if has_key:
         key = "It still has the cluster's key; see corosyncctl key rotate."
     elif leavers_key.is_kept:
         key = f"It keeps only {PACEMAKER_KEY_FILE}, which no remaining node has."
     else:
         key = "No key is left on it."
-    status = conclude(options, rollout, f"{leaver.name} was removed. {key}")
+    status = conclude(options, session, f"{name} was removed. {key}")
     pacemaker.require_complete()
     return status
+
+
+def _repeat_removal(session: ClusterSession, hosts: list[TargetHost], device: Clients | None, options: argparse.Namespace) -> int:
+    """Do what may be left of the removal of a node that only the backups still list. Raises Failed if they do not."""
+    former = _find(options.node, (replace(state, files=state.previous_files) for state in session.states.values()))
+    if former is None:
+        names = [host.name for host in session.local.hosts()]
+        raise Failed(f"unknown node {options.node}; the nodes are {listed(names, len(names))}")
+    plan = ChangePlan(leaver=session.recall_leaver(former), two_node=options.two_node)
+    session.obey(rollout.judge(session, plan))
+    pacemaker = Removal(session, hosts, former)
+    pacemaker.finish()
+    if device:
+        rollout.summarize(session, device.follow(hosts, options.algorithm, rollout.Validated(plan)))
+    pacemaker.require_complete()
+    return conclude(options, session, f"{options.node} has already been removed.")
 
 
 def _find(name: str, states: Iterable[State]) -> TargetHost | None:
     return next((host for state in states for host in known_hosts(state) if name in (host.name, str(host.id))), None)
 
 
-def _mention_two_node(rollout: Rollout) -> None:
-    path, text = next(iter(next(iter(rollout.files.values())).items()))
-    settings = settings_of(path, text)
+def _mention_two_node(plan: ChangePlan) -> None:
+    file = plan.first_file
+    settings = settings_of(file.name, file.text)
     has_arbiter = "quorum.device.model" in settings or settings.get("quorum.auto_tie_breaker", "0") != "0"
     if settings.get(TWO_NODE, "0") != "0":
         print(new_cluster.TWO_NODE_SET)
-    elif len(editor(path, text).sections(NODES)) == 2 and TWO_NODE not in settings and not has_arbiter:
+    elif len(file.sections(NODES)) == 2 and TWO_NODE not in settings and not has_arbiter:
         print(new_cluster.TWO_NODE_UNSET)

@@ -11,11 +11,12 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from corosyncctl.agent import operations
+from corosyncctl.agent.session import ClusterSession
 from corosyncctl.agent.state import known_hosts
-from corosyncctl.change import review
-from corosyncctl.change.command import conclude, rolling_out
+from corosyncctl.change import review, rollout
+from corosyncctl.change.command import cluster_session, conclude
+from corosyncctl.change.plan import ChangePlan, plan_edit
 from corosyncctl.change.refusals import refuse_loopback
-from corosyncctl.change.rollout import Rollout
 from corosyncctl.commands import new_cluster
 from corosyncctl.commands.new_cluster import NewNode
 from corosyncctl.config_files.editor import Editor
@@ -34,21 +35,21 @@ _PURPOSE = "node set"
 def readdress(options: argparse.Namespace) -> int:
     """Give a node new addresses, which its host must already have. Raises Failed."""
     new: NewNode = options.node
-    with rolling_out(options) as rollout:
+    with cluster_session(options) as session:
         if fault := new_cluster.fault_of([new], new_cluster.DEFAULT_NAME):
             raise Failed(fault)
-        rollout.agents.use_own_copy()
-        hosts, node = _begin(rollout, new)
-        own = rollout.states[node].file()
+        session.agents.use_own_copy()
+        hosts, node = _begin(session, new)
+        own = session.states[node].file()
         entry = _entry(own, new)
-        rollout.edit(hosts, lambda file: _enter(file, entry, own))
-        final = {host: dict(files) for host, files in rollout.files.items()}
-        cluster = Cluster(rollout, hosts)
+        plan = plan_edit(session, hosts, lambda file: _enter(file, entry, own))
+        final = plan.files
+        cluster = Cluster(session, hosts)
         preconditions.require_accounted(cluster.stacks)
         preconditions.require_finished(cluster.stacks, but=[node])
         requests = {host: operations.Check(final[host], host.id, False, for_start=True) for host in hosts}
-        refuse_loopback(rollout.step("validate", operations.CHECK, requests, "valid"))
-        is_in_force = all(final[host] == rollout.states[host].files and not rollout.states[host].pending for host in hosts)
+        refuse_loopback(session.step("validate", operations.CHECK, requests, "valid"))
+        is_in_force = all(final[host] == session.states[host].files and not session.states[host].pending for host in hosts)
         restart = bool(cluster.stacks[node].unfinished) or (node in cluster.running and not is_in_force)
         if restart:
             preconditions.require_control(cluster.stacks, [node])
@@ -57,37 +58,42 @@ def readdress(options: argparse.Namespace) -> int:
         # The reloads also apply any pending edits, so judge those before the node is down.
         cluster.require([Reconfigure({host.id: all_keys_of(files) for host, files in final.items()})])
         if options.dry_run:
-            review.show_diffs(rollout.states, final)
-            return conclude(options, rollout, "")
+            review.show_diffs(session.states, final)
+            status = conclude(options, session, "")
+            review.show_end_state(session.states, final)
+            return status
+        change = None
         with cluster.shown_on_failure():
             if not is_in_force:
                 if restart:
                     cycle.take_down(cluster, node, _PURPOSE)
-                _replace_entry(rollout, node, final)
+                change = _replace_entry(session, node, plan)
             if restart:
                 cluster.reinspect()
                 cycle.require_startable(cluster, [node])
                 cycle.bring_up(cluster, [node])
                 checks.verify_resources(cluster)
                 cycle.store(cluster, {node: None})
+        if change:
+            rollout.summarize(session, change)
     state = "" if node in cluster.running else f" It is stopped; to start it, run corosyncctl start {new.name}."
-    return conclude(options, rollout, f"{new.name} has the address {listed(new.addresses, 8)}.{state}")
+    return conclude(options, session, f"{new.name} has the address {listed(new.addresses, 8)}.{state}")
 
 
-def _begin(rollout: Rollout, new: NewNode) -> tuple[list[TargetHost], TargetHost]:
+def _begin(session: ClusterSession, new: NewNode) -> tuple[list[TargetHost], TargetHost]:
     """Lock and inspect all hosts, and return them and the node. After an interruption, only this node's backup may list it."""
-    local = rollout.agents.local_state(details=True)
+    local = session.agents.local_state(details=True)
     candidates = (host for state in (local, replace(local, files=local.previous_files)) for host in known_hosts(state))
     node = next((host for host in candidates if host.name == new.name), None)
     if node is None:
         names = [host.name for host in local.hosts()]
         raise Failed(f"unknown node {new.name}; the nodes are {listed(names, len(names))}")
     if node.local:
-        return rollout.begin(), node
+        return session.begin(), node
     node = node._replace(address=new.addresses[0])
-    hosts = rollout.begin(joiner=node)
-    rollout.inspect([node])
-    state = rollout.states[node]
+    hosts = session.begin(joiner=node)
+    session.inspect([node])
+    state = session.states[node]
     if state.node not in (None, node.id) or not state.files or _index(state.file(), node.name) is None:
         raise Failed(f"the host that ssh reaches as {new.name} is not configured as that node; see corosyncctl node add")
     return [*hosts, node], node
@@ -131,18 +137,16 @@ def _drop(file: Editor, name: str) -> None:
     file.remove(NODES, index)
 
 
-def _replace_entry(rollout: Rollout, node: TargetHost, final: Mapping[TargetHost, dict[str, str]]) -> None:
-    """Make the running nodes forget the stopped node, and then install the final files."""
-    rollout.inspect(final)
-    if any(view.find(str(node.id)) for view in rollout.views.values()):
-        rollout.files = {}
-        rollout.edit([host for host in final if host != node], lambda file: _drop(file, node.name))
-        rollout.files[node] = final[node]
-        rollout.validate()
-        rollout.apply()
-        rollout.plan_again(final)
-    rollout.files = dict(final)
-    newest = max(version_of(*file) for state in rollout.states.values() for file in state.files.items())
-    rollout.set_version(newest + 1, bool(newest))
-    rollout.validate()
-    rollout.apply()
+def _replace_entry(session: ClusterSession, node: TargetHost, final: ChangePlan) -> rollout.Validated:
+    """Make the running nodes forget the stopped node, and then install the final files. Return that last change."""
+    session.inspect(final.files)
+    if any(view.find(str(node.id)) for view in session.views.values()):
+        others = [host for host in final.files if host != node]
+        without_node = plan_edit(session, others, lambda file: _drop(file, node.name)).with_files(node, final.files[node])
+        rollout.apply(session, rollout.validate(session, replace(without_node, edited=final.edited)))
+        session.inspect(final.files)
+        final = replace(final, backup=False)
+    newest = max(version_of(*file) for state in session.states.values() for file in state.files.items())
+    change = rollout.validate(session, final.with_version(newest + 1) if newest else final)
+    rollout.apply(session, change)
+    return change

@@ -5,9 +5,12 @@ from __future__ import annotations
 import argparse
 import difflib
 import re
+from dataclasses import replace
 from typing import Final, NamedTuple
 
-from corosyncctl.change.command import conclude, rolling_out
+from corosyncctl.change import rollout
+from corosyncctl.change.command import cluster_session, conclude
+from corosyncctl.change.plan import plan_edit
 from corosyncctl.config_files.editor import Editor, Path
 from corosyncctl.config_files.edits import INTERFACES, NODES, addresses_of, name_of
 from corosyncctl.device.overlap import warn_of_outgrown_timeout
@@ -58,26 +61,26 @@ class Assignment(NamedTuple):
 
 def set_settings(options: argparse.Namespace) -> int:
     """Edit each node's own file, reload, and verify the result. Raises Failed."""
-    with rolling_out(options) as rollout:
+    with cluster_session(options) as session:
         assignments = [parse(text) for text in options.setting]
-        rollout.two_node = any(each.key == TWO_NODE for each in assignments)
-        rollout.keeps_sbd_rules = True
-        hosts = rollout.begin()
+        hosts = session.begin()
 
         def assign_all(file: Editor) -> None:
             for each in assignments:
                 assign(file, each)
 
-        rollout.edit(hosts, assign_all)
-        rollout.validate()
-        warn_of_outgrown_timeout(rollout)
-        rollout.apply()
+        sets_two_node = any(assignment.key == TWO_NODE for assignment in assignments)
+        plan = replace(plan_edit(session, hosts, assign_all), two_node=sets_two_node, keeps_sbd_rules=True)
+        change = rollout.validate(session, plan)
+        warn_of_outgrown_timeout(session.states, plan)
+        rollout.apply(session, change)
+        rollout.summarize(session, change)
     device = [each.key for each in assignments if each.key.startswith(_DEVICE) and not each.key.startswith(_HEURISTICS)]
-    if rollout.views and not options.dry_run and device:
+    if session.views and not options.dry_run and device:
         _advise_restart(device)
     subject = f"{listed(host.name for host in hosts)} {'have' if hosts[1:] else 'has'}"
-    result = "the new configuration" if rollout.changed else "these settings already"
-    return conclude(options, rollout, f"{subject} {result}.")
+    result = "the new configuration" if session.changed else "these settings already"
+    return conclude(options, session, f"{subject} {result}.")
 
 
 def _advise_restart(keys: list[str]) -> None:

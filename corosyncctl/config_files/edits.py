@@ -132,6 +132,11 @@ def settings_of(name: str, text: str) -> dict[str, str]:
     return {} if problems.errors else comparable(read_document(tree, problems))
 
 
+def cluster_name_of(files: Mapping[str, str]) -> str | None:
+    """Return the cluster's name in the first of a host's files, which is the one that the daemon reads."""
+    return next((settings_of(*file).get("totem.cluster_name") for file in files.items()), None)
+
+
 def shared_settings(name: str, text: str, *, version: bool = False) -> dict[str, str]:
     """Return the settings on which all nodes must agree, including config_version only if ``version`` is true."""
     settings = settings_of(name, text)

@@ -1,19 +1,22 @@
-"""The rollout steps that manage corosync-qdevice on the nodes.
+"""The steps that manage corosync-qdevice on the nodes.
 
 corosync-qdevice reads its settings, except the heuristics, only at startup, and qnetd rejects a node whose algorithm differs from
 the others'. A device that votes while the nodes disagree on its votes could also make two partitions quorate. To change its
-settings, a rollout therefore stops it on all nodes, reloads the configuration, and starts it again.
+settings, a command therefore stops it on all nodes, reloads the configuration, and starts it again.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
 from typing import Final
 
 from corosyncctl.agent.protocol import Message
+from corosyncctl.agent.session import ClusterSession
 from corosyncctl.agent.state import State, with_old_agent
-from corosyncctl.change.rollout import Rollout
-from corosyncctl.config_files.editor import Editor, editor
+from corosyncctl.change import rollout
+from corosyncctl.change.plan import ChangePlan, edited, file_of, plan_edit
+from corosyncctl.config_files.editor import Editor
 from corosyncctl.config_files.edits import DEVICE, NET, NODES, TOTEM
 from corosyncctl.config_files.file_keys import keys_of
 from corosyncctl.device import heuristic, operations, settings
@@ -28,25 +31,25 @@ _PREFIX: Final = "quorum.device."
 class Clients:
     """The corosync-qdevice services on the nodes, which are clients of one qnetd server. Each method raises Failed."""
 
-    def __init__(self, rollout: Rollout, address: str, port: int) -> None:
-        """Bind the clients to a ``rollout`` on which ``begin`` has been called."""
+    def __init__(self, session: ClusterSession, address: str, port: int) -> None:
+        """Bind the clients to a ``session`` on which ``begin`` has been called."""
         self.address = address
         self.port = port
-        self.cluster = rollout.local.file().get(TOTEM, "cluster_name") or ""
+        self.cluster = session.local.file().get(TOTEM, "cluster_name") or ""
         self.reports: dict[TargetHost, operations.Client] = {}
-        self._rollout = rollout
+        self._session = session
 
     @classmethod
-    def configured(cls, rollout: Rollout) -> Clients | None:
+    def configured(cls, session: ClusterSession) -> Clients | None:
         """Return the clients of the server in this node's file, if it has one."""
-        file = rollout.local.file()
+        file = session.local.file()
         address = file.get(NET, "host")
-        return cls(rollout, address, settings.port_of(file)) if address and file.get(DEVICE, "model") == "net" else None
+        return cls(session, address, settings.port_of(file)) if address and file.get(DEVICE, "model") == "net" else None
 
     def inspect(self, hosts: Iterable[TargetHost]) -> None:
         """Record the state of corosync-qdevice on these hosts, and verify that it is installed."""
         requests = dict.fromkeys(hosts, operations.Endpoint(self.address, self.port))
-        self.reports |= self._rollout.step(
+        self.reports |= self._session.step(
             "qdevice", operations.INSPECT, requests, lambda each: "running" if each.running else "not running"
         )
         for host in requests:
@@ -58,7 +61,7 @@ class Clients:
 
         qnetd rejects a client whose certificate is for a different name.
         """
-        if stale := [host.name for host, state in self._rollout.states.items() if "totem.cluster_name" in state.needs_restart]:
+        if stale := [host.name for host, state in self._session.states.items() if "totem.cluster_name" in state.needs_restart]:
             raise Failed(
                 f"the new totem.cluster_name is not yet in force on {listed(stale)}, and the quorum device knows the cluster by "
                 "its name; run corosyncctl config sync and restart --all"
@@ -85,7 +88,7 @@ class Clients:
 
         The result is empty if the device is to go without it. If a node is the reason, that is printed.
         """
-        file = self._rollout.local.file()
+        file = self._session.local.file()
         if not heuristic.suits(file, algorithm):
             return ""
         present = heuristic.address_in(file)
@@ -105,7 +108,7 @@ class Clients:
     def _probe(self, hosts: Collection[TargetHost]) -> tuple[str, str]:
         """Return either the address with which the heuristic passes on all of these hosts, or why there is none."""
         requests = dict.fromkeys(hosts, operations.Endpoint(self.address, self.port, probe=True))
-        reports = self._rollout.step(
+        reports = self._session.step(
             "ping", operations.INSPECT, requests, lambda each: "passes the heuristic" if each.probed_address else "does not pass"
         )
         for host in hosts:
@@ -119,10 +122,10 @@ class Clients:
 
         A reload does not run the heuristic. A node that returns with a better result would take the vote from the survivor.
         """
-        rollout = self._rollout
-        if len(hosts) < len(rollout.local.file().sections(NODES)):
+        session = self._session
+        if len(hosts) < len(session.local.file().sections(NODES)):
             return False
-        is_whole = all(host in rollout.views and not rollout.views[host].missing for host in hosts)
+        is_whole = all(host in session.views and not session.views[host].missing for host in hosts)
         return is_whole or not any(self.reports[host].running for host in hosts)
 
     def holders(self, authority: str | None = None) -> list[TargetHost]:
@@ -130,15 +133,15 @@ class Clients:
         certified = {host: each for host, each in self.reports.items() if each.subject and each.subject == self.cluster}
         return [host for host, each in certified.items() if authority in (None, each.authority)]
 
-    def must_restart(self, authority: str | None = None) -> bool:
+    def must_restart(self, plan: ChangePlan, authority: str | None = None) -> bool:
         """Return whether corosync-qdevice must be stopped to apply the planned files or a certificate from ``authority``."""
-        for host, files in self._rollout.files.items():
-            state, report = self._rollout.states[host], self.reports[host]
+        for host, files in plan.files.items():
+            state, report = self._session.states[host], self.reports[host]
             planned = {key: value.python() for key, value in keys_of(files).items() if key.startswith(_PREFIX)}
             in_force = {key: value for key, value in (state.voting or {}).items() if key.startswith(_PREFIX)}
             if state.snapshot and _essential(planned) != _essential(in_force):
                 return True
-            if report.running and report.algorithm != settings.algorithm_of(_file(files)):
+            if report.running and report.algorithm != settings.algorithm_of(file_of(files)):
                 return True
             if report.running and authority is not None and host not in self.holders(authority):
                 return True
@@ -152,7 +155,7 @@ class Clients:
         holders = self.holders(authority)
         if not (lacking := [host for host in hosts if host not in holders]):
             return
-        step = self._rollout.step
+        step = self._session.step
         if holders:
             credentials = step("certify", operations.EXPORT, {holders[0]: Message()}, "exported the certificate")[holders[0]]
         else:
@@ -169,21 +172,21 @@ class Clients:
 
         ``outdated`` names nodes that may be connected to the server with another nodelist.
         """
-        rollout = self._rollout
-        running = [host for host in hosts if host in rollout.views]
+        session = self._session
+        running = [host for host in hosts if host in session.views]
         requests = {host: operations.Enable(host in running) for host in hosts}
-        with rollout.agents.own_copy_on(with_old_agent(rollout.states)):
-            rollout.step("start", operations.START, requests, "corosync-qdevice")
+        with session.agents.own_copy_on(with_old_agent(session.states)):
+            session.step("start", operations.START, requests, "corosync-qdevice")
         if not self._reach_server(hosts):
             print(printable(f"Warning: the quorum device {self.address} is unreachable, so its vote was not verified."))
             return
-        if outdated and settings.algorithm_of(rollout.local.file()) == "ffsplit":
+        if outdated and settings.algorithm_of(session.local.file()) == "ffsplit":
             print(printable(f"Warning: the quorum device does not vote while {listed(outdated)} runs with the old nodelist."))
             return
         # Wait only on the quorate nodes, because the server votes for a single partition.
-        quorate = [host for host in running if rollout.views[host].quorate]
+        quorate = [host for host in running if session.views[host].quorate]
         silent = "the quorum device does not vote; see journalctl -u corosync-qdevice there"
-        rollout.wait("vote", quorate, "has the quorum device's vote", lambda state: "" if _has_vote(state) else silent)
+        session.wait("vote", quorate, "has the quorum device's vote", lambda state: "" if _has_vote(state) else silent)
 
     def admit(self, hosts: Collection[TargetHost], joiner: TargetHost) -> None:
         """Verify, before anything changes, that a new node can use the device."""
@@ -192,39 +195,41 @@ class Clients:
         if self._reach_server(hosts):
             self.require_port([joiner])
 
-    def follow(self, hosts: Collection[TargetHost], algorithm: str | None) -> None:
+    def follow(self, hosts: Collection[TargetHost], algorithm: str | None, earlier: rollout.Validated) -> rollout.Validated:
         """Adapt the device to a changed nodelist: give a new node the certificate, and add or remove the heuristic.
 
-        The algorithm stays, unless another one is given and changing it is safe.
+        ``earlier`` is the change of the nodelist, which has no files if an earlier run made it. Return the command's last
+        change. The algorithm stays, unless another one is given and changing it is safe.
         """
-        rollout = self._rollout
-        count = len(_file(next(iter(rollout.files.values()), rollout.local.files)).sections(NODES))
-        current = settings.algorithm_of(rollout.local.file())
+        session, plan = self._session, earlier.plan
+        count = len((plan.first_file if plan.files else session.local.file()).sections(NODES))
+        current = settings.algorithm_of(session.local.file())
         wanted = algorithm or current
-        if rollout.dry_run:
-            if wanted != current and not rollout.unaccounted and len(hosts) >= count:
+        outdated = session.unaccounted(plan.leaver)
+        is_complete = not outdated and len(hosts) >= count
+        if session.dry_run:
+            if wanted != current and is_complete:
                 print(f"The quorum device would then change from {current} to {wanted}, for {counted(count, 'node')}.")
-                for files in rollout.files.values():
-                    settings.retune(file := _file(files), wanted)
-                    files[file.name] = file.text
+                retuned = {host: edited(files, lambda file: settings.retune(file, wanted)) for host, files in plan.files.items()}
+                plan = replace(plan, files=retuned)
             self.mention_drawback(wanted, count)
-            return
-        outdated = rollout.unaccounted  # Read this before plan_again, which forgets a leaving node that was not stopped.
-        rollout.plan_again(hosts)
+            return earlier._replace(plan=plan)
+        session.inspect(hosts)
         self.inspect(hosts)
-        if donor := next(iter(self.holders()), None):  # If no node has a certificate, the cluster does not use certificates.
-            self.certify(hosts, self.reports[donor].authority)
-        obstacle = "some nodes are left out" if outdated or len(hosts) < count else self._retune(hosts, wanted)
+        if holders := self.holders():  # If no node has a certificate, the cluster does not use certificates.
+            self.certify(hosts, self.reports[holders[0]].authority)
+        change, obstacle = self._retune(hosts, wanted, earlier) if is_complete else (earlier, "some nodes are left out")
         if obstacle and wanted != current:
             print(printable(f"The quorum device keeps {current}, since {obstacle}."))
             print(printable(f"To change it later, run corosyncctl device add {self.address} --algorithm {wanted}"))
-        elif obstacle and (heuristic.suits(file := rollout.local.file(), current) or heuristic.address_in(file)):
+        elif obstacle and (heuristic.suits(file := session.local.file(), current) or heuristic.address_in(file)):
             print(printable(f"The ping heuristic was not adapted to the new nodelist, since {obstacle}."))
             print(printable(f"To do that later, run corosyncctl device add {self.address}"))
         self.start(hosts, outdated)
         self.mention_drawback(current if obstacle else wanted, count)
         if count == 1 and current == "ffsplit":
             print("The only node now needs the quorum device's vote, until another node is added.")
+        return change
 
     def mention_drawback(self, algorithm: str, nodes: int) -> None:
         """Print what speaks against the device in a cluster of this size, if anything."""
@@ -232,41 +237,37 @@ class Clients:
             print(f"{'Warning' if found.is_unsafe else 'Note'}: {found.problem}.")
             print(printable(found.remedy))
 
-    def _retune(self, hosts: Collection[TargetHost], algorithm: str) -> str:
-        """Change the algorithm and its heuristic, or return why that is not safe now."""
-        rollout = self._rollout
+    def _retune(self, hosts: Collection[TargetHost], algorithm: str, earlier: rollout.Validated) -> tuple[rollout.Validated, str]:
+        """Change the algorithm and its heuristic. Return the last change, and the reason if this one is not safe now."""
+        session = self._session
         if not self._reach_server(hosts):
-            return "its server is unreachable"
+            return earlier, "its server is unreachable"
         address = self.choose_heuristic(hosts, algorithm)
 
-        def change(file: Editor) -> None:
+        def retune(file: Editor) -> None:
             settings.retune(file, algorithm)
             heuristic.put(file, address)
 
-        rollout.edit(hosts, change)
-        restart = self.must_restart()
-        if not restart and all(rollout.files[host] == rollout.states[host].files for host in hosts):
-            return ""
-        if objections := rollout.judge(device_stopped=restart).objections:
-            return objections[0].text
-        rollout.validate(device_stopped=restart)
+        plan = replace(plan_edit(session, hosts, retune), two_node=earlier.plan.two_node, backup=False)
+        restart = self.must_restart(plan)
+        if not restart and all(plan.files[host] == session.states[host].files for host in hosts):
+            return earlier, ""
+        if objections := rollout.judge(session, plan, device_stopped=restart).objections:
+            return earlier, objections[0].text
+        change = rollout.validate(session, plan, device_stopped=restart)
         if restart:
-            stop(rollout, hosts)
-        rollout.apply()
-        return ""
+            stop(session, hosts)
+        rollout.apply(session, change)
+        return change, ""
 
 
-def stop(rollout: Rollout, hosts: Collection[TargetHost], *, forget: bool = False) -> None:
+def stop(session: ClusterSession, hosts: Collection[TargetHost], *, forget: bool = False) -> None:
     """Stop and disable corosync-qdevice, and wait until its vote is gone. ``forget`` also deletes the certificate."""
     result = "corosync-qdevice" + ", and deleted its certificate" * forget
-    with rollout.agents.own_copy_on(with_old_agent(rollout.states)):
-        rollout.step("stop", operations.STOP, dict.fromkeys(hosts, operations.Disable(forget)), result)
-    voters = [host for host in hosts if host in rollout.views and _has_vote(rollout.states[host])]
-    rollout.wait("stop", voters, "no longer has the device's vote", lambda state: _has_vote(state) and "the device still votes")
-
-
-def _file(files: Mapping[str, str]) -> Editor:
-    return editor(*next(iter(files.items())))
+    with session.agents.own_copy_on(with_old_agent(session.states)):
+        session.step("stop", operations.STOP, dict.fromkeys(hosts, operations.Disable(forget)), result)
+    voters = [host for host in hosts if host in session.views and _has_vote(session.states[host])]
+    session.wait("stop", voters, "no longer has the device's vote", lambda state: _has_vote(state) and "the device still votes")
 
 
 def _has_vote(state: State) -> bool:

@@ -11,9 +11,11 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
-from corosyncctl.change.rollout import Rollout
+from corosyncctl.agent.state import State
+from corosyncctl.change.plan import ChangePlan
 from corosyncctl.cluster.timers import Timers
 from corosyncctl.config_files.file_keys import all_keys_of
+from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed
 
 TIMEOUT: Final = "quorum.device.timeout"
@@ -23,11 +25,11 @@ MARGIN_MS: Final = 500
 """Allows for forming the ring."""
 
 
-def warn_of_outgrown_timeout(rollout: Rollout) -> None:
+def warn_of_outgrown_timeout(states: Mapping[TargetHost, State], plan: ChangePlan) -> None:
     """Warn if an explicit device timeout outlasts the ring's present timeouts, but not the planned ones."""
-    for host, files in rollout.files.items():
+    for host, files in plan.files.items():
         with suppress(Failed):  # The present file may be invalid.
-            before, after = _shortfall_ms(rollout.states[host].files), _shortfall_ms(files)
+            before, after = _shortfall_ms(states[host].files), _shortfall_ms(files)
             if before is not None and after is not None and before <= 0 < after:
                 print(
                     "Warning: with these timers, a cut-off node can keep quorum briefly after the others have continued. "

@@ -103,4 +103,4 @@ def _node(cluster: Cluster, host: TargetHost) -> PacemakerNode | None:
 
 def _write(cluster: Cluster, host: TargetHost, attributes: Iterable[Attribute], result: str) -> None:
     if changes := list(attributes):
-        cluster.rollout.step("pacemaker", operations.SET_ATTRIBUTES, {host: Attributes(changes)}, result)
+        cluster.session.step("pacemaker", operations.SET_ATTRIBUTES, {host: Attributes(changes)}, result)

@@ -28,15 +28,15 @@ def stop_of(
     for viewer, view in () if maintenance else cluster.pacemakers.items():
         if any(number in view.nodes and view.nodes[number].online for number in numbers):
             request = operations.Stopping(numbers, [host.id for host in after])
-            reply = cluster.rollout.agents.ask(operations.FORECAST, {viewer: request})[viewer]
+            reply = cluster.session.agents.ask(operations.FORECAST, {viewer: request})[viewer]
             forecast = Forecast(error=reply.reason) if isinstance(reply, HostFailure) else reply.forecast
             break
-    return Stop(numbers, how, forecast, maintenance, cluster.rollout.allowed_outages)
+    return Stop(numbers, how, forecast, maintenance, cluster.session.allowed_outages)
 
 
 def wait_stoppable(cluster: Cluster, host: TargetHost, *, maintenance: bool) -> Stop:
     """Wait until Pacemaker is idle, and the node's resources can run elsewhere. Return the step that the guard has accepted."""
-    step, force, earlier = None, cluster.rollout.force, cluster.stacks[host].unfinished
+    step, force, earlier = None, cluster.session.force, cluster.stacks[host].unfinished
 
     def obstacle(_host: TargetHost) -> str:
         nonlocal step

@@ -10,9 +10,9 @@ from typing import Final
 from corosyncctl import terminal
 from corosyncctl.agent.operations import Inspect
 from corosyncctl.agent.protocol import HostFailure
+from corosyncctl.agent.session import ClusterSession
 from corosyncctl.agent.state import facts_of
 from corosyncctl.change.command import Halted
-from corosyncctl.change.rollout import Rollout
 from corosyncctl.guard.facts import Pacemaker
 from corosyncctl.guard.judge import judge
 from corosyncctl.guard.steps import Step
@@ -33,13 +33,13 @@ QUICK: Final = Inspect(compare=False)
 class Cluster:
     """The nodes that a command has locked. Methods that contact them raise Failed."""
 
-    def __init__(self, rollout: Rollout, hosts: Iterable[TargetHost]) -> None:
-        """Inspect the hosts of a rollout that has begun."""
-        self.rollout = rollout
+    def __init__(self, session: ClusterSession, hosts: Iterable[TargetHost]) -> None:
+        """Inspect the hosts of a session, after its ``begin``."""
+        self.session = session
         self._lost: set[TargetHost] = set()
-        self.stacks = rollout.step("stack", operations.INSPECT, dict.fromkeys(hosts, THOROUGH), _services)
+        self.stacks = session.step("stack", operations.INSPECT, dict.fromkeys(hosts, THOROUGH), _services)
         for host, stack in self.stacks.items():
-            if rollout.states[host].snapshot and not stack.state.snapshot:  # It must not pass for a node that was stopped.
+            if session.states[host].snapshot and not stack.state.snapshot:  # It must not pass for a node that was stopped.
                 raise Failed(f"the daemon on {host.name} no longer responds; see corosyncctl explain --ssh")
         self.resources = Resources(self.pacemakers, self.stacks)
 
@@ -49,7 +49,7 @@ class Cluster:
 
     def require(self, steps: Iterable[Step]) -> None:
         """Raise Failed if the guard objects to these steps. Otherwise print what they will do."""
-        self.rollout.obey(self.judge(steps), force=self.rollout.force)
+        self.session.obey(self.judge(steps), force=self.session.force)
 
     def select(self, names: Collection[str]) -> list[TargetHost]:
         """Return the hosts with these names or ids, or all hosts if there are none."""
@@ -79,9 +79,9 @@ class Cluster:
 
     def refresh(self, hosts: Iterable[TargetHost], request: Inspect = THOROUGH) -> dict[TargetHost, str]:
         """Inspect hosts again. Return why some could not be inspected."""
-        failures, essential = {}, self.rollout.agents.lock.essential
+        failures, essential = {}, self.session.agents.lock.essential
         requests = dict.fromkeys((host for host in hosts if host not in self._lost), request)
-        for host, reply in self.rollout.agents.ask(operations.INSPECT, requests).items():
+        for host, reply in self.session.agents.ask(operations.INSPECT, requests).items():
             if not isinstance(reply, HostFailure):
                 self.stacks[host] = reply
             elif essential in (None, host):
@@ -98,11 +98,11 @@ class Cluster:
     @contextmanager
     def recovering(self, host: TargetHost) -> Iterator[None]:
         """Depend on no other host while bringing this one back. If another one fails, its vote is needed all the more."""
-        self.rollout.agents.lock.essential = host
+        self.session.agents.lock.essential = host
         try:
             yield
         finally:
-            self.rollout.agents.lock.essential = None
+            self.session.agents.lock.essential = None
             self._lost.clear()
 
     def reinspect(self, request: Inspect = THOROUGH) -> None:
@@ -135,7 +135,7 @@ class Cluster:
             return {host: unknown or obstacle(host) for host in waiting}
 
         tokens = [view.token_timeout_seconds for stack in self.stacks.values() if (view := stack.state.snapshot)]
-        self.rollout.poll(title, hosts, result, look, max(seconds, SETTLE_TOKENS * max(tokens, default=0)))
+        self.session.poll(title, hosts, result, look, max(seconds, SETTLE_TOKENS * max(tokens, default=0)))
 
     @contextmanager
     def shown_on_failure(self) -> Iterator[None]:
@@ -143,7 +143,7 @@ class Cluster:
         try:
             yield
         except Failed as failure:
-            if self.rollout.has_acted:
+            if self.session.has_acted:
                 self._show()
                 if fenced := self.resources.fenced(self.pacemakers):
                     raise Halted(

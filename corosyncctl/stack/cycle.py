@@ -40,9 +40,9 @@ PATIENCE_SECONDS: Final = 30.0
 
 def store(cluster: Cluster, records: Mapping[TargetHost, Record | None]) -> None:
     """Store or delete the hosts' records."""
-    cluster.rollout.agents.lock.verify()
+    cluster.session.agents.lock.verify()
     requests = {host: operations.Store(record) for host, record in records.items()}
-    for host, reply in cluster.rollout.ask(operations.STORE, requests).items():
+    for host, reply in cluster.session.ask(operations.STORE, requests).items():
         if isinstance(reply, HostFailure):
             raise Failed(f"{host.name}: {reply.reason}")
         cluster.stacks[host] = replace(cluster.stacks[host], record=records[host], record_seconds=0)
@@ -50,8 +50,8 @@ def store(cluster: Cluster, records: Mapping[TargetHost, Record | None]) -> None
 
 def require_startable(cluster: Cluster, hosts: Collection[TargetHost]) -> None:
     """Raise Failed unless the installed daemons accept their files, and could join the ring with them."""
-    cluster.rollout.step("check", operations.TEST, dict.fromkeys(hosts, Message()), lambda reply: reply.how)
-    for host in () if cluster.rollout.force else hosts:
+    cluster.session.step("check", operations.TEST, dict.fromkeys(hosts, Message()), lambda reply: reply.how)
+    for host in () if cluster.session.force else hosts:
         preconditions.require_rejoin(cluster.stacks, host, cluster.ring(without=[host]) or hosts)
 
 
@@ -92,7 +92,7 @@ def stop(cluster: Cluster, hosts: Collection[TargetHost], step: Stop) -> None:
     already_lost = [role.resource for role in cluster.resources.missing(cluster.pacemakers, instances=False)]
     services = {host: cluster.stacks[host].services for host in hosts}
     managers = [host for host in hosts if PACEMAKER in services[host]]
-    cluster.rollout.step("stop", operations.STOP, dict.fromkeys(managers, Services([PACEMAKER])), lambda reply: reply.how)
+    cluster.session.step("stop", operations.STOP, dict.fromkeys(managers, Services([PACEMAKER])), lambda reply: reply.how)
     if managers and any(host not in hosts for host in cluster.running):
         try:
             _verify_takeover(cluster, step, already_lost)
@@ -100,18 +100,18 @@ def stop(cluster: Cluster, hosts: Collection[TargetHost], step: Stop) -> None:
             _bring_back(cluster, {host: services[host] for host in managers}, failure)
     order = [DLM, DEVICE, DAEMON]
     requests = {host: Services(order, [name for name in services[host] if name not in (*order, PACEMAKER)]) for host in hosts}
-    cluster.rollout.step("stop", operations.STOP, requests, lambda reply: reply.how)
+    cluster.session.step("stop", operations.STOP, requests, lambda reply: reply.how)
 
 
 def _verify_takeover(cluster: Cluster, step: Stop, already_lost: Collection[str]) -> None:
     survivors = [host for host in cluster.pacemakers if host.id not in step.nodes]
-    regardless = cluster.rollout.force and step.how is How.STOP
+    regardless = cluster.session.force and step.how is How.STOP
     in_maintenance = any(view.maintenance for view in cluster.pacemakers.values())
     if step.forecast and survivors and not (regardless or in_maintenance):
         foreseen = [*step.allowed_outages, *step.forecast.left_running, *(role.resource for role in stranded(step))]
         checks.verify_resources(cluster, but=[*foreseen, *already_lost], instances=False, seen_by=survivors)
     cluster.reinspect(FOR_GUARD)  # Moving the resources may have taken minutes.
-    cluster.judge([replace(step, forecast=None)]).enforce(force=cluster.rollout.force)
+    cluster.judge([replace(step, forecast=None)]).enforce(force=cluster.session.force)
 
 
 def _bring_back(cluster: Cluster, services: Mapping[TargetHost, Sequence[str]], failure: Failed) -> NoReturn:
@@ -132,10 +132,10 @@ def _bring_back(cluster: Cluster, services: Mapping[TargetHost, Sequence[str]], 
 
 def run(cluster: Cluster, host: TargetHost, command: operations.Command) -> None:
     """Run the administrator's command on a stopped node. Its output is shown only if it fails."""
-    cluster.rollout.agents.lock.verify()
+    cluster.session.agents.lock.verify()
     cluster.resources.upgraded.add(host.id)
     with terminal.progress("run", [host.name]) as finished:
-        ran = cluster.rollout.ask(operations.RUN, {host: command})[host]
+        ran = cluster.session.ask(operations.RUN, {host: command})[host]
         problem = ran.reason if isinstance(ran, HostFailure) else f"exit status {ran.status}" if ran.status else ""
         finished(host.name, problem or "the command has succeeded", not problem)
     for line in () if isinstance(ran, HostFailure) else (*(ran.output if problem else ()), *ran.adapted):
@@ -147,9 +147,9 @@ def run(cluster: Cluster, host: TargetHost, command: operations.Command) -> None
 
 def enable(cluster: Cluster, services: Mapping[TargetHost, Sequence[str]]) -> None:
     """Have these services start at boot, and say so. That ends the time in which a host counts as just added."""
-    cluster.rollout.agents.lock.verify()
+    cluster.session.agents.lock.verify()
     requests = {host: Services(names) for host, names in services.items()}
-    for host, reply in cluster.rollout.ask(operations.ENABLE, requests).items():
+    for host, reply in cluster.session.ask(operations.ENABLE, requests).items():
         if isinstance(reply, HostFailure):
             raise Failed(f"{host.name}: {reply.reason}")
         if services[host]:
@@ -167,9 +167,9 @@ def bring_up(
 
     Unless ``strict``, a link or a device that does not come up is only a warning. ``services`` replaces the configured ones.
     """
-    rollout, stacks = cluster.rollout, cluster.stacks
+    session, stacks = cluster.session, cluster.stacks
     wanted = services or {host: stacks[host].configured for host in hosts}
-    rollout.step("start", operations.START, dict.fromkeys(hosts, Services([DAEMON])), lambda reply: reply.how)
+    session.step("start", operations.START, dict.fromkeys(hosts, Services([DAEMON])), lambda reply: reply.how)
     cluster.wait("join", hosts, "is a member", lambda host: _not_joined(cluster, host, hosts), watched=stacks)
     records = {host: record for host in hosts if (record := stacks[host].unfinished)}
     later = {host: attributes.noted(cluster, host, each) for host, each in records.items()}
@@ -178,7 +178,7 @@ def bring_up(
         records |= changed
     services = {host: records[host].services if host in records else wanted[host] for host in hosts}
     requests = {host: Services(names) for host, names in services.items() if names}
-    rollout.step("start", operations.START, requests, lambda reply: reply.how)
+    session.step("start", operations.START, requests, lambda reply: reply.how)
     managers = [host for host in hosts if PACEMAKER in services[host]]
     cluster.wait("online", managers, "is online in Pacemaker", lambda host: checks.offline(cluster, host), seconds=ONLINE_SECONDS)
     cluster.wait(

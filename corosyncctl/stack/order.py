@@ -35,7 +35,7 @@ def ordered(cluster: Cluster, hosts: list[TargetHost], *, maintenance: bool, has
             # A restart clears a node's failures, which may give these resources somewhere to go.
             host in stuck,
             # A service moves once if the passive nodes are done, and an upgrade is tried where it can do the least harm.
-            _load(view, host, cluster.rollout.allowed_outages) if view else _Load(),
+            _load(view, host, cluster.session.allowed_outages) if view else _Load(),
             # The command may remove corosyncctl, which a rerun needs.
             host.local and has_command,
             # Each restart of the DC costs an election.

@@ -12,7 +12,8 @@ import pytest
 
 from corosyncctl import terminal
 from corosyncctl.__main__ import main
-from corosyncctl.change import retirement, rollout
+from corosyncctl.agent import session
+from corosyncctl.change import retirement
 from corosyncctl.commands import administration, dry_run, key, key_rotation, local_guard, quorum
 from corosyncctl.commands import map as map_command
 from corosyncctl.config_files.file_keys import all_keys_of
@@ -104,6 +105,6 @@ def changes(monkeypatch, tmp_path):
 
 @pytest.fixture
 def new_cluster(monkeypatch):
-    monkeypatch.setattr(rollout, "POLL_SECONDS", 0)
+    monkeypatch.setattr(session, "POLL_SECONDS", 0)
     monkeypatch.setattr(terminal, "progress", lambda *_: nullcontext(lambda *line: print(*line)))  # rich is slow.
     return lambda: scripted(monkeypatch, Stacks)

@@ -1,8 +1,7 @@
 """Scripted hosts with a quorum device and its server."""
 
 from corosyncctl.__main__ import main
-from corosyncctl.agent import client, lock
-from corosyncctl.change import rollout
+from corosyncctl.agent import client, lock, session
 from corosyncctl.config_files import edits
 from corosyncctl.config_files.editor import editor
 from corosyncctl.device import settings
@@ -100,7 +99,7 @@ def installed(monkeypatch, kind=DeviceCluster):
     scripted = kind()
     monkeypatch.setattr(client.Agents, "ask", scripted.ask)
     monkeypatch.setattr(lock.ClusterLock, "acquire", scripted.acquire)
-    monkeypatch.setattr(rollout, "SETTLE_SECONDS", 0)
+    monkeypatch.setattr(session, "SETTLE_SECONDS", 0)
     monkeypatch.setattr(Server, "inspect", lambda _: scripted.server)
     monkeypatch.setattr(Server, "start", lambda _: scripted.calls.append(("start-server", 0)) or scripted.server)
     monkeypatch.setattr(Server, "sign", lambda *_: "certificate")

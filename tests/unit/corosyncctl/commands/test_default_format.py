@@ -7,8 +7,8 @@ import pytest
 from corosyncctl.__main__ import main
 from corosyncctl.agent import client
 from corosyncctl.agent.codec import decode
+from corosyncctl.agent.session import ClusterSession
 from corosyncctl.change import inspection
-from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster import programs
 from corosyncctl.commands import agent
 from corosyncd.config import source
@@ -80,8 +80,8 @@ def setup(monkeypatch, tools, *options, files=None, has_only_example=False, defa
         return {host: decode(operation.reply, state | {"needing_corosync_conf": tools * (host.id == 2)}) for host in requests}
 
     monkeypatch.setattr(client.Agents, "ask", ask)
-    monkeypatch.setattr(Rollout, "lock", lambda *_: None)
-    monkeypatch.setattr(Rollout, "wait_connected", lambda *_: None)
+    monkeypatch.setattr(ClusterSession, "lock", lambda *_: None)
+    monkeypatch.setattr(ClusterSession, "wait_connected", lambda *_: None)
     assert main(["setup", *NODES, *options]) == 0
     return written
 

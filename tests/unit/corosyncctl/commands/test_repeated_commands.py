@@ -4,8 +4,7 @@ from copy import deepcopy
 
 import pytest
 
-from corosyncctl.agent import client
-from corosyncctl.change import rollout
+from corosyncctl.agent import client, session
 from corosyncctl.change.command import NOTHING_TO_DO
 from corosyncctl.commands import nodes
 from corosyncctl.device.server import Server
@@ -54,7 +53,7 @@ def hosts(monkeypatch, new_cluster):
     monkeypatch.setattr(nodes, "interface_addresses", lambda: ["192.0.2.1"])
     hosts = installed(monkeypatch, Hosts)
     monkeypatch.delenv("COROSYNC_INSTANCE", raising=False)
-    monkeypatch.setattr(rollout, "SETTLE_SECONDS", 10)  # Removing a node from Pacemaker takes several polls.
+    monkeypatch.setattr(session, "SETTLE_SECONDS", 10)  # Removing a node from Pacemaker takes several polls.
     return hosts
 
 

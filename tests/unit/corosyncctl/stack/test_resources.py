@@ -3,7 +3,7 @@
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.change import rollout
+from corosyncctl.agent import session
 from corosyncctl.stack import resources
 from tests.unit.corosyncctl.scripted_stack import NEW, OLD, ONLINE, READDRESS, UPGRADE, take_down
 
@@ -99,7 +99,7 @@ def test_a_resource_that_is_disabled_meanwhile_is_not_lost(cluster):
 @pytest.mark.extensive
 @pytest.mark.parametrize("catches_up", [True, False])
 def test_the_primary_waits_for_its_replica(cluster, monkeypatch, capsys, catches_up):
-    monkeypatch.setattr(rollout, "FIRST_EXPLAIN_SECONDS", -1)
+    monkeypatch.setattr(session, "FIRST_EXPLAIN_SECONDS", -1)
     cluster.candidates[PRIMARY], polls = [1, 2], []
 
     def poll(_node):
