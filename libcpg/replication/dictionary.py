@@ -13,7 +13,6 @@ from libcpg.replication.async_replica import TIMEOUT, AsyncReplica
 from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.errors import LockLost
 from libcpg.replication.lock_guards import Guard, guarding_requests
-from libcpg.replication.protocol.wire import Version3Command
 from libcpg.replication.replica import Replica
 from libcpg.replication.state.commands import (
     NOT_HELD,
@@ -162,7 +161,6 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         """Apply all ``writes`` in one step if the ``expected`` conditions hold, and return whether they did.
 
         A value of None deletes its key. A condition is a value, None for an absent key, or a revision as in ``replace``.
-        Raises NotSupported while a replica of version 2.0.0 is running.
         """
         return _succeeded(self.submit(_update(self._replica, writes, expected, ephemeral, lock), timeout))
 
@@ -347,7 +345,7 @@ def _update(
         if not isinstance(mapping, Mapping):
             raise TypeError(f"{name}: expected a mapping of keys, got {type(mapping).__name__}")
     owner = replica._open_core()._owner if ephemeral else (0, 0)
-    return Version3Command(_guarded(replica, update_command(writes, expected, owner), lock))
+    return _guarded(replica, update_command(writes, expected, owner), lock)
 
 
 def _guarded(replica: AsyncReplica[DictionaryState], command: bytes, lock: Guard) -> bytes:

@@ -1,4 +1,4 @@
-"""Locks of real processes through a reload, a crash of the cmap engine, and a rolling upgrade from the library of 2.0.0."""
+"""Locks of real processes through a reload, a crash of the cmap engine, and a rolling upgrade from the library of 3.0.0."""
 
 import asyncio
 import os

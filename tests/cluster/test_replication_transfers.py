@@ -1,4 +1,4 @@
-"""Transfers between accounts keep their sum on real daemons, through a rolling upgrade from 2.0.0 and through kills."""
+"""Transfers between accounts keep their sum on real daemons, through a rolling upgrade from 3.0.0 and through kills."""
 
 import shutil
 import sys
@@ -13,7 +13,7 @@ pytestmark = pytest.mark.extensive
 BANK = """import random, sys, threading, time, libcpg
 libcpg.__path__[:0] = sys.argv[2:]
 from libcpg.replication import ReplicatedDictionary
-sums, refusals, applied = set(), set(), 0
+sums, applied = set(), 0
 
 def total(accounts):
     return sum(map(int, accounts.values()))
@@ -31,10 +31,7 @@ def transfer():
         accounts = bank.items(timeout=None)
         sums.add(total(accounts))
         writes = {key: b"%d" % (int(accounts.get(key, 0)) + amount) for key, amount in zip(random.sample("abcd", 2), (7, -7))}
-        try:
-            applied += bank.update(writes, None, expected={key: accounts.get(key) for key in writes})
-        except libcpg.NotSupported as error:
-            refusals.add(str(error))
+        applied += bank.update(writes, None, expected={key: accounts.get(key) for key in writes})
 
 def wait_for(condition):
     end = time.monotonic() + 60
@@ -43,7 +40,7 @@ def wait_for(condition):
     return bool(condition())
 
 bank = ReplicatedDictionary("bank", [1, 2, 3], create=True, state_directory=sys.argv[1])
-for job in () if sys.argv[2:] else (follow, transfer):
+for job in (follow, transfer):
     threading.Thread(target=job, daemon=True).start()
 for line in sys.stdin:
     print(eval(line), flush=True)
@@ -80,7 +77,7 @@ def test_transfers_keep_their_sum_through_an_upgrade_and_kills(local_cluster, tm
         check(node)
         kill(node)
         start(node)
-    assert ask(1, "wait_for(lambda: any('node 3' in each for each in list(refusals)))") == "True"
+    wait_for_transfers(3)
     kill(3)
     wait_for_transfers(1)
     start(3, old=True)

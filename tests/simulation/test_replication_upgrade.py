@@ -1,12 +1,13 @@
-"""Rolling upgrades from the real code of 2.0.0, rollbacks to it, and the refusal of anything older."""
+"""Rolling upgrades from the real code of 3.0.0, rollbacks to it, and the refusal of anything older."""
 
 import pytest
 
-from libcpg.replication import Entry, OutcomeUnknown, State
+from libcpg.replication import Entry, State
 from libcpg.replication.protocol import wire
 from libcpg.replication.state.commands import update_command, write_command
 from libcpg.replication.upkeep.managed_state import ManagedState
-from tests.simulation.replication.steps import Journal, ask, begin, data, kind_of, read, states, submit, write
+from tests.simulation.replication.previous import previous
+from tests.simulation.replication.steps import Journal, ask, data, read, states, submit, write
 from tests.simulation.replication.world import World
 
 
@@ -32,7 +33,7 @@ def test_upgrade_and_rollback_keep_keys_and_tokens(end, order, tmp_path, caplog)
 def test_replicas_know_each_other_by_their_protocol_versions():
     world = World(3, machine=Journal, old=[3])
     assert world.run(5, world.ready)
-    assert {node: each.version for node, each in world[1].core._peers.published.items()} == {2: wire.VERSION, 3: 2}
+    assert {node: each.version for node, each in world[1].core._peers.published.items()} == {2: wire.VERSION, 3: 3}
 
 
 @pytest.mark.parametrize("machine", [ManagedState, Journal])
@@ -45,10 +46,20 @@ def test_older_replica_is_refused_once(machine, body, caplog):
     world[3].core._divergence.report_body, world[3].core._report_trailer = lambda: body, bytes
     assert states(world)[:2] == [State.READY] * 2
     assert not world[3].core.has_state
-    assert caplog.text.count("on node 3, whose library is older than 2.0.0") == 2
+    assert caplog.text.count("on node 3, whose library is older than 3.0.0") == 2
     world.old.clear()
     world.start(3)
     assert states(world) == [State.READY] * 3
+
+
+def test_replica_of_2_0_0_is_refused(caplog):
+    world = World(3, machine=ManagedState)
+    assert world.run(5, world.ready)
+    world.old, world.old_release = {3}, "2.0.0"
+    world.start(3)
+    assert states(world)[:2] == [State.READY] * 2
+    assert not world[3].core.has_state
+    assert caplog.text.count("on node 3, whose library is older than 3.0.0") == 2
 
 
 @pytest.mark.pure
@@ -59,31 +70,16 @@ def test_replica_that_needs_a_later_version_is_refused(caplog):
     assert caplog.text.count("on node 3, whose library is too new") == 2
 
 
-@pytest.mark.pure
-def test_previous_release_neither_acknowledges_nor_applies_an_update_that_reaches_it():
-    """That happens if it joins between the submitter's check and the leader's message."""
-    world = World(3, machine=ManagedState, old=[3])
-    assert world.run(5, world.ready)
-    assert read(world, 3) == b""
-    world[1].core._judge, last = lambda command: (None, False), world[3].core._log.last
-    world.blocked = lambda sender, receiver, data: receiver == 2
-    outcomes = begin(world, 1, wire.Version3Command(update_command({"a": b"1", "b": b"2"}, {}, (0, 0))))
-    world.run(0.3)
-    assert (outcomes, world[3].core._log.last) == ([], last)
-    world.blocked = lambda sender, receiver, data: False
-    assert (read(world, 3), states(world)) == (b"", [State.READY] * 3)
-    assert data(world) == [{"a": b"1", "b": b"2"}] * 3
-
-
-def test_update_in_flight_fails_if_the_previous_release_takes_the_lead():
-    world = World(3, machine=ManagedState)
-    assert world.run(5, world.ready)
-    world.blocked = lambda sender, receiver, data: kind_of(data) == wire.Kind.REQUEST
-    outcomes = begin(world, 3, wire.Version3Command(update_command({"a": b""}, {}, (0, 0))))
-    world.run(0.05)
-    world.old.add(1)
-    world.start(1)
-    assert states(world) == [State.READY] * 3
-    world.kill(2)
-    world.blocked = lambda sender, receiver, data: False
-    assert (read(world, 3), world[1].core.status.is_leader, list(map(type, outcomes))) == (b"", True, [OutcomeUnknown])
+def test_updates_of_both_releases_are_applied_by_both_and_replayed(tmp_path):
+    """3.0.0 marks the entries that have an update."""
+    world = World(3, machine=ManagedState, old=[3], directory=tmp_path)
+    submit(world, 1, update_command({"a": b"1", "b": b"2"}, {}, (0, 0)))
+    submit(world, 3, previous().protocol.wire.Version3Command(update_command({"c": b"3"}, {}, (0, 0))))
+    expected = [{"a": b"1", "b": b"2", "c": b"3"}] * 3
+    assert ([read(world, node) for node in world.nodes], data(world)) == ([b""] * 3, expected)
+    world.old.clear()
+    for node in world.nodes:
+        world.kill(node)
+    for node in world.nodes:
+        world.start(node)
+    assert ([read(world, node) for node in world.nodes], data(world)) == ([b""] * 3, expected)

@@ -206,7 +206,7 @@ class Consensus:
         if known is not None and published.version != known.version:
             raise ValueError("its protocol version has changed")
         if published.version < wire.OLDEST_VERSION:
-            self._peers.refuse(message, "older than 2.0.0: upgrade all replicas to 2.0.0 before any goes to this version")
+            self._peers.refuse(message, "older than 3.0.0: upgrade all replicas to 3.0.0 before any goes to this version")
         elif published.oldest_version > wire.VERSION:
             self._peers.refuse(message, "too new to work beside this one: upgrade this replica")
         else:
@@ -338,8 +338,6 @@ class Consensus:
             self._append(CHAIN_ENTRIES)
 
     def _serve(self, node: int, last: int, identifier: int, offset: int, *, now: float) -> None:
-        if last < self._log.last_of_version_3 and node in self._peers.of_version_2:
-            self._snapshots.drop_log(self._log.last_of_version_3)  # It can get past that entry only with a snapshot.
         if last >= self._log.base:
             self._snapshots.keep_log(now)
             self._post(Kind.APPEND, NUMBER.pack(last + 1), wire.pack_list(self._log.after(last, self._sizes.catch_up)))

@@ -95,8 +95,6 @@ class Log:
         self.has_returned_pickle = False
         """Whether ``apply`` has returned a pickle in this process, while the service was not strict."""
         self.base = self.commit = self.last = 0
-        self.last_of_version_3 = 0
-        """The index of the last applied entry that a replica of protocol version 2 would reject, or 0."""
         self.full_digests = Digests()
         """The checksums of the entries and their results, up to ``commit``."""
         self.entry_digests = Digests()
@@ -172,8 +170,6 @@ class Log:
             # An empty command is a read barrier, or has been withdrawn.
             bounds = command_bounds(entry, ENTRY.size)
             results = [self._apply(entry[start:end], start) if start < end else b"" for start, end in pairwise(bounds)]
-            if bounds[-1] < len(entry):
-                self.last_of_version_3 = self.commit + 1
             self.sessions[node] = Session(incarnation, number, results)
             if entry == CHAIN_ENTRIES:
                 self.chains_entries = True
@@ -215,7 +211,7 @@ class Log:
         self._restore_sessions(index, sessions)
         self._applied.clear()
         self._pending.clear()
-        self.applied_bytes = self.last_of_version_3 = 0
+        self.applied_bytes = 0
         self.base = self.commit = self.last = index
         self._machine.restore(state)
 

@@ -83,11 +83,6 @@ class Peers:
         """Whether a majority of the replicas is in the group, even if some are silent."""
         return len(self.reports) >= len(self.replicas) // 2
 
-    @property
-    def of_version_2(self) -> list[int]:
-        """The nodes in the group whose replicas have protocol version 2, even if they are silent."""
-        return [node for node, each in self.published.items() if each.version == 2]
-
     def is_replica(self, node: int, pid: int) -> bool:
         """Return whether this member sent its node's latest report."""
         return node in self._heard and self._heard[node][0] == pid

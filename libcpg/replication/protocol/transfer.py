@@ -80,12 +80,6 @@ class SnapshotSource:
         if log.base > self._index:
             self.release()
 
-    def drop_log(self, index: int) -> None:
-        """Drop the applied entries up to an index, and any snapshot that they would follow."""
-        self._log.trim(0, index)
-        if self._log.base > self._index:
-            self.release()
-
     def expire(self, now: float) -> None:
         if now >= self._expiry:
             self.release()

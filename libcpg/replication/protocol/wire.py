@@ -8,19 +8,17 @@ from enum import IntEnum
 from itertools import accumulate, pairwise
 from typing import Final, NamedTuple
 
-from libcpg.replication.compiling import mypyc_attr
-
 MAGIC: Final = b"RSM1"
 """Identifies the protocol."""
 VERSION: Final = 3
 """The protocol version, which every REPORT announces. Raise it for a change that needs the cooperation of other replicas."""
-OLDEST_VERSION: Final = 2
+OLDEST_VERSION: Final = 3
 """The lowest version that this replica works beside, which it announces too. One that announces none counts as 0."""
 LEASE_MAGIC: Final = b"RSML"
 """Starts a message that has only the checksum of the replica list and lease items."""
 
 READY: Final = 1
-"""Report flag: the sender is part of a working majority, which an election would disturb. Version 2.0.0 also sets 8 and 32."""
+"""Report flag: the sender is part of a working majority, which an election would disturb."""
 CREATE: Final = 2
 """Report flag: a new history may be created if all replicas are present and none has state."""
 FORCE: Final = 4
@@ -56,7 +54,7 @@ LEASE_VALUES: Final = 1 << 56
 _VERSION_INDEX: Final = 1 << 61
 _OLDEST_INDEX: Final = _VERSION_INDEX + 1
 ANNOUNCEMENT: Final = CHECKPOINT.pack(_VERSION_INDEX, VERSION) + CHECKPOINT.pack(_OLDEST_INDEX, OLDEST_VERSION)
-"""The versions in a REPORT. Version 2 ignores the second, as the digest of an index that it has not reached."""
+"""The versions in a REPORT."""
 _TRACES_INDEX: Final = _VERSION_INDEX + 2
 TRACES: Final = CHECKPOINT.pack(_TRACES_INDEX, 0)
 """In a REPORT: the sender has no state, but files that seem to have some, such as a damaged backup."""
@@ -64,22 +62,12 @@ _ORIGIN_INDEX: Final = _VERSION_INDEX + 3
 _SMALL_TOKENS_INDEX: Final = _VERSION_INDEX + 4
 SMALL_TOKENS: Final = CHECKPOINT.pack(_SMALL_TOKENS_INDEX, 0)
 """In a REPORT: the sender has lost its state, but nothing in its directory points to scaled fencing tokens."""
-_NEEDS_VERSION_3: Final = b"\3"
-"""Follows the list of an entry that has a ``Version3Command``.
-
-Version 2 rejects such an entry as malformed. It therefore neither acknowledges nor applies a command that it would misread.
-"""
+_UPDATE_MARK: Final = b"\3"
+"""Follows the list of an entry in which version 3.0.0 has put an ``update``. Stored logs have such entries."""
 _COUNT: Final = struct.Struct("<I")
 
 MALFORMED: Final = (ValueError, struct.error)
 """The exceptions that decoding can raise."""
-
-
-@mypyc_attr(native_class=False)
-class Version3Command(bytes):
-    """A command that a replica of protocol version 2 cannot apply."""
-
-    __slots__ = ()
 
 
 class Kind(IntEnum):
@@ -229,17 +217,12 @@ def pack_list(items: Sequence[bytes]) -> bytes:
     return b"".join([struct.pack(f"<{len(items) + 1}I", len(items), *map(len, items)), *items])
 
 
-def pack_commands(commands: Sequence[bytes]) -> bytes:
-    """Encode the part of an entry that follows its ENTRY header."""
-    return pack_list(commands) + _NEEDS_VERSION_3 * (Version3Command in map(type, commands))
-
-
 def command_bounds(data: bytes, offset: int) -> list[int]:
     """Return the boundaries of the commands in ``data[offset:]``, including both ends. Raises MALFORMED.
 
-    They end before ``data`` does if the entry needs version 3.
+    They end before ``data`` does if the entry has the _UPDATE_MARK.
     """
-    return _bounds(data, offset, _NEEDS_VERSION_3)
+    return _bounds(data, offset, _UPDATE_MARK)
 
 
 def unpack_list(data: bytes, offset: int = 0) -> list[bytes]:

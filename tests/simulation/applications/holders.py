@@ -18,7 +18,7 @@ def now():
 
 
 class Service:
-    """``old`` has the nodes whose next process runs 2.0.0. A holder keeps a lock for ``hold`` seconds, or until it is lost.
+    """``old`` has the nodes whose next process runs 3.0.0. A holder keeps a lock for ``hold`` seconds, or until it is lost.
 
     ``grace`` is that of the lock "job". Or ``graces`` maps the name of each lock to a function from a node to its grace.
     """
@@ -127,12 +127,7 @@ class Service:
             assert sum(self._is_working(node, name) for node in self.replicas) <= 1, f"two holders of {name}"
 
     def _is_working(self, node, name):
-        """A paused process counts too. It stands for a blocked event loop, in which the holder still tests ``held``.
-
-        In 2.0.0, that does not notice a closed connection, so such a holder counts only while it runs.
-        """
+        """A paused process counts too. It stands for a blocked event loop, in which the holder still tests ``held``."""
         process = self.processes[node]
-        if process.paused and not isinstance(self.shared.get(node), replication.AsyncReplicatedDictionary):
-            return False
         is_inside = process.running and self._working.get((node, name)) == process.pid
         return is_inside and self.locks[node, name].held

@@ -215,7 +215,7 @@ async def test_without_the_timers_the_lease_is_the_failure_timeout(cluster_of_th
     assert caplog.text.count("cannot read the ring's timers") == 3
 
 
-# Beside 2.0.0
+# Beside 3.0.0
 
 
 @extensive

@@ -7,12 +7,10 @@ from contextlib import aclosing, suppress
 import pytest
 
 from corosyncsim import simulate
-from libcpg import BadOperation, InvalidParameter, LibraryError, NameTooLong, NotSupported, QueueFull, TimedOut, TooBig
-from libcpg import replication as current
+from libcpg import BadOperation, InvalidParameter, LibraryError, NameTooLong, QueueFull, TimedOut, TooBig
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, CommandFailed, Entry, LockLost, watch
 from libcpg.replication.state import dictionary as state
 from libcpg.replication.state import sorted_items
-from tests.simulation.replication.previous import previous
 
 ACCOUNTS = {f"account/{number}": b"100" for number in range(4)}
 simulation = pytest.mark.simulation
@@ -111,47 +109,6 @@ async def test_pages_are_the_slices_of_a_prefix(simulated_cluster, monkeypatch):
 
     monkeypatch.setattr(sorted_items, "PAGE_KEYS", 4)
     await alone(simulated_cluster, use)
-
-
-@pytest.mark.extensive
-@simulation
-@pytest.mark.parametrize("absence", ["closed", "killed", "cut off"])
-@pytest.mark.parametrize("old", [1, 3])
-async def test_previous_release_blocks_updates_and_catches_up_after_one(simulated_cluster, old, absence):
-    async def run(node):
-        library = previous() if node in olds else current
-        async with library.AsyncReplicatedDictionary("group", [1, 2, 3], create=True, state_directory="/state") as shared[node]:
-            await shared[node].wait_ready(None)
-            ready.add(node)
-            await asyncio.Event().wait()
-
-    def call(node, method, *arguments):
-        return cluster.spawn(node, getattr(shared[node], method), *arguments).wait()
-
-    async def check_refused():
-        with pytest.raises(NotSupported, match=f"node {old}"):
-            await shared[2].update({"refused": b""})
-
-    cluster, shared, ready, olds = simulated_cluster(3), {}, set(), {old}
-    processes = {node: cluster.spawn(node, run, node) for node in cluster.nodes}
-    await cluster.wait_until(lambda: len(ready) == 3)
-    await cluster.spawn(2, check_refused).wait()
-    if absence == "cut off":
-        cluster.partition({old}, set(cluster.nodes) - {old})
-    else:
-        (processes[old].terminate if absence == "closed" else processes[old].kill)()
-    await asyncio.sleep(15)
-    assert await call(2, "update", {"a": b"1", "b": b"1"})
-    cluster.heal() if absence == "cut off" else processes[old].restart()
-    await asyncio.sleep(15)
-    await call(old, "set", "c", b"1")
-    assert await call(old, "items") == {"a": b"1", "b": b"1", "c": b"1"}
-    await cluster.spawn(2, check_refused).wait()
-    olds.clear()
-    processes[old].restart()
-    await asyncio.sleep(5)
-    assert await call(old, "update", {"a": None, "b": None})
-    assert [await call(node, "items") for node in cluster.nodes] == [{"c": b"1"}] * 3
 
 
 async def transfers(make):

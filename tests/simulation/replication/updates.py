@@ -2,22 +2,18 @@
 
 import math
 
-from libcpg import NotSupported
 from libcpg.replication import NotApplied, OutcomeUnknown, StateLost
-from libcpg.replication.protocol.wire import Version3Command
 from libcpg.replication.state.commands import SUCCEEDED, update_command, write_command
 from tests.simulation.replication.linearizability import UNCHANGED, Operation
 from tests.simulation.replication.simulation import Simulation
 
 
 class Updates(Simulation):
-    """In one seed of five the replicas are upgraded, so some updates are refused, and others pass an absent old replica."""
+    """In one seed of five the replicas are upgraded."""
 
     def _call(self, process, kind=None, key=None):
         world, random = self.world, self.random
-        kind = kind or random.choice(
-            ("get", "get", "set") if process.old else ("get", "get", "set", "update", "update", "update")
-        )
+        kind = kind or random.choice(("get", "get", "set", "update", "update", "update"))
         key = key or f"{self._era}/{int(world.now) + random.randrange(3)}"
         number, era, keys = next(self._numbers), self._era, (f"{key}a", f"{key}b")
 
@@ -42,7 +38,7 @@ class Updates(Simulation):
                 self.history.append(operation._replace(end=world.now, result=result))
             elif isinstance(outcome, (bytes, OutcomeUnknown)):
                 self.history.append(operation)
-            elif not isinstance(outcome, (NotApplied, *[StateLost] * bool(self._era), *[NotSupported] * (self.seed % 5 == 0))):
+            elif not isinstance(outcome, (NotApplied, *[StateLost] * bool(self._era))):
                 world.violations.append(repr(outcome))
             self.counts["confirmed" if isinstance(outcome, bytes) else type(outcome).__name__] += 1
             self.counts["confirmed updates"] += kind == "update" and isinstance(outcome, bytes)
@@ -53,5 +49,5 @@ class Updates(Simulation):
         elif kind == "set":
             process.core.submit(write_command(*by_key(values).popitem()), done, deadline)
         else:
-            process.core.submit(Version3Command(update_command(by_key(values), by_key(expected), (0, 0))), done, deadline)
+            process.core.submit(update_command(by_key(values), by_key(expected), (0, 0)), done, deadline)
         process.wake()

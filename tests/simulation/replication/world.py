@@ -13,6 +13,7 @@ from pathlib import Path
 from random import Random
 
 from coroipc.errors import TryAgain
+from corosyncd import OLDEST_RELEASE
 from libcpg import Address, ConfigurationChange, Deliver, TotemConfiguration
 from libcpg.replication import Core, State, StateDirectory
 from libcpg.replication.protocol.journal import write_now
@@ -39,8 +40,9 @@ class Process:
         self.old = node in world.old
         core_class, machine, directory = world.core_class, world.machine, StateDirectory
         if self.old:
-            core_class, directory = previous().Core, previous().StateDirectory
-            machine = previous().managed_state.ManagedState if world.is_dictionary else machine
+            library = previous(world.old_release)
+            core_class, directory = library.Core, library.StateDirectory
+            machine = library.dictionary.ManagedState if world.is_dictionary else machine
         self.state = world.observed(machine)()
         self._unsynced = None
         self.storage = directory(world.directory, world.group, node, world.nodes) if world.directory else None
@@ -159,11 +161,12 @@ class World:
         directory=None,
         failure_timeout=FAILURE_TIMEOUT,
         old=(),
+        old_release=OLDEST_RELEASE,
         strict=None,
     ):
         self.directory, self.failure_timeout = directory, failure_timeout
-        self.old = set(old)
-        """The nodes that start 2.0.0."""
+        self.old, self.old_release = set(old), old_release
+        """The nodes that start an earlier release, and which."""
         self.random = Random(seed)
         self.nodes = tuple(range(1, replicas + 1))
         self.core_class, self.machine, self.sizes = core_class, machine, sizes

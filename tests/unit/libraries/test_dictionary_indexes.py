@@ -50,8 +50,8 @@ def test_results_digests_and_snapshots_match_those_of_the_previous_release(small
     package = previous().__name__
     for seed in range(5):
         random = Random(seed)
-        states = DictionaryState(), import_module(f"{package}.dictionary_state").DictionaryState()
-        new, old = logs = Log(states[0]), import_module(f"{package}.log").Log(states[1])
+        states = DictionaryState(), import_module(f"{package}.state.dictionary").DictionaryState()
+        new, old = logs = Log(states[0]), import_module(f"{package}.protocol.log").Log(states[1])
         for number in range(1, 40):
             batch = [UPGRADE] if number == 10 else [command(random) for _ in range(10)]
             for log in logs:

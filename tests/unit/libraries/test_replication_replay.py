@@ -7,6 +7,7 @@ from itertools import count
 
 import pytest
 
+from corosyncd import OLDEST_RELEASE
 from libcpg import TryAgain
 from libcpg.replication import CommandFailed, State
 from libcpg.replication.protocol.log import MAKE_STRICT
@@ -35,9 +36,9 @@ def failing(base, error):
     return Failing
 
 
-def crashed(directory, machine, batches, old=(), **options):
+def crashed(directory, machine, batches, old=(), release="2.0.0", **options):
     """Return a world whose one replica was killed after these batches of commands."""
-    world = World(1, machine=machine, directory=directory, sizes=Sizes(), old=old, **options)
+    world = World(1, machine=machine, directory=directory, sizes=Sizes(), old=old, old_release=release, **options)
     assert world.run(5, world.ready)
     for batch in batches:
         outcomes = [begin(world, 1, command) for command in batch]
@@ -91,7 +92,7 @@ def test_new_exception_is_told_from_an_old_one_in_its_batch(tmp_path):
 
 @pytest.mark.parametrize(("writer", "reader"), [((), ()), ({1}, ()), ((), {1})], ids=["today", "upgrade", "rollback"])
 def test_command_that_raised_before_replays(tmp_path, writer, reader):
-    world = crashed(tmp_path, Journal, [[b"bad"], [b"first", b"bad", b"last"], [b"bad"]], writer)
+    world = crashed(tmp_path, Journal, [[b"bad"], [b"first", b"bad", b"last"], [b"bad"]], writer, OLDEST_RELEASE)
     world.old = set(reader)
     world.start(1)
     assert (read(world, 1), data(world)) == (b"", [[b"first", b"last"]])

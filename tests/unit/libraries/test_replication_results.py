@@ -22,7 +22,7 @@ class Service(World):
         super().__init__(replicas, machine=lambda: program(next(processes)), directory=directory, sizes=Sizes(), **options)
         if self.strict and not self.old:  # Only in a service without the strict mark, as 1.3.0 left it, are bytes compared.
             self.old = set(self.nodes)
-            with patch.object(previous().log.Log, "make_strict"):
+            with patch.object(previous().protocol.log.Log, "make_strict"):
                 restart(self, self.nodes, create=True)
                 assert self.run(5, self.ready)
             self.old = set()
