@@ -12,11 +12,16 @@ from corosyncd import OLDEST_RELEASE
 
 
 def refuse_old_release(state: State, name: str) -> None:
-    """Raise Failed if a host's daemon or package predates OLDEST_RELEASE. The inspection must have asked for ``installed``."""
+    """Raise Failed if a host's daemon, package or agent predates OLDEST_RELEASE.
+
+    The inspection must have asked for ``installed``, and for the details or the dependents.
+    """
     if state.snapshot and is_too_old(state.version):
         found = f"runs {state.version}"
     elif is_too_old(installed := state.installed or state.version):
         found = f"has {installed} installed"
+    elif state.cib is None:  # The host runs Corosync, so only its reply shows the agent's age.
+        found = "has an earlier corosyncctl"
     else:
         return
     raise Failed(f"{name} {found}; first upgrade it to {OLDEST_RELEASE}, and restart it with the corosyncctl of that release")

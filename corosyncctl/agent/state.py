@@ -77,9 +77,9 @@ class State(Message):
     workload: Workload | None = None
     """Pacemaker's resources. They are reported on request, if it is running."""
     cib: StoredCib | None = None
-    """The CIB on the host's disk. It is reported with the dependents, except by 2.0.0 and earlier."""
+    """The CIB on the host's disk. It is reported with the dependents."""
     pacemaker_files: PacemakerFiles | None = None
-    """Pacemaker's key and the like. They are reported with the dependents, except by 3.0.0 and earlier."""
+    """Pacemaker's key and the like. They are reported with the dependents, except by 3.0.0."""
 
     @property
     def outdated(self) -> bool:

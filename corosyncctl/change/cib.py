@@ -77,7 +77,7 @@ def admit(session: ClusterSession, plan: ChangePlan, hosts: Collection[TargetHos
 
     Call it with the validated plan, before that is applied. ``is_new`` says that the command sets the cluster up. Raises Failed.
     """
-    cibs = _read(session, {host: session.states[host] for host in hosts})
+    cibs = _read({host: session.states[host] for host in hosts})
     foreign = _set_aside_foreign(session, plan, cibs, is_new)
     established = [host for host, cib in cibs.items() if cib.has_resources and host not in foreign]
     stopped = [host for host in hosts if session.states[host].snapshot is None]  # The others have joined already.
@@ -91,7 +91,7 @@ def _set_aside_foreign(session: ClusterSession, plan: ChangePlan, stored: Cibs, 
         return []
     members = {host: state for host, state in session.states.items() if host not in cibs and host not in plan.joiners}
     returning = [host for host in cibs if _is_listed(session, plan, host)]
-    cluster = Destination(nodes, _read(session, members), returning, bool(session.unaccounted()))
+    cluster = Destination(nodes, _read(members), returning, bool(session.unaccounted()))
     if is_new and not any(members[host].snapshot for host in cluster.cibs):
         foreign = sorted(foreign_to_new(cibs, cluster))
         _refuse_to_drop_resources({**cluster.cibs, **cibs}, foreign, session.states, nodes)
@@ -104,8 +104,7 @@ def _set_aside_foreign(session: ClusterSession, plan: ChangePlan, stored: Cibs, 
     if foreign and session.dry_run:
         print(printable(f"The former Pacemaker configuration of {listed(host.name for host in foreign)} would be set aside."))
     elif foreign:
-        with session.agents.own_copy_on(_outdated(session.states)):
-            session.step("cib", operations.SET_CIB_ASIDE, dict.fromkeys(foreign, Message()), lambda reply: reply.how)
+        session.step("cib", operations.SET_CIB_ASIDE, dict.fromkeys(foreign, Message()), lambda reply: reply.how)
     return foreign
 
 
@@ -182,10 +181,10 @@ class LeaversCib:
         """Look at the leaving node, if it was reached, and at the ``hosts`` that stay."""
         self._session = session
         self._leaver = leaver
-        self._cibs = _read(session, leaver.states)
+        self._cibs = _read(leaver.states)
         states = {host: session.states[host] for host in hosts}
         is_used = leaver.state and (self._cibs or any(state.has_pacemaker for state in states.values()))
-        self._copies = list(_read(session, states).values()) if is_used else []
+        self._copies = list(_read(states).values()) if is_used else []
 
     def announce(self) -> None:
         """Say what ``delete`` would do, for a dry run."""
@@ -197,19 +196,11 @@ class LeaversCib:
 
     def delete(self) -> None:
         """Have the stopped node delete its CIB, which it does only if another node has a copy that is as recent."""
-        session = self._session
         if self._cibs or self._copies:
             requests = dict.fromkeys(self._leaver.states, operations.DeleteCib(self._copies))
-            with session.agents.own_copy_on(_outdated(self._leaver.states)):
-                session.step("cib", operations.DELETE_CIB, requests, lambda reply: reply.how)
+            self._session.step("cib", operations.DELETE_CIB, requests, lambda reply: reply.how)
 
 
-def _outdated(states: Mapping[TargetHost, State]) -> list[TargetHost]:
-    """Return the hosts whose corosyncctl is too old to deal with a CIB."""
-    return [host for host, state in states.items() if state.cib is None]
-
-
-def _read(session: ClusterSession, states: Mapping[TargetHost, State]) -> dict[TargetHost, StoredCib]:
+def _read(states: Mapping[TargetHost, State]) -> dict[TargetHost, StoredCib]:
     """Return the CIBs of those hosts that have one."""
-    current = {**states, **session.agents.states_from_own_copy(_outdated(states))}
-    return {host: state.cib for host, state in current.items() if state.cib and state.cib.exists}
+    return {host: state.cib for host, state in states.items() if state.cib and state.cib.exists}

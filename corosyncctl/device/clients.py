@@ -113,7 +113,7 @@ class Clients:
         )
         for host in hosts:
             if not reports[host].probed_address:
-                return "", f"{host.name}: {reports[host].probe_obstacle or 'its corosyncctl is too old to try it'}"
+                return "", f"{host.name}: {reports[host].probe_obstacle}"
         first, *others = sorted({each.probed_address for each in reports.values()})
         return ("", f"the nodes reach {self.address} at {listed([first, *others])}") if others else (first, "")
 

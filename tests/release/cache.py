@@ -14,7 +14,7 @@ from tests.interop.machine import Machine
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 CACHE = Path(os.environ.get("RELEASE_CACHE") or "/var/cache/corosyncd-release-check")
-OLDEST_COMMIT = "74a79465"
+OLDEST_COMMIT = "d2356515"
 """The commit of ``corosyncd.OLDEST_RELEASE``, from which upgrades are tested."""
 TIME_LIMIT = 3600
 """Seconds for one download or build."""

@@ -8,7 +8,7 @@ from corosyncd import OLDEST_RELEASE, VERSION
 from tests.unit.corosyncctl.scripted_cluster import scripted
 from tests.unit.corosyncctl.scripted_stack import Stacks
 
-TOO_OLD, OLDEST = "corosyncd 1.3.0", f"corosyncd {OLDEST_RELEASE}"
+TOO_OLD, OLDEST = "corosyncd 2.0.0", f"corosyncd {OLDEST_RELEASE}"
 COMMANDS = ["link remove 1", "node remove n3", "restart --all --force", "stop n3"]
 
 
@@ -42,8 +42,9 @@ def test_other_daemons_are_not(daemon):
     [
         ({"version": TOO_OLD}, f"runs {TOO_OLD}"),
         ({"version": "Corosync 3.1.7", "installed": TOO_OLD}, f"has {TOO_OLD} installed"),
+        ({"version": "Corosync 3.1.7", "installed": "Corosync 3.1.7", "cib": None}, "has an earlier corosyncctl"),
     ],
-    ids=["daemon", "package"],
+    ids=["daemon", "package", "agent beside Corosync"],
 )
 def test_an_old_node_is_refused_before_anything_changes(monkeypatch, capsys, line, reported, found):
     cluster = with_n3(monkeypatch, **reported)

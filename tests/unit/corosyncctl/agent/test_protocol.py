@@ -1,6 +1,7 @@
 """The agent's messages: compatibility with the oldest supported release, and validation.
 
-That release encoded the recorded exchanges. They omit secrets.
+That release encoded the recorded exchanges. They omit secrets, and ``pacemaker-forget``, which a command sends only to its
+own copy of the agent.
 """
 
 import io
@@ -24,15 +25,16 @@ RUNNING = next(each["reply"] for each in RECORDED if each["reply"].get("snapshot
 HOST = TargetHost("n2")
 
 
-RETIRED = {"encrypts_by_default"}
+RETIRED = ("encrypts_by_default", "cib.cluster", "copies.cluster")
 """Fields that have a default in the oldest release, and are no longer sent."""
 
 
-def restricted(new, old):
+def restricted(new, old, path=""):
     """Return the part of ``new`` that a reader of ``old`` looks at."""
     if isinstance(old, dict):
-        return {key: restricted(new[key], value) for key, value in old.items() if key not in RETIRED}
-    return [restricted(*pair) for pair in zip(new, old, strict=True)] if isinstance(old, list) else new
+        paths = {key: f"{path}.{key}" for key in old}
+        return {key: restricted(new[key], old[key], paths[key]) for key in old if not paths[key].endswith(RETIRED)}
+    return [restricted(*pair, path) for pair in zip(new, old, strict=True)] if isinstance(old, list) else new
 
 
 @pytest.mark.parametrize("exchange", RECORDED, ids=lambda each: each["operation"])

@@ -6,7 +6,6 @@ from unittest.mock import Mock
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.agent import client
 from corosyncctl.agent.codec import decode, encode
 from corosyncctl.commands import agent
 from corosyncctl.host import stored_cib
@@ -39,9 +38,6 @@ OWN, EXAMPLE = cib(1, 2, 3), cib(1, name="debian", epoch=50, resources=False)
 @pytest.fixture
 def cluster(monkeypatch, tmp_path):
     class Hosts(Cluster):
-        outdated = ()
-        """The hosts whose own corosyncctl is 2.0.0."""
-
         def folder(self, node, name="cib"):
             (tmp_path / str(node) / name).mkdir(parents=True, exist_ok=True)
             return tmp_path / str(node) / name
@@ -57,16 +53,11 @@ def cluster(monkeypatch, tmp_path):
         def enter(self, node):
             monkeypatch.setattr(stored_cib, "FILE", self.folder(node) / "cib.xml")
 
-        def is_old(self, node):
-            return node in self.outdated and node not in (host.id for host in self.agents._needing_copy)
-
         def inspect(self, node, request):
             self.enter(node)
-            state = super().inspect(node, request) | {"cib": encode(stored_cib.read())}
-            return {name: value for name, value in state.items() if name != "cib" or not self.is_old(node)}
+            return super().inspect(node, request) | {"cib": encode(stored_cib.read())}
 
         def serve(self, name, node, request):
-            assert not self.is_old(node), "2.0.0 has no such operation"
             self.enter(node)
             operation, run = agent.HANDLERS[name]
             return encode(run("", decode(operation.request, request)))
@@ -79,12 +70,6 @@ def cluster(monkeypatch, tmp_path):
             return self.serve("cib-delete", node, request)
 
     made = scripted(monkeypatch, Hosts)
-
-    def ask(agents, *arguments):
-        made.agents = agents
-        return made.ask(*arguments)
-
-    monkeypatch.setattr(client.Agents, "ask", ask)
     monkeypatch.setattr("corosyncctl.commands.nodes.Removal", Mock())
     monkeypatch.setattr(stored_cib.pacemaker, "is_running", lambda: False)
     return made
@@ -111,10 +96,8 @@ JOINING = {
 }
 
 
-@pytest.mark.parametrize("outdated", [(), (1, 2, 3, 4)], ids=["current", "2.0.0"])
 @pytest.mark.parametrize(("members", "joiner", "is_set_aside"), JOINING.values(), ids=JOINING)
-def test_a_joining_host_keeps_only_the_last_copy(cluster, capsys, members, joiner, is_set_aside, outdated):
-    cluster.outdated = outdated
+def test_a_joining_host_keeps_only_the_last_copy(cluster, capsys, members, joiner, is_set_aside):
     cluster.store(members | {4: joiner})
     assert run(ADD) == run(ADD) == 0
     assert cluster.having("cib.bak*/cib.xml") == [4] * is_set_aside
@@ -299,10 +282,8 @@ STAYING = {
 }
 
 
-@pytest.mark.parametrize("outdated", [(), (1, 2, 3)], ids=["current", "2.0.0"])
 @pytest.mark.parametrize(("staying", "is_deleted"), STAYING.values(), ids=STAYING)
-def test_a_removed_host_keeps_only_the_last_current_copy(cluster, capsys, staying, is_deleted, outdated):
-    cluster.outdated = outdated
+def test_a_removed_host_keeps_only_the_last_current_copy(cluster, capsys, staying, is_deleted):
     cluster.store({3: OWN} | ({2: staying} if staying else {}))
     (cluster.folder(3, "pengine") / "pe-input-1.bz2").touch()
     assert run(REMOVE) == 0

@@ -76,7 +76,7 @@ def setup(monkeypatch, tools, *options, files=None, has_only_example=False, defa
         state = {"version": "", "daemon": "stopped", "snapshot": None, "node": None, "files": files or {}, "proxmox": False}
         state |= {"default_file": source.DEFAULT_FILES[default], "key_file": "key", "key_digest": None}
         state |= {name: [] for name in ("errors", "pending", "needs_restart")}
-        state |= {"how": "started", "has_only_example": has_only_example, "dependents": {}}
+        state |= {"how": "started", "has_only_example": has_only_example, "dependents": {}, "cib": {}}
         return {host: decode(operation.reply, state | {"needing_corosync_conf": tools * (host.id == 2)}) for host in requests}
 
     monkeypatch.setattr(client.Agents, "ask", ask)
