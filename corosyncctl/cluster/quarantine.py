@@ -117,7 +117,12 @@ class Quarantine(NamedTuple):
         remedy = _CAUSES.get(self.cause, _OTHER_CAUSE)[1]
         if self.is_carried:  # A node cannot tell loss at its own port from loss everywhere.
             return f"{remedy} If the other nodes report the same of themselves, check the switch instead, and stop no node."
-        return f"{remedy} To readmit it now: corosyncctl quarantine release {node}" if self.held else remedy
+        return f"{remedy} To readmit it now: {release_command(node)}" if self.held else remedy
+
+
+def release_command(node: int) -> str:
+    """Return the command that readmits a quarantined node."""
+    return f"corosyncctl quarantine release {node}"
 
 
 def nodes_with_entries(statistics: Cmap) -> set[int]:

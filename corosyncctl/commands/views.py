@@ -151,7 +151,7 @@ def _local(sampler: Sampler, workload: Workload | None) -> Screen:
         error, found = sampler.error or "the daemon does not respond", overview.outage(sampler)
         data = {"schema": SCHEMA, "error": error} | findings.as_json(found)
         return Screen(Group(text(error, "red"), *_lines(found)), data, UNREACHABLE, (error, _signature(found)))
-    observed = replace(overview.observations_of(reading, sampler.state_directory, sampler.files), workload=workload)
+    observed = replace(overview.observe(sampler, reading), workload=workload)
     view, found = reading.snapshot, diagnose(observed).findings
     members = f"{len(view.nodes) - len(view.missing)} of {len(view.nodes)} nodes"
     head = f"{view.cluster} · {alarm(workload)}{members} · {verdict(view)} · {overview.margin(view)}"

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Sequence
 from dataclasses import replace
+from datetime import datetime
+from itertools import pairwise
 from typing import Any
 
 from corosyncctl.cluster.snapshot import Snapshot
@@ -22,6 +25,7 @@ from corosyncctl.monitor.sampler import (
     HUNG,
     LATENCIES_KEPT,
     NOT_RUNNING,
+    Membership,
     Sampler,
 )
 from corosyncctl.tool import counted, listed
@@ -34,13 +38,25 @@ def observations_of(reading: Reading, state_directory: str, files: Files | None)
     return replace(observed, files={observed.here: files} if files else {})
 
 
-def _case(sampler: Sampler, reading: Reading) -> Observations:
-    return observations_of(reading, sampler.state_directory, sampler.files)
+def observe(sampler: Sampler, reading: Reading) -> Observations:
+    """Return the input of a diagnosis for a reading, with what the sampler has seen before."""
+    observed = observations_of(reading, sampler.state_directory, sampler.files)
+    return replace(observed, last_seen=_last_seen(sampler.past()[0], observed.absent))
+
+
+def _last_seen(memberships: Sequence[Membership], absent: Collection[int]) -> dict[int, datetime]:
+    """Return when the last membership with each of the ``absent`` nodes ended. Corosync has no flight record to tell that."""
+    return {
+        node: datetime.fromtimestamp(following.time).astimezone()
+        for membership, following in pairwise(memberships)
+        for node in membership.members or ()
+        if node in absent
+    }
 
 
 def findings(sampler: Sampler, reading: Reading) -> list[Finding]:
     """Diagnose a reading."""
-    return diagnose(_case(sampler, reading)).findings
+    return diagnose(observe(sampler, reading)).findings
 
 
 def outage(sampler: Sampler) -> list[Finding]:
@@ -51,7 +67,7 @@ def outage(sampler: Sampler) -> list[Finding]:
 
 def problem(finding: Finding) -> dict[str, Any]:
     """Return a finding as JSON for the live page, with the additional fields that the page expects."""
-    return finding.as_json() | {"cause": finding.summary, "links": finding.links, "doubt": finding.doubt}
+    return finding.as_json() | {"cause": finding.summary, "links": finding.links, "advice": finding.advice()}
 
 
 def _link_warnings_last(found: list[Finding]) -> list[Finding]:
@@ -80,7 +96,7 @@ def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
     """Return the page's data."""
     snapshot = reading.snapshot
     memberships, history = sampler.past()
-    observed = _case(sampler, reading)
+    observed = observe(sampler, reading)
     latencies: dict[str, list[tuple[int, float | None]]] = {}
     for each in (*history, reading):
         for node in each.snapshot.nodes:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -23,6 +23,7 @@ from corosyncd.config import source
 from corosyncd.config.load import load
 from corosyncd.icmap.runtime_keys import RELOAD_ERROR, engine_deaths
 from corosyncd.knet.key import KEY_FILE
+from libcfg import Cfg
 from libcpg import Cpg
 from libquorum import Quorum, Track
 
@@ -144,6 +145,15 @@ class DaemonMonitor:
         """Disconnect."""
         self._close_probe()
         self._resources.close()
+
+
+def any_engine_accepts() -> bool:
+    """Return whether any of the daemon's engines accepts a client. The others do while one restarts."""
+    for connect in (Cfg, Quorum):
+        with suppress(CorosyncError, OSError):
+            connect().close()
+            return True
+    return False
 
 
 def compare_files(config: str, snapshot: Snapshot) -> tuple[Files | None, list[str]]:

@@ -18,7 +18,7 @@ from corosyncctl.cluster.handshakes import with_handshakes
 from corosyncctl.diagnose.collect.events import recent
 from corosyncctl.diagnose.history.event import members_changed
 from corosyncctl.diagnose.model.observations import Files
-from corosyncctl.monitor.readings import LAST_LONG_PAUSE, DaemonMonitor, Reading, compare_files
+from corosyncctl.monitor.readings import LAST_LONG_PAUSE, DaemonMonitor, Reading, any_engine_accepts, compare_files
 from corosyncctl.tool import printable
 
 BACKGROUND_SECONDS: Final = 5.0
@@ -38,9 +38,9 @@ MEMBERSHIPS_KEPT: Final = 500
 LATENCIES_KEPT: Final = 60
 _STARTING: Final = "the daemon has not replied yet"
 NOT_RUNNING: Final = "the daemon is not running"
+ENGINE_LOST: Final = "one of the daemon's engines cannot be reached, as during its restart; if this lasts, see corosyncctl status"
 HUNG: Final = "the daemon does not respond: it is hung, or this host is overloaded"
 DENIED: Final = "the daemon denies this user access: corosyncd admits the group corosync-monitor, Corosync needs a uidgid entry"
-_REASONS: Final[dict[type, str]] = {LibraryError: NOT_RUNNING, AccessDenied: DENIED}
 _TICK_SECONDS: Final = 0.1
 _RECONNECT_SECONDS: Final = 0.5
 
@@ -126,15 +126,22 @@ class Sampler:
             except TryAgain:
                 pass  # The daemon is starting or synchronising. It counts as hung if this persists.
             except (CorosyncError, OSError) as error:
-                if (
-                    isinstance(error, AccessDenied) and self._error != DENIED
-                ):  # Report this on standard error, because in the metrics it looks as if the daemon were down.
+                reason = self._reason(error)
+                if reason == DENIED and self._error != DENIED:  # In the metrics, this looks as if the daemon were down.
                     print(f"corosyncctl: {DENIED}", file=sys.stderr, flush=True)
                 with self._updated:
-                    self._error, self._asked_at = _REASONS.get(type(error)) or printable(str(error)), None
+                    self._error, self._asked_at = reason, None
                     self._remember(time.time(), None)
                     self._updated.notify_all()
             time.sleep(_RECONNECT_SECONDS)
+
+    def _reason(self, error: Exception) -> str:
+        """Return why there is no reading. A daemon that was down counts as down until all of its engines have started."""
+        if isinstance(error, AccessDenied):
+            return DENIED
+        if type(error) is not LibraryError:
+            return printable(str(error))
+        return ENGINE_LOST if self._error != NOT_RUNNING and any_engine_accepts() else NOT_RUNNING
 
     def _follow(self, connection: DaemonMonitor) -> None:
         self.state_directory = connection.state_directory

@@ -10,8 +10,10 @@ from urllib.parse import urlsplit
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from corosyncctl.monitor.sampler import ENGINE_LOST
 from corosyncctl.monitor.server import MAXIMUM_CONNECTIONS
 from corosynclab import DEADLINE, Lab, wait_until
+from corosynclab.faults import kill, pause
 
 pytestmark = pytest.mark.extensive
 ODD_NAME = 'n"\\<b>\x1b[7m'
@@ -85,6 +87,24 @@ def test_connections_are_limited(addresses):
         with pytest.raises(ConnectionError):
             request(addresses[0], "/")
         assert request(addresses[1], "/metrics")[0] == 200
+
+
+@pytest.mark.parametrize("engine", ["cmap", pytest.param("quorum", marks=pytest.mark.exhaustive)])
+def test_an_engines_restart_is_no_outage_of_the_daemon(node, addresses, engine):
+    states = []
+
+    def error():
+        states.append(json.loads(request(addresses[0], "/state.json")[1]))
+        return states[-1]["error"]
+
+    wait_until(lambda: not error(), "a reading")
+    starts = states[-1]["view"]["starts"]
+    with pause(node.pid_of("fork server")):  # It cannot replace the engine yet.
+        kill(node.pid_of(engine))
+        wait_until(error, "the connection to be lost")
+    wait_until(lambda: not error(), "the next reading")
+    assert ({state["error"] for state in states}, states[-1]["view"]["starts"]) == ({"", ENGINE_LOST}, starts)
+    assert [state["outage"] for state in states] == [[]] * len(states)
 
 
 @pytest.mark.exhaustive

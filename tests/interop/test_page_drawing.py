@@ -1,6 +1,7 @@
 """The live page in headless Chromium, on prepared readings, behind a stand-in for a reverse proxy."""
 
 import json
+import re
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -11,6 +12,7 @@ import pytest
 
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.diagnose.model.observations import Files
+from corosyncctl.diagnose.model.remedy import Command
 from corosyncctl.monitor import overview, server
 from corosyncctl.monitor import sampler as sampling
 from corosyncctl.monitor.readings import Reading
@@ -50,7 +52,7 @@ class Site:
 
     def __init__(self, page, monkeypatch):
         self.page, self.sampler, self.intercepted, self.polls, self.events = page, sampling.Sampler(), None, 0, []
-        self.now = NOW.timestamp()
+        self.now, self.delay = NOW.timestamp(), 0
         clock = SimpleNamespace(time=lambda: self.now + self.polls / 1e6, monotonic=time.monotonic, localtime=time.localtime)
         monkeypatch.setattr(server, "time", clock)
         for module in (sampling, overview):
@@ -71,6 +73,7 @@ class Site:
             file = ROOT / "corosyncctl/data/page" / (name or "index.html")
             return 200, TYPES[file.suffix[1:]], file.read_bytes()
         self.polls += 1
+        time.sleep(self.delay)
         status, body = self.intercepted or (200, self._state(SimpleNamespace(query_params={"seen": seen})).body)
         return status, "application/json", body
 
@@ -230,8 +233,11 @@ def test_a_phone_shows_legible_text_large_targets_and_separate_steps(site, schem
     assert site.page.evaluate(LOW_CONTRAST) == []
 
 
-def test_each_step_of_an_advice_has_its_own_line(site, monkeypatch):
-    found = Finding("node-missing", Severity.WARN, "n3 is missing.", "Look at it.\nThen run: ping n3\n  ssh n3 true")
+def test_each_step_of_an_advice_has_its_own_line_and_only_declared_commands_can_be_copied(site, monkeypatch):
+    found = Finding(
+        "node-missing", Severity.WARN, "n3 is missing.", "Look at it: ip link, on n3\nThen run: ping n3\n  ssh n3 true"
+    )
+    found = found.offering(Command("ping n3"), Command("ssh n3 true"))
     monkeypatch.setattr(overview, "diagnose", lambda _: SimpleNamespace(findings=[found]))
     site.read(DEGRADED)
     site.open()
@@ -240,3 +246,43 @@ def test_each_step_of_an_advice_has_its_own_line(site, monkeypatch):
         "ping n3",
         "ssh n3 true",
     ]
+
+
+def test_the_focus_stays_with_its_command_when_the_findings_change(site, monkeypatch):
+    def finding(node):
+        command = Command(f"ping n{node}")
+        return Finding("node-missing", Severity.WARN, f"n{node} is missing.", f"Run: {command}", (node,)).offering(command)
+
+    def show(*nodes):
+        monkeypatch.setattr(overview, "diagnose", lambda _: SimpleNamespace(findings=list(map(finding, nodes))))
+        site.read(DEGRADED, 1)
+        wait_until(lambda: re.findall(r"n(\d) is missing", site.page.text()) == list(map(str, nodes)), "the findings")
+        return site.page.evaluate("document.activeElement.ariaLabel ?? ''")
+
+    site.read(DEGRADED)
+    site.open()
+    show(3)
+    site.page.evaluate("document.querySelector('#problems button').focus()")
+    assert [show(2, 3), show(2)] == ["Copy ping n3", ""]
+
+
+def test_the_verdict_is_not_split_on_a_phone(site):
+    for length in range(10, 26, 3):
+        site.read(view(members=(1,), cluster="c" * length), 1)
+        site.open("No quorum", "c" * length)
+        site.picture("verdict", 360)
+        lines = "(range => (range.selectNodeContents(byId('quorum')), range.getClientRects().length))(new Range())"
+        assert site.page.evaluate(lines) == 1
+
+
+def test_the_page_connects_through_a_slow_proxy(site):
+    site.delay = 3.2
+    site.read(HEALTHY)
+    site.open("Quorate")
+
+
+def test_a_node_that_was_seen_to_leave_corosyncs_ring_has_a_time(site):
+    site.read(view(corosyncd=False))
+    site.read(view(members=(1, 2), corosyncd=False), 5)
+    site.open(time.strftime("last seen in the ring at %T", time.localtime(site.now)))
+    assert "no departure is recorded" not in site.page.text()

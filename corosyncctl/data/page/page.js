@@ -2,13 +2,13 @@
 // Polls state.json and redraws the page. Data enters the document only as text nodes and attribute values.
 
 const POLL_MS = 250;
-const TIMEOUT_MS = 3000;
+// A poll may take twice as long as the one before, within these limits. So a slow proxy works, and a hang still shows soon.
+const SHORTEST_TIMEOUT_MS = 3000;
+const LONGEST_TIMEOUT_MS = 10000;
 const DENSE_NODES = 12;
 const COPIED_MS = 2000;
 const JOINING_SECONDS = 10;
 const NARROW_PIXELS = 900;
-// The diagnosis puts a command at the end of a line, after a colon or on a line of its own.
-const COMMAND = /(?<=: |^ {2})((?:corosync[\w-]*|systemctl|journalctl|ip|ping|ps|ssh) .*[^.])$/;
 const TONES = {member: "good", voting: "good", quorate: "good", stopped: "planned"};
 const PERIODS = {unknown: "not observed", inquorate: "no quorum", absent: "missing", unreachable: "out of reach"};
 const SVG = "http://www.w3.org/2000/svg";
@@ -34,7 +34,9 @@ function element(tag, attributes, ...children) {
 }
 
 // Makes an element's children equal to these, touching only what differs, so that a selection or the focus survives a redraw.
+// A button's data-key says what it acts on. It never becomes another's button, and the focus follows the key.
 function update(parent, ...children) {
+  const focused = parent.contains(document.activeElement) ? document.activeElement.dataset.key : undefined;
   const fresh = element("div", {}, ...children);
   const patch = (target, source) => {
     const wanted = [...source.childNodes];
@@ -42,7 +44,7 @@ function update(parent, ...children) {
     wanted.forEach((node, index) => {
       const old = target.childNodes[index];
       if (!old) target.append(node);
-      else if (old.nodeName !== node.nodeName) old.replaceWith(node);
+      else if (old.nodeName !== node.nodeName || old.dataset?.key !== node.dataset?.key) old.replaceWith(node);
       else if (old.nodeType === Node.TEXT_NODE) old.data === node.data || (old.data = node.data);
       else if (!old.isEqualNode(node)) {
         for (const name of old.getAttributeNames()) if (!node.hasAttribute(name)) old.removeAttribute(name);
@@ -52,15 +54,20 @@ function update(parent, ...children) {
     });
   };
   patch(parent, fresh);
+  if (focused === undefined || document.activeElement.dataset.key === focused) return;
+  [...parent.querySelectorAll("button")].find((button) => button.dataset.key === focused)?.focus({preventScroll: true});
 }
 
-function command(text) {
+function command(text, problem) {
   const label = text === copied.text && Date.now() < copied.until ? "Copied" : "Copy";
+  const key = `${problem.id} ${problem.nodes} ${text}`;
   return element("span", {class: "command"},
-    element("code", {}, text), element("button", {type: "button", "aria-label": `${label} ${text}`, "aria-live": "polite"}, label));
+    element("code", {}, text), element("button", {type: "button", "data-key": key, "aria-label": `${label} ${text}`, "aria-live": "polite"}, label));
 }
 
-const withCommands = (text) => text.split(COMMAND).map((part, index) => index % 2 ? command(part) : part);
+// A line of advice alternates between prose and a command.
+const advice = (problem) =>
+  problem.advice.map((parts) => element("p", {}, ...parts.map((part, index) => index % 2 ? command(part, problem) : part)));
 
 // The newer clipboard API needs HTTPS, which the server does not offer.
 function copy({target}) {
@@ -175,7 +182,7 @@ function drawTable(view) {
     element("td", {class: "votes"}, votes), ...rest);
   const wide = (text) => links.length ? [element("td", {colspan: links.length}, ...text ? [element("span", {class: "name muted"}, text)] : [])] : [];
   // A row's name is a button that shows its details as text, for those who have no mouse.
-  const opener = (key, ...title) => [element("button", {type: "button", class: "name", "data-row": key, "aria-expanded": expanded.has(key)}, ...title)];
+  const opener = (key, ...title) => [element("button", {type: "button", class: "name", "data-row": key, "data-key": key, "aria-expanded": expanded.has(key)}, ...title)];
   const details = (key, facts, spans) => expanded.has(key) ? [element("tr", {class: "details"}, element("td", {colspan: 4 + links.length},
     element("ul", {}, ...[...facts, ...spans.map(describe)].map((text) => element("li", {}, text)))))] : [];
   const nodeRows = (node) => {
@@ -227,7 +234,7 @@ function drawSummary({name, verdict, tone, margin = "", source = "", problems = 
   update(byId("problems"), ...problems.map((problem, index) => element("li", {class: problemTone(problem)},
     element("strong", {}, element("b", {class: `mark ${problemTone(problem)}`}, index + 1), problem.cause),
     " ", element("small", {class: "muted"}, problem.id),
-    ...[problem.doubt, problem.next_step].filter(Boolean).flatMap((text) => text.split("\n")).map((text) => element("p", {}, ...withCommands(text))))));
+    ...advice(problem))));
   update(byId("incident"), ...incident ? [element("strong", {}, "Last incident: "), incident] : []);
 }
 
@@ -268,8 +275,8 @@ function toggle({target}) {
 }
 
 // A proxy may answer in the server's place: with an error, with a login page, or from its cache.
-async function fetchState(version, previous) {
-  const response = await fetch(`state.json?seen=${encodeURIComponent(version)}`, {signal: AbortSignal.timeout(TIMEOUT_MS)});
+async function fetchState(version, previous, timeout) {
+  const response = await fetch(`state.json?seen=${encodeURIComponent(version)}`, {signal: AbortSignal.timeout(timeout)});
   const state = await response.json();
   const isValid = typeof state.now === "number" && typeof state.error === "string" && Array.isArray(state.outage) && state.zone;
   if (!response.ok || !isValid || state.now === previous) throw new TypeError("not a reply from corosyncctl serve");
@@ -290,17 +297,19 @@ function draw(state) {
 }
 
 async function poll() {
-  let [version, now] = ["", null];
+  let [version, now, timeout] = ["", null, SHORTEST_TIMEOUT_MS];
   for (;;) {
     const last = {view, zone};
+    const began = performance.now();
     try {
-      const state = await fetchState(version, now);
+      const state = await fetchState(version, now, timeout);
       draw(state);
       [version, now] = [state.version ?? version, state.now];
     } catch {
       ({view, zone} = last);
       draw(null);
     }
+    timeout = Math.min(LONGEST_TIMEOUT_MS, Math.max(SHORTEST_TIMEOUT_MS, Math.round(2 * (performance.now() - began))));
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
 }

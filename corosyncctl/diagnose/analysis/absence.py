@@ -12,6 +12,7 @@ from corosyncctl.cluster.handshakes import IN_PROGRESS, RECEIVING, Handshake
 from corosyncctl.cluster.quarantine import reason
 from corosyncctl.cluster.snapshot import ObservedNode
 from corosyncctl.diagnose.analysis import local
+from corosyncctl.diagnose.analysis.chain import moment
 from corosyncctl.diagnose.history.departure import MARGIN, between, departure, ending
 from corosyncctl.diagnose.history.event import KINDS, Event, members_changed
 from corosyncctl.diagnose.history.explanation import Cause, Confidence, Evidence, Explanation
@@ -340,6 +341,8 @@ def _silent(observed: Observations, node: ObservedNode, past: Explanation) -> Ex
         past = Explanation(node.id)
     if past.cause in (Cause.SILENCE, Cause.UNKNOWN) and observed.network.answers(*node.links):
         return replace(past, cause=Cause.UNRESPONSIVE, confidence=Confidence.LIKELY)
+    if past.cause is Cause.UNKNOWN and node.id in observed.last_seen:
+        return replace(past, detail=moment(observed.last_seen[node.id]))
     return past
 
 

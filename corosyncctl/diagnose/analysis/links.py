@@ -19,6 +19,7 @@ from corosyncctl.diagnose.analysis import measured_loss
 from corosyncctl.diagnose.history.event import Event, members_changed
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.diagnose.model.observations import Links, NodeObservations, Observations, since_start
+from corosyncctl.diagnose.model.remedy import Command
 from corosyncctl.tool import listed
 
 FLAPS: Final = 2
@@ -27,6 +28,8 @@ LARGEST_OVERHEAD: Final = 180
 """Bytes by which knet's payload may fall short of the path MTU: IPv6, UDP, knet's header, encryption and rounding."""
 UNDISCOVERED_MTU: Final = 540
 """knet reports at most this payload until path MTU discovery has finished."""
+PAUSE_LOG_INTERVAL: Final = timedelta(seconds=60)
+"""The daemon's limit on throttled log events. Its module needs structlog, which a portable corosyncctl lacks."""
 _SAME_OUTAGE: Final = timedelta(seconds=3)
 """Events that are at most this far apart belong to one outage."""
 _MTU_AFTERMATH: Final = timedelta(seconds=30)
@@ -36,6 +39,7 @@ _MTU_STEP: Final = (
     + measured_loss.MOVE_SERVICES
 )
 _MTU_TEST: Final = "ping -M do -s SIZE, with a large and a small size"
+_DOCTOR: Final = Command("corosyncctl doctor")
 _NARROW: Final = ("the path MTU is too small", "heavy packet loss, whatever the size")
 _PORT: Final = "Allow the link's UDP port (5405 plus the link number) in the firewalls of both nodes."
 _BLOCKERS: Final = ("a firewall", "the other node lacks the link, or uses another port or address for it", "heavy packet loss")
@@ -107,7 +111,7 @@ def down_by_record(observed: Observations) -> Iterator[Finding]:
             if each.name == "link_down" and node in members:
                 name, step = observed.name(witness), _DOWN["silent"][2]
                 summary = f"{name} has been unable to reach {observed.name(node)} on link {link} since {each.time:%H:%M:%S}."
-                command = f"corosyncctl status, on {name}" if observed.asked else "corosyncctl explain links --ssh"
+                command = f"corosyncctl status, on {name}" if observed.asked else Command("corosyncctl explain links --ssh")
                 doubt = ("the link is still down", "the record is outdated"), command
                 yield Finding("link-down", Severity.WARN, summary, step, (), ((node, link),), ((witness, each),), *doubt, witness)
 
@@ -167,7 +171,29 @@ def lossy(seen: NodeObservations, links: Links, inner: Sequence[Finding]) -> Ite
         return
     events = sorted((each for own in signs.values() for each in own), key=lambda each: each.time)
     links = [(node, link) for node, link in links if _concerns(signs.get(node.name, []), link)]
-    yield _loss(seen, links, list(signs), events)
+    yield _own_pauses(seen, links, events) or _loss(seen, links, list(signs), events)
+
+
+def _own_pauses(seen: NodeObservations, links: Links, events: Sequence[Event]) -> Finding | None:
+    """Return a finding for this node's pauses, if the events are outages that those can explain.
+
+    A short pause can take a link down too, but the daemon logs only the first in each PAUSE_LOG_INTERVAL.
+    """
+    pauses = [event for event in seen.run if event.name == "process_paused" and event.fields.get("long") is False]
+
+    def pauses_before(outage: Event) -> list[Event]:
+        return [pause for pause in pauses if timedelta() <= outage.time - pause.time <= PAUSE_LOG_INTERVAL + _SAME_OUTAGE]
+
+    if not all(event.name == "link_down" and pauses_before(event) for event in events):
+        return None
+    evidence = [*pauses_before(events[-1])[-1:], *events[-2:]]
+    summary = (
+        f"{seen.name} has logged scheduling pauses, which can take its links down. "
+        f"A link to {listed(node.name for node, _ in links)} last went down at {events[-1].time:%H:%M:%S}."
+    )
+    step = f"Look for overload on {seen.name}, or raise totem.token."
+    found = seen.finding("node-paused", Severity.WARN, summary, step, evidence, nodes=(seen.view.node,), links=links)
+    return found.uncertain(_DOCTOR, "these pauses", "packet loss", "pauses of the other node")
 
 
 def _loss(seen: NodeObservations, links: Links, names: Sequence[str], events: list[Event]) -> Finding:
@@ -183,8 +209,8 @@ def _loss(seen: NodeObservations, links: Links, names: Sequence[str], events: li
         found = seen.finding("path-mtu", Severity.WARN, f"Large packets were lost {where}", _MTU_STEP, events + shrunk, links=up)
         return found.uncertain(_MTU_TEST, *_NARROW)
     what, causes = ("Flapping links", _FLAPPING) if all(each.name == "link_down" for each in events) else ("Packet loss", ())
-    step = "Check both ends for errors and drops (ip -s link), and their load. To test the path MTU: corosyncctl doctor"
-    found = seen.finding("packet-loss", Severity.WARN, f"{what} {where}", step, events, links=links)
+    step = f"Check both ends for errors and drops (ip -s link), and their load. To test the path MTU: {_DOCTOR}"
+    found = seen.finding("packet-loss", Severity.WARN, f"{what} {where}", step, events, links=links).offering(_DOCTOR)
     return found.uncertain(seen.over_ssh(names[0], otherwise="ip -s link and journalctl -k, at both ends"), *causes)
 
 

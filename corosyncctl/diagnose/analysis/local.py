@@ -14,10 +14,14 @@ from corosyncctl.diagnose.history.explanation import Cause
 from corosyncctl.diagnose.history.resets import is_exit_for_sbd
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.diagnose.model.observations import RECENT, Files, NodeObservations, Observations
+from corosyncctl.diagnose.model.remedy import CONFIG_CHECK, DAEMON_LOG, EVENTS, Command
 from corosyncctl.tool import listed
 
 CRASHES: Final = 2
 """The number of crashes of a daemon or an engine within RECENT that counts as a crash loop."""
+_ADDRESSES: Final = Command("ip address")
+_PREVIEW: Final = Command("corosyncctl reload --dry-run")
+_RESTART: Final = Command("systemctl restart corosync")
 
 
 def crash_loops(observed: Observations) -> Iterator[Finding]:
@@ -29,9 +33,11 @@ def crash_loops(observed: Observations) -> Iterator[Finding]:
         if len(starts) >= CRASHES:
             name = observed.name(node)
             summary = f"The daemon of {name} has crashed and restarted {len(starts)} times since {starts[0].time:%H:%M:%S}."
-            step = f"See the log on {name} for the reason, also for the OOM killer: journalctl -u corosync"
+            step = f"See the log on {name} for the reason, also for the OOM killer: {DAEMON_LOG}"
             evidence = tuple((node, each) for each in starts[-3:])
-            yield Finding("crash-loop", Severity.FAIL, summary, step, (node,), evidence=evidence, observer=node)
+            yield Finding("crash-loop", Severity.FAIL, summary, step, (node,), evidence=evidence, observer=node).offering(
+                DAEMON_LOG
+            )
 
 
 def _follows_crash(observed: Observations, node: int, start: int) -> bool:
@@ -61,7 +67,7 @@ def engines(seen: NodeObservations) -> Iterator[Finding]:
     for name, count in Counter(str(each.fields.get("engine")) for each in deaths).items():
         if count >= CRASHES and name not in disabled:
             summary = f"The engine {name} has died {count} times recently, which disconnects its clients."
-            yield seen.finding("engine-restarting", Severity.WARN, summary, "See the reason: corosyncctl events", deaths)
+            yield seen.finding("engine-restarting", Severity.WARN, summary, f"See the reason: {EVENTS}", deaths).offering(EVENTS)
     if seen.view.cpg_refused and "cpg" not in disabled:
         step = "Check the log, which has the reason and names the process with the most connections, and the space in /dev/shm."
         evidence = seen.last("client_refused", "clients_not_accepted")
@@ -84,8 +90,9 @@ def interfaces(seen: NodeObservations) -> Iterator[Finding]:
             if ":" in own.address:
                 summary = f"cannot use its address {own.address} for link {own.link}: it is missing, or is a duplicate."
                 step += ' If it is marked "dadfailed", remove it from the other host that had it, then delete and add it here.'
-            step += " Check with: ip address"
-        yield seen.finding(name, Severity.FAIL, f"{seen.name} {summary}", step, nodes=(seen.view.node,), links=links)
+            step += f" Check with: {_ADDRESSES}"
+        found = seen.finding(name, Severity.FAIL, f"{seen.name} {summary}", step, nodes=(seen.view.node,), links=links)
+        yield found.offering(_ADDRESSES)
 
 
 def names(seen: NodeObservations) -> Iterator[Finding]:
@@ -111,7 +118,7 @@ def files(observed: Observations) -> Iterator[Finding]:
         if own.errors:
             more = f" (and {len(own.errors) - 1} more)" if len(own.errors) > 1 else ""
             text = f"A start would be refused: {own.errors[0].rstrip('.')}{more}"
-            found.append(("config-invalid", Severity.FAIL, text, "Correct it. To list all problems: corosyncctl config check"))
+            found.append(("config-invalid", Severity.FAIL, text, f"Correct it. To list all problems: {CONFIG_CHECK}"))
         elif own.refused:
             text = f"The file is valid, but not in force, and a reload would be refused: {own.refused[0].rstrip('.')}"
             found.append(("config-not-in-force", Severity.WARN, text, _to_restart(observed, node)))
@@ -124,7 +131,8 @@ def files(observed: Observations) -> Iterator[Finding]:
                 ("key-not-in-force", Severity.FAIL, text, "Reload, or rerun an interrupted corosyncctl key rotate --ssh")
             )
         where = "" if node == observed.here else f"On {observed.name(node)}: "
-        yield from (Finding(name, severity, f"{where}{text}.", step, observer=node) for name, severity, text, step in found)
+        for name, severity, text, step in found:
+            yield Finding(name, severity, f"{where}{text}.", step, observer=node).offering(CONFIG_CHECK, _PREVIEW, _RESTART)
 
 
 def _to_apply(own: Files) -> str:
@@ -135,12 +143,12 @@ def _to_apply(own: Files) -> str:
         )
     if own.needs_restart:
         return "A reload does not apply this setting. Restore the old value, or run corosyncctl config sync and restart --all."
-    return "Preview a reload, then run it: corosyncctl reload --dry-run"
+    return f"Preview a reload, then run it: {_PREVIEW}"
 
 
 def _to_restart(observed: Observations, node: int) -> str:
     if node in observed.vantages and len(observed.vantages[node].view.nodes) == 1:
-        return "Restart the daemon to apply it: systemctl restart corosync"
+        return f"Restart the daemon to apply it: {_RESTART}"
     return (
         "A node that restarts alone with this file may be isolated. Restore the old file, or run corosyncctl stop --all, "
         "config sync and start --all. To change one node's address while the others run, use corosyncctl node set."

@@ -38,7 +38,7 @@ def findings(seen: NodeObservations, lossy: Links) -> Iterator[Finding]:
 
 def _was_clean(link: ObservedLink, age: int) -> bool:
     """Return whether a link is known to have lost nothing when another one lost a ping ``age`` seconds ago."""
-    has_forgotten = age > REPAIRED_SECONDS / 2 or 0 < (link.last_loss_seconds or 0) <= age + REPAIRED_SECONDS
+    has_forgotten = 0 < (link.last_loss_seconds or 0) <= age + REPAIRED_SECONDS
     return not link.loss and not has_forgotten
 
 
@@ -54,6 +54,9 @@ def _finding(seen: NodeObservations, number: int, lossy: Links) -> Finding:
     summary = f"Packet loss on link {number} to {peers}: about {100 * share:.0f} % of the pings, most recently {age} s ago."
     measured = [link for node, link in seen.links if link.number == number and node.member and link.loss is not None]
     others = [link for link in measured if (link.loss or 0.0) < REPORTED_SHARE]
+    if age > REPAIRED_SECONDS / 2:  # The other links may have forgotten a loss by now, so they neither clear a port nor blame it.
+        step = f"The loss has stopped. Unless it returns, this warning ends in {max(REPAIRED_SECONDS - age, 1):.0f} s."
+        return seen.finding("packet-loss", Severity.WARN, summary, step, links=lossy)
     if len(lossy) > max(len(others), 1):
         step = f"The lossy links share the port of {seen.name}, unless all nodes report this. Check {_CHECK}."
     elif others and all(_was_clean(link, age) for link in others):

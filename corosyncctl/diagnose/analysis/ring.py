@@ -7,17 +7,18 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import combinations
 from typing import Final
 
+from corosyncctl.cluster.quarantine import release_command
 from corosyncctl.cluster.snapshot import VOTING
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.analysis.absence import EXITS, quarantine_history, signs_of_life
 from corosyncctl.diagnose.analysis.chain import moment
-from corosyncctl.diagnose.analysis.vote_advice import DO_NOT, quorum_advice, removal_advice, to_lower_expected_votes
+from corosyncctl.diagnose.analysis.vote_advice import DO_NOT, Advice, quorum_advice, removal_advice, to_lower_expected_votes
 from corosyncctl.diagnose.analysis.wording import WORDS
 from corosyncctl.diagnose.history.event import Event, members_changed
 from corosyncctl.diagnose.history.explanation import Cause, Explanation
 from corosyncctl.diagnose.model.findings import IDS, Finding, Severity
 from corosyncctl.diagnose.model.observations import Daemon, NodeObservations, Observations
-from corosyncctl.diagnose.model.remedy import Promise, start
+from corosyncctl.diagnose.model.remedy import CONFIG_DIFF, Command, Promise, start
 from corosyncctl.tool import counted, listed
 
 REPEATS: Final = 3
@@ -37,16 +38,20 @@ def quarantines(seen: NodeObservations, inner: Sequence[Finding] = ()) -> Iterat
             why = entry.why(f"{node.name} (this node)" if node.id == seen.view.node else node.name, seen.view.name)
             advice, history = entry.advice(node.id), quarantine_history(seen.run, node.id)
             if entry.held:
-                yield seen.finding("quarantined", Severity.FAIL, f"{why} {entry.until()}", advice, history, nodes=(node.id,))
+                found = seen.finding("quarantined", Severity.FAIL, f"{why} {entry.until()}", advice, history, nodes=(node.id,))
+                yield found.offering(Command(release_command(node.id)))
             else:
-                advice += _removal(seen, inner, node.id, troubled)
-                yield seen.finding("node-unstable", Severity.WARN, why, advice, history, nodes=(node.id,))
+                found = seen.finding("node-unstable", Severity.WARN, why, advice, history, nodes=(node.id,))
+                yield _with_removal(found, seen, inner, troubled)
 
 
-def _removal(seen: NodeObservations, inner: Sequence[Finding], node: int, troubled: Collection[int]) -> str:
-    """Return the lines on taking a node out, unless an earlier finding says how to bring its daemon back."""
-    is_out = any(node in each.nodes and (each.remedy or each.id in _NEED_A_START) for each in inner)
-    return "" if is_out else f"\n{removal_advice(seen.view, node, troubled)}"
+def _with_removal(found: Finding, seen: NodeObservations, inner: Sequence[Finding], troubled: Collection[int]) -> Finding:
+    """Add how to take the finding's node out, unless an earlier finding says how to bring its daemon back."""
+    (node,) = found.nodes
+    if any(node in earlier.nodes and (earlier.remedy or earlier.id in _NEED_A_START) for earlier in inner):
+        return found
+    advice = removal_advice(seen.view, node, troubled)
+    return found._replace(next_step=f"{found.next_step}\n{advice.text}").offering(*advice.commands)
 
 
 def flapping(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Finding]:
@@ -73,9 +78,9 @@ def flapping(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Findi
             who = f"{listed(map(seen.view.name, nodes))} {'have together' if len(nodes) > 1 else 'has'}"
             summary = f"{who} dropped out {len(events)} times since {moment(events[0].time)}."
             causes = ("a daemon crashes", "the network between the nodes fails", "a host pauses")
-            step = "Check the logs and the network there."
-            step += _removal(seen, inner, nodes[0], troubled) if len(nodes) == 1 else ""
-            found = seen.finding("node-flapping", Severity.WARN, summary, step, events, nodes)
+            found = seen.finding("node-flapping", Severity.WARN, summary, "Check the logs and the network there.", events, nodes)
+            if len(nodes) == 1:
+                found = _with_removal(found, seen, inner, troubled)
             name = seen.view.name(nodes[0])
             yield found.uncertain(seen.over_ssh(name, otherwise=f"corosyncctl events and corosyncctl doctor, on {name}"), *causes)
 
@@ -129,8 +134,8 @@ def disagreements(observed: Observations, inner: Sequence[Finding]) -> Iterator[
     for node, keys in odd.items():
         if node not in known and not (node == observed.here and known):
             summary = f"{observed.name(node)} differs from the other nodes in {listed(keys)}."
-            step = "Compare the files, then run corosyncctl config sync on a node with the correct one: corosyncctl config diff"
-            yield Finding("config-differs", Severity.WARN, summary, step, (node,), observer=observed.here)
+            step = f"Compare the files, then run corosyncctl config sync on a node with the correct one: {CONFIG_DIFF}"
+            yield Finding("config-differs", Severity.WARN, summary, step, (node,), observer=observed.here).offering(CONFIG_DIFF)
 
 
 def _deviations(table: Mapping[int, Mapping[str, object]], odd: Collection[int]) -> dict[int, list[str]]:
@@ -161,7 +166,8 @@ def device(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Finding
     elif names:
         summary = f"The quorum device is not voting on {names}: corosync-qdevice is registered, but casts no vote."
         step = "Check corosync-qnetd on the device's host, and the network path to it (TCP port 5403)."
-        yield seen.finding("device-not-voting", Severity.WARN, summary, step).uncertain("corosync-qdevice-tool -sv", *_NO_VOTE)
+        found = seen.finding("device-not-voting", Severity.WARN, summary, step)
+        yield found.uncertain(Command("corosync-qdevice-tool -sv"), *_NO_VOTE)
 
 
 def _is_refused(seen: NodeObservations) -> bool:
@@ -176,8 +182,8 @@ def expected_votes(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator
     possible = votes.device_votes + sum(max(node.votes or 0, node.configured_votes) for node in seen.view.nodes)
     if votes.expected > possible:
         summary = f"The expected votes are {votes.expected}, but all known voters together have {counted(possible, 'vote')}."
-        step, remedy = to_lower_expected_votes(seen.view, possible)
-        yield seen.finding("expected-votes-high", Severity.WARN, summary, step)._replace(remedy=remedy)
+        advice = to_lower_expected_votes(seen.view, possible)
+        yield seen.finding("expected-votes-high", Severity.WARN, summary, advice.text)._replace(remedy=advice.remedy)
 
 
 def unlisted_members(seen: NodeObservations) -> Iterator[Finding]:
@@ -218,7 +224,7 @@ def second_quorum(observed: Observations, seen: NodeObservations, absent: Collec
     if sum(node.configured_votes for node in unseen) >= needed:
         names = listed(node.name for node in unseen)
         summary = f"Split brain is possible: if {names} still runs, it may have quorum too."
-        command = f"corosyncctl status, on {names}" if observed.asked else "corosyncctl status --ssh"
+        command = f"corosyncctl status, on {names}" if observed.asked else Command("corosyncctl status --ssh")
         found = seen.finding("split-brain-possible", Severity.WARN, summary, f"Make sure that {names} is fenced.")
         yield found.uncertain(command, f"{names} is down or has been fenced", "both sides have quorum")
 
@@ -230,17 +236,24 @@ def no_quorum(observed: Observations, seen: NodeObservations, inner: Sequence[Fi
         return
     changes = [each for each in seen.run if each.kind in ("quorate", "no quorum")][-1:]
     since = "".join(f" It was lost at {moment(each.time)}." for each in changes if each.kind == "no quorum")
-    own = [each for each in inner if each.observer == observed.here]
-    if any(IDS[each.id] == "network" or (each.id, each.nodes) == ("node-unstable", (observed.here,)) for each in own):
-        step, remedy = "Repair this node's network first. The others may have quorum: do not lower the expected votes.", None
-    elif quorate := listed(node.name for node in view.missing if node.id in observed.views and observed.views[node.id].quorate):
-        step, remedy = f"The partition of {quorate} has quorum. Restore the contact with it; {DO_NOT}", None
-    elif view.missing and _is_refused(seen):
-        step, remedy = f"The quorum device has probably chosen the other side. Restore the contact with it; {DO_NOT}", None
-    else:
-        running = [node for node in view.missing if signs_of_life(observed, node) or observed.network.answers(*node.links)]
-        step, remedy = quorum_advice(view, running if running or observed.probed else None)
-        if remedy and seen.device_connected is not False and any(node.device == "not voting" for node in view.nodes):
-            step, remedy = f"The quorum device may have chosen the other side (as root: corosync-qdevice-tool -s); {DO_NOT}", None
     summary = f"{view.cluster or 'The cluster'} has {verdict(view)}.{since}"
-    yield seen.finding("no-quorum", Severity.CRITICAL, summary, step)._replace(remedy=remedy)
+    advice = _to_regain_quorum(observed, seen, inner)
+    found = seen.finding("no-quorum", Severity.CRITICAL, summary, advice.text)
+    yield found._replace(remedy=advice.remedy).offering(*advice.commands)
+
+
+def _to_regain_quorum(observed: Observations, seen: NodeObservations, inner: Sequence[Finding]) -> Advice:
+    view = seen.view
+    own = [finding for finding in inner if finding.observer == observed.here]
+    if any(IDS[finding.id] == "network" or (finding.id, finding.nodes) == ("node-unstable", (observed.here,)) for finding in own):
+        return Advice("Repair this node's network first. The others may have quorum: do not lower the expected votes.")
+    quorate = [node.name for node in view.missing if node.id in observed.views and observed.views[node.id].quorate]
+    if quorate:
+        return Advice(f"The partition of {listed(quorate)} has quorum. Restore the contact with it; {DO_NOT}")
+    if view.missing and _is_refused(seen):
+        return Advice(f"The quorum device has probably chosen the other side. Restore the contact with it; {DO_NOT}")
+    running = [node for node in view.missing if signs_of_life(observed, node) or observed.network.answers(*node.links)]
+    advice = quorum_advice(view, running if running or observed.probed else None)
+    if advice.remedy and seen.device_connected is not False and any(node.device == "not voting" for node in view.nodes):
+        return Advice(f"The quorum device may have chosen the other side (as root: corosync-qdevice-tool -s); {DO_NOT}")
+    return advice

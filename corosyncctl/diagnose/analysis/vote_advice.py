@@ -7,7 +7,7 @@ from shlex import quote
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from corosyncctl.cluster.snapshot import VOTING, ObservedNode, Snapshot, Votes
-from corosyncctl.diagnose.model.remedy import Promise, Remedy, Step
+from corosyncctl.diagnose.model.remedy import Command, Promise, Remedy, Step
 from corosyncctl.tool import counted, listed
 
 if TYPE_CHECKING:
@@ -21,6 +21,8 @@ class Advice(NamedTuple):
 
     text: str
     remedy: Remedy | None = None
+    commands: tuple[Command, ...] = ()
+    """The commands in the text that promise no result."""
 
 
 def quorum_advice(snapshot: Snapshot, running: Sequence[ObservedNode] | None = ()) -> Advice:
@@ -39,7 +41,8 @@ def quorum_advice(snapshot: Snapshot, running: Sequence[ObservedNode] | None = (
         are = "is" if len(held) == 1 else "are"
         return Advice(f"{voters} {listed(held)} {are} quarantined, so missing nodes may be running: {DO_NOT}")
     if running is None:
-        return Advice(f"{voters} To check whether the missing nodes are still running: corosyncctl explain quorum")
+        check = Command("corosyncctl explain quorum")
+        return Advice(f"{voters} To check whether the missing nodes are still running: {check}", commands=(check,))
     commands = _commands_for_quorum(snapshot, votes)
     if not commands:
         return Advice(f"{voters} Lowering the expected votes would not help: {why_expected_votes_stay(votes)}.")
@@ -89,20 +92,21 @@ def to_lower_expected_votes(snapshot: Snapshot, possible: int) -> Advice:
     return Advice(f"If {condition}, correct quorum.expected_votes, and run: {command}", remedy)
 
 
-def removal_advice(snapshot: Snapshot, node: int, unstable: Collection[int]) -> str:
+def removal_advice(snapshot: Snapshot, node: int, unstable: Collection[int]) -> Advice:
     """Describe how to take one of the ``unstable`` nodes out, provided that the others have quorum without all of them."""
     name, votes = snapshot.name(node), snapshot.votes
     stable = [each for each in snapshot.nodes if each.member and each.id not in unstable]
     if votes:
         device = votes.device_votes if all(each.device in (None, VOTING) for each in stable) else 0
         if not snapshot.quorate or sum(each.votes or 0 for each in stable) + device < votes.needed:
-            return f"Keep {name} running: its vote may be needed for quorum."
-    advice = f"To take it out until it is repaired, move its services and run on {name}: systemctl stop corosync"
+            return Advice(f"Keep {name} running: its vote may be needed for quorum.")
+    stop, expel = Command("systemctl stop corosync"), Command(f"corosyncctl expel {node}")
+    text = f"To take it out until it is repaired, move its services and run on {name}: {stop}"
     # Only a member can be expelled, and corosync-qdevice's unit would restart its daemon.
     is_peer = node != snapshot.node and any(each.member and each.id == node for each in snapshot.nodes)
     if is_peer and snapshot.device_host is None:
-        advice += f"\nOr on another member, which triggers any fencing: corosyncctl expel {node}"
-    return advice
+        return Advice(f"{text}\nOr on another member, which triggers any fencing: {expel}", commands=(stop, expel))
+    return Advice(text, commands=(stop,))
 
 
 def _missing_voters(snapshot: Snapshot, votes: Votes) -> str:

@@ -17,7 +17,7 @@ from corosyncctl.diagnose.analysis.chain import moment
 from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanation
 from corosyncctl.diagnose.model.findings import STILL_DOWN, Finding, Severity
 from corosyncctl.diagnose.model.observations import Daemon, Files, Observations
-from corosyncctl.diagnose.model.remedy import Promise, Remedy, Step, start
+from corosyncctl.diagnose.model.remedy import CONFIG_CHECK, CONFIG_DIFF, DAEMON_LOG, Command, Promise, Remedy, Step, start
 from corosyncctl.logs.times import JITTER
 from corosyncctl.tool import listed
 
@@ -32,7 +32,12 @@ class Words(NamedTuple):
     """The possible causes if the finding is uncertain, separated by semicolons."""
 
 
-_LOG: Final = "See the log on {culprits} for the reason: journalctl -u corosync"
+_TEST_START: Final = Command("corosyncd -t")
+_PROCESSES: Final = Command("ps axo stat,args")
+_START_ALL: Final = Command("corosyncctl start --all")
+_OFFERED: Final = (DAEMON_LOG, CONFIG_CHECK, CONFIG_DIFF, _TEST_START, _PROCESSES, _START_ALL)
+"""The commands in the next steps of this module, apart from those of a remedy."""
+_LOG: Final = "See the log on {culprits} for the reason: " + DAEMON_LOG
 _PORTS: Final = "the ring's UDP ports (5405 plus the link number)"
 _CABLES: Final = "Check the cables, switch ports and firewall of {culprits}."
 _DARK: Final = "the host is off or hung; its network, or the path between these nodes, has failed; a firewall drops its packets"
@@ -64,7 +69,8 @@ WORDS: Final = {
     Cause.WAITING: Words(
         "daemon-waiting",
         "its daemon is waiting for {detail}",
-        "Repair name resolution, the address or the nodelist on {culprits}; the daemon retries by itself. Details: corosyncd -t",
+        "Repair name resolution, the address or the nodelist on {culprits}; the daemon retries by itself. "
+        f"Details: {_TEST_START}",
     ),
     Cause.AWAITING_RESET: Words(
         "daemon-waiting",
@@ -74,7 +80,7 @@ WORDS: Final = {
     Cause.HUNG: Words(
         "daemon-hung",
         "its daemon exists but is stopped, hung, or starved of CPU time",
-        "Check the load of {culprits}, and restart the daemon if this persists. Its state: ps axo stat,args",
+        "Check the load of {culprits}, and restart the daemon if this persists. Its state: " + _PROCESSES,
         "it is stopped, hung or starved; it is Corosync, and waits for a ring that keeps re-forming",
     ),
     Cause.REFUSING: Words(
@@ -140,7 +146,7 @@ WORDS: Final = {
     Cause.NOT_JOINING: Words(
         "not-joining",
         "its daemon answers on the links but does not join the ring",
-        "Check its log, and compare the configurations: corosyncctl config diff",
+        f"Check its log, and compare the configurations: {CONFIG_DIFF}",
         "the node lists differ; it cannot reach another member; the members have quarantined one of the two",
     ),
     Cause.QUARANTINED: Words(
@@ -157,7 +163,7 @@ WORDS: Final = {
     Cause.UNKNOWN: Words(
         "node-missing",
         "nothing has been received from it, and no departure is recorded",
-        "Check that the host is up, and that its daemon is running with the same file: corosyncctl config diff",
+        f"Check that the host is up, and that its daemon is running with the same file: {CONFIG_DIFF}",
         f"its daemon is not running; {_DARK}; {_INCOMPATIBLE}",
     ),
 }
@@ -181,6 +187,12 @@ _PORT_CLOSED: Final = Words(
     "its daemon stopped responding, and its host reported the port as closed",
     _LOG,
     "its daemon crashed or was killed; a firewall on its host rejected the packets",
+)
+_SEEN_TO_LEAVE: Final = Words(
+    "node-missing",
+    "it was last seen in the ring at {detail}, and only the logs show why it left",
+    "Check that the host is up, then its daemon and its network.",
+    f"its daemon was stopped or has crashed; {_DARK}",
 )
 _FASTEST_REBOOT: Final = timedelta(seconds=10)
 _LABELS: Final = {
@@ -234,6 +246,8 @@ def _words(observed: Observations, found: Explanation) -> Words:
     if _was_port_closed(observed, found):
         return _PORT_CLOSED
     is_present = found.node in observed.absent and not found.log_ends
+    if is_present and found.cause is Cause.UNKNOWN and found.detail:
+        return _SEEN_TO_LEAVE
     return WORDS[found.cause] if is_present else _IN_THE_PAST.get(found.cause, WORDS[found.cause])
 
 
@@ -276,7 +290,7 @@ def _finding(observed: Observations, group: Sequence[Explanation], lost_together
     answer, chain_of_events = _summary(observed, group)
     summary = f"{answer} {chain_of_events}".rstrip()
     finding = Finding(WORDS[found.cause].id, severity, summary, step, nodes, evidence=evidence, observer=observed.here)
-    finding = finding._replace(remedy=remedy, answer=answer)
+    finding = finding._replace(remedy=remedy, answer=answer).offering(*_OFFERED)
     return finding.uncertain(_command(observed, found), *filter(None, candidates.split("; ")))
 
 
@@ -398,13 +412,11 @@ def _next_step(
         return "Check that ssh reached the right host, and that it has this cluster's file, then restart its daemon."
     text = _advice(observed, found, nodes, lost_together).replace("{", "{{").replace("}", "}}") or _words(observed, found).next
     if remedy is None and "{remedy}" in text and found.cause not in _NEED_SYNC:
-        text = "Correct the configuration, which prevents a start. To list its problems: corosyncctl config check"
+        text = f"Correct the configuration, which prevents a start. To list its problems: {CONFIG_CHECK}"
     if remedy and "{remedy}" not in text:
         text += "\nThen {remedy}"
     if remedy and "pacemaker" in observed.services and not any(seen.view.quorate for seen in observed.vantages.values()):
-        text += (
-            "\nAfter a full stop, start all nodes together instead, or Pacemaker fences the late ones: corosyncctl start --all"
-        )
+        text += f"\nAfter a full stop, start all nodes together instead, or Pacemaker fences the late ones: {_START_ALL}"
     commands = remedy.in_words(observed.name) if remedy else "make it match the file of the other nodes, and restart the daemon."
     step = _filled(text, observed, found, nodes, commands)
     return step[:1].upper() + step[1:]
@@ -509,9 +521,9 @@ def _command(observed: Observations, found: Explanation) -> str:
     if found.last.cause is Cause.HOST_FAILED and (observed.asked or found.node == observed.here) and not found.then:
         return f"the fencing history (stonith_admin --history '*'), and on {name}: journalctl -b -1 -e"
     if found.node == observed.here and observed.snapshot is None and found.cause in (*EXITS, Cause.HUNG, Cause.REFUSING):
-        return "journalctl -u corosync"
+        return DAEMON_LOG
     if not observed.asked:
-        return "corosyncctl explain --ssh"
+        return Command("corosyncctl explain --ssh")
     if found.cause is Cause.FIREWALL:
         return f"nft list ruleset, here and on {name}"
     return f"uptime and journalctl -u corosync, on {name}" if found.cause in EXITS else f"corosyncctl doctor, on {name}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
@@ -17,6 +18,7 @@ from corosyncctl.diagnose.history.identity import short
 from corosyncctl.diagnose.history.incident import Incidents
 from corosyncctl.diagnose.history.records import Records, of_the_daemon, prepared
 from corosyncctl.diagnose.model.findings import Finding, Severity
+from corosyncctl.diagnose.model.remedy import Command
 from corosyncctl.tool import Failed
 from corosyncd.log.boot_id import boot_id
 
@@ -156,6 +158,8 @@ class Observations:
     """Pacemaker's resources; None if it does not run, or was not asked."""
     unconfigured: Mapping[int, Unconfigured] = field(default_factory=dict)
     """The hosts that lack the cluster's configuration. The other hosts among them count as stopped, and are no witnesses."""
+    last_seen: Mapping[int, datetime] = field(default_factory=dict)
+    """When each missing node was last a member, if the observer has been watching the daemon."""
 
     def node(self, name: str) -> int:
         """Return the node with this name or id. Raises Failed."""
@@ -275,7 +279,7 @@ class NodeObservations(NamedTuple):
 
     def over_ssh(self, *subject: str, otherwise: str) -> str:
         """Return the ``explain`` command that also queries the other nodes, or ``otherwise`` if that has been done."""
-        return otherwise if self.asked else " ".join(("corosyncctl explain", *subject, "--ssh"))
+        return otherwise if self.asked else Command(shlex.join(("corosyncctl", "explain", *subject, "--ssh")))
 
     @property
     def name(self) -> str:

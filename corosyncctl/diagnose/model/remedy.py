@@ -4,9 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from enum import StrEnum
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from corosyncctl.tool import listed
+
+
+class Command(str):
+    """A part of an advice that can be pasted into a shell as it is: it has neither a placeholder nor a remark."""
+
+    __slots__ = ()
+
+
+DAEMON_LOG: Final = Command("journalctl -u corosync")
+CONFIG_CHECK: Final = Command("corosyncctl config check")
+CONFIG_DIFF: Final = Command("corosyncctl config diff")
+EVENTS: Final = Command("corosyncctl events")
 
 
 class Promise(StrEnum):

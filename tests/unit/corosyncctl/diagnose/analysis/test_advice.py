@@ -40,7 +40,7 @@ def survivor(votes, weights=(1, 1)):
     ],
 )
 def test_only_commands_that_restore_quorum_are_offered(snapshot, commands):
-    text, remedy = quorum_advice(snapshot)
+    text, remedy, _ = quorum_advice(snapshot)
     assert [step.command for step in (remedy.steps if remedy else ())] == commands == text.split("\n  ")[1:]
     assert ("would not help" in text) == (not commands)
 

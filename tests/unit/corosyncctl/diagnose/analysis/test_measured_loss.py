@@ -43,14 +43,15 @@ def test_finding_names_the_port(snapshot, where, advice):
     assert advice in finding.next_step
 
 
-@pytest.mark.parametrize(
-    "snapshot",
-    [losing({(2, 0): 0.15, (3, 0): 0.0}, age=40), losing({(2, 0): 0.15}, age=130)],
-    ids=["the other link has just forgotten its loss", "it may have forgotten a loss that it never reported"],
-)
-def test_no_healthy_port_is_blamed_while_a_repaired_one_is_forgotten(snapshot):
-    (finding,) = diagnose(case(snapshot)).findings
+def test_no_healthy_port_is_blamed_because_a_link_has_just_forgotten_its_loss():
+    (finding,) = diagnose(case(losing({(2, 0): 0.15, (3, 0): 0.0}, age=40))).findings
     assert "either port" in finding.next_step
+
+
+@pytest.mark.parametrize("shares", [{(2, 0): 0.15}, {(2, 0): 0.15, (3, 0): 0.14}], ids=["a peer's port", "its own port"])
+def test_no_port_is_suspected_once_the_other_links_may_have_forgotten_a_loss(shares):
+    (finding,) = diagnose(case(losing(shares, age=130))).findings
+    assert finding.next_step == "The loss has stopped. Unless it returns, this warning ends in 20 s."
 
 
 @pytest.mark.parametrize(("share", "text"), [(0.0125, ""), (0.19, "19 % loss")])
