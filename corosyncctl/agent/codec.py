@@ -34,12 +34,12 @@ def encode(value: Any) -> Any:
     if hasattr(value, "as_json"):
         return value.as_json()
     if dataclasses.is_dataclass(value):
-        fields = ((each, getattr(value, each.name)) for each in dataclasses.fields(value))
-        return {each.name: encode(content) for each, content in fields if content is not None or each.default is not None}
+        fields = ((field, getattr(value, field.name)) for field in dataclasses.fields(value))
+        return {field.name: encode(content) for field, content in fields if content is not None or field.default is not None}
     if isinstance(value, Mapping):
         return {str(key): encode(content) for key, content in value.items()}
     if isinstance(value, list | tuple):
-        return [encode(each) for each in value]
+        return [encode(item) for item in value]
     return value.value if isinstance(value, Enum) else value
 
 
@@ -56,10 +56,10 @@ def _decode(kind: Any, data: Any, path: str) -> Any:
             return data
         return _decode(arguments[0], data, path)
     if origin in (list, Sequence):
-        return [_decode(arguments[0], each, f"{path}[{index}]") for index, each in enumerate(_checked(list, data, path))]
+        return [_decode(arguments[0], item, f"{path}[{index}]") for index, item in enumerate(_checked(list, data, path))]
     if origin in (dict, Mapping):
         items = _checked(dict, data, path).items()
-        return {_key(arguments[0], key, path): _decode(arguments[1], each, f"{path}[{key!r}]") for key, each in items}
+        return {_key(arguments[0], key, path): _decode(arguments[1], item, f"{path}[{key!r}]") for key, item in items}
     if dataclasses.is_dataclass(kind):
         return _instance(kind, _checked(dict, data, path), path)
     if kind in _NAMES:
@@ -72,11 +72,11 @@ def _decode(kind: Any, data: Any, path: str) -> Any:
 
 def _instance(kind: Any, data: Mapping[str, Any], path: str) -> Any:
     values = {}
-    for each in dataclasses.fields(kind):
-        place = f"{path}.{each.name}".removeprefix(".")
-        if each.name in data:
-            values[each.name] = _decode(_annotations(kind)[each.name], data[each.name], place)
-        elif each.default is dataclasses.MISSING and each.default_factory is dataclasses.MISSING:
+    for field in dataclasses.fields(kind):
+        place = f"{path}.{field.name}".removeprefix(".")
+        if field.name in data:
+            values[field.name] = _decode(_annotations(kind)[field.name], data[field.name], place)
+        elif field.default is dataclasses.MISSING and field.default_factory is dataclasses.MISSING:
             raise Malformed(f"{place} is missing")
     return kind(**values)
 

@@ -16,9 +16,10 @@ def refuse_old_release(state: State, name: str) -> None:
 
     The inspection must have asked for ``installed``, and for the details or the dependents.
     """
+    installed = state.installed or state.version
     if state.snapshot and is_too_old(state.version):
         found = f"runs {state.version}"
-    elif is_too_old(installed := state.installed or state.version):
+    elif is_too_old(installed):
         found = f"has {installed} installed"
     elif state.cib is None:  # The host runs Corosync, so only its reply shows the agent's age.
         found = "has an earlier corosyncctl"

@@ -133,7 +133,7 @@ class ClusterLock:
 
     def proof(self, host: TargetHost) -> Proof | None:
         """Return what a host's agent passes to ``fenced``, or None if the host is not locked."""
-        locked = any(host.name == each.name for each in self._sessions)
+        locked = any(host.name == other.name for other in self._sessions)
         return Proof(self._folder, self._token) if locked else None
 
     def release(self) -> None:

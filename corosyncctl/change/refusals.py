@@ -80,5 +80,5 @@ def refuse_example(states: Mapping[TargetHost, State]) -> None:
     """Raise Failed if this host's file is a package's example, which must be neither started nor given to a cluster's nodes."""
     local = next(state for host, state in states.items() if host.local)
     is_unused = local.has_only_example and not manages_single_node()
-    if is_unused or any(local.outline.lacks(each.outline) == EXAMPLE for each in states.values()):
+    if is_unused or any(local.outline.lacks(state.outline) == EXAMPLE for state in states.values()):
         raise Failed(f"this host {EXAMPLE}. To join a cluster or replace one of its nodes, {REJOIN}")

@@ -48,6 +48,7 @@ def _delete_key_file(key: Path, folder: Path) -> None:
 def _delete_inline_key(path: Path) -> None:
     """Remove a configuration's inline key from it and from the backups beside it. A link may lead to a shared file, and stays."""
     for copy in (*path.parent.glob(f"{glob.escape(path.stem)}.*bak"), path):
-        if not copy.is_symlink() and holds_key(text := read_text(str(copy)) or ""):
+        text = "" if copy.is_symlink() else read_text(str(copy)) or ""
+        if holds_key(text):
             cleaned = Secrets([text], shortest=16).removed_from(text)
             replace_file(str(copy), cleaned.encode(errors="surrogateescape"), backup=False)

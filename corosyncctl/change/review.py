@@ -29,7 +29,7 @@ def show_diffs(states: Mapping[TargetHost, State], files: Mapping[TargetHost, Ma
             current = states[host].files
             if text != current.get(path):
                 old = current.get(path, next(iter(current.values()), ""))
-                before, after = (redacted(each).splitlines() for each in (old, text))
+                before, after = (redacted(content).splitlines() for content in (old, text))
                 lines = list(difflib.unified_diff(before, after, n=1, lineterm=""))
                 changed = tuple(line for line in lines[2:] if line[0] in "+-")
                 diffs.setdefault((path, changed), (lines[2:], []))[1].append(host.name)
@@ -76,8 +76,8 @@ def show_end_state(states: Mapping[TargetHost, State], files: Mapping[TargetHost
 def _show_grouped(prefix: str, lines: Mapping[TargetHost, Iterable[str]]) -> None:
     """Print each distinct line once, naming the hosts that reported it unless all of them did."""
     hosts: dict[str, list[str]] = {}
-    for host, each in lines.items():
-        for line in each:
+    for host, own_lines in lines.items():
+        for line in own_lines:
             hosts.setdefault(line, []).append(host.name)
     for line, names in hosts.items():
         where = "" if len(names) == len(lines) else f" (on {listed(names)})"
@@ -107,10 +107,11 @@ def discarded(
     """
     had = {host: _content(state.files) | _content(state.previous_files) for host, state in states.items() if state.files}
     common = set().union(*(had[host] for host in had if host.local))
-    if len(others := [had[host] for host in had if not host.local]) > 1:
+    others = [had[host] for host in had if not host.local]
+    if len(others) > 1:
         common |= set.intersection(*others)
     edited = {name for host, state in states.items() if host.local for name in (*state.pending, *state.needs_restart)}
-    sections = ("nodelist.",) * ("nodelist" in edited)
+    sections = ("nodelist.",) if "nodelist" in edited else ()
     lost = {}
     for host in hosts:
         items = sorted(_content(states[host].files) - _content(files[host]) - common)

@@ -46,9 +46,9 @@ def _is_outvoted(source: State, running: Collection[State], key: str) -> bool:
     ours = _settings(source.files)
     if _is_edited(source, key) or not has_effect(key, ours.get("totem.transport", "knet")):
         return False
-    if all(_version_in_force(each) < _version_in_force(source) for each in running if each is not source):
+    if all(_version_in_force(state) < _version_in_force(source) for state in running if state is not source):
         return False
-    agreeing = [_settings(each.files).get(key) == ours.get(key) for each in running if not _is_edited(each, key)]
+    agreeing = [_settings(state.files).get(key) == ours.get(key) for state in running if not _is_edited(state, key)]
     return agreeing.count(False) >= agreeing.count(True)
 
 

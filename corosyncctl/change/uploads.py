@@ -34,7 +34,8 @@ def uploads(
     if key is not None:
         files[state.key_file] = _upload(key, state.key_digest, 0o400)
     for path, text in planned.items():
-        if text != (old := state.files.get(path)):
+        old = state.files.get(path)
+        if text != old:
             is_secret = private or (holds_key(text) and not holds_key(old or ""))
             files[path] = _upload(text.encode(errors="surrogateescape"), _digest(old), PRIVATE if is_secret else None)
     return files

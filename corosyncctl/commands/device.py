@@ -114,7 +114,8 @@ def _default_algorithm(session: ClusterSession) -> str:
     # After an interrupted run, only some files have the device.
     if configured := [file for file in files if file.get(DEVICE, "model")]:
         return settings.algorithm_of(configured[0])
-    if (count := len(session.local.file().sections(NODES))) % 2:
+    count = len(session.local.file().sections(NODES))
+    if count % 2:
         raise Failed(
             f"{count} nodes cannot split evenly, so they need no quorum device. To add one anyway, choose --algorithm ffsplit, "
             "whose vote tolerates no further failure, or --algorithm lms, which can leave two partitions quorate"
@@ -127,13 +128,14 @@ def _refuse_unsuitable(session: ClusterSession, host: TargetHost) -> None:
     nodes = file.sections(NODES)
     if file.get(QUORUM, "provider") != "corosync_votequorum" or len(nodes) < 2:
         raise Failed("a quorum device needs at least two nodes, and 'provider: corosync_votequorum' in the quorum section")
-    if not re.fullmatch(r"\w[\w.-]{0,63}", name := file.get(TOTEM, "cluster_name") or "", re.ASCII):
+    name = file.get(TOTEM, "cluster_name") or ""
+    if not re.fullmatch(r"\w[\w.-]{0,63}", name, re.ASCII):
         raise Failed(f"totem.cluster_name goes into the certificate: expected up to 64 letters, digits and . _ -, got {name!r}")
     for node in nodes:
         if {host.name, host.address} & {name_of(node), *addresses_of(node).values()}:
             raise Failed(f"{host.name} is the node {name_of(node)}; a quorum device must not fail together with a node")
-    for each in (state.file() for state in session.states.values() if state.files):
-        model, address = each.get(DEVICE, "model"), each.get(NET, "host")
+    for own_file in (state.file() for state in session.states.values() if state.files):
+        model, address = own_file.get(DEVICE, "model"), own_file.get(NET, "host")
         if model not in (None, "net"):
             raise Failed(f"the cluster already has a quorum device of the model {model}; run corosyncctl device remove first")
         if address not in (None, host.address):
@@ -151,8 +153,8 @@ def _refuse_unsuitable(session: ClusterSession, host: TargetHost) -> None:
 
 def _refuse_namesake(session: ClusterSession, nodes: Clients, server: ServerState, host: TargetHost) -> None:
     """Refuse a server that already serves another cluster of this name. qnetd would treat both as partitions of one cluster."""
-    absent = {each.id for each in session.local.hosts()} - {each.id for each in nodes.reports}
-    ours = {each.id for each, report in nodes.reports.items() if report.running}
+    absent = {node.id for node in session.local.hosts()} - {node.id for node in nodes.reports}
+    ours = {node.id for node, report in nodes.reports.items() if report.running}
     certified = nodes.holders(server.authority)
     if server.clients - ours - (absent if certified else set()):
         raise Failed(
@@ -166,7 +168,8 @@ def _refuse_namesake(session: ClusterSession, nodes: Clients, server: ServerStat
 def _refuse_mixed_algorithms(session: ClusterSession, server: ServerState, algorithm: str) -> None:
     """Refuse a new algorithm while a skipped node is connected with the old one: qnetd would reject the restarted clients."""
     connected = [host.name for host in session.local.hosts() if host.id in server.clients and host not in session.states]
-    if connected and algorithm != (current := settings.algorithm_of(session.local.file())):
+    current = settings.algorithm_of(session.local.file())
+    if connected and algorithm != current:
         raise Failed(
             f"{listed(connected)} is still connected to the quorum device with {current}, and all nodes need the same algorithm; "
             f"restore the connection first, or add --algorithm {current}"

@@ -112,13 +112,13 @@ def _check_reload(session: ClusterSession, hosts: list[TargetHost]) -> Collectio
 def _prepare(files: KeyFiles, path: str, loaded: LoadedConfiguration) -> None:
     """Repair an interrupted rotation, and verify with a reload that every member accepts its configuration."""
     found = files.survey()
-    keys, previous = {each.key for each in found.values()}, {each.previous for each in found.values()}
+    keys, previous = {checksums.key for checksums in found.values()}, {checksums.previous for checksums in found.values()}
     if len(keys) > 1 and len(previous) == 1 and previous < keys:
         files.roll_back(keys - previous)
         _say("An interrupted rotation had replaced only some key files; they were restored.")
     elif len(keys) > 1:
-        own = next(each.key for host, each in found.items() if host.local)
-        others = " and ".join(printable(host.name) for host, each in found.items() if each.key != own)
+        own = next(checksums.key for host, checksums in found.items() if host.local)
+        others = " and ".join(printable(host.name) for host, checksums in found.items() if checksums.key != own)
         source = "this node's" if fingerprint_in_force() == fingerprint_of(loaded) else "the one that 'corosyncctl doctor' passes"
         raise Failed(
             f"Nothing was changed: the key file on {others} differs from this node's.\n"

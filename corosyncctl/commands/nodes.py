@@ -125,7 +125,9 @@ def _first_configuration(session: ClusterSession, options: argparse.Namespace) -
         return any(_has_settings(state, file.name, file.text) for state in session.states.values())
 
     # If the hosts disagree, the longest timers win.
-    found = (each for each in reversed(PROFILES.values()) if is_written(each, True) or is_written(each, options.two_node))
+    found = (
+        profile for profile in reversed(PROFILES.values()) if is_written(profile, True) or is_written(profile, options.two_node)
+    )
     cloud = next((state.cloud for state in session.states.values() if state.cloud), "")
     timers, reason = choose_profile(options.timers, next(found, None), cloud)
     return timers.notice(reason), generate(timers, options.two_node or is_written(timers, True))
@@ -321,7 +323,8 @@ def _with_users(session: ClusterSession, plan: ChangePlan, joiner: TargetHost) -
     """Return the plan with this node's files in uidgid.d for the joining host. Files that exist only on that host are kept."""
     present = session.states[joiner].users
     users = {name: text for name, text in session.local.users.items() if present.get(name) != text}
-    if (different := sorted(users.keys() & present.keys())) and not session.force:
+    different = sorted(users.keys() & present.keys())
+    if different and not session.force:
         raise Failed(f"{joiner.name} already has a different {USERS_DIRECTORY}/{different[0]}; add --force to replace it")
     return replace(plan, users={joiner: users}) if users else plan
 

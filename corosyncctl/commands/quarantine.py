@@ -42,7 +42,7 @@ def _list(options: argparse.Namespace) -> int:
     """Print every entry; return 1 if a node is quarantined or unstable."""
     snapshot = _snapshot()
     entries = [(node, node.quarantine) for node in snapshot.nodes if node.quarantine]
-    found = list(quarantines(of_snapshot(snapshot, []).vantages[snapshot.node]))
+    found = list(quarantines(of_snapshot(snapshot, []).by_node[snapshot.node]))
     if options.json:
         nodes = [{"id": node.id, "name": node.name, **entry._asdict()} for node, entry in entries]
         print(json.dumps({"schema": SCHEMA, "nodes": nodes}))

@@ -116,7 +116,8 @@ def _index(file: Editor, name: str) -> int | None:
 
 def _enter(file: Editor, entry: Mapping[str, str], own: Editor) -> None:
     """Set the node's addresses. If an interrupted run has dropped the entry, restore it from the node's ``own`` file."""
-    if (index := _index(file, entry["name"])) is None:
+    index = _index(file, entry["name"])
+    if index is None:
         file.append(NODES, entry)
         for section, key in ((QUORUM, "expected_votes"), (DEVICE, "votes")):
             file.put(section, key, own.get(section, key))
@@ -127,7 +128,8 @@ def _enter(file: Editor, entry: Mapping[str, str], own: Editor) -> None:
 
 def _drop(file: Editor, name: str) -> None:
     """Remove the node's entry, and write down the votes that were derived from the nodelist."""
-    if (index := _index(file, name)) is None:
+    index = _index(file, name)
+    if index is None:
         return
     if file.get(QUORUM, "provider") is not None:
         if votes := votes_of(file):

@@ -66,8 +66,8 @@ def set_settings(options: argparse.Namespace) -> int:
         hosts = session.begin()
 
         def assign_all(file: Editor) -> None:
-            for each in assignments:
-                assign(file, each)
+            for assignment in assignments:
+                assign(file, assignment)
 
         sets_two_node = any(assignment.key == TWO_NODE for assignment in assignments)
         plan = replace(plan_edit(session, hosts, assign_all), two_node=sets_two_node, keeps_sbd_rules=True)
@@ -75,7 +75,11 @@ def set_settings(options: argparse.Namespace) -> int:
         warn_of_outgrown_timeout(session.states, plan)
         rollout.apply(session, change)
         rollout.summarize(session, change)
-    device = [each.key for each in assignments if each.key.startswith(_DEVICE) and not each.key.startswith(_HEURISTICS)]
+    device = [
+        assignment.key
+        for assignment in assignments
+        if assignment.key.startswith(_DEVICE) and not assignment.key.startswith(_HEURISTICS)
+    ]
     if session.views and not options.dry_run and device:
         _advise_restart(device)
     subject = f"{listed(host.name for host in hosts)} {'have' if hosts[1:] else 'has'}"
@@ -129,9 +133,10 @@ def _require_device_value(key: str, value: str) -> None:
 def _require_known(section: str, name: str) -> None:
     if section in schema.LISTS and tuple(section.split(".")) not in _SELECTORS:
         raise Failed(f"cannot address one entry of {section}; edit the file and run corosyncctl config sync")
-    known = [f"{path}.{each}" for path, model in schema.SECTIONS.items() for each in model.settings()]
-    if (key := f"{section}.{name}") not in known:
-        similar = "".join(f"; the closest is {each}" for each in difflib.get_close_matches(key, known, 1))
+    known = [f"{path}.{setting}" for path, model in schema.SECTIONS.items() for setting in model.settings()]
+    key = f"{section}.{name}"
+    if key not in known:
+        similar = "".join(f"; the closest is {match}" for match in difflib.get_close_matches(key, known, 1))
         raise Failed(f"unknown setting {key}{similar or '; see corosync.yaml(5)'}")
 
 
@@ -155,10 +160,10 @@ def _occurrences(file: Editor, section: Path, wanted: str) -> list[int]:
     if section == NODES:
         labels = known = [name_of(node) for node in nodes]
     elif section == INTERFACES:
-        labels = [each.get("linknumber", each.get("ringnumber", "0")) for each in file.sections(section)]
+        labels = [entry.get("linknumber", entry.get("ringnumber", "0")) for entry in file.sections(section)]
         known = sorted({str(link) for node in nodes for link in addresses_of(node)})
     else:
-        labels, known = [each.get("subsys", "") for each in file.sections(section)], [wanted]
+        labels, known = [entry.get("subsys", "") for entry in file.sections(section)], [wanted]
     if wanted not in known:
         kind = "node" if section == NODES else "link"
         raise Failed(f"unknown {kind} {wanted}; the {kind}s are {listed(known, len(known))}")

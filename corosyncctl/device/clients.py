@@ -50,7 +50,7 @@ class Clients:
         """Record the state of corosync-qdevice on these hosts, and verify that it is installed."""
         requests = dict.fromkeys(hosts, operations.Endpoint(self.address, self.port))
         self.reports |= self._session.step(
-            "qdevice", operations.INSPECT, requests, lambda each: "running" if each.running else "not running"
+            "qdevice", operations.INSPECT, requests, lambda report: "running" if report.running else "not running"
         )
         for host in requests:
             if missing := self.reports[host].missing:
@@ -109,12 +109,15 @@ class Clients:
         """Return either the address with which the heuristic passes on all of these hosts, or why there is none."""
         requests = dict.fromkeys(hosts, operations.Endpoint(self.address, self.port, probe=True))
         reports = self._session.step(
-            "ping", operations.INSPECT, requests, lambda each: "passes the heuristic" if each.probed_address else "does not pass"
+            "ping",
+            operations.INSPECT,
+            requests,
+            lambda report: "passes the heuristic" if report.probed_address else "does not pass",
         )
         for host in hosts:
             if not reports[host].probed_address:
                 return "", f"{host.name}: {reports[host].probe_obstacle}"
-        first, *others = sorted({each.probed_address for each in reports.values()})
+        first, *others = sorted({report.probed_address for report in reports.values()})
         return ("", f"the nodes reach {self.address} at {listed([first, *others])}") if others else (first, "")
 
     def _may_change_heuristic(self, hosts: Collection[TargetHost]) -> bool:
@@ -130,8 +133,8 @@ class Clients:
 
     def holders(self, authority: str | None = None) -> list[TargetHost]:
         """Return the hosts that have a valid certificate for the cluster, issued by ``authority`` if that is given."""
-        certified = {host: each for host, each in self.reports.items() if each.subject and each.subject == self.cluster}
-        return [host for host, each in certified.items() if authority in (None, each.authority)]
+        certified = {host: report for host, report in self.reports.items() if report.subject and report.subject == self.cluster}
+        return [host for host, report in certified.items() if authority in (None, report.authority)]
 
     def must_restart(self, plan: ChangePlan, authority: str | None = None) -> bool:
         """Return whether corosync-qdevice must be stopped to apply the planned files or a certificate from ``authority``."""
@@ -219,10 +222,11 @@ class Clients:
         if holders := self.holders():  # If no node has a certificate, the cluster does not use certificates.
             self.certify(hosts, self.reports[holders[0]].authority)
         change, obstacle = self._retune(hosts, wanted, earlier) if is_complete else (earlier, "some nodes are left out")
+        file = session.local.file()
         if obstacle and wanted != current:
             print(printable(f"The quorum device keeps {current}, since {obstacle}."))
             print(printable(f"To change it later, run corosyncctl device add {self.address} --algorithm {wanted}"))
-        elif obstacle and (heuristic.suits(file := session.local.file(), current) or heuristic.address_in(file)):
+        elif obstacle and (heuristic.suits(file, current) or heuristic.address_in(file)):
             print(printable(f"The ping heuristic was not adapted to the new nodelist, since {obstacle}."))
             print(printable(f"To do that later, run corosyncctl device add {self.address}"))
         self.start(hosts, outdated)
@@ -263,7 +267,7 @@ class Clients:
 
 def stop(session: ClusterSession, hosts: Collection[TargetHost], *, forget: bool = False) -> None:
     """Stop and disable corosync-qdevice, and wait until its vote is gone. ``forget`` also deletes the certificate."""
-    result = "corosync-qdevice" + ", and deleted its certificate" * forget
+    result = "corosync-qdevice, and deleted its certificate" if forget else "corosync-qdevice"
     with session.agents.own_copy_on(with_old_agent(session.states)):
         session.step("stop", operations.STOP, dict.fromkeys(hosts, operations.Disable(forget)), result)
     voters = [host for host in hosts if host in session.views and _has_vote(session.states[host])]

@@ -83,34 +83,34 @@ def write_bundle(path: str, members: dict[str, str]) -> None:
 
 def collect(config: str) -> dict[str, str]:
     """Return this host's files for a bundle, by name. This works even if the daemon is down or hung."""
-    case = thoroughly(config)
-    config = source.specified(config) or (case.snapshot.config_file if case.snapshot else "")
-    found = measurements.gather(config, case)
-    system_log = system_logs(case, None, None).get(case.here, SystemLog())
-    observed = {  # Earlier releases read this too: add keys, but keep the length of each list that stands for a tuple.
-        "node": case.here,
-        "names": dict(case.names),
-        "addresses": dict(case.addresses),
-        "time": case.now.isoformat(),
-        "boot": case.boot,
-        "hung": bool(case.hung),
-        "device_connected": case.device_connected,
-        "multicast": case.multicast,
-        "services": case.services,
-        "uptime": case.uptimes.get(case.here, 0),
-        "process": case.process,
-        "restarting": bool(case.restarting),
-        "files": case.files[case.here]._asdict() if case.here in case.files else None,
+    observed = thoroughly(config)
+    config = source.specified(config) or (observed.snapshot.config_file if observed.snapshot else "")
+    found = measurements.gather(config, observed)
+    system_log = system_logs(observed, None, None).get(observed.here, SystemLog())
+    stored = {  # Earlier releases read this too: add keys, but keep the length of each list that stands for a tuple.
+        "node": observed.here,
+        "names": dict(observed.names),
+        "addresses": dict(observed.addresses),
+        "time": observed.now.isoformat(),
+        "boot": observed.boot,
+        "hung": bool(observed.hung),
+        "device_connected": observed.device_connected,
+        "multicast": observed.multicast,
+        "services": observed.services,
+        "uptime": observed.uptimes.get(observed.here, 0),
+        "process": observed.process,
+        "restarting": bool(observed.restarting),
+        "files": observed.files[observed.here]._asdict() if observed.here in observed.files else None,
         "system_log_problem": system_log.problem,
-        "workload": encode(case.workload),
-        "unconfigured": case.unconfigured[case.here].predicate if case.here in case.unconfigured else "",
+        "workload": encode(observed.workload),
+        "unconfigured": observed.unconfigured[observed.here].predicate if observed.here in observed.unconfigured else "",
     }
-    links = case.vantages[case.here].links if case.snapshot else []
+    links = observed.by_node[observed.here].links if observed.snapshot else []
     heard = [(node.id, link.number) for node, link in links if link.handshake == Handshake.UNANSWERED]
-    observed |= {"snapshot": case.snapshot and case.snapshot.as_json(), "heard": heard, "network": case.network}
+    stored |= {"snapshot": observed.snapshot and observed.snapshot.as_json(), "heard": heard, "network": observed.network}
     files = {
-        "observed.json": json.dumps(observed),
-        **_logs(case.records.get(case.here, []), system_log),
+        "observed.json": json.dumps(stored),
+        **_logs(observed.records.get(observed.here, []), system_log),
         "doctor.txt": report.report(report.examine(found)) + "\n",
         "map.txt": "".join(
             f"{key} = {privacy.map_value(key, value)}\n"
@@ -118,7 +118,7 @@ def collect(config: str) -> dict[str, str]:
             if key.startswith(measurements.MAP_PREFIXES) and key != "totem.key"
         ),
     }
-    with suppress(CorosyncError, Failed), time_limit(ANSWER_SECONDS if case.snapshot else 0.1), Cmap(Map.STATS) as statistics:
+    with suppress(CorosyncError, Failed), time_limit(ANSWER_SECONDS if observed.snapshot else 0.1), Cmap(Map.STATS) as statistics:
         files["statistics.txt"] = "".join(f"{key} = {value.value!s}\n" for key, value in statistics.items())
     with suppress(OSError, KeyError), open(str(found.written["logging.logfile"]), "rb") as log:
         log.seek(max(0, os.fstat(log.fileno()).st_size - LOG_BYTES))
@@ -141,11 +141,11 @@ def secrets_in(configurations: Iterable[str]) -> Secrets:
     return Secrets(configurations, shortest=16)
 
 
-def logs_without_agent(case: Observations, nodes: Collection[int], ssh: Ssh) -> dict[int, dict[str, str]]:
+def logs_without_agent(observed: Observations, nodes: Collection[int], ssh: Ssh) -> dict[int, dict[str, str]]:
     """Fetch the logs of hosts that have no working corosyncctl, which ``explain --ssh`` reads too."""
-    case = replace(case, names={node: case.names[node] for node in nodes}, stored_logs=None)
-    records = records_of(case, ssh)
-    logs = system_logs(replace(case, records=case.records | records), None, None)
+    observed = replace(observed, names={node: observed.names[node] for node in nodes}, stored_logs=None)
+    records = records_of(observed, ssh)
+    logs = system_logs(replace(observed, records=observed.records | records), None, None)
     return {node: _logs(events, logs.get(node, SystemLog())) for node, events in records.items()}
 
 
@@ -251,27 +251,33 @@ def read_bundle(path: str) -> Observations:
                     parts[folder][name] = reader.read(lines_of(file, name, reader.skipped))
         common = folders.pop("")
         manifest = json.loads(common["manifest.json"])
-        cases = {folder: observations_of(files, records[folder], [*parts[folder].values()]) for folder, files in folders.items()}
-        case = cases[f"node-{manifest['node']}"]
-        others = {node: folder for node in case.names if node != case.here and (folder := f"node-{node}") in records}
+        by_folder = {
+            folder: observations_of(files, records[folder], [*parts[folder].values()]) for folder, files in folders.items()
+        }
+        observed = by_folder[f"node-{manifest['node']}"]
+        others = {node: folder for node in observed.names if node != observed.here and (folder := f"node-{node}") in records}
         if stored_survey.FILE in common:
-            case = stored_survey.restored(case, common[stored_survey.FILE])
+            observed = stored_survey.restored(observed, common[stored_survey.FILE])
             logs = {folder: SystemLog([*parts[folder].values()]) for folder in others.values()}
-            logs |= {folder: log for folder, own in cases.items() for log in (own.stored_logs or {}).values()}
-            others = {node: folder for node, folder in others.items() if node not in {*case.strangers, *case.unconfigured}}
-            case = replace(
-                case,
-                records=case.records | {node: records[folder] for node, folder in others.items() if records[folder]},
-                stored_logs={**(case.stored_logs or {}), **{node: logs[folder] for node, folder in others.items()}},
+            logs |= {folder: log for folder, own in by_folder.items() for log in (own.stored_logs or {}).values()}
+            others = {
+                node: folder for node, folder in others.items() if node not in {*observed.strangers, *observed.unconfigured}
+            }
+            observed = replace(
+                observed,
+                records=observed.records | {node: records[folder] for node, folder in others.items() if records[folder]},
+                stored_logs={**(observed.stored_logs or {}), **{node: logs[folder] for node, folder in others.items()}},
             )
         elif manifest.get("ssh", True):
-            hosts = {node: _with_settings(cases[folder], folders[folder]) for node, folder in others.items() if folder in cases}
-            case = _without_survey(_with_settings(case, folders[f"node-{manifest['node']}"]), hosts)
+            hosts = {
+                node: _with_settings(by_folder[folder], folders[folder]) for node, folder in others.items() if folder in by_folder
+            }
+            observed = _without_survey(_with_settings(observed, folders[f"node-{manifest['node']}"]), hosts)
     except (tarfile.TarError, zlib.error, EOFError, ValueError, KeyError, TypeError, AttributeError):
         raise Failed(f"{path} is not a bundle from corosyncctl report, or it is damaged") from None
-    if not case.names:
+    if not observed.names:
         raise Failed(f"{path} is from a host without a daemon or a valid configuration; see its doctor.txt")
-    return case
+    return observed
 
 
 def _with_settings(host: Observations, files: Mapping[str, str]) -> Observations:
@@ -284,22 +290,22 @@ def _with_settings(host: Observations, files: Mapping[str, str]) -> Observations
     return host
 
 
-def _without_survey(case: Observations, hosts: Mapping[int, Observations]) -> Observations:
+def _without_survey(observed: Observations, hosts: Mapping[int, Observations]) -> Observations:
     """Combine the nodes' own observations, for a bundle of 2.0.0 or earlier. It does not say which keys are equal."""
-    unconfigured = {node: found for node, own in hosts.items() if (found := _unconfigured(own, case))}
+    unconfigured = {node: found for node, own in hosts.items() if (found := _unconfigured(own, observed))}
     hosts = {node: own for node, own in hosts.items() if node not in unconfigured}
-    others = [own for node, own in hosts.items() if own.here == node and not _is_foreign(own, case)]
-    everyone = (case, *others)
+    others = [own for node, own in hosts.items() if own.here == node and not _is_foreign(own, observed)]
+    everyone = (observed, *others)
     views = {other.here: other.snapshot for other in others if other.snapshot}
     workloads = (each.workload for each in everyone if each.snapshot and each.snapshot.quorate)
     return replace(
-        case,
+        observed,
         records={node: events for each in everyone for node, events in each.records.items()},
         hung={node for each in everyone for node in each.hung},
         views=views,
         strangers={node: own.snapshot for node, own in hosts.items() if own.snapshot and node not in views},
-        unconfigured={**case.unconfigured, **unconfigured},
-        workload=next((each for each in workloads if each and not each.unknown), case.workload),
+        unconfigured={**observed.unconfigured, **unconfigured},
+        workload=next((each for each in workloads if each and not each.unknown), observed.workload),
         asked=True,
         stopped={other.here for other in others if not other.snapshot and not other.hung}.union(unconfigured),
         boots={other.here: other.boot for other in others},

@@ -88,7 +88,8 @@ def margin(snapshot: Snapshot) -> str:
     voters = [(node.name, node.votes or 0) for node in snapshot.nodes if node.member]
     voters.append(("the quorum device", votes.device_votes))
     if vital := [name for name, own in voters if own > spare]:
-        return f"the loss of {'any of ' * (len(vital) > 1)}{listed(vital)} can cost quorum"
+        subject = f"any of {listed(vital)}" if len(vital) > 1 else vital[0]
+        return f"the loss of {subject} can cost quorum"
     return f"can lose {counted(spare, 'vote')}"
 
 
@@ -98,24 +99,26 @@ def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
     memberships, history = sampler.past()
     observed = observe(sampler, reading)
     latencies: dict[str, list[tuple[int, float | None]]] = {}
-    for each in (*history, reading):
-        for node in each.snapshot.nodes:
+    for sample in (*history, reading):
+        for node in sample.snapshot.nodes:
             for link in node.links:
-                latencies.setdefault(f"{node.id}/{link.number}", []).append((round(each.time), link.latency_seconds))
+                latencies.setdefault(f"{node.id}/{link.number}", []).append((round(sample.time), link.latency_seconds))
     return {
         "time": reading.time,
         "snapshot": snapshot.as_json(),
         "daemon": "corosyncd" if snapshot.corosyncd else "Corosync",
         "verdict": verdict(snapshot).partition(": ")[2],
         "margin": margin(snapshot),
-        "problems": [problem(each) for each in _link_warnings_last(diagnose(observed).findings)],
-        "last_incident": " ".join(each.summary for each in last_incident(observed)),
+        "problems": [problem(finding) for finding in _link_warnings_last(diagnose(observed).findings)],
+        "last_incident": " ".join(finding.summary for finding in last_incident(observed)),
         "latencies": latencies,
         "latency_gap_seconds": GAP_SECONDS,
         "latency_seconds": BACKGROUND_SECONDS * LATENCIES_KEPT,
-        "memberships": [(each.time, None if each.members is None else sorted(each.members)) for each in memberships],
+        "memberships": [
+            (membership.time, None if membership.members is None else sorted(membership.members)) for membership in memberships
+        ],
         "stopped": stopped_during(observed, memberships, reading.time),
-        "quorum": [(each.time, each.quorate) for each in memberships],
+        "quorum": [(membership.time, membership.quorate) for membership in memberships],
         "starts": list(sampler.starts),
         "listed_since": sampler.listed_since,
         "reported_loss": REPORTED_SHARE,

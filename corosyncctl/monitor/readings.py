@@ -123,7 +123,7 @@ class DaemonMonitor:
             self._nodelist = node_list(cmap)
         snapshot = self._reader.snapshot(self._nodelist)._replace(stalled=self._stalled, cpg_refused=self.refused)
         pings = {}
-        for node, link in [(peer, each) for peer in snapshot.nodes for each in peer.links if each.mtu is not None]:
+        for node, link in [(peer, link) for peer in snapshot.nodes for link in peer.links if link.mtu is not None]:
             prefix = f"stats.knet.node{node.id}.link{link.number}."
             sent, answered = (number(statistics, prefix + name) or 0 for name in ("tx_ping_packets", "rx_pong_packets"))
             pings[node.id, link.number] = (sent, answered)
@@ -163,7 +163,7 @@ def compare_files(config: str, snapshot: Snapshot) -> tuple[Files | None, list[s
     key_file = str(next((value.python() for key, value in loaded.keys if key == "totem.keyfile"), KEY_FILE))
     paths = [*filter(None, source.choose(config)), key_file]
     # Without access to the key and to the daemon's directories, the settings can still be compared.
-    if all(each.key.endswith(_DAEMON_PATHS) for each in loaded.errors) and not daemon_errors(
+    if all(error.key.endswith(_DAEMON_PATHS) for error in loaded.errors) and not daemon_errors(
         loaded.errors, privileged=os.geteuid() == 0
     ):
         loaded = replace(loaded, errors=[])

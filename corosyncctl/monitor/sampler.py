@@ -155,7 +155,8 @@ class Sampler:
             if start := now - probed_at >= BACKGROUND_SECONDS:
                 probed_at = now
             before, stalled = stalled, connection.probe(start=start)
-            self.stalls += bool(stalled and not before)
+            if stalled and not before:
+                self.stalls += 1
             due = due or stalled != before or self._wanted.is_set() or now - self._read_at >= BACKGROUND_SECONDS
             if due:
                 with suppress(TryAgain):
@@ -175,8 +176,8 @@ class Sampler:
             since = reading.time if self.last else min(reading.time, self._configured_at)
             self.listed_since = {node.id: min(self.listed_since.get(node.id, since), since) for node in snapshot.nodes}
             span = max(snapshot.token_timeout_seconds, 3 * BACKGROUND_SECONDS) + BACKGROUND_SECONDS
-            watched = [*(each for each in self.history if 0 <= reading.time - each.time <= span), reading]
-            derived = with_handshakes([each.snapshot for each in watched], reading.time - watched[0].time)
+            watched = [*(earlier for earlier in self.history if 0 <= reading.time - earlier.time <= span), reading]
+            derived = with_handshakes([sample.snapshot for sample in watched], reading.time - watched[0].time)
             if not self.history or not 0 <= reading.time - self.history[-1].time < BACKGROUND_SECONDS - 1:
                 self.history.append(reading)
             self._remember(reading.time, frozenset(node.id for node in snapshot.nodes if node.member), snapshot.quorate)
@@ -205,26 +206,26 @@ class Sampler:
             self.memberships.clear()
             self.starts.clear()
             events = recent(self.state_directory)
-            for previous, each in zip(events[:1] + events, events, strict=False):
-                moment = each.time.timestamp()
-                if each.name == "sync_completed" or each.is_long_pause:
+            for previous, event in zip(events[:1] + events, events, strict=False):
+                moment = event.time.timestamp()
+                if event.name == "sync_completed" or event.is_long_pause:
                     formed = None
-                if each.kind in ("start", "reload"):
+                if event.kind in ("start", "reload"):
                     self._configured_at = moment
-                if each.kind == "start":
+                if event.kind == "start":
                     members, quorate, formed = frozenset(), False, None
                     self.starts.append(moment)
                     self._remember(min(previous.time.timestamp(), moment), None)
-                elif each.kind == "stop":
+                elif event.kind == "stop":
                     members = None
                     self._remember(moment, None)
-                elif each.is_long_pause:  # The ring that follows ends the gap.
-                    self._remember(moment - each.fields["pause_ms"] / 1000, None)
-                elif each.kind in ("ring", "quorate", "no quorum") and members is not None:
-                    joined, left = members_changed(each)
-                    members, quorate = members - left | joined, quorate if each.kind == "ring" else each.kind == "quorate"
+                elif event.is_long_pause:  # The ring that follows ends the gap.
+                    self._remember(moment - event.fields["pause_ms"] / 1000, None)
+                elif event.kind in ("ring", "quorate", "no quorum") and members is not None:
+                    joined, left = members_changed(event)
+                    members, quorate = members - left | joined, quorate if event.kind == "ring" else event.kind == "quorate"
                     self.listed_since = dict.fromkeys(joined, moment) | self.listed_since
-                    if each.kind == "ring":
+                    if event.kind == "ring":
                         formed = moment
                     elif formed is not None:  # The new ring never had the quorum state of the old one.
                         while self.memberships and self.memberships[-1].time >= formed:

@@ -36,7 +36,8 @@ def begin_maintenance(cluster: Cluster) -> None:
 def end_maintenance(cluster: Cluster, *, keep: bool) -> None:
     """Restore maintenance mode if a restart has turned it on, unless ``keep`` is set."""
     for host, view in list(cluster.pacemakers.items())[:1]:
-        if (former := view.properties.get(FORMER_MAINTENANCE)) is None:
+        former = view.properties.get(FORMER_MAINTENANCE)
+        if former is None:
             return
         if view.maintenance and keep:
             print("Maintenance mode stays on. If it is only the restart's, end it once Pacemaker runs on every node again:")
@@ -48,7 +49,8 @@ def end_maintenance(cluster: Cluster, *, keep: bool) -> None:
 
 def noted(cluster: Cluster, host: TargetHost, record: Record) -> Record:
     """Return the record with the node's current attributes. The administrator may have changed them since an interruption."""
-    if (node := _node(cluster, host)) is None:
+    node = _node(cluster, host)
+    if node is None:
         return record
     states = _states(record.transient)
     pinned = [name for name, value in states.items() if node.permanent.get(name) == value]
@@ -62,10 +64,11 @@ def noted(cluster: Cluster, host: TargetHost, record: Record) -> Record:
 
 def pin(cluster: Cluster, host: TargetHost, record: Record) -> None:
     """Make a transient standby or maintenance permanent for the restart, so that the node takes no resources when it returns."""
-    if (node := _node(cluster, host)) and host in cluster.pacemakers:
+    node = _node(cluster, host)
+    if node and host in cluster.pacemakers:
         wanted = _states(record.transient).items()
         changes = [Attribute(name, value, node.name) for name, value in wanted if node.permanent.get(name) != value]
-        _write(cluster, host, changes, f"keeps {', '.join(each.name for each in changes)} across the restart")
+        _write(cluster, host, changes, f"keeps {', '.join(change.name for change in changes)} across the restart")
 
 
 def restore(cluster: Cluster, host: TargetHost, record: Record) -> None:
@@ -80,7 +83,7 @@ def restore(cluster: Cluster, host: TargetHost, record: Record) -> None:
         return [Attribute(name, value, node.name, True) for name, value in wanted.items() if name not in node.transient]
 
     if changes := missing():
-        _write(cluster, host, changes, f"set {', '.join(each.name for each in changes)} again")
+        _write(cluster, host, changes, f"set {', '.join(change.name for change in changes)} again")
         cluster.wait(
             "pacemaker",
             [host],

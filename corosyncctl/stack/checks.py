@@ -40,7 +40,7 @@ def wait_stoppable(cluster: Cluster, host: TargetHost, *, maintenance: bool) -> 
 
     def obstacle(_host: TargetHost) -> str:
         nonlocal step
-        if busy := next(filter(None, (_busy(cluster, each) for each in cluster.stacks)), ""):
+        if busy := next(filter(None, (_busy(cluster, other) for other in cluster.stacks)), ""):
             return busy
         views = cluster.pacemakers
         if maintenance and not all(view.maintenance for view in views.values()):
@@ -51,8 +51,8 @@ def wait_stoppable(cluster: Cluster, host: TargetHost, *, maintenance: bool) -> 
             return cluster.resources.reason_to_wait(views, missing, resources.describe(missing, views), patient=True)
         step = stop_of(cluster, [host], How.RESTART, maintenance=maintenance)
         objections = cluster.judge([step]).objections
-        Verdict([each for each in objections if each.harm is not Harm.OUTAGE]).enforce(force=force)
-        outage = "" if force else next((each.text for each in objections), "")
+        Verdict([objection for objection in objections if objection.harm is not Harm.OUTAGE]).enforce(force=force)
+        outage = "" if force else next((objection.text for objection in objections), "")
         return cluster.resources.reason_to_wait(views, stranded(step) if outage else (), outage, patient=True)
 
     cluster.wait("guard", [host], "may stop", obstacle, seconds=PACEMAKER_SECONDS, watched=cluster.stacks, request=FOR_GUARD)
@@ -89,9 +89,9 @@ def require_failover(cluster: Cluster, host: TargetHost) -> list[Finding]:
     """Raise Halted if a node's Pacemaker is stuck on a fence. Otherwise return the findings about its resources."""
     cluster.refresh([host], Inspect(compare=False, workload=True))
     workload = cluster.stacks[host].state.workload
-    found = list(problems(workload, [each.id for each in cluster.stacks])) if workload else []
+    found = list(problems(workload, [other.id for other in cluster.stacks])) if workload else []
     if workload and workload.is_blocked:
-        lines = (line for each in found for line in each.lines())
+        lines = (line for finding in found for line in finding.lines())
         raise Halted("\n".join(("the cluster is running, but Pacemaker cannot recover its resources.", *lines)))
     return found
 

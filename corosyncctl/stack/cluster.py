@@ -190,7 +190,11 @@ def _daemon(stack: Stack) -> str:
 
 def _services(stack: Stack) -> str:
     sbd = stack.state.dependents and stack.state.dependents.sbd
-    names = [*stack.services, *["sbd"] * bool(sbd and sbd.running), *["pmxcfs"] * stack.pmxcfs]
+    names = list(stack.services)
+    if sbd and sbd.running:
+        names.append("sbd")
+    if stack.pmxcfs:
+        names.append("pmxcfs")
     if stack.pacemaker and stack.pacemaker.maintenance:
         names = [f"{name} (in maintenance mode)" if name == PACEMAKER else name for name in names]
     return ", ".join(names) or "no other service"

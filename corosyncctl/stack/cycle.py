@@ -70,7 +70,7 @@ def _record(stack: Stack, purpose: str) -> Record:
     """Describe a node that is about to stop. What an interrupted run found takes precedence over what it has left."""
     view = stack.state.snapshot
     has_device = bool(view and view.votes and view.votes.device is not None)
-    services = [*[DEVICE] * has_device, *stack.services]
+    services = [DEVICE, *stack.services] if has_device else stack.services
     if earlier := stack.unfinished:
         return replace(earlier, purpose=purpose, stage=Stage.STOPPING, services=in_start_order([*earlier.services, *services]))
     return Record(
@@ -172,7 +172,7 @@ def bring_up(
     session.step("start", operations.START, dict.fromkeys(hosts, Services([DAEMON])), lambda reply: reply.how)
     cluster.wait("join", hosts, "is a member", lambda host: _not_joined(cluster, host, hosts), watched=stacks)
     records = {host: record for host in hosts if (record := stacks[host].unfinished)}
-    later = {host: attributes.noted(cluster, host, each) for host, each in records.items()}
+    later = {host: attributes.noted(cluster, host, record) for host, record in records.items()}
     if changed := {host: record for host, record in later.items() if record != records[host]}:
         store(cluster, changed)
         records |= changed
@@ -208,7 +208,7 @@ def _not_joined(cluster: Cluster, host: TargetHost, starting: Collection[TargetH
     if view is None:
         return f"the daemon is {cluster.stacks[host].state.daemon}"
     members = {node.id for node in view.nodes if node.member}
-    absent = sorted(each.name for each in {*cluster.ring(without=starting), *starting} if each.id not in members)
+    absent = sorted(other.name for other in {*cluster.ring(without=starting), *starting} if other.id not in members)
     return f"not in a ring with {listed(absent)}" if absent else ""
 
 
@@ -220,8 +220,8 @@ def _not_ready(cluster: Cluster, host: TargetHost, record: Record | None) -> str
         faults = [fault for fault in _faults(view) if fault not in record.faults]
     else:  # A partition that lacks nodes may have to wait for them before the device votes.
         faults = _faults(view, devices=[view.node] if view.quorate or not view.missing else [])
-    others = (cluster.stacks[each].state.snapshot for each in cluster.ring(without=[host]))
-    if not view.quorate and any(each and each.quorate for each in others):
+    others = (cluster.stacks[other].state.snapshot for other in cluster.ring(without=[host]))
+    if not view.quorate and any(snapshot and snapshot.quorate for snapshot in others):
         faults.append("it has no quorum")
     return "; ".join(faults[:3])
 

@@ -28,9 +28,16 @@ def _tool(*command: str) -> None:
 
 
 def _set(_config: str, request: operations.Attributes) -> Message:
-    for each in request.attributes:
-        scope = [f"--node={each.node}", f"--lifetime={'reboot' if each.transient else 'forever'}"] if each.node else []
-        _tool("crm_attribute", f"--name={each.name}", *scope, "--delete" if each.value is None else f"--update={each.value}")
+    for attribute in request.attributes:
+        scope = (
+            [f"--node={attribute.node}", f"--lifetime={'reboot' if attribute.transient else 'forever'}"] if attribute.node else []
+        )
+        _tool(
+            "crm_attribute",
+            f"--name={attribute.name}",
+            *scope,
+            "--delete" if attribute.value is None else f"--update={attribute.value}",
+        )
     return Message()
 
 

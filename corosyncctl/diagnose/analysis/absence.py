@@ -52,7 +52,7 @@ _ERRORS: Final = ("error", "crit", "alert", "emerg")
 def why(observed: Observations, node: int) -> Explanation:
     """Return why a node is missing or, if it is a member, why it last left."""
     past = _recorded(observed, node)
-    missing = next((each for each in observed.snapshot.missing if each.id == node), None) if observed.snapshot else None
+    missing = next((peer for peer in observed.snapshot.missing if peer.id == node), None) if observed.snapshot else None
     if missing is None and observed.snapshot is not None:
         return _once_quarantined(observed, _with_remarks(observed, past))
     # The node rejoined after the recorded departure, so that departure does not explain its current absence.
@@ -79,7 +79,8 @@ def _observed(observed: Observations, node: ObservedNode, past: Explanation) -> 
 
 def signs_of_life(observed: Observations, node: ObservedNode) -> bool:
     """Return whether there is direct evidence that a missing node's daemon is running."""
-    if (daemon := observed.daemon(node.id)) is not Daemon.UNKNOWN:
+    daemon = observed.daemon(node.id)
+    if daemon is not Daemon.UNKNOWN:
         return daemon is not Daemon.STOPPED
     warnings = _warnings(observed, node, "crypto_mismatch", "node_not_responding", *_LIST_SIGNS)
     return node.reachable or any(link.handshake in RECEIVING for link in node.links) or bool(warnings)
@@ -90,12 +91,12 @@ def _warnings(observed: Observations, node: ObservedNode, *names: str) -> Eviden
     found: list[tuple[int, Event]] = []
     for witness, other in ((observed.here, node.id), (node.id, observed.here)):
         latest: dict[str, tuple[int, Event]] = {}
-        for each in observed.within(since_start(observed.history.get(witness, [])), REPEATED):
-            about = witness if each.name == "local_node_list_differs" else other
-            sender = witness == observed.here and any(link.address == each.fields.get("address") for link in node.links)
-            if each.name in names and (each.fields.get("node") == about or sender):
-                latest[each.name] = (witness, each)
-            elif other in members_changed(each)[0]:
+        for event in observed.within(since_start(observed.history.get(witness, [])), REPEATED):
+            about = witness if event.name == "local_node_list_differs" else other
+            sender = witness == observed.here and any(link.address == event.fields.get("address") for link in node.links)
+            if event.name in names and (event.fields.get("node") == about or sender):
+                latest[event.name] = (witness, event)
+            elif other in members_changed(event)[0]:
                 latest = {}
         found += latest.values()
     return tuple(found)
@@ -105,7 +106,7 @@ def _found(
     node: ObservedNode, cause: Cause, certain: object, culprit: int = 0, detail: str = "", evidence: Evidence = ()
 ) -> Explanation:
     confidence = Confidence.CERTAIN if certain else Confidence.LIKELY
-    return Explanation(node.id, cause, confidence, culprits=(culprit,) * bool(culprit), detail=detail, evidence=evidence)
+    return Explanation(node.id, cause, confidence, culprits=(culprit,) if culprit else (), detail=detail, evidence=evidence)
 
 
 # Rules that examine the current state, starting at the local node
@@ -129,7 +130,7 @@ def _process(observed: Observations, node: int) -> Explanation | None:
     waiting = bool(events) and events[-1].name == "start_waiting"
     detail = str(events[-1].fields.get("reason", "a name or an address")) if waiting else ""
     certain = Explanation(node, Cause.HUNG, Confidence.CERTAIN, observed.now, detail=detail).citing(
-        *((node, e) for e in events[-1:])
+        *((node, event) for event in events[-1:])
     )
     # Only corosyncd, recognised by its logged boot id, is certainly hung. Corosync also stops replying while a ring fails to
     # form.
@@ -156,7 +157,7 @@ def _ended(observed: Observations, node: int, past: Explanation) -> Explanation 
         ended = replace(past, confidence=ended.confidence, then=None)
     found = _with_last_error(ended, events)
     has_rebooted = bool(boot and events[-1].boot) and boot != events[-1].boot
-    if any(each.kind == "ring" for each in since_start(events)) and (has_rebooted or ended.cause not in _ORDERLY):
+    if any(event.kind == "ring" for event in since_start(events)) and (has_rebooted or ended.cause not in _ORDERLY):
         found = _within_departure(found, departure(observed.incidents_until_now, node), has_rebooted=has_rebooted)
     return replace(found, evidence=tuple(line for line in found.evidence if line[1] != present))
 
@@ -191,18 +192,19 @@ def _cut_off(observed: Observations, node: ObservedNode, past: Explanation) -> E
     """
     exited = past.cause in EXITS and past.cause is not Cause.ENDED and node.id not in observed.views
     for end, other in ((observed.here, node.id), (node.id, observed.here)):
-        if (seen := observed.vantages.get(end)) and not exited:
+        seen = observed.by_node.get(end)
+        if seen and not exited:
             unresolved = list(local.names(seen))
             faults = [*local.interfaces(seen), *unresolved]
             needed = {(other, link.number) for link in node.links}
-            if (unresolved and node.reachable) or (needed and needed <= {link for each in faults for link in each.links}):
+            if (unresolved and node.reachable) or (needed and needed <= {link for finding in faults for link in finding.links}):
                 return _found(node, Cause.CUT_OFF, True, end, faults[0].summary.removesuffix("."))
     return None
 
 
 def _differences(observed: Observations, node: ObservedNode, *words: str) -> list[str]:
     """Return the keys that contain one of ``words`` and whose values differ between a running node's file and this node's."""
-    ours, theirs = (observed.files.get(each, Files()) for each in (observed.here, node.id))
+    ours, theirs = (observed.files.get(end, Files()) for end in (observed.here, node.id))
     if ours.settings is None or theirs.settings is None or node.id not in observed.views:
         return []
     # Edited settings are not in force yet, so they cannot be the cause.
@@ -216,33 +218,33 @@ def _odd_one(observed: Observations, node: ObservedNode) -> int:
 
     If both may be isolated, choose the one that has restarted.
     """
-    alone = {end: len(seen.view.nodes) - len(seen.view.missing) == 1 for end, seen in observed.vantages.items()}
+    alone = {end: len(seen.view.nodes) - len(seen.view.missing) == 1 for end, seen in observed.by_node.items()}
     if not alone[observed.here] or not alone.get(node.id, True):
         return observed.here if alone[observed.here] else node.id
-    run = observed.vantages[observed.here].run
-    met = any(node.id in members_changed(each)[0] for each in run) if run else len(observed.names) == 2
+    run = observed.by_node[observed.here].run
+    met = any(node.id in members_changed(event)[0] for event in run) if run else len(observed.names) == 2
     return node.id if met else observed.here
 
 
 def _key(observed: Observations, node: ObservedNode, _past: Explanation) -> Explanation | None:
     """Detect that this node or the missing one cannot decrypt the other's packets, or that their key files differ."""
     evidence = _warnings(observed, node, "crypto_mismatch")
-    ends = [observed.files.get(each, Files()) for each in (observed.here, node.id)]
-    comparable = node.id in observed.views and all(each.key_in_force is not False for each in ends)
-    digests = {each.key_digest for each in ends if each.key_digest}
+    ends = [observed.files.get(end, Files()) for end in (observed.here, node.id)]
+    comparable = node.id in observed.views and all(files.key_in_force is not False for files in ends)
+    digests = {files.key_digest for files in ends if files.key_digest}
     differs = comparable and (len(digests) > 1 or bool(_differences(observed, node, "crypto_")))
     if node.reachable or not (evidence or differs):
         return None
-    in_force = all(seen.view.corosyncd for end, seen in observed.vantages.items() if end in (observed.here, node.id))
+    in_force = all(seen.view.corosyncd for end, seen in observed.by_node.items() if end in (observed.here, node.id))
     return _found(node, Cause.KEY, evidence or in_force, _odd_one(observed, node), evidence=evidence)
 
 
 def _node_list(observed: Observations, node: ObservedNode, _past: Explanation) -> Explanation | None:
     """Detect that the node is running with a different nodelist."""
     lists = [
-        {(each.id, link.number, link.address) for each in seen.view.nodes for link in each.links}
+        {(peer.id, link.number, link.address) for peer in seen.view.nodes for link in peer.links}
         for end in (observed.here, node.id)
-        if (seen := observed.vantages.get(end))
+        if (seen := observed.by_node.get(end))
     ]
     differs = len(lists) == 2 and lists[0] != lists[1]
     evidence = _warnings(observed, node, *_LIST_SIGNS)
@@ -255,7 +257,10 @@ def _node_list(observed: Observations, node: ObservedNode, _past: Explanation) -
 def _settings(observed: Observations, node: ObservedNode, _past: Explanation) -> Explanation | None:
     """Detect that the node uses a different port, transport or address family."""
     multicast = (observed.files.get(observed.here, Files()).settings or {}).get("totem.transport") == "udp"
-    keys = _differences(observed, node, "mcastport", "transport", "ip_version", *("mcastaddr", "cluster_name") * multicast)
+    settings = ["mcastport", "transport", "ip_version"]
+    if multicast:
+        settings += ["mcastaddr", "cluster_name"]
+    keys = _differences(observed, node, *settings)
     return _found(node, Cause.SETTINGS, True, _odd_one(observed, node), listed(keys)) if keys and not node.reachable else None
 
 
@@ -264,15 +269,15 @@ def _pair(observed: Observations, node: ObservedNode, past: Explanation) -> Expl
     assert observed.snapshot is not None
     # Heavy loss takes all links down in turn, so any one pair may look broken for a moment.
     outages = Counter(
-        (end, each.fields["node"], each.fields["link"])
+        (end, event.fields["node"], event.fields["link"])
         for end in (observed.here, node.id)
-        for each in observed.within(observed.history.get(end, []), REPEATED)
-        if each.name == "link_down" and node.id in (end, each.fields["node"])
+        for event in observed.within(observed.history.get(end, []), REPEATED)
+        if event.name == "link_down" and node.id in (end, event.fields["node"])
     )
     steady = max(outages.values(), default=0) < 2
     if view := observed.views.get(node.id):
-        members = {each.id for each in observed.snapshot.nodes if each.member}
-        lost = [each.id for each in view.nodes if each.id in members and not each.reachable]
+        members = {peer.id for peer in observed.snapshot.nodes if peer.member}
+        lost = [peer.id for peer in view.nodes if peer.id in members and not peer.reachable]
         if len(lost) == 1 < len(members):
             found = _found(node, Cause.BROKEN_PAIR, steady and node.id in observed.history)  # Only its record shows flapping.
             return replace(found, culprits=tuple(sorted((node.id, *lost))))
@@ -304,7 +309,7 @@ def _running(observed: Observations, node: ObservedNode, past: Explanation) -> E
     """Blame the network or a firewall if the missing node's daemon was queried and is running, and is not still joining."""
     if node.id not in observed.views:
         return None
-    theirs = [link.handshake for peer, link in observed.vantages[node.id].links if peer.id == observed.here]
+    theirs = [link.handshake for peer, link in observed.by_node[node.id].links if peer.id == observed.here]
     if any(state in (Handshake.ANSWERED, Handshake.NEW) for state in theirs) or _has_just_started(observed, node):
         return _found(node, Cause.JOINING, False, detail="its daemon is running, and the links have had no time to come up")
     if observed.network.answers(*node.links):
@@ -314,13 +319,13 @@ def _running(observed: Observations, node: ObservedNode, past: Explanation) -> E
     else:  # Ping may be filtered or missing, so only the records can make this certain.
         is_recorded = past.cause is Cause.NETWORK and past.confidence is Confidence.CERTAIN
         found = _found(node, Cause.NETWORK, is_recorded, evidence=() if past.cause in EXITS else past.evidence)
-    partitions = [frozenset(each.id for each in seen.view.nodes if each.member) for seen in observed.vantages.values()]
+    partitions = [frozenset(peer.id for peer in seen.view.nodes if peer.member) for seen in observed.by_node.values()]
     return between(found, list(dict.fromkeys(partitions)), observed.here)
 
 
 def _has_just_started(observed: Observations, node: ObservedNode) -> bool:
     """Return whether one of the two daemons has run for less than the time that knet takes to bring a link up."""
-    ends = [observed.vantages[end] for end in (observed.here, node.id)]
+    ends = [observed.by_node[end] for end in (observed.here, node.id)]
     starts = [(seen.run[0].time, seen.view.token_timeout_seconds) for seen in ends if seen.run and seen.run[0].kind == "start"]
     return any(abs(observed.now - time).total_seconds() < token for time, token in starts)
 
@@ -328,10 +333,10 @@ def _has_just_started(observed: Observations, node: ObservedNode) -> bool:
 def _outdated(observed: Observations, node: ObservedNode, past: Explanation) -> Explanation | None:
     """Detect that the node announced an older config_version and left right after joining."""
     assert observed.snapshot is not None
-    newest = max((each.config_version or 0 for each in observed.snapshot.nodes if each.member), default=0)
+    newest = max((peer.config_version or 0 for peer in observed.snapshot.nodes if peer.member), default=0)
     if past.cause not in EXITS or past.at is None or not 0 < (node.config_version or 0) < newest:
         return None
-    joins = [each.time for each in observed.history.get(observed.here, []) if node.id in members_changed(each)[0]]
+    joins = [event.time for event in observed.history.get(observed.here, []) if node.id in members_changed(event)[0]]
     return replace(past, cause=Cause.CONFIG_VERSION) if joins and past.at - joins[-1] < BRIEF else None
 
 
@@ -378,7 +383,7 @@ def _with_remarks(observed: Observations, found: Explanation) -> Explanation:
 def with_lead_up(observed: Observations, found: Explanation) -> Explanation:
     """Add to a departure the first sign of trouble, and cite any loss of quorum before a reset."""
     if found.at and (loss := loss_before_reset(found, observed.history.get(found.node, []))):
-        found = found.citing(*((found.node, each) for each in (loss.ring, loss.line) if each))
+        found = found.citing(*((found.node, event) for event in (loss.ring, loss.line) if event))
     return with_first_sign(found, observed.name(found.node), observed.history, observed.remarks)
 
 
@@ -391,11 +396,11 @@ def _with_exit(observed: Observations, found: Explanation) -> Explanation:
     if found.cause not in EXITS or found.at is None:
         return found
     stops = [
-        each
-        for node, each in observed.incidents.named("daemon_exiting", found.at - BRIEF, found.at + BRIEF)
+        event
+        for node, event in observed.incidents.named("daemon_exiting", found.at - BRIEF, found.at + BRIEF)
         if node == found.node
     ]
-    stops = [each for each in stops if not found.back or each.time <= found.back]
+    stops = [event for event in stops if not found.back or event.time <= found.back]
     return _with_last_error(found, observed.incidents.run_until(found.node, stops[-1])) if stops else found
 
 
@@ -403,13 +408,13 @@ def _with_last_error(found: Explanation, events: Sequence[Event]) -> Explanation
     """Quote the last error before an exit, which may be the real cause of what looks like a clean shutdown."""
     run = since_start(events)
     last = run[-1]
-    if mismatch := next((each for each in run if each.name == "config_version_mismatch"), None):
+    if mismatch := next((event for event in run if event.name == "config_version_mismatch"), None):
         return Explanation(found.node, Cause.CONFIG_VERSION, Confidence.CERTAIN, last.time, evidence=((found.node, mismatch),))
-    lines = [each for each in run if each.level in _ERRORS and each.kind != "stop" and last.time - each.time < BRIEF][-1:]
+    lines = [event for event in run if event.level in _ERRORS and event.kind != "stop" and last.time - event.time < BRIEF][-1:]
     if last.name == "daemon_exiting" and last.fields["status"] and found.cause is not Cause.KILLED:
         lines.append(last)
         found = replace(found, cause=Cause.START_FAILED, at=found.at or last.time, detail=str(last.fields["status"]))
-    return found.citing(*((found.node, each) for each in lines))
+    return found.citing(*((found.node, event) for event in lines))
 
 
 def _once_quarantined(observed: Observations, found: Explanation) -> Explanation:
@@ -418,16 +423,18 @@ def _once_quarantined(observed: Observations, found: Explanation) -> Explanation
         return found
     names = (name for name, kind in KINDS.items() if kind in ("quarantined", "readmitted"))
     lines = (line for name in names for line in observed.incidents.named(name, found.at - BRIEF, found.back + MARGIN))
-    during = sorted((each for node, each in lines if node == observed.here), key=lambda each: each.time)
+    during = sorted((event for node, event in lines if node == observed.here), key=lambda event: event.time)
     history = quarantine_history(during, found.node) or quarantine_history(during, observed.here)
-    began = next((each for each in reversed(history) if each.kind == "quarantined"), None)
-    if began is None or any(each.kind == "readmitted" and began.time < each.time < found.at for each in history):
+    began = next((event for event in reversed(history) if event.kind == "quarantined"), None)
+    if began is None or any(event.kind == "readmitted" and began.time < event.time < found.at for event in history):
         return found
-    found = found.citing(*((observed.here, each) for each in history[history.index(began) :]))
-    peer = peer if isinstance(peer := began.fields.get("peer"), int) else 0
+    found = found.citing(*((observed.here, event) for event in history[history.index(began) :]))
+    peer = began.fields.get("peer")
+    if not isinstance(peer, int):
+        peer = 0
     return _blame_quarantine(observed, found, began.fields["node"], str(began.fields.get("cause")), peer)
 
 
 def quarantine_history(events: Sequence[Event], node: int) -> list[Event]:
     """Return the events that quarantined or readmitted a node."""
-    return [each for each in events if each.kind in ("quarantined", "readmitted") and each.fields.get("node") == node]
+    return [event for event in events if event.kind in ("quarantined", "readmitted") and event.fields.get("node") == node]

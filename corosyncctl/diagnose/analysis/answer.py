@@ -43,31 +43,33 @@ def answer(observed: Observations, what: str) -> Answer:
     found, absences = (
         _about_node(observed, observed.node(what), found, absences) if what else _about_all(observed, found, absences)
     )
-    shown = [each for each in logged.warnings(observed, found) if not what or each.observer == observed.node(what)]
+    shown = [finding for finding in logged.warnings(observed, found) if not what or finding.observer == observed.node(what)]
     return found + shown, absences
 
 
 def _about_links(found: list[Finding], absences: list[Explanation]) -> Answer:
-    found = [each for each in found if each.links or each.id in _OF_THE_NETWORK or IDS[each.id] in _NETWORK_CHECKS]
-    return found, [each for each in absences if any(each.node in finding.nodes for finding in found)]
+    found = [finding for finding in found if finding.links or finding.id in _OF_THE_NETWORK or IDS[finding.id] in _NETWORK_CHECKS]
+    return found, [explanation for explanation in absences if any(explanation.node in finding.nodes for finding in found)]
 
 
 def _about_node(observed: Observations, node: int, found: list[Finding], absences: list[Explanation]) -> Answer:
-    found = [each for each in found if _concerns(observed, each, node)]
-    return _with_past(observed, [node], found, [each for each in absences if each.node == node])
+    found = [finding for finding in found if _concerns(observed, finding, node)]
+    return _with_past(observed, [node], found, [explanation for explanation in absences if explanation.node == node])
 
 
 def _about_all(observed: Observations, found: list[Finding], absences: list[Explanation]) -> Answer:
-    repeating = {node for each in found if each.id in ("crash-loop", "node-flapping", "node-unstable") for node in each.nodes}
+    repeating = {
+        node for finding in found if finding.id in ("crash-loop", "node-flapping", "node-unstable") for node in finding.nodes
+    }
     return _with_past(observed, [node for node in last_to_leave(observed) if not found or node in repeating], found, absences)
 
 
 def _with_past(observed: Observations, nodes: list[int], found: list[Finding], absences: list[Explanation]) -> Answer:
     """Add the last departures of these nodes, unless there is a present absence to explain."""
-    if absences or any(each.id == "quarantined" for each in found):
+    if absences or any(finding.id == "quarantined" for finding in found):
         return found, absences
-    past = sorted((why(observed, node) for node in nodes), key=lambda each: each.at or observed.now)
-    return found + findings_of(observed, (each for each in past if each.cause is not Cause.UNKNOWN)), past
+    past = sorted((why(observed, node) for node in nodes), key=lambda explanation: explanation.at or observed.now)
+    return found + findings_of(observed, (explanation for explanation in past if explanation.cause is not Cause.UNKNOWN)), past
 
 
 def _concerns(observed: Observations, finding: Finding, node: int) -> bool:
@@ -84,15 +86,16 @@ def last_to_leave(observed: Observations) -> list[int]:
 def last_incident(observed: Observations) -> list[Finding]:
     """Return the findings for the latest departure, limited to the nodes that have rejoined."""
     past = [why(observed, node) for node in last_to_leave(observed) if node not in observed.absent]
-    return findings_of(observed, (each for each in past if each.cause is not Cause.UNKNOWN))
+    return findings_of(observed, (explanation for explanation in past if explanation.cause is not Cause.UNKNOWN))
 
 
 def links_down(observed: Observations) -> Iterator[str]:
     """Yield a sentence for each link that is down between two members, one per direction."""
-    yield from (each.summary for each in down_by_record(observed))
-    for seen in observed.vantages.values():
+    yield from (finding.summary for finding in down_by_record(observed))
+    for seen in observed.by_node.values():
         outages = seen.outages()
         for node, link in seen.links:
             if node.member and not link.connected:
-                begun = f" since {moment(outage.time)}" if (outage := outages.get((node.id, link.number))) else ""
+                outage = outages.get((node.id, link.number))
+                begun = f" since {moment(outage.time)}" if outage else ""
                 yield f"{seen.name} has been unable to reach {node.name} on link {link.number}{begun}."

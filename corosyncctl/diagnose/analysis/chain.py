@@ -28,7 +28,7 @@ def moment(time: datetime) -> str:
 
 def first_sign(observed: Observations, group: Sequence[Explanation]) -> Iterator[str]:
     """Yield the sentence that quotes the earliest sign of trouble."""
-    if signs := [each.sign for each in group if each.sign]:
+    if signs := [explanation.sign for explanation in group if explanation.sign]:
         node, line = min(signs, key=lambda sign: sign[1].time)
         text = line.text.removeprefix(f"{line.subsystem}: ").partition(" | ")[0].strip()
         text = text if len(text) <= _QUOTED else f"{text[:_QUOTED]}..."
@@ -41,7 +41,7 @@ def first_sign(observed: Observations, group: Sequence[Explanation]) -> Iterator
 def _after_join(observed: Observations, node: int, line: Event) -> str:
     """A node that joins with a wrong MTU or a bad link can stall the whole ring."""
     lately = during(observed.history.get(node, []), line.time - _AFTER_JOIN, line.time)
-    joined = sorted(other for each in lately for other in members_changed(each)[0] - {node})
+    joined = sorted(other for event in lately for other in members_changed(event)[0] - {node})
     return f", just after {listed(map(observed.name, joined))} joined" if joined and line.name == RETRANSMITS else ""
 
 
@@ -66,23 +66,25 @@ def _loss_as_member(observed: Observations, found: Explanation) -> QuorumLoss | 
 
 def quorum_lost_before(observed: Observations, group: Sequence[Explanation]) -> Iterator[str]:
     """Yield a sentence for the first of these nodes that was left without quorum, and then reset."""
-    if loss := next(filter(None, (_loss_as_member(observed, each) for each in group)), None):
+    if loss := next(filter(None, (_loss_as_member(observed, explanation) for explanation in group)), None):
         yield lost_quorum(observed, loss)
-        if not any(each.fence and each.fence.result for each in group):
+        if not any(explanation.fence and explanation.fence.result for explanation in group):
             yield _unannounced_reset(observed, loss)
 
 
 def _unannounced_reset(observed: Observations, loss: QuorumLoss) -> str:
     """A watchdog's announcement seldom reaches the disk, but the warnings before it do."""
     later = during(observed.remarks.get(loss.node, []), loss.line.time, loss.restart or loss.line.time + LEAD_UP)
-    if warning := next((each for each in later if each.name == "watchdog_trouble"), None):
+    if warning := next((event for event in later if event.name == "watchdog_trouble"), None):
         return f"Warnings of {warning.subsystem} follow, so its watchdog probably reset the host."
     return "That can trigger a reset."
 
 
 def quorum_lost_after(observed: Observations, group: Sequence[Explanation]) -> Iterator[str]:
     """Yield a sentence for the nodes that lost quorum by leaving, since watchdogs and fencing react to that."""
-    losses = [loss for each in group if (loss := _loss(observed, each)) and not _loss_as_member(observed, each)]
+    losses = [
+        loss for explanation in group if (loss := _loss(observed, explanation)) and not _loss_as_member(observed, explanation)
+    ]
     if losses:
         names = listed(observed.name(loss.node) for loss in losses)
         yield f"{names} lost quorum at {moment(min(loss.line.time for loss in losses))}."
@@ -91,8 +93,8 @@ def quorum_lost_after(observed: Observations, group: Sequence[Explanation]) -> I
 def lost_vote(observed: Observations, group: Sequence[Explanation]) -> Iterator[str]:
     """Yield the sentence on the heuristics that failed when the quorum device chose a side."""
     if failures := failed_heuristics(group, observed.history, observed.remarks):
-        heuristics = listed(dict.fromkeys(each.fields["heuristic"] for each in failures.values()))
-        when = moment(min(each.time for each in failures.values()))
+        heuristics = listed(dict.fromkeys(event.fields["heuristic"] for event in failures.values()))
+        when = moment(min(event.time for event in failures.values()))
         result = "and in a tie the device votes for a node that passes"
         if failures.keys() >= {node for node in observed.names if node > 0} and len(failures) > 1:
             result = "so the device could not tell which of them was healthy"
@@ -120,13 +122,19 @@ def lost_quorum(observed: Observations, loss: QuorumLoss) -> str:
 def _was_planned(observed: Observations, loss: QuorumLoss) -> bool:
     if loss.ring is None:
         return False
-    departures = (each for outage in outages(observed.incidents, {}) for each in outage.departures)
-    return loss.left <= {it.node for it in departures if it.cause is Cause.STOPPED and abs(it.time - loss.ring.time) <= JITTER}
+    departures = (departure for outage in outages(observed.incidents, {}) for departure in outage.departures)
+    return loss.left <= {
+        departure.node
+        for departure in departures
+        if departure.cause is Cause.STOPPED and abs(departure.time - loss.ring.time) <= JITTER
+    }
 
 
 def broken_logs(observed: Observations, group: Sequence[Explanation]) -> Iterator[str]:
     """Yield a sentence on the hosts that booted without a shutdown."""
-    ends = [f"{observed.name(each.node)} at {moment(each.log_ends)}" for each in group if each.log_ends]
+    ends = [
+        f"{observed.name(explanation.node)} at {moment(explanation.log_ends)}" for explanation in group if explanation.log_ends
+    ]
     if ends:
         yield f"The log breaks off without a shutdown on {listed(ends)}."
 

@@ -37,41 +37,42 @@ def diagnose(observed: Observations) -> Diagnosis:
     """Apply every rule."""
     absences = [why(observed, node) for node in observed.absent]
     found = list(unconfigured.findings(observed))
-    found += (
-        [] if observed.snapshot else findings_of(observed, (each for each in absences if each.node not in observed.unconfigured))
-    )
+    if not observed.snapshot:
+        found += findings_of(observed, (absence for absence in absences if absence.node not in observed.unconfigured))
     found += local.crash_loops(observed)
     for rule in (local.engines, local.interfaces, local.names, links.duplicates):
-        found += [_with_consequence(observed, each, absences) for seen in observed.vantages.values() for each in rule(seen)]
+        found += [_with_consequence(observed, finding, absences) for seen in observed.by_node.values() for finding in rule(seen)]
     for link_rule in (links.narrow, links.lossy, links.down):
         before = len(found)
-        for seen in observed.vantages.values():
+        for seen in observed.by_node.values():
             found += link_rule(seen, _unexplained(seen, found, found[before:]), found[:before])
     found += links.down_by_record(observed)
-    ring_case = observed if observed.snapshot else observed.from_largest_partition()
-    if ring_case is not observed:
-        absences += [why(ring_case, node) for node in ring_case.absent if node not in observed.absent]
-    if ring_case.snapshot:
-        found += _peers(ring_case, [each for each in absences if observed.snapshot or each.node not in observed.absent], found)
-    for seen in observed.vantages.values():
-        others = [each for each in found if each.observer != seen.view.node or each.id not in _LIKE_OWN_LOSS]
+    from_ring = observed if observed.snapshot else observed.from_largest_partition()
+    if from_ring is not observed:
+        absences += [why(from_ring, node) for node in from_ring.absent if node not in observed.absent]
+    if from_ring.snapshot:
+        found += _peers(
+            from_ring, [absence for absence in absences if observed.snapshot or absence.node not in observed.absent], found
+        )
+    for seen in observed.by_node.values():
+        others = [finding for finding in found if finding.observer != seen.view.node or finding.id not in _LIKE_OWN_LOSS]
         if own_loss.reported(seen):
             found = others
         elif others != found and (suspicion := list(own_loss.suspected(seen))):  # A more specific cause takes precedence.
             found = others + suspicion
     for ring_rule in (ring.quarantines, ring.flapping, ring.stall, ring.unstable, ring.device, ring.expected_votes):
-        found += _once_each(each for seen in observed.witnesses for each in ring_rule(seen, found))
-    found += [each for seen in observed.vantages.values() for each in ring.unlisted_members(seen)]
-    if own := observed.vantages.get(ring_case.here):
-        found += [*ring.second_quorum(ring_case, own, absences), *ring.no_quorum(ring_case, own, found)]
+        found += _once_each(finding for seen in observed.witnesses for finding in ring_rule(seen, found))
+    found += [finding for seen in observed.by_node.values() for finding in ring.unlisted_members(seen)]
+    if own := observed.by_node.get(from_ring.here):
+        found += [*ring.second_quorum(from_ring, own, absences), *ring.no_quorum(from_ring, own, found)]
     # Skip the file checks if a finding already describes this host's file. That of a waiting daemon quotes its error.
     if observed.here not in observed.unconfigured and not any(
-        each.id == "daemon-waiting" and observed.here in each.nodes for each in found
+        finding.id == "daemon-waiting" and observed.here in finding.nodes for finding in found
     ):
         found += local.files(observed)
     found += local.unfinished_restart(observed)
     if observed.multicast:
-        found = [_with_multicast(each) for each in found]
+        found = [_with_multicast(finding) for finding in found]
     # Split brain comes first, because repairing its cause merges two sets of running services. An outage is next.
     return Diagnosis(
         [*ring.split_brain(observed), *resources.findings(observed), *found, *ring.disagreements(observed, found)], absences
@@ -89,12 +90,18 @@ def _with_multicast(finding: Finding) -> Finding:
 def _once_each(findings: Iterable[Finding]) -> list[Finding]:
     """Drop the findings that another node has already reported."""
     first: dict[object, int] = {}
-    return [each for each in findings if first.setdefault((each.id, each.nodes), each.observer) == each.observer]
+    return [
+        finding for finding in findings if first.setdefault((finding.id, finding.nodes), finding.observer) == finding.observer
+    ]
 
 
 def _with_consequence(observed: Observations, finding: Finding, absences: Sequence[Explanation]) -> Finding:
     """Extend a finding about one node's interfaces with the names of the nodes that are missing as a result."""
-    lost = [each.node for each in absences if each.cause is Cause.CUT_OFF and each.culprits == finding.nodes]
+    lost = [
+        explanation.node
+        for explanation in absences
+        if explanation.cause is Cause.CUT_OFF and explanation.culprits == finding.nodes
+    ]
     if not lost or finding.id not in _ROOT_CAUSES:
         return finding
     others = "the cluster" if lost == [finding.observer] else listed(map(observed.name, lost))
@@ -106,8 +113,9 @@ def _with_consequence(observed: Observations, finding: Finding, absences: Sequen
 def _unexplained(seen: NodeObservations, found: Sequence[Finding], reported: Sequence[Finding]) -> Links:
     """Return the links to members that no root-cause finding explains, and that no other node has already ``reported``."""
     covered = set()
-    for each in [*(each for each in found if each.id in _ROOT_CAUSES), *reported]:
-        covered |= {(each.nodes[0] if each.id in _OF_ONE_END else node, link) for node, link in each.links}
+    root_causes = [finding for finding in found if finding.id in _ROOT_CAUSES]
+    for finding in (*root_causes, *reported):
+        covered |= {(finding.nodes[0] if finding.id in _OF_ONE_END else node, link) for node, link in finding.links}
     return [
         (node, link)
         for node, link in seen.links
@@ -117,12 +125,12 @@ def _unexplained(seen: NodeObservations, found: Sequence[Finding], reported: Seq
 
 def _peers(observed: Observations, absences: Sequence[Explanation], inner: Sequence[Finding]) -> list[Finding]:
     """Return findings for the missing nodes, except those that an earlier finding or a quarantine explains."""
-    cloned = {node for each in inner if each.id == "duplicate-address" for node in each.nodes}
+    cloned = {node for finding in inner if finding.id == "duplicate-address" for node in finding.nodes}
     vague = (Cause.SILENCE, Cause.UNRESPONSIVE, Cause.FIREWALL, Cause.JOINING, Cause.NOT_JOINING, Cause.NETWORK)
     untold = [
-        each
-        for each in absences
-        if each.cause not in (Cause.CUT_OFF, Cause.QUARANTINED)
-        and not (each.cause in vague and cloned & {each.node, observed.here})
+        explanation
+        for explanation in absences
+        if explanation.cause not in (Cause.CUT_OFF, Cause.QUARANTINED)
+        and not (explanation.cause in vague and cloned & {explanation.node, observed.here})
     ]
-    return findings_of(observed, (each for each in untold if each.node not in observed.unconfigured))
+    return findings_of(observed, (explanation for explanation in untold if explanation.node not in observed.unconfigured))

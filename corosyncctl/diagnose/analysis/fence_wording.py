@@ -17,7 +17,8 @@ def fenced(fence: Fence, left: datetime | None = None) -> str:
     def when(time: datetime) -> str:
         return f"{time:%H:%M:%S}" if left and left.date() == time.date() else f"{time:%Y-%m-%d %H:%M:%S}"
 
-    if (done := fence.done) and not (fence.is_cause and fence.is_own_decision):
+    done = fence.done
+    if done and not (fence.is_cause and fence.is_own_decision):
         if done.subsystem.startswith("pve-ha"):
             watchdog = ", after its watchdog expired" if fence.own else ""
             return f"was declared fenced by Proxmox HA at {when(done.time)}{watchdog}"

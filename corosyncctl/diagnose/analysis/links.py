@@ -69,13 +69,15 @@ def duplicates(seen: NodeObservations) -> Iterator[Finding]:
             summary = f"Duplicate IP address: {address} of {node.name} is claimed by several cards ({listed(claimed[address])})."
             step = f"Unless all belong to {node.name}, another host uses its address or is a clone of it: disconnect that host."
             found = seen.finding("duplicate-address", Severity.FAIL, summary, step, nodes=(node.id,), links=links)
-            cards = [f"{node.name} has several cards on this segment"] * (node.id != seen.view.node)
+            cards = [] if node.id == seen.view.node else [f"{node.name} has several cards on this segment"]
             yield found.uncertain(f"ip link, on {node.name}", "another host has the address", *cards, "a router has proxy ARP")
 
 
 def down(seen: NodeObservations, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Report links that are down, grouped by symptom. Brief outages that packet loss explains are left out."""
-    losing = {end for each in inner if each.id == "packet-loss" for node, _ in each.links for end in (node, each.observer)}
+    losing = {
+        end for finding in inner if finding.id == "packet-loss" for node, _ in finding.links for end in (node, finding.observer)
+    }
     last = seen.outages()
     groups: dict[str, list[tuple[ObservedNode, ObservedLink]]] = defaultdict(list)
     for node, link in links:
@@ -100,20 +102,22 @@ def down_by_record(observed: Observations) -> Iterator[Finding]:
     These findings are marked as uncertain, because a record may be outdated.
     """
     members = {node.id for node in observed.snapshot.nodes if node.member} if observed.snapshot else set()
-    for witness in sorted((members & observed.history.keys()) - observed.vantages.keys()):
+    for witness in sorted((members & observed.history.keys()) - observed.by_node.keys()):
         last: dict[tuple[int, int], Event] = {}
-        for each in since_start(observed.history[witness]):
-            if each.name in ("link_down", "link_up"):
-                last[each.fields["node"], each.fields["link"]] = each
-            elif joined := members_changed(each)[0]:  # Older flight records lack link_up events.
+        for record in since_start(observed.history[witness]):
+            if record.name in ("link_down", "link_up"):
+                last[record.fields["node"], record.fields["link"]] = record
+            elif joined := members_changed(record)[0]:  # Older flight records lack link_up events.
                 last = {key: event for key, event in last.items() if key[0] not in joined}
-        for (node, link), each in last.items():
-            if each.name == "link_down" and node in members:
+        for (node, link), latest in last.items():
+            if latest.name == "link_down" and node in members:
                 name, step = observed.name(witness), _DOWN["silent"][2]
-                summary = f"{name} has been unable to reach {observed.name(node)} on link {link} since {each.time:%H:%M:%S}."
+                summary = f"{name} has been unable to reach {observed.name(node)} on link {link} since {latest.time:%H:%M:%S}."
                 command = f"corosyncctl status, on {name}" if observed.asked else Command("corosyncctl explain links --ssh")
                 doubt = ("the link is still down", "the record is outdated"), command
-                yield Finding("link-down", Severity.WARN, summary, step, (), ((node, link),), ((witness, each),), *doubt, witness)
+                yield Finding(
+                    "link-down", Severity.WARN, summary, step, (), ((node, link),), ((witness, latest),), *doubt, witness
+                )
 
 
 def _is_fresh(seen: NodeObservations, went_down: Event | None) -> bool:
@@ -139,10 +143,12 @@ def narrow(seen: NodeObservations, links: Links, inner: Sequence[Finding]) -> It
 
     Nothing is reported if the MTU is fixed in the configuration, or for a link with a lossy end.
     """
-    mtus = {**seen.network.mtus, **{each.link: each.mtu for each in seen.view.interfaces}}
+    mtus = {**seen.network.mtus, **{interface.link: interface.mtu for interface in seen.view.interfaces}}
     links = [(node, link) for node, link in links if link.connected and not (seen.view.fixed_mtu or _is_lossy(seen, node))]
     severity = Severity.FAIL if seen.view.stalled else Severity.WARN
-    low = [each for each in links if UNDISCOVERED_MTU < (each[1].mtu or 0) < mtus.get(each[1].number, 0) - LARGEST_OVERHEAD]
+    low = [
+        (node, link) for node, link in links if UNDISCOVERED_MTU < (link.mtu or 0) < mtus.get(link.number, 0) - LARGEST_OVERHEAD
+    ]
     narrow_paths = {peer.address for peer in seen.network.peers or () if peer.long_passes is False}
     if low:
         link = low[0][1]
@@ -152,7 +158,8 @@ def narrow(seen: NodeObservations, links: Links, inner: Sequence[Finding]) -> It
         )
         found = seen.finding("path-mtu", severity, summary, _MTU_STEP, seen.last("link_mtu_low"), links=low)
         yield found.uncertain(_MTU_TEST, *_NARROW)  # Random loss also makes a few probes fail.
-    if holes := [each for each in links if each not in low and each[1].address in narrow_paths]:
+    holes = [(node, link) for node, link in links if (node, link) not in low and link.address in narrow_paths]
+    if holes:
         summary = f"{_describe(holes)}: small pings are answered, but those of the interface's MTU are lost (MTU black hole)."
         found = seen.finding("path-mtu", severity, summary, _MTU_STEP, links=holes)
         yield found.uncertain(_MTU_TEST, *_NARROW, "a firewall drops only large pings")
@@ -160,16 +167,16 @@ def narrow(seen: NodeObservations, links: Links, inner: Sequence[Finding]) -> It
 
 def lossy(seen: NodeObservations, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Report measured and logged packet loss, and links that flap while their node stays a member."""
-    crashing = {node for each in inner if each.id == "crash-loop" for node in each.nodes}
+    crashing = {node for finding in inner if finding.id == "crash-loop" for node in finding.nodes}
     open_links = {(node.id, link.number) for node, link in links if node.id not in crashing}
-    peers = [node for node in seen.view.nodes if node.links and all((node.id, each.number) in open_links for each in node.links)]
+    peers = [node for node in seen.view.nodes if node.links and all((node.id, link.number) in open_links for link in node.links)]
     measured = measured_loss.losing([(node, link) for node, link in links if node.id not in crashing])
     yield from measured_loss.findings(seen, measured)
     explained = {node.id for node, _ in measured}
     signs = {node.name: own for node in peers if node.id not in explained and (own := _signs_of_loss(seen, node.id))}
     if not signs:
         return
-    events = sorted((each for own in signs.values() for each in own), key=lambda each: each.time)
+    events = sorted((event for own in signs.values() for event in own), key=lambda event: event.time)
     links = [(node, link) for node, link in links if _concerns(signs.get(node.name, []), link)]
     yield _own_pauses(seen, links, events) or _loss(seen, links, list(signs), events)
 
@@ -203,12 +210,14 @@ def _loss(seen: NodeObservations, links: Links, names: Sequence[str], events: li
     lossy. Otherwise it reports flapping links if all the events are outages, and packet loss if they are not.
     """
     where = f"on the path to {listed(names)}, last logged at {events[-1].time:%H:%M:%S}."
-    shrunk = [each for each in seen.last("link_mtu_low") if each.time >= events[0].time - _MTU_AFTERMATH]
-    if (shrunk or any(each.fields.get("mtu_suspected") for each in events)) and not any(_is_lossy(seen, end) for end, _ in links):
+    shrunk = [event for event in seen.last("link_mtu_low") if event.time >= events[0].time - _MTU_AFTERMATH]
+    if (shrunk or any(event.fields.get("mtu_suspected") for event in events)) and not any(
+        _is_lossy(seen, end) for end, _ in links
+    ):
         up = [(node, link) for node, link in links if link.connected]  # A path MTU problem does not explain a link that is down.
         found = seen.finding("path-mtu", Severity.WARN, f"Large packets were lost {where}", _MTU_STEP, events + shrunk, links=up)
         return found.uncertain(_MTU_TEST, *_NARROW)
-    what, causes = ("Flapping links", _FLAPPING) if all(each.name == "link_down" for each in events) else ("Packet loss", ())
+    what, causes = ("Flapping links", _FLAPPING) if all(event.name == "link_down" for event in events) else ("Packet loss", ())
     step = f"Check both ends for errors and drops (ip -s link), and their load. To test the path MTU: {_DOCTOR}"
     found = seen.finding("packet-loss", Severity.WARN, f"{what} {where}", step, events, links=links).offering(_DOCTOR)
     return found.uncertain(seen.over_ssh(names[0], otherwise="ip -s link and journalctl -k, at both ends"), *causes)
@@ -224,7 +233,7 @@ def _is_lossy(seen: NodeObservations, peer: ObservedNode) -> bool:
 
 def _concerns(signs: Sequence[Event], link: ObservedLink) -> bool:
     """Return whether any of these events applies to the link. An event that names no link applies to all."""
-    return any(each.fields.get("link", link.number) == link.number for each in signs)
+    return any(event.fields.get("link", link.number) == link.number for event in signs)
 
 
 def _signs_of_loss(seen: NodeObservations, node: int) -> list[Event]:
@@ -234,26 +243,27 @@ def _signs_of_loss(seen: NodeObservations, node: int) -> list[Event]:
     were at least FLAPS separate ones. Events from before the node last joined are left out, because its absence explains them.
     """
     events: list[Event] = []
-    for each in seen.run:
-        if each.kind == "ring":
-            joined, left = members_changed(each)
+    for event in seen.run:
+        if event.kind == "ring":
+            joined, left = members_changed(event)
             events = [] if node in joined - left else events
-        elif each.fields.get("node") == node:
-            events.append(each)
-    lately = [each for each in events if seen.lately and each.time >= seen.lately[0].time]
-    lately = [each for each in lately if not measured_loss.explains(seen, node, each)]
-    outages = [each.time for each in events if each.name == "link_down"]
-    states = {each.fields["link"]: each for each in events if each.name in ("link_lossy", "link_clean", "link_down")}
-    measured = [each for each in states.values() if each.name == "link_lossy"]
-    measured += [each for each in lately if each.name == "frames_retransmitted"][-1:]
-    downs = [each for each in lately if each.name == "link_down" and not _is_due_to_pause(each, seen, node)]
+        elif event.fields.get("node") == node:
+            events.append(event)
+    lately = [event for event in events if seen.lately and event.time >= seen.lately[0].time]
+    lately = [event for event in lately if not measured_loss.explains(seen, node, event)]
+    outages = [event.time for event in events if event.name == "link_down"]
+    states = {event.fields["link"]: event for event in events if event.name in ("link_lossy", "link_clean", "link_down")}
+    measured = [event for event in states.values() if event.name == "link_lossy"]
+    measured += [event for event in lately if event.name == "frames_retransmitted"][-1:]
+    downs = [event for event in lately if event.name == "link_down" and not _is_due_to_pause(event, seen, node)]
     flaps = 1 + sum(later.time - earlier.time > _SAME_OUTAGE for earlier, later in pairwise(downs))
     # Packets lost around a link outage do not count as packet loss.
-    return [each for each in measured if all(abs(each.time - at) > _SAME_OUTAGE for at in outages)] + downs * (flaps >= FLAPS)
+    signs = [event for event in measured if all(abs(event.time - at) > _SAME_OUTAGE for at in outages)]
+    return signs + downs if flaps >= FLAPS else signs
 
 
 def _is_due_to_pause(outage: Event, seen: NodeObservations, node: int) -> bool:
     """Return whether a link went down during a pause of the daemon at either end, or within ``_SAME_OUTAGE`` of one."""
-    pauses = [each for end in (seen.view.node, node) for each in seen.history.get(end, []) if each.name == "process_paused"]
-    spans = ((each.time - timedelta(milliseconds=each.fields["pause_ms"]), each.time) for each in pauses)
+    pauses = [event for end in (seen.view.node, node) for event in seen.history.get(end, []) if event.name == "process_paused"]
+    spans = ((event.time - timedelta(milliseconds=event.fields["pause_ms"]), event.time) for event in pauses)
     return any(began - _SAME_OUTAGE <= outage.time <= ended + _SAME_OUTAGE for began, ended in spans)

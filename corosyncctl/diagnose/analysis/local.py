@@ -34,7 +34,7 @@ def crash_loops(observed: Observations) -> Iterator[Finding]:
             name = observed.name(node)
             summary = f"The daemon of {name} has crashed and restarted {len(starts)} times since {starts[0].time:%H:%M:%S}."
             step = f"See the log on {name} for the reason, also for the OOM killer: {DAEMON_LOG}"
-            evidence = tuple((node, each) for each in starts[-3:])
+            evidence = tuple((node, event) for event in starts[-3:])
             yield Finding("crash-loop", Severity.FAIL, summary, step, (node,), evidence=evidence, observer=node).offering(
                 DAEMON_LOG
             )
@@ -44,7 +44,7 @@ def _follows_crash(observed: Observations, node: int, start: int) -> bool:
     """Corosync's log file shows no boots, but a run that logged since the host's last boot was not ended by a reset."""
     events = observed.history[node]
     ended = ending(events, start, node)
-    if any(is_exit_for_sbd(each) for _, each in ended.evidence):
+    if any(is_exit_for_sbd(event) for _, event in ended.evidence):
         return False
     cause = ended.cause
     is_since_boot = 0 <= (observed.now - events[start - 1].time).total_seconds() < observed.uptimes.get(node, 0)
@@ -53,7 +53,7 @@ def _follows_crash(observed: Observations, node: int, start: int) -> bool:
 
 def _restarts(events: Sequence[Event]) -> Iterator[int]:
     """Yield the place of each start that follows a run with a ring."""
-    milestones = ((place, each.kind) for place, each in enumerate(events) if each.kind in ("start", "ring"))
+    milestones = ((place, event.kind) for place, event in enumerate(events) if event.kind in ("start", "ring"))
     return (place for (_, before), (place, kind) in pairwise(milestones) if (before, kind) == ("ring", "start"))
 
 
@@ -63,8 +63,8 @@ def engines(seen: NodeObservations) -> Iterator[Finding]:
     for name in disabled:
         summary = f"The engine {name} is disabled after a failure."
         yield seen.finding("engine-disabled", Severity.WARN, summary, "Check the log, then restart the daemon.")
-    deaths = [each for each in seen.lately if each.name == "engine_died"]
-    for name, count in Counter(str(each.fields.get("engine")) for each in deaths).items():
+    deaths = [event for event in seen.lately if event.name == "engine_died"]
+    for name, count in Counter(str(event.fields.get("engine")) for event in deaths).items():
         if count >= CRASHES and name not in disabled:
             summary = f"The engine {name} has died {count} times recently, which disconnects its clients."
             yield seen.finding("engine-restarting", Severity.WARN, summary, f"See the reason: {EVENTS}", deaths).offering(EVENTS)
@@ -97,9 +97,9 @@ def interfaces(seen: NodeObservations) -> Iterator[Finding]:
 
 def names(seen: NodeObservations) -> Iterator[Finding]:
     """Report links that the daemon started without, and whose names still do not resolve."""
-    waits = [each for each in seen.run if each.name == "names_unresolved"][-1:]
-    resolved = {each.fields.get("name") for each in seen.run if each.name == "name_resolved"}
-    awaited = "".join(each.text for each in waits)
+    waits = [event for event in seen.run if event.name == "names_unresolved"][-1:]
+    resolved = {event.fields.get("name") for event in seen.run if event.name == "name_resolved"}
+    awaited = "".join(event.text for event in waits)
     links = [
         (node, link)
         for node, link in seen.links
@@ -147,7 +147,7 @@ def _to_apply(own: Files) -> str:
 
 
 def _to_restart(observed: Observations, node: int) -> str:
-    if node in observed.vantages and len(observed.vantages[node].view.nodes) == 1:
+    if node in observed.by_node and len(observed.by_node[node].view.nodes) == 1:
         return f"Restart the daemon to apply it: {_RESTART}"
     return (
         "A node that restarts alone with this file may be isolated. Restore the old file, or run corosyncctl stop --all, "

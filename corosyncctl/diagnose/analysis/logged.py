@@ -73,17 +73,19 @@ _ACCOUNTED_BY_TEXT: Final = re.compile(
 
 def warnings(observed: Observations, found: Iterable[Finding] = ()) -> Iterator[Finding]:
     """Yield the warnings of each running daemon that neither the tables nor these findings account for."""
-    cited = {each.name for finding in found for _, each in finding.evidence} - {""}
-    cited |= {"process_not_scheduled"} if "process_paused" in cited else set()
-    for seen in observed.vantages.values():
-        latest = {each.name or re.sub(r"\d+", "", each.text): each for each in _unaccounted(seen) if each.name not in cited}
-        for each in sorted(latest.values(), key=lambda each: each.time, reverse=True)[:MOST_SHOWN]:
-            summary = f"The daemon logged at {each.time:%H:%M:%S}: {each.text.splitlines()[0]}"
-            yield seen.finding(ID, Severity.WARN, summary, "See it in its context: corosyncctl events", [each])
+    cited = {event.name for finding in found for _, event in finding.evidence} - {""}
+    if "process_paused" in cited:
+        cited.add("process_not_scheduled")
+    for seen in observed.by_node.values():
+        latest = {event.name or re.sub(r"\d+", "", event.text): event for event in _unaccounted(seen) if event.name not in cited}
+        for warning in sorted(latest.values(), key=lambda event: event.time, reverse=True)[:MOST_SHOWN]:
+            summary = f"The daemon logged at {warning.time:%H:%M:%S}: {warning.text.splitlines()[0]}"
+            yield seen.finding(ID, Severity.WARN, summary, "See it in its context: corosyncctl events", [warning])
 
 
 def _unaccounted(seen: NodeObservations) -> Iterator[Event]:
-    for each in (*(each for each in seen.run if each.name in LASTING), *seen.lately):
-        is_warning = each.text.strip() and each.level not in (*ROUTINE, UNKNOWN)
-        if is_warning and each.name not in _ACCOUNTED and not _ACCOUNTED_BY_TEXT.match(each.text):
-            yield each
+    lasting = [event for event in seen.run if event.name in LASTING]
+    for event in (*lasting, *seen.lately):
+        is_warning = event.text.strip() and event.level not in (*ROUTINE, UNKNOWN)
+        if is_warning and event.name not in _ACCOUNTED and not _ACCOUNTED_BY_TEXT.match(event.text):
+            yield event

@@ -32,7 +32,7 @@ _QUOTED: Final = 240
 def of_present(observed: Observations, what: str, found: list[Finding], told: list[Explanation], past: Past | None) -> str:
     """Describe a live cluster: its findings, then any unplanned incident that they leave out."""
     past = past or NO_PAST
-    is_told = past.chosen is not None and any(_covers(one, each) for one in told for each in past.chosen.departures)
+    is_told = past.chosen is not None and any(_covers(one, departure) for one in told for departure in past.chosen.departures)
     parts = _told_with(observed, found, told, past) if is_told else _each_in_words(observed, found)
     if what == "quorum" and observed.snapshot and observed.snapshot.quorate:
         parts.insert(0, f"{observed.snapshot.cluster} is {verdict(observed.snapshot)}.")
@@ -42,13 +42,13 @@ def of_present(observed: Observations, what: str, found: list[Finding], told: li
         parts.append(_listing(observed, past))
     nothing = {"": "No node is missing, and none has left", "links": "All members reach each other"}
     parts = parts or [f"{nothing.get(what, f'{what}: no departure is recorded')}{since(observed)}."]
-    if others := [line for each in found if each.id == logged.ID for line in each.evidence]:
+    if others := [line for finding in found if finding.id == logged.ID for line in finding.evidence]:
         parts.append("\n".join([f"Other warnings in the log [{logged.ID}]:", *_quoted(observed, tuple(others))]))
     return "\n\n".join(parts)
 
 
 def _each_in_words(observed: Observations, found: Iterable[Finding]) -> list[str]:
-    return [in_words(observed, each) for each in found if each.id != logged.ID]
+    return [in_words(observed, finding) for finding in found if finding.id != logged.ID]
 
 
 def _told_with(observed: Observations, found: list[Finding], told: list[Explanation], past: Past) -> list[str]:
@@ -56,23 +56,23 @@ def _told_with(observed: Observations, found: list[Finding], told: list[Explanat
     assert past.chosen
     if _has_sequel(past.chosen.departures) and not _has_sequel(told):
         # In the record of a node that was cut off, it is the others that left. That view lacks its own reset.
-        return [*_each_in_words(observed, (each for each in found if each.severity)), _incident(observed, past)]
+        return [*_each_in_words(observed, (finding for finding in found if finding.severity)), _incident(observed, past)]
     if _has_sequel(told):  # The reason for a fence says more than the count of departures.
-        found = sorted(found, key=lambda each: each.id == "node-flapping")
+        found = sorted(found, key=lambda finding: finding.id == "node-flapping")
     return _each_in_words(observed, _with_timeline(found, past) if observed.remarks else found)
 
 
 def _has_sequel(departures: Iterable[Explanation]) -> bool:
-    return any(each.fence or each.log_ends for each in departures)
+    return any(departure.fence or departure.log_ends for departure in departures)
 
 
 def _with_timeline(found: list[Finding], past: Past) -> list[Finding]:
     """Give the whole timeline to the first finding that cites a part of it."""
-    for place, each in enumerate(found):
-        if not set(each.evidence).isdisjoint(past.timeline):
-            known = (line for line in each.evidence if line[1].is_notable())
+    for place, finding in enumerate(found):
+        if not set(finding.evidence).isdisjoint(past.timeline):
+            known = (line for line in finding.evidence if line[1].is_notable())
             lines = sorted(without_copies((*past.timeline, *known)), key=lambda line: line[1].time)
-            return [*found[:place], each._replace(evidence=tuple(lines)), *found[place + 1 :]]
+            return [*found[:place], finding._replace(evidence=tuple(lines)), *found[place + 1 :]]
     return found
 
 
@@ -86,7 +86,7 @@ def _deserves_telling(outage: Outage, found: list[Finding]) -> bool:
 def _with_incident(observed: Observations, past: Past, parts: list[str], found: list[Finding]) -> list[str]:
     """Add the chosen incident. A fence goes before the later drop-outs, but after a present fault."""
     text = _incident(observed, past)
-    if past.chosen is next(each for each in reversed(past.outages) if not each.is_planned):
+    if past.chosen is next(outage for outage in reversed(past.outages) if not outage.is_planned):
         return [*parts, f"The latest unplanned incident:\n{text}"]
     if any(map(_is_pressing, found)):
         return [*parts, f"An earlier incident:\n{text}"]
@@ -107,10 +107,11 @@ def _covers(told: Explanation, departure: Explanation) -> bool:
 def of_past(observed: Observations, what: str, past: Past) -> str:
     """Describe the chosen incident, and list the others."""
     if past.chosen:
-        return "\n\n".join([_incident(observed, past), *[_listing(observed, past)] * (len(past.outages) > 1)])
-    times = [each.time for source in (observed.history, observed.remarks) for events in source.values() for each in events]
+        text = _incident(observed, past)
+        return f"{text}\n\n{_listing(observed, past)}" if len(past.outages) > 1 else text
+    times = [event.time for source in (observed.history, observed.remarks) for events in source.values() for event in events]
     span = f" The relevant lines run from {moment(min(times))} to {moment(max(times))}." if times else ""
-    if any(each.name in ("token_lost", "leave_not_received") for _, each in past.timeline) and not what:
+    if any(event.name in ("token_lost", "leave_not_received") for _, event in past.timeline) and not what:
         span = f" The ring was disrupted, but no line lists the members that left.{span}"
     headline = (
         not what and _departure_without_ring(observed)
@@ -150,73 +151,77 @@ def _findings(observed: Observations, outage: Outage) -> list[Finding]:
 def _incident(observed: Observations, past: Past) -> str:
     assert past.chosen
     found = _findings(observed, past.chosen)
-    departed = {each.node for each in past.chosen.departures if each.at}
+    departed = {departure.node for departure in past.chosen.departures if departure.at}
     lines: list[str] = []
-    for each in found:
-        lines += map(printable, _answer_first(each))
-        if departed.intersection(each.nodes):  # A fence without a departure is only reported, and has no cause to rate.
-            lines.append(_certainty(observed, each))
-    lines += [printable(f"Before that: {each.summary}") for outage in past.related for each in _findings(observed, outage)]
-    steps = [f"Next: {step}" for step in dict.fromkeys(each.next_step for each in found) if step]
+    for finding in found:
+        lines += map(printable, _answer_first(finding))
+        if departed.intersection(finding.nodes):  # A fence without a departure is only reported, and has no cause to rate.
+            lines.append(_certainty(observed, finding))
+    lines += [printable(f"Before that: {finding.summary}") for outage in past.related for finding in _findings(observed, outage)]
+    steps = [f"Next: {step}" for step in dict.fromkeys(finding.next_step for finding in found) if step]
     return "\n\n".join(filter(None, ("\n".join(lines), _timeline(observed, past.timeline), "\n".join(steps))))
 
 
 def headline(observed: Observations, outage: Outage) -> str:
     """Summarise an incident in one line."""
     names = defaultdict(list)
-    for each in outage.departures:
-        names[label(each)].append(observed.name(each.node))
+    for departure in outage.departures:
+        names[label(departure)].append(observed.name(departure.node))
     return "; ".join(f"{listed(nodes)}: {text}" for text, nodes in names.items())
 
 
 def _listing(observed: Observations, past: Past) -> str:
     """List the latest incidents. A run of planned ones does not push the unplanned ones out."""
-    shown = {id(each) for each in (*past.outages[-LISTED:], *[each for each in past.outages if not each.is_planned][-LISTED:])}
+    unplanned = [outage for outage in past.outages if not outage.is_planned]
+    shown = {id(outage) for outage in (*past.outages[-LISTED:], *unplanned[-LISTED:])}
     lines = ["Incidents (--until TIME explains another):"]
-    lines += [f"  {counted(omitted, 'earlier one')} omitted"] if (omitted := len(past.outages) - len(shown)) else []
-    for each in past.outages:
-        if id(each) in shown:
-            lines.append(f"{'*' if each is past.chosen else ' '} {each.time:%Y-%m-%d %H:%M:%S}  {headline(observed, each)}")
+    omitted = len(past.outages) - len(shown)
+    if omitted:
+        lines.append(f"  {counted(omitted, 'earlier one')} omitted")
+    for outage in past.outages:
+        if id(outage) in shown:
+            lines.append(f"{'*' if outage is past.chosen else ' '} {outage.time:%Y-%m-%d %H:%M:%S}  {headline(observed, outage)}")
     return "\n".join(lines)
 
 
 def _timeline(observed: Observations, lines: Evidence) -> str:
-    if not any(each.file for _, each in lines):
+    if not any(event.file for _, event in lines):
         return "\n".join(_quoted(observed, lines))
-    files = {(node, each.file) for node, each in lines}
-    rows = [(observed.name(node), _place(each, [file for other, file in files if other == node])) for node, each in lines]
+    files = {(node, event.file) for node, event in lines}
+    rows = [(observed.name(node), _place(event, [file for other, file in files if other == node])) for node, event in lines]
     found, day = [], None
-    for (_, each), (name, place) in zip(lines, aligned(rows), strict=True):
-        if day != each.time.date():
-            day = each.time.date()
-            found.append(f"{each.time:%Y-%m-%d (%Z)}")
-        program = each.subsystem if each.is_remark else "corosync"
-        text = _shortened(f"{program}: {each.text}", 60 if each.kind == "start" else _QUOTED)
-        found.append(f"{each.time:%H:%M:%S}  {name}  {place}  {text}")
+    for (_, event), (name, place) in zip(lines, aligned(rows), strict=True):
+        if day != event.time.date():
+            day = event.time.date()
+            found.append(f"{event.time:%Y-%m-%d (%Z)}")
+        program = event.subsystem if event.is_remark else "corosync"
+        text = _shortened(f"{program}: {event.text}", 60 if event.kind == "start" else _QUOTED)
+        found.append(f"{event.time:%H:%M:%S}  {name}  {place}  {text}")
     return "\n".join(map(printable, [*found, *clock_notes(observed, lines)]))
 
 
-def _place(each: Event, files: list[str]) -> str:
+def _place(event: Event, files: list[str]) -> str:
     """Return the line number, after the shortest end of the path that tells the file from the node's others."""
-    parts = each.file.split("/")
+    parts = event.file.split("/")
     ends = ("/".join(parts[-count:]) for count in range(1, len(parts)))
-    name = next((end for end in ends if sum(f"/{file}".endswith(f"/{end}") for file in files) == 1), each.file)
-    return name and f"{name}:{each.number}"
+    name = next((end for end in ends if sum(f"/{file}".endswith(f"/{end}") for file in files) == 1), event.file)
+    return name and f"{name}:{event.number}"
 
 
 def clock_notes(observed: Observations, lines: Evidence) -> Iterator[str]:
     """Yield a sentence for each file whose times were corrected, or could not be checked."""
-    shifts = {(node, each.file): each.shift for node, each in lines if abs(each.shift) >= JITTER}
+    shifts = {(node, event.file): event.shift for node, event in lines if abs(event.shift) >= JITTER}
     for (node, file), shift in shifts.items():
         zone = zone_difference(shift, JITTER)
         size = timedelta(seconds=round(abs(zone or shift).total_seconds()))
+        suspects = "time zones or clocks" if zone else "clocks"
         yield (
-            f"The {'time zones or ' * bool(zone)}clocks disagree: {file} of {observed.name(node)} is {size} "
+            f"The {suspects} disagree: {file} of {observed.name(node)} is {size} "
             f"{'behind' if shift > timedelta() else 'ahead'}. Its times have been corrected."
         )
-    rings = {node: {each.ring for each in events if each.ring} for node, events in observed.history.items()}
-    rings = {node: own for node, own in rings.items() if any(not each.is_remark for each in observed.history[node])}
-    rings |= {node: set() for node, each in lines if each.is_about_fencing_of_peer and node not in rings}
+    rings = {node: {event.ring for event in events if event.ring} for node, events in observed.history.items()}
+    rings = {node: own for node, own in rings.items() if any(not event.is_remark for event in observed.history[node])}
+    rings |= {node: set() for node, event in lines if event.is_about_fencing_of_peer and node not in rings}
     apart = [node for node in rings if all(rings[node].isdisjoint(rings[other]) for other in rings if other != node)]
     if len(rings) > 1 and apart and not shifts:
         yield f"No ring of {listed(map(observed.name, apart))} is in another node's log, so the times are taken as they stand."
@@ -232,9 +237,14 @@ def since(observed: Observations) -> str:
 def in_words(observed: Observations, finding: Finding) -> str:
     """Format a finding in full, with its certainty, evidence and next step."""
     answer, *rest = _answer_first(finding)
-    lines = [answer + f" [{finding.id}]" * (finding.severity > Severity.PASS), *rest, _certainty(observed, finding)]
-    lines += [""] * bool(finding.evidence) + _quoted(observed, finding.evidence)
-    return "\n".join(lines + ["", f"Next: {finding.next_step}"] * bool(finding.next_step))
+    if finding.severity > Severity.PASS:
+        answer += f" [{finding.id}]"
+    lines = [answer, *rest, _certainty(observed, finding)]
+    if finding.evidence:
+        lines += ["", *_quoted(observed, finding.evidence)]
+    if finding.next_step:
+        lines += ["", f"Next: {finding.next_step}"]
+    return "\n".join(lines)
 
 
 def _answer_first(finding: Finding) -> list[str]:

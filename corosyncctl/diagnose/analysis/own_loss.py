@@ -51,10 +51,10 @@ def _loss_before_restart(seen: NodeObservations) -> Event | None:
     An entry of the present run does not count: a peer that is off soon has sent fewer pings than it was sent.
     """
     here, is_earlier = seen.view.node, False
-    for each in reversed(seen.history.get(here, [])):
-        if members_changed(each)[0] - {here}:
+    for event in reversed(seen.history.get(here, [])):
+        if members_changed(event)[0] - {here}:
             return None
-        if is_earlier and each.name in ("token_lost", "local_node_lossy", "local_node_quarantined"):
-            return each
-        is_earlier |= each.kind == "start"
+        if is_earlier and event.name in ("token_lost", "local_node_lossy", "local_node_quarantined"):
+            return event
+        is_earlier |= event.kind == "start"
     return None

@@ -43,17 +43,17 @@ def past(observed: Observations, node: int | None = None, until: datetime | None
 
 def last_quorum_loss(observed: Observations, until: datetime | None) -> tuple[QuorumLoss | None, Past]:
     """Return the last loss of quorum, preferably this node's, with the incidents that caused it."""
-    losses = [each for node, events in observed.history.items() for each in quorum_losses(node, events)]
+    losses = [loss for node, events in observed.history.items() for loss in quorum_losses(node, events)]
     starts = (
-        each for node, events in observed.history.items() for each in starts_without_quorum(node, events, len(observed.names))
+        start for node, events in observed.history.items() for start in starts_without_quorum(node, events, len(observed.names))
     )
     losses += [start for start in starts if not any(_continues(start, loss) for loss in losses)]
-    losses = [each for each in losses if until is None or each.line.time <= until]
+    losses = [loss for loss in losses if until is None or loss.line.time <= until]
     if not losses:
         return None, NO_PAST
-    loss = max(losses, key=lambda each: (each.node == observed.here, each.line.time))
+    loss = max(losses, key=lambda loss: (loss.node == observed.here, loss.line.time))
     found = _outages(observed, None, until and until + JITTER)
-    causes = [each for each in found if any(_contributed(departure, loss) for departure in each.departures)]
+    causes = [outage for outage in found if any(_contributed(departure, loss) for departure in outage.departures)]
     if not causes or loss.line.kind == "start":
         return loss, Past(found, None, [], ((loss.node, loss.line),))
     return loss, _described(observed, found, causes[-1], causes[-1 - _RELATED : -1])
@@ -74,25 +74,25 @@ def _contributed(found: Explanation, loss: QuorumLoss) -> bool:
 
 def _outages(observed: Observations, node: int | None, until: datetime | None) -> list[Outage]:
     return [
-        Outage(tuple(with_details(observed, each) for each in outage.departures))
+        Outage(tuple(with_details(observed, departure) for departure in outage.departures))
         for outage in outages(observed.incidents, observed.remarks, node)
-        if (until is None or outage.time <= until) and any(each.node in observed.names for each in outage.departures)
+        if (until is None or outage.time <= until) and any(departure.node in observed.names for departure in outage.departures)
     ]
 
 
 def _described(observed: Observations, found: list[Outage], chosen: Outage, related: list[Outage]) -> Past:
     """Look for the first signs, which would take too long for every incident, and add the timeline."""
-    told = [Outage(tuple(with_lead_up(observed, each) for each in outage.departures)) for outage in (*related, chosen)]
-    lines = timeline([each for outage in told for each in outage.departures], observed.history, observed.remarks)
-    return Past([told[-1] if each is chosen else each for each in found], told[-1], told[:-1], lines)
+    told = [Outage(tuple(with_lead_up(observed, departure) for departure in outage.departures)) for outage in (*related, chosen)]
+    lines = timeline([departure for outage in told for departure in outage.departures], observed.history, observed.remarks)
+    return Past([told[-1] if outage is chosen else outage for outage in found], told[-1], told[:-1], lines)
 
 
 def _choose(observed: Observations, found: list[Outage], until: datetime | None) -> Outage:
     """Choose the latest unplanned incident, or else the latest. Any is chosen if ``until`` names its very second."""
     if until and until - found[-1].time < timedelta(seconds=1):
         return found[-1]
-    unplanned = [each for each in found if not each.is_planned]
-    unplanned = [each for each in unplanned if not _is_of_stranger(observed, each)] or unplanned
+    unplanned = [outage for outage in found if not outage.is_planned]
+    unplanned = [outage for outage in unplanned if not _is_of_stranger(observed, outage)] or unplanned
     if until or not unplanned:
         return (unplanned or found)[-1]
     if len(unplanned) > 1 and _is_aftermath(unplanned[-1], unplanned[-2]):
@@ -103,8 +103,8 @@ def _choose(observed: Observations, found: list[Outage], until: datetime | None)
 def _is_of_stranger(observed: Observations, outage: Outage) -> bool:
     """A central syslog also has the resets of hosts that are not nodes."""
     return all(
-        each.node < 0 and not each.fence and all(line.is_remark for line in observed.history.get(each.node, ()))
-        for each in outage.departures
+        departure.node < 0 and not departure.fence and all(line.is_remark for line in observed.history.get(departure.node, ()))
+        for departure in outage.departures
     )
 
 
@@ -113,26 +113,27 @@ def _fence_before_drop_outs(unplanned: list[Outage]) -> Outage | None:
     for outage in reversed(unplanned):
         if unplanned[-1].time - outage.time > _MEMORABLE:
             break
-        if any(each.was_reset for each in outage.departures):
+        if any(departure.was_reset for departure in outage.departures):
             return outage
-        if not all(each.back and each.cause not in EXITS and not each.fence for each in outage.departures):
+        if not all(departure.back and departure.cause not in EXITS and not departure.fence for departure in outage.departures):
             break
     return None
 
 
 def _related(found: list[Outage], chosen: Outage) -> list[Outage]:
     """Return the incidents shortly before one. A planned stop matters if it left nobody to witness a reset."""
-    since = min(each.since or each.time for each in chosen.departures)
-    was_alone = any(each.since and each.was_reset for each in chosen.departures)
-    recent = [each for each in takewhile(lambda each: each is not chosen, found) if since - each.time <= LEAD_UP]
-    return [each for each in recent if not each.is_planned or (was_alone and _lasted(each, since))][-_RELATED:]
+    since = min(departure.since or departure.time for departure in chosen.departures)
+    was_alone = any(departure.since and departure.was_reset for departure in chosen.departures)
+    earlier = takewhile(lambda outage: outage is not chosen, found)
+    recent = [outage for outage in earlier if since - outage.time <= LEAD_UP]
+    return [outage for outage in recent if not outage.is_planned or (was_alone and _lasted(outage, since))][-_RELATED:]
 
 
 def _lasted(outage: Outage, until: datetime) -> bool:
-    return any(each.back is None or each.back > until for each in outage.departures)
+    return any(departure.back is None or departure.back > until for departure in outage.departures)
 
 
 def _is_aftermath(last: Outage, previous: Outage) -> bool:
     """Return whether an incident is only a request to fence, without a result, soon after another one."""
-    is_request = all(each.fence and not (each.at or each.fence.result) for each in last.departures)
+    is_request = all(departure.fence and not (departure.at or departure.fence.result) for departure in last.departures)
     return is_request and last.time - previous.time <= LEAD_UP

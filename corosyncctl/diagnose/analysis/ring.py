@@ -11,9 +11,9 @@ from corosyncctl.cluster.quarantine import release_command
 from corosyncctl.cluster.snapshot import VOTING
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.analysis.absence import EXITS, quarantine_history, signs_of_life
+from corosyncctl.diagnose.analysis.cause_words import WORDS
 from corosyncctl.diagnose.analysis.chain import moment
 from corosyncctl.diagnose.analysis.vote_advice import DO_NOT, Advice, quorum_advice, removal_advice, to_lower_expected_votes
-from corosyncctl.diagnose.analysis.wording import WORDS
 from corosyncctl.diagnose.history.event import Event, members_changed
 from corosyncctl.diagnose.history.explanation import Cause, Explanation
 from corosyncctl.diagnose.model.findings import IDS, Finding, Severity
@@ -34,7 +34,8 @@ def quarantines(seen: NodeObservations, inner: Sequence[Finding] = ()) -> Iterat
     """Report nodes that are quarantined or unstable."""
     troubled = {node.id for node in seen.view.nodes if node.quarantine and node.quarantine.is_problem}
     for node in seen.view.nodes:
-        if (entry := node.quarantine) and entry.is_problem:
+        entry = node.quarantine
+        if entry and entry.is_problem:
             why = entry.why(f"{node.name} (this node)" if node.id == seen.view.node else node.name, seen.view.name)
             advice, history = entry.advice(node.id), quarantine_history(seen.run, node.id)
             if entry.held:
@@ -59,19 +60,19 @@ def flapping(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Findi
     departures: dict[tuple[int, ...], list[Event]] = defaultdict(list)
     expelled: set[int] = set()
     paused = was_paused = False
-    for each in seen.lately:
-        if each.is_long_pause:
+    for event in seen.lately:
+        if event.is_long_pause:
             paused = True
-        elif each.kind == "ring":
+        elif event.kind == "ring":
             was_paused, paused = paused, False
-        elif each.name == "kill_requested":
-            expelled.add(each.fields["node"])
-        elif each.name == "leave_not_received":
-            nodes = tuple(node.id for node in seen.view.nodes if node.id in each.fields["nodes"] and node.id not in expelled)
-            expelled -= set(each.fields["nodes"])
-            departures[(seen.view.node,) if was_paused or 1 < len(nodes) == len(seen.view.nodes) - 1 else nodes].append(each)
-    known = {node for each in inner if each.id in ("crash-loop", "quarantined", "node-unstable") for node in each.nodes}
-    explained = any(each.id in ("broken-pair", "duplicate-address") for each in inner)
+        elif event.name == "kill_requested":
+            expelled.add(event.fields["node"])
+        elif event.name == "leave_not_received":
+            nodes = tuple(node.id for node in seen.view.nodes if node.id in event.fields["nodes"] and node.id not in expelled)
+            expelled -= set(event.fields["nodes"])
+            departures[(seen.view.node,) if was_paused or 1 < len(nodes) == len(seen.view.nodes) - 1 else nodes].append(event)
+    known = {node for finding in inner if finding.id in ("crash-loop", "quarantined", "node-unstable") for node in finding.nodes}
+    explained = any(finding.id in ("broken-pair", "duplicate-address") for finding in inner)
     troubled = known.union(*(nodes for nodes, events in departures.items() if len(events) >= REPEATS))
     for nodes, events in departures.items():
         if nodes and len(events) >= REPEATS and not explained and not known.issuperset(nodes):
@@ -90,23 +91,23 @@ def stall(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Finding]
     if seen.view.stalled:
         evidence = seen.last("frames_missing", "ring_stalled", "ring_not_delivering", "sync_overdue", "token_lost")
         summary = "The ring is stalled: a test message was not delivered in time."
-        faults = [each for each in inner if each.id in ("path-mtu", "packet-loss", "duplicate-address")]
-        step = f"Fix {listed(each.id for each in faults)} first." if faults else "Act if it persists."
+        faults = [finding for finding in inner if finding.id in ("path-mtu", "packet-loss", "duplicate-address")]
+        step = f"Fix {listed(finding.id for finding in faults)} first." if faults else "Act if it persists."
         found = seen.finding("ring-stalled", Severity.FAIL, summary, step, evidence)
         command = seen.over_ssh(otherwise="corosyncctl doctor, on each node")
-        yield found if any(not each.candidates for each in faults) else found.uncertain(command, *_STALLING)
+        yield found if any(not finding.candidates for finding in faults) else found.uncertain(command, *_STALLING)
 
 
 def unstable(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Report a ring that keeps re-forming with the same members, unless another fault explains it."""
     rings: list[Event] = []
-    for each in seen.lately:
-        if each.name == "membership_formed":
-            joined, left = members_changed(each)
-            rings = [*rings, each] if joined == left else []
-        elif each.name in ("engine_died", "config_reloaded"):  # These re-form the ring on purpose.
+    for event in seen.lately:
+        if event.name == "membership_formed":
+            joined, left = members_changed(event)
+            rings = [*rings, event] if joined == left else []
+        elif event.name in ("engine_died", "config_reloaded"):  # These re-form the ring on purpose.
             rings = []
-    explained = any(each.links or each.id == "node-flapping" for each in inner)
+    explained = any(finding.links or finding.id == "node-flapping" for finding in inner)
     if len(rings) >= REPEATS and not explained and not any(node.reachable for node in seen.view.missing):
         summary = f"The ring has re-formed {len(rings)} times since {moment(rings[0].time)}, although no node joined or left."
         causes = ("packet loss", "a member pauses", "the token timeouts differ", "a second host has a node's address")
@@ -123,14 +124,14 @@ def disagreements(observed: Observations, inner: Sequence[Finding]) -> Iterator[
             for node, own in observed.files.items()
             if own.settings is not None
         },
-        {node: {"the token timeout in force": seen.view.token_timeout_seconds} for node, seen in observed.vantages.items()},
+        {node: {"the token timeout in force": seen.view.token_timeout_seconds} for node, seen in observed.by_node.items()},
         {node.id: {"the config_version in force": node.config_version} for node in members if node.config_version is not None},
     ]
     listed_here = [node for node in members if node.id != observed.here and node.name != f"node {node.id}"]
     odd = {node.id: ["its votes"] for node in listed_here if node.votes not in (None, node.configured_votes)}
     for table in tables:
         odd = _deviations(table, odd) | odd
-    known = {node for each in inner if IDS[each.id] in ("configuration", "encryption") for node in each.nodes}
+    known = {node for finding in inner if IDS[finding.id] in ("configuration", "encryption") for node in finding.nodes}
     for node, keys in odd.items():
         if node not in known and not (node == observed.here and known):
             summary = f"{observed.name(node)} differs from the other nodes in {listed(keys)}."
@@ -199,7 +200,7 @@ def unlisted_members(seen: NodeObservations) -> Iterator[Finding]:
 
 def split_brain(observed: Observations) -> Iterator[Finding]:
     """Report two disjoint partitions that both have quorum."""
-    views = (seen.view for seen in observed.vantages.values() if seen.view.quorate and seen.view.votes)
+    views = (seen.view for seen in observed.by_node.values() if seen.view.quorate and seen.view.votes)
     quorate = dict.fromkeys(frozenset(node.id for node in view.nodes if node.member) for view in views)
     for one, other in combinations(quorate, 2):
         if not one & other:
@@ -212,7 +213,7 @@ def split_brain(observed: Observations) -> Iterator[Finding]:
 
 def second_quorum(observed: Observations, seen: NodeObservations, absent: Collection[Explanation]) -> Iterator[Finding]:
     """Warn if the missing nodes that may be running have enough votes for a quorum of their own, as two_node allows."""
-    votes, ended = seen.view.votes, {each.node for each in absent if each.last.cause in EXITS}
+    votes, ended = seen.view.votes, {explanation.node for explanation in absent if explanation.last.cause in EXITS}
     unseen = [
         node
         for node in seen.view.missing
@@ -234,8 +235,8 @@ def no_quorum(observed: Observations, seen: NodeObservations, inner: Sequence[Fi
     view = seen.view
     if view.quorate:
         return
-    changes = [each for each in seen.run if each.kind in ("quorate", "no quorum")][-1:]
-    since = "".join(f" It was lost at {moment(each.time)}." for each in changes if each.kind == "no quorum")
+    changes = [event for event in seen.run if event.kind in ("quorate", "no quorum")][-1:]
+    since = "".join(f" It was lost at {moment(event.time)}." for event in changes if event.kind == "no quorum")
     summary = f"{view.cluster or 'The cluster'} has {verdict(view)}.{since}"
     advice = _to_regain_quorum(observed, seen, inner)
     found = seen.finding("no-quorum", Severity.CRITICAL, summary, advice.text)

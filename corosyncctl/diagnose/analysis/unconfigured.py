@@ -23,8 +23,10 @@ def findings(observed: Observations) -> Iterator[Finding]:
             summary = printable(f"{host.problem(name)} This node's file is not at fault.")
             yield Finding(ID, Severity.FAIL, summary, host.advice(name, addresses), (node,), observer=observed.here)
         else:
-            summary = f"This host {host.predicate}{', and runs it as a cluster of its own' * host.may_run}."
+            summary = f"This host {host.predicate}."
             steps = [f"If it is to join a cluster or replace one of its nodes, {REJOIN}."]
-            steps += ["Before that, stop Pacemaker and the daemon here."] * host.may_run
+            if host.may_run:
+                summary = f"This host {host.predicate}, and runs it as a cluster of its own."
+                steps.append("Before that, stop Pacemaker and the daemon here.")
             steps.append("To create a new cluster, use corosyncctl setup.")
             yield Finding(ID, Severity.WARN if host.may_run else Severity.FAIL, summary, "\n".join(steps), observer=node)

@@ -95,15 +95,15 @@ def to_lower_expected_votes(snapshot: Snapshot, possible: int) -> Advice:
 def removal_advice(snapshot: Snapshot, node: int, unstable: Collection[int]) -> Advice:
     """Describe how to take one of the ``unstable`` nodes out, provided that the others have quorum without all of them."""
     name, votes = snapshot.name(node), snapshot.votes
-    stable = [each for each in snapshot.nodes if each.member and each.id not in unstable]
+    stable = [member for member in snapshot.nodes if member.member and member.id not in unstable]
     if votes:
-        device = votes.device_votes if all(each.device in (None, VOTING) for each in stable) else 0
-        if not snapshot.quorate or sum(each.votes or 0 for each in stable) + device < votes.needed:
+        device = votes.device_votes if all(member.device in (None, VOTING) for member in stable) else 0
+        if not snapshot.quorate or sum(member.votes or 0 for member in stable) + device < votes.needed:
             return Advice(f"Keep {name} running: its vote may be needed for quorum.")
     stop, expel = Command("systemctl stop corosync"), Command(f"corosyncctl expel {node}")
     text = f"To take it out until it is repaired, move its services and run on {name}: {stop}"
     # Only a member can be expelled, and corosync-qdevice's unit would restart its daemon.
-    is_peer = node != snapshot.node and any(each.member and each.id == node for each in snapshot.nodes)
+    is_peer = node != snapshot.node and any(peer.member and peer.id == node for peer in snapshot.nodes)
     if is_peer and snapshot.device_host is None:
         return Advice(f"{text}\nOr on another member, which triggers any fencing: {expel}", commands=(stop, expel))
     return Advice(text, commands=(stop,))
@@ -112,7 +112,9 @@ def removal_advice(snapshot: Snapshot, node: int, unstable: Collection[int]) -> 
 def _missing_voters(snapshot: Snapshot, votes: Votes) -> str:
     absent, lacking = snapshot.missing, votes.needed - votes.total
     if lacking <= 0:
-        return f"After a start, all nodes must first be seen together (wait_for_all): start {listed(n.name for n in absent)}."
+        return (
+            f"After a start, all nodes must first be seen together (wait_for_all): start {listed(node.name for node in absent)}."
+        )
     device = ", or perhaps with the quorum device" if any(node.device not in (None, VOTING) for node in snapshot.nodes) else ""
     weights = [node.configured_votes if node.votes is None else node.votes for node in absent]
     sufficient = [node.name for node, weight in zip(absent, weights, strict=True) if weight >= lacking]

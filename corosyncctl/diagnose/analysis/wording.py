@@ -8,192 +8,30 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from shlex import quote
-from typing import Final, NamedTuple
+from typing import Final
 
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.diagnose.analysis import chain, fence_wording, missing_logs
 from corosyncctl.diagnose.analysis.absence import EXITS
+from corosyncctl.diagnose.analysis.cause_words import (
+    IN_THE_PAST,
+    OFFERED,
+    PORT_CLOSED,
+    RESTARTED,
+    SEEN_TO_LEAVE,
+    START_ALL,
+    UNRECORDED,
+    WORDS,
+    Words,
+)
 from corosyncctl.diagnose.analysis.chain import moment
 from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanation
-from corosyncctl.diagnose.model.findings import STILL_DOWN, Finding, Severity
+from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.diagnose.model.observations import Daemon, Files, Observations
-from corosyncctl.diagnose.model.remedy import CONFIG_CHECK, CONFIG_DIFF, DAEMON_LOG, Command, Promise, Remedy, Step, start
+from corosyncctl.diagnose.model.remedy import CONFIG_CHECK, DAEMON_LOG, Command, Promise, Remedy, Step, start
 from corosyncctl.logs.times import JITTER
 from corosyncctl.tool import listed
 
-
-class Words(NamedTuple):
-    """The wording of the finding for a cause. The texts are format strings."""
-
-    id: str
-    because: str
-    next: str
-    candidates: str = ""
-    """The possible causes if the finding is uncertain, separated by semicolons."""
-
-
-_TEST_START: Final = Command("corosyncd -t")
-_PROCESSES: Final = Command("ps axo stat,args")
-_START_ALL: Final = Command("corosyncctl start --all")
-_OFFERED: Final = (DAEMON_LOG, CONFIG_CHECK, CONFIG_DIFF, _TEST_START, _PROCESSES, _START_ALL)
-"""The commands in the next steps of this module, apart from those of a remedy."""
-_LOG: Final = "See the log on {culprits} for the reason: " + DAEMON_LOG
-_PORTS: Final = "the ring's UDP ports (5405 plus the link number)"
-_CABLES: Final = "Check the cables, switch ports and firewall of {culprits}."
-_DARK: Final = "the host is off or hung; its network, or the path between these nodes, has failed; a firewall drops its packets"
-_PARTED: Final = (
-    "the network has failed; a firewall drops the packets; a host is off or hung; the hosts on the other side failed or paused"
-)
-_INCOMPATIBLE: Final = "the two nodes use different ports, keys, transports or node lists"
-_SYNC: Final = "If the file of {culprits} is the wrong one, {remedy}"
-_RESTARTED: Final = f"{STILL_DOWN}; a firewall, or a different port, key or node list, keeps the restarted daemon out"
-_UNRECORDED: Final = "the cause above; a cause that only the node's own log shows"
-WORDS: Final = {
-    Cause.STOPPED: Words("daemon-stopped", "it was shut down cleanly", "{remedy}"),
-    Cause.LEFT: Words("daemon-down", "its daemon left the ring", _LOG, "the daemon was stopped; it exited after an error"),
-    Cause.KILLED: Words(
-        "daemon-killed",
-        "{culprits} killed its daemon ({detail})",
-        "Fix the reason, then {remedy}",
-    ),
-    Cause.DAEMON_FAILED: Words(
-        "daemon-crashed", "its daemon crashed or was killed", _LOG, "the daemon crashed or was killed; its host was reset"
-    ),
-    Cause.ENDED: Words("daemon-down", "its daemon is not running", "See the log for the reason, then {remedy}"),
-    Cause.START_FAILED: Words(
-        "daemon-failed", "its daemon exited with an error (status {detail})", "Fix the error, then {remedy}"
-    ),
-    Cause.CONFIG_VERSION: Words(
-        "config-version", "its daemon exited because its config_version is older than the cluster's", _SYNC
-    ),
-    Cause.WAITING: Words(
-        "daemon-waiting",
-        "its daemon is waiting for {detail}",
-        "Repair name resolution, the address or the nodelist on {culprits}; the daemon retries by itself. "
-        f"Details: {_TEST_START}",
-    ),
-    Cause.AWAITING_RESET: Words(
-        "daemon-waiting",
-        "its daemon has failed, and the node now waits for sbd or the watchdog to reset the host",
-        "Wait for the reset, or reboot {culprits}. The other nodes count on it, and may take over its services.",
-    ),
-    Cause.HUNG: Words(
-        "daemon-hung",
-        "its daemon exists but is stopped, hung, or starved of CPU time",
-        "Check the load of {culprits}, and restart the daemon if this persists. Its state: " + _PROCESSES,
-        "it is stopped, hung or starved; it is Corosync, and waits for a ring that keeps re-forming",
-    ),
-    Cause.REFUSING: Words(
-        "clients-refused",
-        "its daemon is running, but accepts no connection",
-        "If this persists, check the log and the space in /dev/shm.",
-        "it is starting or stopping; /dev/shm is full; it has run out of file descriptors; an engine is disabled",
-    ),
-    Cause.HOST_FAILED: Words(
-        "host-failed",
-        "its host failed or was restarted",
-        "Check the fencing history, the power and the kernel log of {culprits}.",
-        "the host lost power or crashed; it was stalled or cut off, and fenced before it could record that; it was reset by hand",
-    ),
-    Cause.NOT_SCHEDULED: Words(
-        "node-paused", "{culprits} was not scheduled for {detail}", "Look for a snapshot, a migration or overload on {culprits}."
-    ),
-    Cause.CUT_OFF: Words("network-failed", "{detail}", _CABLES),
-    Cause.NETWORK: Words("network-failed", "the network between {culprits} and the others failed", _CABLES, _PARTED),
-    Cause.BROKEN_PAIR: Words(
-        "broken-pair",
-        "{culprits} cannot reach each other, although other nodes reach both",
-        "Check firewall rules, VLANs and switch ports between these two, and that each has the other in its nodelist.",
-        "the path between the two is blocked; one of them was paused or restarted meanwhile; heavy packet loss",
-    ),
-    Cause.KEY: Words(
-        "key-mismatch",
-        "packets cannot be read, since the key, the cipher or the hash differs",
-        "Compare crypto_cipher, crypto_hash and the key file of {culprits} with those of another node, and restart {culprits}.",
-        "the key or cipher in force differs; a file was changed after the start, and the network has failed",
-    ),
-    Cause.NODE_LIST: Words(
-        "nodelist-mismatch",
-        "the node list of {culprits} differs from that of the other nodes",
-        f"If it was removed from the cluster, stop its daemon. {_SYNC}",
-        "its node list is outdated; this node's list is outdated",
-    ),
-    Cause.SETTINGS: Words("settings-mismatch", "the daemons are running, but {culprits} has a different {detail}", _SYNC),
-    Cause.FIREWALL: Words(
-        "firewall",
-        "its daemon is running, but a firewall or heavy loss blocks the ring ({detail})",
-        f"Allow {_PORTS} in both directions, on both nodes.",
-        "a firewall on either host; a filter in the network between them; heavy packet loss; a wrong ARP entry or route",
-    ),
-    Cause.VACANT_ADDRESS: Words(
-        "network-failed",
-        "its packets arrive here, but no host answers for its address",
-        'Run ip address on {culprits}. An IPv6 address that is marked "dadfailed" was a duplicate, and must be added again.',
-        "its host cannot use the address; its port receives little or nothing",
-    ),
-    Cause.UNRESPONSIVE: Words(
-        "node-unresponsive",
-        "its host answers ping, but its daemon does not",
-        f"Check that the daemon is running there, and that the firewalls allow {_PORTS}.",
-        f"the daemon is down, hung or only just starting; a firewall blocks the ring; {_INCOMPATIBLE}",
-    ),
-    Cause.JOINING: Words(
-        "node-joining",
-        "{detail}",
-        "Wait {join_time}, and check again.",
-        "it is joining; a firewall or packet loss affects one direction; it cannot reach another member; the node lists differ",
-    ),
-    Cause.NOT_JOINING: Words(
-        "not-joining",
-        "its daemon answers on the links but does not join the ring",
-        f"Check its log, and compare the configurations: {CONFIG_DIFF}",
-        "the node lists differ; it cannot reach another member; the members have quarantined one of the two",
-    ),
-    Cause.QUARANTINED: Words(
-        "quarantined",
-        "{culprits} was quarantined, because {detail}",
-        "Check the log of {culprits}, and run corosyncctl doctor there.",
-    ),
-    Cause.SILENCE: Words(
-        "node-silent",
-        "it stopped responding (host, power, cable or firewall)",
-        "Check that the host is up, then its network.",
-        f"{_DARK}; the daemon has crashed or hung",
-    ),
-    Cause.UNKNOWN: Words(
-        "node-missing",
-        "nothing has been received from it, and no departure is recorded",
-        f"Check that the host is up, and that its daemon is running with the same file: {CONFIG_DIFF}",
-        f"its daemon is not running; {_DARK}; {_INCOMPATIBLE}",
-    ),
-}
-_IN_THE_PAST: Final = {
-    Cause.ENDED: Words(
-        "daemon-down",
-        "its run ended without a record",
-        "Check whether {culprits} booted at that time (last -x reboot), and its system log.",
-        "the host was reset or fenced; the daemon crashed or was killed; lines are missing from the log",
-    ),
-    Cause.SILENCE: WORDS[Cause.SILENCE]._replace(
-        because="it stopped responding",
-        next="Read the last lines that {culprits} logged, and the event log of its management controller or hypervisor.",
-        candidates="the host failed, hung or was reset; its network failed, or a firewall blocked it; its daemon died or hung",
-    ),
-    Cause.UNKNOWN: Words("node-missing", "the logs do not show why", "", "a shutdown; a failure of the host, daemon or network"),
-}
-"""The wording of a departure where it differs from that of a present absence."""
-_PORT_CLOSED: Final = Words(
-    "node-silent",
-    "its daemon stopped responding, and its host reported the port as closed",
-    _LOG,
-    "its daemon crashed or was killed; a firewall on its host rejected the packets",
-)
-_SEEN_TO_LEAVE: Final = Words(
-    "node-missing",
-    "it was last seen in the ring at {detail}, and only the logs show why it left",
-    "Check that the host is up, then its daemon and its network.",
-    f"its daemon was stopped or has crashed; {_DARK}",
-)
 _FASTEST_REBOOT: Final = timedelta(seconds=10)
 _LABELS: Final = {
     Cause.STOPPED: "clean stop",
@@ -227,7 +65,7 @@ _OWN_SIDE: Final = (Cause.SILENCE, Cause.NETWORK, Cause.FIREWALL, Cause.VACANT_A
 
 def label(found: Explanation) -> str:
     """Describe a departure in a few words."""
-    words = [_LABELS.get(each.cause, each.cause.value) for each in (found, found.then) if each]
+    words = [_LABELS.get(explanation.cause, explanation.cause.value) for explanation in (found, found.then) if explanation]
     if fence := found.fence:
         outcome = "fenced" if fence.result else "fencing failed" if fence.failed else "fencing requested"
         words = [outcome] if fence.is_cause or not found.at else [words[0], outcome]
@@ -244,11 +82,11 @@ def _stopped_after_fence(found: Explanation) -> bool:
 
 def _words(observed: Observations, found: Explanation) -> Words:
     if _was_port_closed(observed, found):
-        return _PORT_CLOSED
+        return PORT_CLOSED
     is_present = found.node in observed.absent and not found.log_ends
     if is_present and found.cause is Cause.UNKNOWN and found.detail:
-        return _SEEN_TO_LEAVE
-    return WORDS[found.cause] if is_present else _IN_THE_PAST.get(found.cause, WORDS[found.cause])
+        return SEEN_TO_LEAVE
+    return WORDS[found.cause] if is_present else IN_THE_PAST.get(found.cause, WORDS[found.cause])
 
 
 def _was_port_closed(observed: Observations, found: Explanation) -> bool:
@@ -263,19 +101,24 @@ def findings_of(observed: Observations, explanations: Iterable[Explanation]) -> 
     """Return one finding for each group of nodes that share a cause."""
     groups: dict[tuple[object, ...], list[Explanation]] = defaultdict(list)
     lost_together: dict[datetime | None, list[int]] = defaultdict(list)
-    for each in explanations:
-        at = each.at if each.cause in _DEPARTURES else None
-        daemon = observed.daemon(each.node) if each.node in observed.absent else None
-        alone = each.node if each.fence and (each.fence.is_cause or not each.at) else None
-        cause = each.cause, _was_port_closed(observed, each)
-        groups[cause, each.partitions or each.confidence, each.culprits, each.detail, at, daemon, alone].append(each)
-        if each.cause in _OWN_SIDE:  # Heavy loss at this node's port makes each peer look different.
-            lost_together[each.at].append(each.node)
+    for explanation in explanations:
+        at = explanation.at if explanation.cause in _DEPARTURES else None
+        daemon = observed.daemon(explanation.node) if explanation.node in observed.absent else None
+        alone = explanation.node if explanation.fence and (explanation.fence.is_cause or not explanation.at) else None
+        cause = explanation.cause, _was_port_closed(observed, explanation)
+        groups[
+            cause, explanation.partitions or explanation.confidence, explanation.culprits, explanation.detail, at, daemon, alone
+        ].append(explanation)
+        if explanation.cause in _OWN_SIDE:  # Heavy loss at this node's port makes each peer look different.
+            lost_together[explanation.at].append(explanation.node)
     return [_finding(observed, group, lost_together[group[0].at] if group[0].at else ()) for group in groups.values()]
 
 
 def _finding(observed: Observations, group: Sequence[Explanation], lost_together: Sequence[int]) -> Finding:
-    found, nodes = min(group, key=lambda each: each.confidence is Confidence.CERTAIN), tuple(each.node for each in group)
+    found, nodes = (
+        min(group, key=lambda explanation: explanation.confidence is Confidence.CERTAIN),
+        tuple(explanation.node for explanation in group),
+    )
     severity = _severity(observed, found)
     candidates = _candidates(observed, found, absent=severity > Severity.PASS)
     remedy = _remedy(observed, found, nodes) if severity > Severity.PASS else None
@@ -283,14 +126,16 @@ def _finding(observed: Observations, group: Sequence[Explanation], lost_together
     if severity is Severity.PASS and "{remedy}" in _words(observed, found).next:
         has_reset_itself = found.fence.is_own_decision if found.fence else found.log_ends
         step = _AFTER_STOP if has_reset_itself else ""  # The daemon has already been restarted.
-    elif candidates == _RESTARTED and found.cause not in _NEED_SYNC:
+    elif candidates == RESTARTED and found.cause not in _NEED_SYNC:
         step = f"If the daemon is still down, {step[0].lower()}{step[1:]}"
     step = "\n".join(filter(None, (step, chain.vote_step(observed, group))))
-    evidence = tuple(sorted(dict.fromkeys(line for each in group for line in each.evidence), key=lambda line: line[1].time))
+    evidence = tuple(
+        sorted(dict.fromkeys(line for explanation in group for line in explanation.evidence), key=lambda line: line[1].time)
+    )
     answer, chain_of_events = _summary(observed, group)
     summary = f"{answer} {chain_of_events}".rstrip()
     finding = Finding(WORDS[found.cause].id, severity, summary, step, nodes, evidence=evidence, observer=observed.here)
-    finding = finding._replace(remedy=remedy, answer=answer).offering(*_OFFERED)
+    finding = finding._replace(remedy=remedy, answer=answer).offering(*OFFERED)
     return finding.uncertain(_command(observed, found), *filter(None, candidates.split("; ")))
 
 
@@ -329,8 +174,8 @@ def _summary(observed: Observations, group: Sequence[Explanation]) -> tuple[str,
 
 def _departure(observed: Observations, group: Sequence[Explanation]) -> str:
     """Return the sentence on who left, when and why."""
-    nodes = [each.node for each in group]
-    returns = [each.back for each in group if each.back]
+    nodes = [explanation.node for explanation in group]
+    returns = [explanation.back for explanation in group if explanation.back]
     found = replace(group[0], back=max(returns) if len(returns) == len(group) else None)
     names, several = listed(map(observed.name, nodes)), len(group) > 1
     if sentence := _separation(observed, found, nodes):
@@ -348,7 +193,7 @@ def _separation(observed: Observations, found: Explanation, nodes: Sequence[int]
         healed = "were back" if len(nodes) > 1 else "was back"
         return f"{names} lost contact with {listed(map(observed.name, found.lost))}{_duration(found, healed)}."
     if found.partitions and found.cause is Cause.NETWORK:
-        parts = listed((f"[{', '.join(map(observed.name, sorted(each)))}]" for each in found.partitions), 8)
+        parts = listed((f"[{', '.join(map(observed.name, sorted(partition)))}]" for partition in found.partitions), 8)
         because = "the network between them failed"
         if found.culprits:
             because = f"every link that failed has {observed.name(found.culprits[0])} at one end"
@@ -364,10 +209,20 @@ def _duration(found: Explanation, healed: str) -> str:
 
 
 def _sequels(observed: Observations, group: Sequence[Explanation]) -> Iterator[str]:
-    yield from (f"{observed.name(each.node)} {fence_wording.fenced(each.fence, each.at)}." for each in group if each.fence)
-    group = [each for each in group if not (each.fence and each.fence.result) or each.last.cause in _ORDERLY]
-    for cause in dict.fromkeys(each.then.cause for each in group if each.then):
-        names = listed(observed.name(each.node) for each in group if each.then and each.then.cause is cause)
+    yield from (
+        f"{observed.name(explanation.node)} {fence_wording.fenced(explanation.fence, explanation.at)}."
+        for explanation in group
+        if explanation.fence
+    )
+    group = [
+        explanation
+        for explanation in group
+        if not (explanation.fence and explanation.fence.result) or explanation.last.cause in _ORDERLY
+    ]
+    for cause in dict.fromkeys(explanation.then.cause for explanation in group if explanation.then):
+        names = listed(
+            observed.name(explanation.node) for explanation in group if explanation.then and explanation.then.cause is cause
+        )
         yield _SEQUELS.get(cause, _OTHER_SEQUEL).format(names)
 
 
@@ -415,8 +270,8 @@ def _next_step(
         text = f"Correct the configuration, which prevents a start. To list its problems: {CONFIG_CHECK}"
     if remedy and "{remedy}" not in text:
         text += "\nThen {remedy}"
-    if remedy and "pacemaker" in observed.services and not any(seen.view.quorate for seen in observed.vantages.values()):
-        text += f"\nAfter a full stop, start all nodes together instead, or Pacemaker fences the late ones: {_START_ALL}"
+    if remedy and "pacemaker" in observed.services and not any(seen.view.quorate for seen in observed.by_node.values()):
+        text += f"\nAfter a full stop, start all nodes together instead, or Pacemaker fences the late ones: {START_ALL}"
     commands = remedy.in_words(observed.name) if remedy else "make it match the file of the other nodes, and restart the daemon."
     step = _filled(text, observed, found, nodes, commands)
     return step[:1].upper() + step[1:]
@@ -449,17 +304,17 @@ def _sync(observed: Observations, odd: tuple[int, ...]) -> Remedy | None:
     command = "corosyncctl config sync" + "".join(f" --skip {quote(observed.name(node))}" for node in unreached)
     # config sync refuses some settings for a running daemon, such as its port.
     running = tuple(node for node in odd if observed.daemon(node) is not Daemon.STOPPED)
-    stop = [Step(running, "systemctl stop corosync")] * bool(running)
+    stop = [Step(running, "systemctl stop corosync")] if running else []
 
     def lists_them(view: Snapshot) -> bool:
         return all(view.find(str(node)) for node in odd)
 
-    for node, seen in sorted(observed.vantages.items()):
+    for node, seen in sorted(observed.by_node.items()):
         if (
             node not in odd
             and seen.view.quorate
             and lists_them(seen.view)
-            and _can_replace(observed.files.get(node), [observed.files.get(each) for each in odd])
+            and _can_replace(observed.files.get(node), [observed.files.get(target) for target in odd])
         ):
             steps = (*stop, Step((node,), command), *_start(observed, odd).steps)
             return Remedy(steps, Promise.MEMBER, odd, f"the file of {observed.name(node)} is the correct one")
@@ -470,7 +325,7 @@ def _can_replace(source: Files | None, targets: Sequence[Files | None]) -> bool:
     """Return whether a file is known to be in force, and to have every setting of the others, as config sync requires."""
     if source is None or source.settings is None or source.differ:
         return False
-    return all(each and each.settings is not None and each.settings.keys() <= source.settings.keys() for each in targets)
+    return all(target and target.settings is not None and target.settings.keys() <= source.settings.keys() for target in targets)
 
 
 def _severity(observed: Observations, found: Explanation) -> Severity:
@@ -496,7 +351,7 @@ def _subject(observed: Observations, found: Explanation, names: str, several: bo
 def _candidates(observed: Observations, found: Explanation, *, absent: bool) -> str:
     """Return the remaining candidate causes. A record shows how a daemon exited, but not that it is still down."""
     if absent and found.cause in EXITS and observed.daemon(found.node) is Daemon.UNKNOWN:
-        return _RESTARTED
+        return RESTARTED
     if found.confidence is Confidence.CERTAIN or (found.fence and not found.at):
         return ""
     if found.fence and found.fence.is_cause:
@@ -506,10 +361,10 @@ def _candidates(observed: Observations, found: Explanation, *, absent: bool) -> 
     if found.cause is Cause.NETWORK and absent and found.node in observed.views:
         return "the network has failed; a firewall drops the packets; heavy packet loss"
     if found.cause is Cause.ENDED and absent and found.since:
-        return _IN_THE_PAST[found.cause].candidates
+        return IN_THE_PAST[found.cause].candidates
     if found.cause is Cause.SILENCE and found.may_have_exited and absent:
-        return f"{WORDS[found.cause].candidates}; {_RESTARTED}"
-    return _words(observed, found).candidates or _UNRECORDED
+        return f"{WORDS[found.cause].candidates}; {RESTARTED}"
+    return _words(observed, found).candidates or UNRECORDED
 
 
 def _command(observed: Observations, found: Explanation) -> str:

@@ -180,7 +180,7 @@ class Observations:
 
     def daemon(self, node: int) -> Daemon:
         """Return the observed state of a node's daemon."""
-        if node in self.vantages or node in self.strangers:
+        if node in self.by_node or node in self.strangers:
             return Daemon.RUNNING
         if node in self.hung:
             return Daemon.HUNG
@@ -188,7 +188,7 @@ class Observations:
 
     def within(self, events: Sequence[Event], age: timedelta) -> list[Event]:
         """Return the events of the last ``age``. Events that a backward clock step has put far in the future are excluded."""
-        return list(takewhile(lambda each: abs(self.now - each.time) <= age, reversed(events)))[::-1]
+        return list(takewhile(lambda event: abs(self.now - event.time) <= age, reversed(events)))[::-1]
 
     def from_largest_partition(self) -> Observations:
         """Return the observations as seen from the largest partition, preferring a quorate one.
@@ -198,7 +198,7 @@ class Observations:
         if not self.views:
             return self
         node = max(self.views, key=lambda node: (self.views[node].quorate, -len(self.views[node].missing)))
-        views = {each: view for each, view in self.views.items() if each != node}
+        views = {other: view for other, view in self.views.items() if other != node}
         stopped = {*self.stopped, self.here} - self.hung
         moved = replace(self, here=node, boot=self.boots.get(node, ""), boots={**self.boots, self.here: self.boot})
         return replace(
@@ -221,14 +221,15 @@ class Observations:
     def witnesses(self) -> list[NodeObservations]:
         """The observations of the nodes whose view of the ring is trusted: those in this partition or in a quorate one."""
         absent = self.absent
-        return [seen for node, seen in self.vantages.items() if node not in absent or seen.view.quorate]
+        return [seen for node, seen in self.by_node.items() if node not in absent or seen.view.quorate]
 
     @cached_property
     def history(self) -> Records:
         """The records, aligned to this node's clock."""
         if not self.is_live:  # The files were aligned as they were read.
             return {node: own for node, events in self.records.items() if (own := of_the_daemon(events))}
-        return prepared(self.records, self.here, {*self.views, *[self.here] * bool(self.snapshot)})
+        running = {*self.views, self.here} if self.snapshot else set(self.views)
+        return prepared(self.records, self.here, running)
 
     @cached_property
     def incidents(self) -> Incidents:
@@ -247,7 +248,7 @@ class Observations:
         return Incidents({**self.history, **{node: [*self.history[node], self.present(node)] for node in stopped}})
 
     @cached_property
-    def vantages(self) -> dict[int, NodeObservations]:
+    def by_node(self) -> dict[int, NodeObservations]:
         """The observations of each running daemon that was asked, the local one first."""
         found = {}
         for node, view in {self.here: self.snapshot, **self.views}.items():
@@ -293,11 +294,11 @@ class NodeObservations(NamedTuple):
 
     def last(self, *names: str) -> list[Event]:
         """Return the latest recent event with one of these names, if there is one."""
-        return [each for each in self.lately if each.name in names][-1:]
+        return [event for event in self.lately if event.name in names][-1:]
 
     def outages(self) -> dict[tuple[int, int], Event]:
         """Return the latest ``link_down`` event of each link, by peer and link number."""
-        return {(each.fields["node"], each.fields["link"]): each for each in self.run if each.name == "link_down"}
+        return {(event.fields["node"], event.fields["link"]): event for event in self.run if event.name == "link_down"}
 
     def finding(
         self,
@@ -310,7 +311,7 @@ class NodeObservations(NamedTuple):
         links: Links = (),
     ) -> Finding:
         """Create a finding with this node as its observer."""
-        evidence = tuple((self.view.node, each) for each in events[-3:])
+        evidence = tuple((self.view.node, event) for event in events[-3:])
         summary = summary if self.local or summary.startswith(f"{self.name} ") else f"On {self.name}: {summary}"
         keys = tuple((node.id, link.number) for node, link in links)
         return Finding(name, severity, summary, step, nodes, keys, evidence, observer=self.view.node)

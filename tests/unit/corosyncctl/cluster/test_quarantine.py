@@ -210,7 +210,7 @@ def test_status_names_a_lossy_member_only_while_it_loses_packets(ctl, faults, na
 
 
 def test_a_node_that_was_taken_out_is_not_offered_again():
-    seen = Observations(1, NAMES, having(Quarantine("watched", "departed", faults=3))).vantages[1]
+    seen = Observations(1, NAMES, having(Quarantine("watched", "departed", faults=3))).by_node[1]
     (found,) = ring.quarantines(seen, [Finding("daemon-killed", Severity.FAIL, "", "", (3,))])
     assert "systemctl stop" not in found.next_step
 

@@ -10,8 +10,8 @@ import pytest
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot
 from corosyncctl.diagnose.analysis.absence import why
 from corosyncctl.diagnose.analysis.answer import answer, last_to_leave, links_down
+from corosyncctl.diagnose.analysis.cause_words import WORDS
 from corosyncctl.diagnose.analysis.narrative import in_words
-from corosyncctl.diagnose.analysis.wording import WORDS
 from corosyncctl.diagnose.collect.events import parse
 from corosyncctl.diagnose.history.event import Event, event
 from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanation

@@ -12,8 +12,8 @@ from corosyncctl.cluster.interfaces import Interface, inspect
 from corosyncctl.cluster.quarantine import Quarantine
 from corosyncctl.cluster.snapshot import Hung, ObservedLink, Snapshot, Votes
 from corosyncctl.commands import doctor, quorum, serve
+from corosyncctl.diagnose.analysis.cause_words import WORDS
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
-from corosyncctl.diagnose.analysis.wording import WORDS
 from corosyncctl.diagnose.bundle import read_bundle
 from corosyncctl.diagnose.checks.catalog import RULES
 from corosyncctl.diagnose.checks.measurements import HostMeasurements
