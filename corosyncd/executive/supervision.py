@@ -9,11 +9,14 @@ from collections.abc import Callable
 from math import inf
 from typing import Final
 
+from corosyncd.config.defaults import is_enabled
+from corosyncd.config.ring_parameters import default_consensus
 from corosyncd.executive.actions import DisableEngine, Exit, KillEngine, SpawnEngine
 from corosyncd.executive.config_map_owner import ConfigMapOwner
 from corosyncd.executive.control_messages import ControlMessages
 from corosyncd.executive.engine_round import EngineRound
 from corosyncd.executive.engine_state import DEATH_LIMIT, SYNC_TAG, EngineState, Phase
+from corosyncd.executive.hooks import Hooks
 from corosyncd.executive.state import ExecutiveState
 from corosyncd.icmap.runtime_keys import engine_deaths
 from corosyncd.icmap.values import counter32, integer_of, text, text_of
@@ -60,6 +63,7 @@ class Supervision:
         token_timeout: float,
         waits_for: Callable[[EngineState], bool],
         engine_gone: Callable[[EngineState], None],
+        hooks: Hooks,
     ) -> None:
         """``token_timeout`` is in seconds.
 
@@ -73,10 +77,7 @@ class Supervision:
         self.token_timeout = token_timeout
         self._waits_for = waits_for
         self._engine_gone = engine_gone
-        self.cpu_time: Callable[[str], float | None] = lambda _engine: None
-        """Returns the CPU seconds used by a runnable engine, or None if it is not runnable. Set by the driver."""
-        self.links_reliable_until: Callable[[], float] = lambda: inf
-        """Returns the time after which the transport may reach no other member. Set by the driver."""
+        self._hooks = hooks
         self._next_check = 0.0
         self._check_was_late = False
         """Whether the last check was late."""
@@ -168,8 +169,8 @@ class Supervision:
             self.spawn(engine)
 
     def _is_enabled(self, setting: str) -> bool:
-        """Return whether a setting that defaults to yes is enabled. It is read from the map, so reloads take effect."""
-        return text_of(self._keys.config_map.get(setting)) != "no"
+        """Return whether a yes-or-no setting is enabled. It is read from the map, so reloads take effect."""
+        return is_enabled(self._keys.config_map.get, setting)
 
     def _is_optional(self, engine: EngineState) -> bool:
         """Whether the node can continue without this engine. Startup needs all of them."""
@@ -207,7 +208,7 @@ class Supervision:
         """
         config_map = self._keys.config_map
         token = integer_of(config_map.get("runtime.config.totem.token"), round(self.token_timeout * 1000))
-        consensus = integer_of(config_map.get("runtime.config.totem.consensus"), token * 6 // 5)
+        consensus = integer_of(config_map.get("runtime.config.totem.consensus"), default_consensus(token))
         return (token + consensus) / 1000 + PROGRESS_MARGIN
 
     # Periodic checks of the engines.
@@ -222,7 +223,7 @@ class Supervision:
         """Return the time at which ``handle_timer`` is due."""
         if self._leave_at is not None:
             # Leave while a member can still be told. Otherwise the others wait for the token and consensus timeouts.
-            return min(self._leave_at, max(self._earliest_leave, self.links_reliable_until()))
+            return min(self._leave_at, max(self._earliest_leave, self._hooks.links_reliable_until()))
         return self._next_check
 
     def handle_timer(self, now: float) -> None:
@@ -297,7 +298,7 @@ class Supervision:
 
     def _cpu_starvation(self, engine: EngineState, elapsed: float) -> float:
         """Return the seconds since the last check in which the engine was runnable but got no CPU, and so was not hung."""
-        before, engine.cpu_time = engine.cpu_time, self.cpu_time(engine.name)
+        before, engine.cpu_time = engine.cpu_time, self._hooks.cpu_time(engine.name)
         if before is None or engine.cpu_time is None:
             return 0.0
         return max(0.0, elapsed - (engine.cpu_time - before))

@@ -12,15 +12,14 @@ import os
 import signal
 import socket
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
-from typing import Final
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Final
 
 from coroipc.server.listener import close_listener
-from corosyncd.config.settings import EngineProcessSettings
-from corosyncd.confinement.policy import Policy
+from corosyncd.confinement.policy import Policy, Result
 from corosyncd.daemon.children.client_sockets import ClientSockets
 from corosyncd.daemon.children.engine_specs import EngineSpec
-from corosyncd.daemon.children.fork_server import Exited, ForkServer, NewEngine, PriorityRefused, Spawned, SpawnFailed
+from corosyncd.daemon.children.fork_server import Confined, Exited, ForkServer, NewEngine, PriorityRefused, Spawned, SpawnFailed
 from corosyncd.daemon.system import process
 from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.daemon.system.process import runs_in_real_time
@@ -67,22 +66,25 @@ class EngineLinks:
         specs: Iterable[EngineSpec],
         listeners: Mapping[str, socket.socket],
         node_id: int,
-        settings: EngineProcessSettings,
+        system: dict[str, Any],
         log: Logger,
-        policies: Mapping[str, Policy] | None = None,
+        policies: Mapping[str, Policy],
+        on_confined: Callable[[Sequence[str], Result], None],
     ) -> None:
         """``listeners`` has the sockets of the engines that serve clients, and ``policies`` covers those that are confined.
 
-        ``settings`` supplies the semaphore type of the engine links, the engines' priority and the client limits.
+        ``system`` is ``DaemonSettings.system``, which each engine receives too. ``on_confined`` is called with the names and
+        the result of each process that the fork server has confined, including helpers.
         """
         self._loop = loop
         self._fork_server = fork_server
         self._specs = {spec.name: spec for spec in specs}
         self._listeners = listeners
         self._node_id = node_id
-        self._settings = settings
+        self._system = system
         self._log = log
-        self._policies = policies or {}
+        self._policies = policies
+        self._on_confined = on_confined
         self._client_sockets: ClientSockets | None = None
         self._children: dict[str, _Child] = {}
         self._touched: list[_Child] = []
@@ -109,7 +111,7 @@ class EngineLinks:
         """Start an engine's process; see SpawnEngine."""
         spec = self._specs[name]
         try:
-            end, description, doorbell = LinkEnd.create(name, self._settings["link_semaphores"], spec.ring_bytes)
+            end, description, doorbell = LinkEnd.create(name, self._system["link_semaphores"], spec.ring_bytes)
         except OSError as error:
             if error.errno == errno.ENOSPC and not serves_later:
                 self._loop.call_soon(self._no_space, str(error.strerror))
@@ -128,9 +130,7 @@ class EngineLinks:
             daemon_uid=os.getuid(),
             refused_users=tuple(self._refused_users),
             refused_groups=self._refused_groups(),
-            client_queue_limit=self._settings["client_queue_limit"],
-            user_connection_limit=self._settings["user_connection_limit"],
-            run_dir=self._settings["run_dir"],
+            system=self._system,
         )
         assert self._client_sockets is not None
         listener = self._listeners.get(name)
@@ -158,7 +158,7 @@ class EngineLinks:
     def _fork(self, engines: list[NewEngine]) -> None:
         """Start one process for these engines."""
         try:
-            self._fork_server.spawn(engines, realtime=self._settings["sched_rr"] == "yes")
+            self._fork_server.spawn(engines, realtime=self._system["sched_rr"] != "no")
         except OSError as error:
             for engine in engines:
                 child = self._children[engine.name]
@@ -248,6 +248,9 @@ class EngineLinks:
 
     def _on_reports(self) -> None:
         for report in self._fork_server.read_reports():
+            if isinstance(report, Confined):
+                self._on_confined(report.names, Result(report.active, report.missing))
+                continue
             if isinstance(report, PriorityRefused):
                 if runs_in_real_time():  # Otherwise the executive has reported its own refusal.
                     self._log.warning("engine_realtime_denied", reason=report.reason)

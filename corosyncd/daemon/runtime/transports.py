@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Protocol
 
+from corosyncd.config.defaults import is_enabled
 from corosyncd.config.problems import LoadedConfiguration
 from corosyncd.daemon.runtime.udp_control import UdpControl
-from corosyncd.icmap.values import Value, integer_of, text_of
+from corosyncd.executive.statistics import Parts
+from corosyncd.icmap.values import Value, integer_of
 from corosyncd.log.api import Logger
 from corosyncd.totem.ring import Ring
 from corosyncd.transport.protocol import Transport
@@ -49,8 +51,11 @@ class TransportControl(Protocol):
     def settings_in_force(self, ring_settings: Mapping[str, int]) -> dict[str, Value]:
         """Return the ``runtime.config.totem.`` keys of the running ring and transport."""
 
-    def link_statistics(self, node_id: int | None = None, states_only: bool = False) -> dict[str, Value]:
-        """Return the per-link keys of the statistics map, or only the links' states, or knet's counters for one node."""
+    def statistics(self) -> Parts:
+        """Return the parts of the statistics that describe the links."""
+
+    def link_states(self, node_id: int | None) -> dict[str, Value]:
+        """See ``Hooks.link_states``."""
 
     def encryption(self, outcome: LoadedConfiguration) -> Encryption | None:
         """Return the cipher, hash and key of ``outcome``; None if the transport cannot encrypt."""
@@ -95,5 +100,5 @@ def announce_links(outcome: LoadedConfiguration, log: Logger) -> None:
 
 def set_socket_options(transport: Transport, keys: Mapping[str, Value]) -> None:
     """Apply the settings that all transports share. Raises OSError if the packets cannot be marked."""
-    transport.offload.enabled = text_of(keys.get("totem.segment_offload")) != "no"
+    transport.offload.enabled = is_enabled(keys.get, "totem.segment_offload")
     transport.set_dscp(integer_of(keys.get("totem.ip_dscp"), 0))

@@ -7,9 +7,11 @@ from collections.abc import Callable, Iterable, Mapping
 from math import inf
 from typing import Self
 
+from corosyncd.config.defaults import is_enabled
 from corosyncd.config.problems import LoadedConfiguration
+from corosyncd.executive.statistics import Parts
 from corosyncd.icmap import runtime_keys
-from corosyncd.icmap.values import Value, text_of
+from corosyncd.icmap.values import Value
 from corosyncd.log.api import Logger
 from corosyncd.totem.ring import Ring
 from corosyncd.transport.udp import MulticastConfig, UdpTransport
@@ -46,14 +48,17 @@ class UdpControl:
         """Do nothing, because every value is usable."""
 
     def apply_settings(self, outcome: LoadedConfiguration, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
-        self.transport.block_unlisted = text_of(keys.get("totem.block_unlisted_ips")) != "no"
+        self.transport.block_unlisted = is_enabled(keys.get, "totem.block_unlisted_ips")
         if isinstance(self.transport, UdpTransport):
             self.transport.config = self.transport.config._replace(interface_check=ring_settings["downcheck"] / 1000)
 
     def settings_in_force(self, ring_settings: Mapping[str, int]) -> dict[str, Value]:
         return dict(runtime_keys.totem_parameters({**ring_settings, "block_unlisted_ips": self.transport.block_unlisted}))
 
-    def link_statistics(self, node_id: int | None = None, states_only: bool = False) -> dict[str, Value]:
+    def statistics(self) -> Parts:
+        return {}
+
+    def link_states(self, node_id: int | None) -> dict[str, Value]:
         return {}
 
     def encryption(self, outcome: LoadedConfiguration) -> None:
