@@ -42,7 +42,9 @@ def reading(snapshot):
 
 
 def sampler(snapshot):
-    return SimpleNamespace(state_directory="", heard=(), files=None, current=lambda _age: reading(snapshot))
+    return SimpleNamespace(
+        past=lambda: ([], []), state_directory="", heard=(), files=None, current=lambda _age: reading(snapshot)
+    )
 
 
 class Daemon:
