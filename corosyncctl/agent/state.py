@@ -77,9 +77,9 @@ class State(Message):
     workload: Workload | None = None
     """Pacemaker's resources. They are reported on request, if it is running."""
     cib: StoredCib | None = None
-    """The CIB on the host's disk. It is reported with the dependents, except by 2.0.0 and earlier."""
+    """The CIB on the host's disk. It is reported with the dependents."""
     pacemaker_files: PacemakerFiles | None = None
-    """Pacemaker's key and the like. They are reported with the dependents, except by 3.0.0 and earlier."""
+    """Pacemaker's key and the like. They are reported with the dependents, except by 3.0.0."""
 
     @property
     def outdated(self) -> bool:
@@ -143,6 +143,14 @@ def facts_of(states: Mapping[TargetHost, State]) -> Nodes:
         has_blank_cib = state.cib is not None and state.cib.is_blank
         nodes[host.id] = Node(host.name, is_running, state.snapshot, keys, dependents, is_hung, has_blank_cib)
     return nodes
+
+
+def with_old_agent(states: Mapping[TargetHost, State]) -> list[TargetHost]:
+    """Return the hosts whose corosyncctl is 3.0.0. The inspection must have asked for the details or the dependents.
+
+    That release cannot handle Pacemaker's key, and does not say whether it has changed corosync-qdevice.
+    """
+    return [host for host, state in states.items() if state.pacemaker_files is None]
 
 
 def known_hosts(state: State) -> list[TargetHost]:

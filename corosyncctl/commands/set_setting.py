@@ -5,9 +5,12 @@ from __future__ import annotations
 import argparse
 import difflib
 import re
+from dataclasses import replace
 from typing import Final, NamedTuple
 
-from corosyncctl.change.command import conclude, rolling_out
+from corosyncctl.change import rollout
+from corosyncctl.change.command import cluster_session, conclude
+from corosyncctl.change.plan import plan_edit
 from corosyncctl.config_files.editor import Editor, Path
 from corosyncctl.config_files.edits import INTERFACES, NODES, addresses_of, name_of
 from corosyncctl.device.overlap import warn_of_outgrown_timeout
@@ -58,26 +61,30 @@ class Assignment(NamedTuple):
 
 def set_settings(options: argparse.Namespace) -> int:
     """Edit each node's own file, reload, and verify the result. Raises Failed."""
-    with rolling_out(options) as rollout:
+    with cluster_session(options) as session:
         assignments = [parse(text) for text in options.setting]
-        rollout.two_node = any(each.key == TWO_NODE for each in assignments)
-        rollout.keeps_sbd_rules = True
-        hosts = rollout.begin()
+        hosts = session.begin()
 
         def assign_all(file: Editor) -> None:
-            for each in assignments:
-                assign(file, each)
+            for assignment in assignments:
+                assign(file, assignment)
 
-        rollout.edit(hosts, assign_all)
-        rollout.validate()
-        warn_of_outgrown_timeout(rollout)
-        rollout.apply()
-    device = [each.key for each in assignments if each.key.startswith(_DEVICE) and not each.key.startswith(_HEURISTICS)]
-    if rollout.views and not options.dry_run and device:
+        sets_two_node = any(assignment.key == TWO_NODE for assignment in assignments)
+        plan = replace(plan_edit(session, hosts, assign_all), two_node=sets_two_node, keeps_sbd_rules=True)
+        change = rollout.validate(session, plan)
+        warn_of_outgrown_timeout(session.states, plan)
+        rollout.apply(session, change)
+        rollout.summarize(session, change)
+    device = [
+        assignment.key
+        for assignment in assignments
+        if assignment.key.startswith(_DEVICE) and not assignment.key.startswith(_HEURISTICS)
+    ]
+    if session.views and not options.dry_run and device:
         _advise_restart(device)
     subject = f"{listed(host.name for host in hosts)} {'have' if hosts[1:] else 'has'}"
-    result = "the new configuration" if rollout.begun else "these settings already"
-    return conclude(options, f"{subject} {result}.", changed=rollout.begun)
+    result = "the new configuration" if session.changed else "these settings already"
+    return conclude(options, session, f"{subject} {result}.")
 
 
 def _advise_restart(keys: list[str]) -> None:
@@ -126,9 +133,10 @@ def _require_device_value(key: str, value: str) -> None:
 def _require_known(section: str, name: str) -> None:
     if section in schema.LISTS and tuple(section.split(".")) not in _SELECTORS:
         raise Failed(f"cannot address one entry of {section}; edit the file and run corosyncctl config sync")
-    known = [f"{path}.{each}" for path, model in schema.SECTIONS.items() for each in model.settings()]
-    if (key := f"{section}.{name}") not in known:
-        similar = "".join(f"; the closest is {each}" for each in difflib.get_close_matches(key, known, 1))
+    known = [f"{path}.{setting}" for path, model in schema.SECTIONS.items() for setting in model.settings()]
+    key = f"{section}.{name}"
+    if key not in known:
+        similar = "".join(f"; the closest is {match}" for match in difflib.get_close_matches(key, known, 1))
         raise Failed(f"unknown setting {key}{similar or '; see corosync.yaml(5)'}")
 
 
@@ -152,10 +160,10 @@ def _occurrences(file: Editor, section: Path, wanted: str) -> list[int]:
     if section == NODES:
         labels = known = [name_of(node) for node in nodes]
     elif section == INTERFACES:
-        labels = [each.get("linknumber", each.get("ringnumber", "0")) for each in file.sections(section)]
+        labels = [entry.get("linknumber", entry.get("ringnumber", "0")) for entry in file.sections(section)]
         known = sorted({str(link) for node in nodes for link in addresses_of(node)})
     else:
-        labels, known = [each.get("subsys", "") for each in file.sections(section)], [wanted]
+        labels, known = [entry.get("subsys", "") for entry in file.sections(section)], [wanted]
     if wanted not in known:
         kind = "node" if section == NODES else "link"
         raise Failed(f"unknown {kind} {wanted}; the {kind}s are {listed(known, len(known))}")

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -23,6 +23,7 @@ from corosyncd.config import source
 from corosyncd.config.load import load
 from corosyncd.icmap.runtime_keys import RELOAD_ERROR, engine_deaths
 from corosyncd.knet.key import KEY_FILE
+from libcfg import Cfg
 from libcpg import Cpg
 from libquorum import Quorum, Track
 
@@ -122,7 +123,7 @@ class DaemonMonitor:
             self._nodelist = node_list(cmap)
         snapshot = self._reader.snapshot(self._nodelist)._replace(stalled=self._stalled, cpg_refused=self.refused)
         pings = {}
-        for node, link in [(peer, each) for peer in snapshot.nodes for each in peer.links if each.mtu is not None]:
+        for node, link in [(peer, link) for peer in snapshot.nodes for link in peer.links if link.mtu is not None]:
             prefix = f"stats.knet.node{node.id}.link{link.number}."
             sent, answered = (number(statistics, prefix + name) or 0 for name in ("tx_ping_packets", "rx_pong_packets"))
             pings[node.id, link.number] = (sent, answered)
@@ -146,6 +147,15 @@ class DaemonMonitor:
         self._resources.close()
 
 
+def any_engine_accepts() -> bool:
+    """Return whether any of the daemon's engines accepts a client. The others do while one restarts."""
+    for connect in (Cfg, Quorum):
+        with suppress(CorosyncError, OSError):
+            connect().close()
+            return True
+    return False
+
+
 def compare_files(config: str, snapshot: Snapshot) -> tuple[Files | None, list[str]]:
     """Compare the configuration and key file with the daemon. Return the result, and the paths of the files."""
     config = source.specified(config) or snapshot.config_file
@@ -153,7 +163,7 @@ def compare_files(config: str, snapshot: Snapshot) -> tuple[Files | None, list[s
     key_file = str(next((value.python() for key, value in loaded.keys if key == "totem.keyfile"), KEY_FILE))
     paths = [*filter(None, source.choose(config)), key_file]
     # Without access to the key and to the daemon's directories, the settings can still be compared.
-    if all(each.key.endswith(_DAEMON_PATHS) for each in loaded.errors) and not daemon_errors(
+    if all(error.key.endswith(_DAEMON_PATHS) for error in loaded.errors) and not daemon_errors(
         loaded.errors, privileged=os.geteuid() == 0
     ):
         loaded = replace(loaded, errors=[])

@@ -18,7 +18,7 @@ from corosyncctl.cluster.handshakes import with_handshakes
 from corosyncctl.diagnose.collect.events import recent
 from corosyncctl.diagnose.history.event import members_changed
 from corosyncctl.diagnose.model.observations import Files
-from corosyncctl.monitor.readings import LAST_LONG_PAUSE, DaemonMonitor, Reading, compare_files
+from corosyncctl.monitor.readings import LAST_LONG_PAUSE, DaemonMonitor, Reading, any_engine_accepts, compare_files
 from corosyncctl.tool import printable
 
 BACKGROUND_SECONDS: Final = 5.0
@@ -38,9 +38,9 @@ MEMBERSHIPS_KEPT: Final = 500
 LATENCIES_KEPT: Final = 60
 _STARTING: Final = "the daemon has not replied yet"
 NOT_RUNNING: Final = "the daemon is not running"
+ENGINE_LOST: Final = "one of the daemon's engines cannot be reached, as during its restart; if this lasts, see corosyncctl status"
 HUNG: Final = "the daemon does not respond: it is hung, or this host is overloaded"
 DENIED: Final = "the daemon denies this user access: corosyncd admits the group corosync-monitor, Corosync needs a uidgid entry"
-_REASONS: Final[dict[type, str]] = {LibraryError: NOT_RUNNING, AccessDenied: DENIED}
 _TICK_SECONDS: Final = 0.1
 _RECONNECT_SECONDS: Final = 0.5
 
@@ -126,15 +126,22 @@ class Sampler:
             except TryAgain:
                 pass  # The daemon is starting or synchronising. It counts as hung if this persists.
             except (CorosyncError, OSError) as error:
-                if (
-                    isinstance(error, AccessDenied) and self._error != DENIED
-                ):  # Report this on standard error, because in the metrics it looks as if the daemon were down.
+                reason = self._reason(error)
+                if reason == DENIED and self._error != DENIED:  # In the metrics, this looks as if the daemon were down.
                     print(f"corosyncctl: {DENIED}", file=sys.stderr, flush=True)
                 with self._updated:
-                    self._error, self._asked_at = _REASONS.get(type(error)) or printable(str(error)), None
+                    self._error, self._asked_at = reason, None
                     self._remember(time.time(), None)
                     self._updated.notify_all()
             time.sleep(_RECONNECT_SECONDS)
+
+    def _reason(self, error: Exception) -> str:
+        """Return why there is no reading. A daemon that was down counts as down until all of its engines have started."""
+        if isinstance(error, AccessDenied):
+            return DENIED
+        if type(error) is not LibraryError:
+            return printable(str(error))
+        return ENGINE_LOST if self._error != NOT_RUNNING and any_engine_accepts() else NOT_RUNNING
 
     def _follow(self, connection: DaemonMonitor) -> None:
         self.state_directory = connection.state_directory
@@ -148,7 +155,8 @@ class Sampler:
             if start := now - probed_at >= BACKGROUND_SECONDS:
                 probed_at = now
             before, stalled = stalled, connection.probe(start=start)
-            self.stalls += bool(stalled and not before)
+            if stalled and not before:
+                self.stalls += 1
             due = due or stalled != before or self._wanted.is_set() or now - self._read_at >= BACKGROUND_SECONDS
             if due:
                 with suppress(TryAgain):
@@ -168,8 +176,8 @@ class Sampler:
             since = reading.time if self.last else min(reading.time, self._configured_at)
             self.listed_since = {node.id: min(self.listed_since.get(node.id, since), since) for node in snapshot.nodes}
             span = max(snapshot.token_timeout_seconds, 3 * BACKGROUND_SECONDS) + BACKGROUND_SECONDS
-            watched = [*(each for each in self.history if 0 <= reading.time - each.time <= span), reading]
-            derived = with_handshakes([each.snapshot for each in watched], reading.time - watched[0].time)
+            watched = [*(earlier for earlier in self.history if 0 <= reading.time - earlier.time <= span), reading]
+            derived = with_handshakes([sample.snapshot for sample in watched], reading.time - watched[0].time)
             if not self.history or not 0 <= reading.time - self.history[-1].time < BACKGROUND_SECONDS - 1:
                 self.history.append(reading)
             self._remember(reading.time, frozenset(node.id for node in snapshot.nodes if node.member), snapshot.quorate)
@@ -198,26 +206,26 @@ class Sampler:
             self.memberships.clear()
             self.starts.clear()
             events = recent(self.state_directory)
-            for previous, each in zip(events[:1] + events, events, strict=False):
-                moment = each.time.timestamp()
-                if each.name == "sync_completed" or each.is_long_pause:
+            for previous, event in zip(events[:1] + events, events, strict=False):
+                moment = event.time.timestamp()
+                if event.name == "sync_completed" or event.is_long_pause:
                     formed = None
-                if each.kind in ("start", "reload"):
+                if event.kind in ("start", "reload"):
                     self._configured_at = moment
-                if each.kind == "start":
+                if event.kind == "start":
                     members, quorate, formed = frozenset(), False, None
                     self.starts.append(moment)
                     self._remember(min(previous.time.timestamp(), moment), None)
-                elif each.kind == "stop":
+                elif event.kind == "stop":
                     members = None
                     self._remember(moment, None)
-                elif each.is_long_pause:  # The ring that follows ends the gap.
-                    self._remember(moment - each.fields["pause_ms"] / 1000, None)
-                elif each.kind in ("ring", "quorate", "no quorum") and members is not None:
-                    joined, left = members_changed(each)
-                    members, quorate = members - left | joined, quorate if each.kind == "ring" else each.kind == "quorate"
+                elif event.is_long_pause:  # The ring that follows ends the gap.
+                    self._remember(moment - event.fields["pause_ms"] / 1000, None)
+                elif event.kind in ("ring", "quorate", "no quorum") and members is not None:
+                    joined, left = members_changed(event)
+                    members, quorate = members - left | joined, quorate if event.kind == "ring" else event.kind == "quorate"
                     self.listed_since = dict.fromkeys(joined, moment) | self.listed_since
-                    if each.kind == "ring":
+                    if event.kind == "ring":
                         formed = moment
                     elif formed is not None:  # The new ring never had the quorum state of the old one.
                         while self.memberships and self.memberships[-1].time >= formed:

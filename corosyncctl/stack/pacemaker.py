@@ -28,9 +28,16 @@ def _tool(*command: str) -> None:
 
 
 def _set(_config: str, request: operations.Attributes) -> Message:
-    for each in request.attributes:
-        scope = [f"--node={each.node}", f"--lifetime={'reboot' if each.transient else 'forever'}"] if each.node else []
-        _tool("crm_attribute", f"--name={each.name}", *scope, "--delete" if each.value is None else f"--update={each.value}")
+    for attribute in request.attributes:
+        scope = (
+            [f"--node={attribute.node}", f"--lifetime={'reboot' if attribute.transient else 'forever'}"] if attribute.node else []
+        )
+        _tool(
+            "crm_attribute",
+            f"--name={attribute.name}",
+            *scope,
+            "--delete" if attribute.value is None else f"--update={attribute.value}",
+        )
     return Message()
 
 
@@ -53,7 +60,8 @@ def _forget(_config: str, request: operations.Forget) -> Done:
             f"could not edit {PACEMAKER_CIB}, so Pacemaker would fence the node: {reason}. If this cluster no longer uses "
             "Pacemaker, empty that directory"
         )
-    return Done(f"Pacemaker is stopped, and {'its CIB no longer has' if was_stored else 'has no CIB with'} the node")
+    result = "its CIB no longer has" if was_stored else "has no CIB with"
+    return Done(f"Pacemaker is stopped, and {result} the node", changed=was_stored)
 
 
 def _is_stored(request: operations.Forget) -> bool:

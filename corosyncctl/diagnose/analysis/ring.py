@@ -7,17 +7,18 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import combinations
 from typing import Final
 
+from corosyncctl.cluster.quarantine import release_command
 from corosyncctl.cluster.snapshot import VOTING
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.analysis.absence import EXITS, quarantine_history, signs_of_life
+from corosyncctl.diagnose.analysis.cause_words import WORDS
 from corosyncctl.diagnose.analysis.chain import moment
-from corosyncctl.diagnose.analysis.vote_advice import DO_NOT, quorum_advice, removal_advice, to_lower_expected_votes
-from corosyncctl.diagnose.analysis.wording import WORDS
+from corosyncctl.diagnose.analysis.vote_advice import DO_NOT, Advice, quorum_advice, removal_advice, to_lower_expected_votes
 from corosyncctl.diagnose.history.event import Event, members_changed
 from corosyncctl.diagnose.history.explanation import Cause, Explanation
 from corosyncctl.diagnose.model.findings import IDS, Finding, Severity
 from corosyncctl.diagnose.model.observations import Daemon, NodeObservations, Observations
-from corosyncctl.diagnose.model.remedy import Promise, start
+from corosyncctl.diagnose.model.remedy import CONFIG_DIFF, Command, Promise, start
 from corosyncctl.tool import counted, listed
 
 REPEATS: Final = 3
@@ -33,20 +34,25 @@ def quarantines(seen: NodeObservations, inner: Sequence[Finding] = ()) -> Iterat
     """Report nodes that are quarantined or unstable."""
     troubled = {node.id for node in seen.view.nodes if node.quarantine and node.quarantine.is_problem}
     for node in seen.view.nodes:
-        if (entry := node.quarantine) and entry.is_problem:
+        entry = node.quarantine
+        if entry and entry.is_problem:
             why = entry.why(f"{node.name} (this node)" if node.id == seen.view.node else node.name, seen.view.name)
             advice, history = entry.advice(node.id), quarantine_history(seen.run, node.id)
             if entry.held:
-                yield seen.finding("quarantined", Severity.FAIL, f"{why} {entry.until()}", advice, history, nodes=(node.id,))
+                found = seen.finding("quarantined", Severity.FAIL, f"{why} {entry.until()}", advice, history, nodes=(node.id,))
+                yield found.offering(Command(release_command(node.id)))
             else:
-                advice += _removal(seen, inner, node.id, troubled)
-                yield seen.finding("node-unstable", Severity.WARN, why, advice, history, nodes=(node.id,))
+                found = seen.finding("node-unstable", Severity.WARN, why, advice, history, nodes=(node.id,))
+                yield _with_removal(found, seen, inner, troubled)
 
 
-def _removal(seen: NodeObservations, inner: Sequence[Finding], node: int, troubled: Collection[int]) -> str:
-    """Return the lines on taking a node out, unless an earlier finding says how to bring its daemon back."""
-    is_out = any(node in each.nodes and (each.remedy or each.id in _NEED_A_START) for each in inner)
-    return "" if is_out else f"\n{removal_advice(seen.view, node, troubled)}"
+def _with_removal(found: Finding, seen: NodeObservations, inner: Sequence[Finding], troubled: Collection[int]) -> Finding:
+    """Add how to take the finding's node out, unless an earlier finding says how to bring its daemon back."""
+    (node,) = found.nodes
+    if any(node in earlier.nodes and (earlier.remedy or earlier.id in _NEED_A_START) for earlier in inner):
+        return found
+    advice = removal_advice(seen.view, node, troubled)
+    return found._replace(next_step=f"{found.next_step}\n{advice.text}").offering(*advice.commands)
 
 
 def flapping(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Finding]:
@@ -54,28 +60,28 @@ def flapping(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Findi
     departures: dict[tuple[int, ...], list[Event]] = defaultdict(list)
     expelled: set[int] = set()
     paused = was_paused = False
-    for each in seen.lately:
-        if each.is_long_pause:
+    for event in seen.lately:
+        if event.is_long_pause:
             paused = True
-        elif each.kind == "ring":
+        elif event.kind == "ring":
             was_paused, paused = paused, False
-        elif each.name == "kill_requested":
-            expelled.add(each.fields["node"])
-        elif each.name == "leave_not_received":
-            nodes = tuple(node.id for node in seen.view.nodes if node.id in each.fields["nodes"] and node.id not in expelled)
-            expelled -= set(each.fields["nodes"])
-            departures[(seen.view.node,) if was_paused or 1 < len(nodes) == len(seen.view.nodes) - 1 else nodes].append(each)
-    known = {node for each in inner if each.id in ("crash-loop", "quarantined", "node-unstable") for node in each.nodes}
-    explained = any(each.id in ("broken-pair", "duplicate-address") for each in inner)
+        elif event.name == "kill_requested":
+            expelled.add(event.fields["node"])
+        elif event.name == "leave_not_received":
+            nodes = tuple(node.id for node in seen.view.nodes if node.id in event.fields["nodes"] and node.id not in expelled)
+            expelled -= set(event.fields["nodes"])
+            departures[(seen.view.node,) if was_paused or 1 < len(nodes) == len(seen.view.nodes) - 1 else nodes].append(event)
+    known = {node for finding in inner if finding.id in ("crash-loop", "quarantined", "node-unstable") for node in finding.nodes}
+    explained = any(finding.id in ("broken-pair", "duplicate-address") for finding in inner)
     troubled = known.union(*(nodes for nodes, events in departures.items() if len(events) >= REPEATS))
     for nodes, events in departures.items():
         if nodes and len(events) >= REPEATS and not explained and not known.issuperset(nodes):
             who = f"{listed(map(seen.view.name, nodes))} {'have together' if len(nodes) > 1 else 'has'}"
             summary = f"{who} dropped out {len(events)} times since {moment(events[0].time)}."
             causes = ("a daemon crashes", "the network between the nodes fails", "a host pauses")
-            step = "Check the logs and the network there."
-            step += _removal(seen, inner, nodes[0], troubled) if len(nodes) == 1 else ""
-            found = seen.finding("node-flapping", Severity.WARN, summary, step, events, nodes)
+            found = seen.finding("node-flapping", Severity.WARN, summary, "Check the logs and the network there.", events, nodes)
+            if len(nodes) == 1:
+                found = _with_removal(found, seen, inner, troubled)
             name = seen.view.name(nodes[0])
             yield found.uncertain(seen.over_ssh(name, otherwise=f"corosyncctl events and corosyncctl doctor, on {name}"), *causes)
 
@@ -85,23 +91,23 @@ def stall(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Finding]
     if seen.view.stalled:
         evidence = seen.last("frames_missing", "ring_stalled", "ring_not_delivering", "sync_overdue", "token_lost")
         summary = "The ring is stalled: a test message was not delivered in time."
-        faults = [each for each in inner if each.id in ("path-mtu", "packet-loss", "duplicate-address")]
-        step = f"Fix {listed(each.id for each in faults)} first." if faults else "Act if it persists."
+        faults = [finding for finding in inner if finding.id in ("path-mtu", "packet-loss", "duplicate-address")]
+        step = f"Fix {listed(finding.id for finding in faults)} first." if faults else "Act if it persists."
         found = seen.finding("ring-stalled", Severity.FAIL, summary, step, evidence)
         command = seen.over_ssh(otherwise="corosyncctl doctor, on each node")
-        yield found if any(not each.candidates for each in faults) else found.uncertain(command, *_STALLING)
+        yield found if any(not finding.candidates for finding in faults) else found.uncertain(command, *_STALLING)
 
 
 def unstable(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Report a ring that keeps re-forming with the same members, unless another fault explains it."""
     rings: list[Event] = []
-    for each in seen.lately:
-        if each.name == "membership_formed":
-            joined, left = members_changed(each)
-            rings = [*rings, each] if joined == left else []
-        elif each.name in ("engine_died", "config_reloaded"):  # These re-form the ring on purpose.
+    for event in seen.lately:
+        if event.name == "membership_formed":
+            joined, left = members_changed(event)
+            rings = [*rings, event] if joined == left else []
+        elif event.name in ("engine_died", "config_reloaded"):  # These re-form the ring on purpose.
             rings = []
-    explained = any(each.links or each.id == "node-flapping" for each in inner)
+    explained = any(finding.links or finding.id == "node-flapping" for finding in inner)
     if len(rings) >= REPEATS and not explained and not any(node.reachable for node in seen.view.missing):
         summary = f"The ring has re-formed {len(rings)} times since {moment(rings[0].time)}, although no node joined or left."
         causes = ("packet loss", "a member pauses", "the token timeouts differ", "a second host has a node's address")
@@ -118,19 +124,19 @@ def disagreements(observed: Observations, inner: Sequence[Finding]) -> Iterator[
             for node, own in observed.files.items()
             if own.settings is not None
         },
-        {node: {"the token timeout in force": seen.view.token_timeout_seconds} for node, seen in observed.vantages.items()},
+        {node: {"the token timeout in force": seen.view.token_timeout_seconds} for node, seen in observed.by_node.items()},
         {node.id: {"the config_version in force": node.config_version} for node in members if node.config_version is not None},
     ]
     listed_here = [node for node in members if node.id != observed.here and node.name != f"node {node.id}"]
     odd = {node.id: ["its votes"] for node in listed_here if node.votes not in (None, node.configured_votes)}
     for table in tables:
         odd = _deviations(table, odd) | odd
-    known = {node for each in inner if IDS[each.id] in ("configuration", "encryption") for node in each.nodes}
+    known = {node for finding in inner if IDS[finding.id] in ("configuration", "encryption") for node in finding.nodes}
     for node, keys in odd.items():
         if node not in known and not (node == observed.here and known):
             summary = f"{observed.name(node)} differs from the other nodes in {listed(keys)}."
-            step = "Compare the files, then run corosyncctl config sync on a node with the correct one: corosyncctl config diff"
-            yield Finding("config-differs", Severity.WARN, summary, step, (node,), observer=observed.here)
+            step = f"Compare the files, then run corosyncctl config sync on a node with the correct one: {CONFIG_DIFF}"
+            yield Finding("config-differs", Severity.WARN, summary, step, (node,), observer=observed.here).offering(CONFIG_DIFF)
 
 
 def _deviations(table: Mapping[int, Mapping[str, object]], odd: Collection[int]) -> dict[int, list[str]]:
@@ -161,7 +167,8 @@ def device(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator[Finding
     elif names:
         summary = f"The quorum device is not voting on {names}: corosync-qdevice is registered, but casts no vote."
         step = "Check corosync-qnetd on the device's host, and the network path to it (TCP port 5403)."
-        yield seen.finding("device-not-voting", Severity.WARN, summary, step).uncertain("corosync-qdevice-tool -sv", *_NO_VOTE)
+        found = seen.finding("device-not-voting", Severity.WARN, summary, step)
+        yield found.uncertain(Command("corosync-qdevice-tool -sv"), *_NO_VOTE)
 
 
 def _is_refused(seen: NodeObservations) -> bool:
@@ -176,8 +183,8 @@ def expected_votes(seen: NodeObservations, inner: Sequence[Finding]) -> Iterator
     possible = votes.device_votes + sum(max(node.votes or 0, node.configured_votes) for node in seen.view.nodes)
     if votes.expected > possible:
         summary = f"The expected votes are {votes.expected}, but all known voters together have {counted(possible, 'vote')}."
-        step, remedy = to_lower_expected_votes(seen.view, possible)
-        yield seen.finding("expected-votes-high", Severity.WARN, summary, step)._replace(remedy=remedy)
+        advice = to_lower_expected_votes(seen.view, possible)
+        yield seen.finding("expected-votes-high", Severity.WARN, summary, advice.text)._replace(remedy=advice.remedy)
 
 
 def unlisted_members(seen: NodeObservations) -> Iterator[Finding]:
@@ -193,7 +200,7 @@ def unlisted_members(seen: NodeObservations) -> Iterator[Finding]:
 
 def split_brain(observed: Observations) -> Iterator[Finding]:
     """Report two disjoint partitions that both have quorum."""
-    views = (seen.view for seen in observed.vantages.values() if seen.view.quorate and seen.view.votes)
+    views = (seen.view for seen in observed.by_node.values() if seen.view.quorate and seen.view.votes)
     quorate = dict.fromkeys(frozenset(node.id for node in view.nodes if node.member) for view in views)
     for one, other in combinations(quorate, 2):
         if not one & other:
@@ -206,7 +213,7 @@ def split_brain(observed: Observations) -> Iterator[Finding]:
 
 def second_quorum(observed: Observations, seen: NodeObservations, absent: Collection[Explanation]) -> Iterator[Finding]:
     """Warn if the missing nodes that may be running have enough votes for a quorum of their own, as two_node allows."""
-    votes, ended = seen.view.votes, {each.node for each in absent if each.last.cause in EXITS}
+    votes, ended = seen.view.votes, {explanation.node for explanation in absent if explanation.last.cause in EXITS}
     unseen = [
         node
         for node in seen.view.missing
@@ -218,7 +225,7 @@ def second_quorum(observed: Observations, seen: NodeObservations, absent: Collec
     if sum(node.configured_votes for node in unseen) >= needed:
         names = listed(node.name for node in unseen)
         summary = f"Split brain is possible: if {names} still runs, it may have quorum too."
-        command = f"corosyncctl status, on {names}" if observed.asked else "corosyncctl status --ssh"
+        command = f"corosyncctl status, on {names}" if observed.asked else Command("corosyncctl status --ssh")
         found = seen.finding("split-brain-possible", Severity.WARN, summary, f"Make sure that {names} is fenced.")
         yield found.uncertain(command, f"{names} is down or has been fenced", "both sides have quorum")
 
@@ -228,19 +235,26 @@ def no_quorum(observed: Observations, seen: NodeObservations, inner: Sequence[Fi
     view = seen.view
     if view.quorate:
         return
-    changes = [each for each in seen.run if each.kind in ("quorate", "no quorum")][-1:]
-    since = "".join(f" It was lost at {moment(each.time)}." for each in changes if each.kind == "no quorum")
-    own = [each for each in inner if each.observer == observed.here]
-    if any(IDS[each.id] == "network" or (each.id, each.nodes) == ("node-unstable", (observed.here,)) for each in own):
-        step, remedy = "Repair this node's network first. The others may have quorum: do not lower the expected votes.", None
-    elif quorate := listed(node.name for node in view.missing if node.id in observed.views and observed.views[node.id].quorate):
-        step, remedy = f"The partition of {quorate} has quorum. Restore the contact with it; {DO_NOT}", None
-    elif view.missing and _is_refused(seen):
-        step, remedy = f"The quorum device has probably chosen the other side. Restore the contact with it; {DO_NOT}", None
-    else:
-        running = [node for node in view.missing if signs_of_life(observed, node) or observed.network.answers(*node.links)]
-        step, remedy = quorum_advice(view, running if running or observed.probed else None)
-        if remedy and seen.device_connected is not False and any(node.device == "not voting" for node in view.nodes):
-            step, remedy = f"The quorum device may have chosen the other side (as root: corosync-qdevice-tool -s); {DO_NOT}", None
+    changes = [event for event in seen.run if event.kind in ("quorate", "no quorum")][-1:]
+    since = "".join(f" It was lost at {moment(event.time)}." for event in changes if event.kind == "no quorum")
     summary = f"{view.cluster or 'The cluster'} has {verdict(view)}.{since}"
-    yield seen.finding("no-quorum", Severity.CRITICAL, summary, step)._replace(remedy=remedy)
+    advice = _to_regain_quorum(observed, seen, inner)
+    found = seen.finding("no-quorum", Severity.CRITICAL, summary, advice.text)
+    yield found._replace(remedy=advice.remedy).offering(*advice.commands)
+
+
+def _to_regain_quorum(observed: Observations, seen: NodeObservations, inner: Sequence[Finding]) -> Advice:
+    view = seen.view
+    own = [finding for finding in inner if finding.observer == observed.here]
+    if any(IDS[finding.id] == "network" or (finding.id, finding.nodes) == ("node-unstable", (observed.here,)) for finding in own):
+        return Advice("Repair this node's network first. The others may have quorum: do not lower the expected votes.")
+    quorate = [node.name for node in view.missing if node.id in observed.views and observed.views[node.id].quorate]
+    if quorate:
+        return Advice(f"The partition of {listed(quorate)} has quorum. Restore the contact with it; {DO_NOT}")
+    if view.missing and _is_refused(seen):
+        return Advice(f"The quorum device has probably chosen the other side. Restore the contact with it; {DO_NOT}")
+    running = [node for node in view.missing if signs_of_life(observed, node) or observed.network.answers(*node.links)]
+    advice = quorum_advice(view, running if running or observed.probed else None)
+    if advice.remedy and seen.device_connected is not False and any(node.device == "not voting" for node in view.nodes):
+        return Advice(f"The quorum device may have chosen the other side (as root: corosync-qdevice-tool -s); {DO_NOT}")
+    return advice

@@ -1,8 +1,7 @@
 """Scripted hosts with a quorum device and its server."""
 
 from corosyncctl.__main__ import main
-from corosyncctl.agent import client, lock
-from corosyncctl.change import rollout
+from corosyncctl.agent import client, lock, session
 from corosyncctl.config_files import edits
 from corosyncctl.config_files.editor import editor
 from corosyncctl.device import settings
@@ -82,23 +81,25 @@ class DeviceCluster(Cluster):
         return {}
 
     def device_start(self, node, request):
+        changed = request["now"] and node not in self.running
         if request["now"]:
             assert node in self.certified
             self.running.setdefault(node, self.algorithm())
-        return {}
+        return {"changed": changed}
 
     def device_stop(self, node, request):
+        changed = node in self.running or (request["forget"] and node in self.certified)
         self.running.pop(node, None)
         self.certified -= {node} if request["forget"] else set()
-        return {}
+        return {"changed": changed}
 
 
-def installed(monkeypatch):
+def installed(monkeypatch, kind=DeviceCluster):
     """Return scripted hosts that the commands reach instead of real ones."""
-    scripted = DeviceCluster()
+    scripted = kind()
     monkeypatch.setattr(client.Agents, "ask", scripted.ask)
     monkeypatch.setattr(lock.ClusterLock, "acquire", scripted.acquire)
-    monkeypatch.setattr(rollout, "SETTLE_SECONDS", 0)
+    monkeypatch.setattr(session, "SETTLE_SECONDS", 0)
     monkeypatch.setattr(Server, "inspect", lambda _: scripted.server)
     monkeypatch.setattr(Server, "start", lambda _: scripted.calls.append(("start-server", 0)) or scripted.server)
     monkeypatch.setattr(Server, "sign", lambda *_: "certificate")

@@ -42,7 +42,9 @@ def reading(snapshot):
 
 
 def sampler(snapshot):
-    return SimpleNamespace(state_directory="", heard=(), files=None, current=lambda _age: reading(snapshot))
+    return SimpleNamespace(
+        past=lambda: ([], []), state_directory="", heard=(), files=None, current=lambda _age: reading(snapshot)
+    )
 
 
 class Daemon:
@@ -210,7 +212,7 @@ def test_status_names_a_lossy_member_only_while_it_loses_packets(ctl, faults, na
 
 
 def test_a_node_that_was_taken_out_is_not_offered_again():
-    seen = Observations(1, NAMES, having(Quarantine("watched", "departed", faults=3))).vantages[1]
+    seen = Observations(1, NAMES, having(Quarantine("watched", "departed", faults=3))).by_node[1]
     (found,) = ring.quarantines(seen, [Finding("daemon-killed", Severity.FAIL, "", "", (3,))])
     assert "systemctl stop" not in found.next_step
 

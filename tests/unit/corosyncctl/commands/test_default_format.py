@@ -7,8 +7,8 @@ import pytest
 from corosyncctl.__main__ import main
 from corosyncctl.agent import client
 from corosyncctl.agent.codec import decode
+from corosyncctl.agent.session import ClusterSession
 from corosyncctl.change import inspection
-from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster import programs
 from corosyncctl.commands import agent
 from corosyncd.config import source
@@ -76,12 +76,12 @@ def setup(monkeypatch, tools, *options, files=None, has_only_example=False, defa
         state = {"version": "", "daemon": "stopped", "snapshot": None, "node": None, "files": files or {}, "proxmox": False}
         state |= {"default_file": source.DEFAULT_FILES[default], "key_file": "key", "key_digest": None}
         state |= {name: [] for name in ("errors", "pending", "needs_restart")}
-        state |= {"how": "started", "has_only_example": has_only_example, "dependents": {}}
+        state |= {"how": "started", "has_only_example": has_only_example, "dependents": {}, "cib": {}}
         return {host: decode(operation.reply, state | {"needing_corosync_conf": tools * (host.id == 2)}) for host in requests}
 
     monkeypatch.setattr(client.Agents, "ask", ask)
-    monkeypatch.setattr(Rollout, "lock", lambda *_: None)
-    monkeypatch.setattr(Rollout, "wait_connected", lambda *_: None)
+    monkeypatch.setattr(ClusterSession, "lock", lambda *_: None)
+    monkeypatch.setattr(ClusterSession, "wait_connected", lambda *_: None)
     assert main(["setup", *NODES, *options]) == 0
     return written
 
