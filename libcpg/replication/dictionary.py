@@ -12,7 +12,7 @@ from coroipc.handshake import Daemon
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica
 from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.errors import LockLost
-from libcpg.replication.lock_guards import Guard, guarding_requests
+from libcpg.replication.lock_conditions import LockCondition, required_requests
 from libcpg.replication.protocol.wire import Version3Command
 from libcpg.replication.replica import Replica
 from libcpg.replication.state.commands import (
@@ -112,12 +112,12 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard = None,
+        lock: LockCondition = None,
     ) -> None:
         """Set a key. An ``ephemeral`` key is deleted when this replica exits or fails, unless it has been overwritten by then."""
         self._write(_set_command(key, value), timeout, ephemeral, lock)
 
-    def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard = None) -> bool:
+    def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: LockCondition = None) -> bool:
         """Delete a key, and return whether it existed."""
         return self._write(write_command(key, None), timeout, False, lock)
 
@@ -129,7 +129,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard = None,
+        lock: LockCondition = None,
     ) -> bool:
         """Set a key if it has the expected value, and return whether it was set.
 
@@ -145,7 +145,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard = None,
+        lock: LockCondition = None,
     ) -> bool:
         """Like ``compare_and_set``, but compare the key's revision, which is 0 if it is absent."""
         return self._write(write_command(key, value), timeout, ephemeral, lock, checked_revision(revision))
@@ -157,7 +157,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         *,
         expected: Mapping[str, bytes | int | None] | None = None,
         ephemeral: bool = False,
-        lock: Guard = None,
+        lock: LockCondition = None,
     ) -> bool:
         """Apply all ``writes`` in one step if the ``expected`` conditions hold, and return whether they did.
 
@@ -189,7 +189,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         command: bytes,
         timeout: float | None,
         ephemeral: bool,
-        lock: Guard,
+        lock: LockCondition,
         revision: int | None = None,
     ) -> bool:
         return _succeeded(self.submit(_extended(self._replica, command, ephemeral, revision, lock), timeout))
@@ -256,12 +256,12 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard = None,
+        lock: LockCondition = None,
     ) -> None:
         """``ReplicatedDictionary.set`` for asyncio."""
         await self._write(_set_command(key, value), timeout, ephemeral, lock)
 
-    async def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard = None) -> bool:
+    async def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: LockCondition = None) -> bool:
         """``ReplicatedDictionary.delete`` for asyncio."""
         return await self._write(write_command(key, None), timeout, False, lock)
 
@@ -273,7 +273,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard = None,
+        lock: LockCondition = None,
     ) -> bool:
         """``ReplicatedDictionary.compare_and_set`` for asyncio."""
         return await self._write(swap_command(key, expected, value), timeout, ephemeral, lock)
@@ -286,7 +286,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard = None,
+        lock: LockCondition = None,
     ) -> bool:
         """``ReplicatedDictionary.replace`` for asyncio."""
         return await self._write(write_command(key, value), timeout, ephemeral, lock, checked_revision(revision))
@@ -298,7 +298,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         *,
         expected: Mapping[str, bytes | int | None] | None = None,
         ephemeral: bool = False,
-        lock: Guard = None,
+        lock: LockCondition = None,
     ) -> bool:
         """``ReplicatedDictionary.update`` for asyncio."""
         return _succeeded(await self.submit(_update(self, writes, expected, ephemeral, lock), timeout))
@@ -316,7 +316,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         command: bytes,
         timeout: float | None,
         ephemeral: bool,
-        lock: Guard,
+        lock: LockCondition,
         revision: int | None = None,
     ) -> bool:
         return _succeeded(await self.submit(_extended(self, command, ephemeral, revision, lock), timeout))
@@ -327,12 +327,12 @@ def _extended(
     command: bytes,
     ephemeral: bool,
     revision: int | None,
-    lock: Guard,
+    lock: LockCondition,
 ) -> bytes:
     if ephemeral or revision is not None:
         owner = replica._open_core()._owner if ephemeral else (0, 0)
         command = extended_command(Operation.WRITE, owner, revision is not None, revision or 0, command)
-    return _guarded(replica, command, lock)
+    return _with_lock_conditions(replica, command, lock)
 
 
 def _update(
@@ -340,19 +340,19 @@ def _update(
     writes: Mapping[str, bytes | None],
     expected: Mapping[str, bytes | int | None] | None,
     ephemeral: bool,
-    lock: Guard,
+    lock: LockCondition,
 ) -> bytes:
     expected = {} if expected is None else expected
     for name, mapping in (("writes", writes), ("expected", expected)):
         if not isinstance(mapping, Mapping):
             raise TypeError(f"{name}: expected a mapping of keys, got {type(mapping).__name__}")
     owner = replica._open_core()._owner if ephemeral else (0, 0)
-    return Version3Command(_guarded(replica, update_command(writes, expected, owner), lock))
+    return Version3Command(_with_lock_conditions(replica, update_command(writes, expected, owner), lock))
 
 
-def _guarded(replica: AsyncReplica[DictionaryState], command: bytes, lock: Guard) -> bytes:
-    for request in guarding_requests(replica, lock):
-        command = extended_command(Operation.GUARDED, replica._open_core()._owner, request.number, 0, command)
+def _with_lock_conditions(replica: AsyncReplica[DictionaryState], command: bytes, lock: LockCondition) -> bytes:
+    for request in required_requests(replica, lock):
+        command = extended_command(Operation.LOCK_CONDITION, replica._open_core()._owner, request.number, 0, command)
     return command
 
 

@@ -16,7 +16,7 @@ from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
 from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedDictionary
 from libcpg.replication.errors import NotApplied
 from libcpg.replication.lock_blocks import Block
-from libcpg.replication.lock_guards import is_held
+from libcpg.replication.lock_conditions import is_held
 from libcpg.replication.protocol.log import logger
 from libcpg.replication.state.commands import encode_key
 from libcpg.replication.state.dictionary import DictionaryState

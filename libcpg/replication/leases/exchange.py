@@ -17,7 +17,7 @@ With every heartbeat, each replica sends a request, and echoes those of the othe
 A connection has closed if the process has left the group, or if its node has left a ring that did not stall, which means that its
 daemon has exited or been told of its quarantine. The others then drop their promises. In turn, a replica drops all echoes when it
 loses its connection, and those of any node that leaves its ring, since it cannot tell whether that node has seen a stall.
-A holder whose loop is blocked learns both from its connection whenever it tests its lock (``lock_guards``).
+A holder whose loop is blocked learns both from its connection whenever it tests its lock (``lock_conditions``).
 
 The argument assumes that every monotonic clock keeps running, at about the same rate. CLOCK_MONOTONIC stops while a host is
 suspended, and in some pauses of a guest. Such a holder resumes with a lock that seems valid, and only its token protects others.

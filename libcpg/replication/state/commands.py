@@ -19,7 +19,7 @@ KEY_LIMIT: Final = 4096
 """The maximum length of a key in UTF-8 bytes."""
 SUCCEEDED: Final = b"\1"
 NOT_HELD: Final = b"\2"
-"""The result of a guarded write whose lock was not held."""
+"""The result of a write whose lock condition did not hold."""
 COMMAND: Final = struct.Struct("<Hii")
 """Lengths of the key, the expected value and the new value, which follow."""
 ABSENT: Final = -1
@@ -51,13 +51,13 @@ class Operation(IntEnum):
     RELEASE = 3
     EXPIRE = 4
     TRY = 5
-    GUARDED = 6
+    LOCK_CONDITION = 6
     """Another command, which is applied only if the owner's request holds its lock."""
     UPDATE = 7
     """Several writes, if all conditions hold. The request number counts the conditions, and an owner makes the keys ephemeral."""
 
 
-_GUARDED: Final = ESCAPE + bytes([Operation.GUARDED])
+_LOCK_CONDITION: Final = ESCAPE + bytes([Operation.LOCK_CONDITION])
 
 
 def write_command(key: str, value: bytes | None) -> bytes:
@@ -111,7 +111,10 @@ def extended_command(operation: Operation, owner: Owner, number: int, counter: i
 
 
 def effect(command: bytes) -> tuple[dict[str, Condition], dict[str, bytes | None], bool]:
-    """Return a command's conditions and writes, and whether they are ephemeral. Its guards are ignored. Raises MALFORMED."""
+    """Return a command's conditions and writes, and whether they are ephemeral. Lock conditions are ignored.
+
+    Raises MALFORMED.
+    """
     revision, is_ephemeral = None, False
     while command.startswith(ESCAPE):
         operation, node, _, number, counter = EXTENDED.unpack_from(command, len(ESCAPE))
@@ -120,7 +123,7 @@ def effect(command: bytes) -> tuple[dict[str, Condition], dict[str, bytes | None
             return *decode_update(number, command), bool(node)
         if operation == Operation.WRITE:
             revision, is_ephemeral = counter if number else None, bool(node)
-        elif operation != Operation.GUARDED:
+        elif operation != Operation.LOCK_CONDITION:
             return {}, {}, False
     key_length, expected_length, value_length = COMMAND.unpack_from(command)
     start = COMMAND.size + key_length
@@ -142,10 +145,10 @@ def written_keys(command: bytes, result: bytes) -> dict[str, bool]:
     return {key: is_ephemeral and value is not None for key, value in writes.items()}
 
 
-def guarding_numbers(command: bytes) -> Iterator[int]:
-    """Yield the numbers of the lock requests that guard a command."""
+def required_request_numbers(command: bytes) -> Iterator[int]:
+    """Yield the numbers of the lock requests that a command's lock conditions name."""
     start = 0
-    while command.startswith(_GUARDED, start) and len(command) >= start + len(ESCAPE) + EXTENDED.size:
+    while command.startswith(_LOCK_CONDITION, start) and len(command) >= start + len(ESCAPE) + EXTENDED.size:
         yield EXTENDED.unpack_from(command, start + len(ESCAPE))[3]
         start += len(ESCAPE) + EXTENDED.size
 

@@ -52,6 +52,7 @@ _KEYS_PER_COMMAND: Final = COMMAND_LIMIT // 9
 _TOKENS_PER_MICROSECOND: Final = 1024
 """The factor from the time of day to a lock token, in a service that was created by a version up to 1.0.0rc9."""
 _LOCKS: Final = ("locks", "guarding locks")
+"""A snapshot's JSON key for the locks, without and with lock conditions."""
 
 
 class Entry(NamedTuple):
@@ -91,8 +92,8 @@ class DictionaryState:
         self.watches = WatchIndex()
         self.upgraded = False
         """Whether extended commands are enabled. Until then, snapshots have the first format."""
-        self.has_guards = False
-        """Whether TRY and GUARDED are enabled."""
+        self.has_lock_conditions = False
+        """Whether TRY and LOCK_CONDITION are enabled."""
         self.exact_tokens = False
         """Whether the locks' tokens have never been scaled by ``_TOKENS_PER_MICROSECOND``.
 
@@ -136,23 +137,23 @@ class DictionaryState:
     def apply(self, command: bytes) -> bytes:
         """Apply a command, and return its result.
 
-        A write returns SUCCEEDED or an empty result, and a lock request returns a packed number. A guarded command returns
-        NOT_HELD if its lock is not held. Raises NotSupported for an operation that no UPGRADE has enabled yet.
+        A write returns SUCCEEDED or an empty result, and a lock request returns a packed number. A command whose lock condition
+        fails returns NOT_HELD. Raises NotSupported for an operation that no UPGRADE has enabled yet.
         """
         if not command.startswith(ESCAPE):
             return self._write(command, None)
         operation, node, incarnation, number, counter = EXTENDED.unpack_from(command, len(ESCAPE))
         owner, rest = shared_owner(node, incarnation), command[len(ESCAPE) + EXTENDED.size :]
-        if not (self.has_guards if operation >= Operation.TRY else self.upgraded or operation == Operation.UPGRADE):
+        if not (self.has_lock_conditions if operation >= Operation.TRY else self.upgraded or operation == Operation.UPGRADE):
             raise NotSupported(f"operation {operation} needs an upgraded dictionary")
         match Operation(operation):
             case Operation.UPGRADE:
                 if not self.upgraded:
                     self.data.set_revisions(self.revision)
-                if number and not self.has_guards:
+                if number and not self.has_lock_conditions:
                     self._raise_tokens(self.revision)
-                self.upgraded, self.has_guards = True, self.has_guards or bool(number)
-            case Operation.GUARDED:
+                self.upgraded, self.has_lock_conditions = True, self.has_lock_conditions or bool(number)
+            case Operation.LOCK_CONDITION:
                 return DictionaryState.apply(self, rest) if self.locks.holds(owner, number) else NOT_HELD
             case Operation.TRY:
                 return NUMBER.pack(self.locks.try_acquire(rest.decode(), owner, number, counter))
@@ -299,10 +300,10 @@ class DictionaryState:
             self.ephemeral.setdefault(owner, set()).add(key)
 
     def snapshot(self) -> bytes:
-        """Serialise the state. The JSON key of the locks shows whether TRY and GUARDED are enabled."""
+        """Serialise the state. The JSON key of the locks shows whether TRY and LOCK_CONDITION are enabled."""
         if not self.upgraded:
             return pack_snapshot(self.revision, self.data, None)
-        rest = {_LOCKS[self.has_guards]: self.locks.as_json(), "exact": self.exact_tokens}
+        rest = {_LOCKS[self.has_lock_conditions]: self.locks.as_json(), "exact": self.exact_tokens}
         rest["tokens"], rest["deletions"] = self.locks.tokens, list(self._deletions.items())
         return pack_snapshot(self.revision, self.data, rest)
 
@@ -338,12 +339,12 @@ class DictionaryState:
 
     def _restore_extensions(self, rest: dict[str, Any] | None) -> None:
         """Restore the latest deletions and the locks. ``rest`` is None before the upgrade."""
-        self.upgraded, self.has_guards, self.locks = rest is not None, False, LockTable()
+        self.upgraded, self.has_lock_conditions, self.locks = rest is not None, False, LockTable()
         self.exact_tokens, self._deletions, self._deletions_size = False, OrderedDict(), 0
         if rest is not None:
-            self.has_guards = _LOCKS[True] in rest
+            self.has_lock_conditions = _LOCKS[True] in rest
             self.exact_tokens = rest.get("exact", False)
-            self.locks = LockTable.from_json(rest[_LOCKS[self.has_guards]], rest.get("tokens"))
+            self.locks = LockTable.from_json(rest[_LOCKS[self.has_lock_conditions]], rest.get("tokens"))
             for key, revision in rest.get("deletions", ()):
                 self._note_deletion(key, revision)
 

@@ -19,7 +19,7 @@ from libcpg.replication.managed import LocalReplica
 from libcpg.replication.protocol.log import logger
 from libcpg.replication.protocol.submissions import Outcome
 from libcpg.replication.protocol.wire import NUMBER
-from libcpg.replication.state.commands import Operation, extended_command, guarding_numbers
+from libcpg.replication.state.commands import Operation, extended_command, required_request_numbers
 from libcpg.replication.state.dictionary import DictionaryState
 from libcpg.replication.state.lock_table import DEFAULT_LEASE, EXACT_LIMIT, LEASE_LIMIT_SECONDS, Owner, request_number
 from libcpg.replication.status import State
@@ -166,9 +166,9 @@ class LockRequests:
                 self._follow(replica, request)
 
     def _release(self, replica: LocalReplica, numbers: list[int]) -> None:
-        """A release must not overtake the writes that its lock guards, or they would fail although it was never lost."""
+        """A release must not overtake the writes that need its lock, or they would fail although it was never lost."""
         queued = enumerate(replica.queued_commands(), 1)
-        last_writes = {number: place for place, command in queued for number in guarding_numbers(command)}
+        last_writes = {number: place for place, command in queued for number in required_request_numbers(command)}
         for number in numbers:
             self._submit(replica, Operation.RELEASE, number, behind=last_writes.get(number, 0))
 

@@ -60,7 +60,7 @@ class ManagedState(DictionaryState, Managed):
             self._raise_tokens(microseconds)
 
     def manage(self, replica: LocalReplica) -> None:
-        if not self.has_guards and replica.status.state is State.READY:  # This precedes the application's first writes.
+        if not self.has_lock_conditions and replica.status.state is State.READY:  # This precedes the application's first writes.
             replica.submit(Operation.UPGRADE, _UPGRADE, lambda _: None)
         self.lost_keys.report(replica, self.ephemeral)
         self.requests.follow(replica)

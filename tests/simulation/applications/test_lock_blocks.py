@@ -7,7 +7,7 @@ import pytest
 from libcpg import BadOperation, InvalidParameter
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, Holder, LockLost
 from libcpg.replication.lock_blocks import enclosing_blocks
-from libcpg.replication.lock_guards import GUARDS_LIMIT
+from libcpg.replication.lock_conditions import LOCK_CONDITIONS_LIMIT
 from libcpg.replication.state.commands import Operation, extended_command
 from libcpg.replication.state.lock_table import DEFAULT_LEASE
 
@@ -96,7 +96,7 @@ async def test_anything_but_tokens_or_false_is_refused(simulated_cluster):
             for wrong in (lock, True, [token], str(token), float(token), (token, None), (token, False), (0, lock), ((token,),)):
                 with pytest.raises(TypeError, match="pass lock=token"):
                     await shared.set("key", b"", lock=wrong)
-            for wrong in ((), tuple(range(GUARDS_LIMIT + 1))):
+            for wrong in ((), tuple(range(LOCK_CONDITIONS_LIMIT + 1))):
                 with pytest.raises(InvalidParameter, match="lock: expected at"):
                     await shared.set("key", b"", lock=wrong)
             assert await shared.items() == {}
@@ -108,7 +108,7 @@ async def test_anything_but_tokens_or_false_is_refused(simulated_cluster):
 @pytest.mark.extensive
 async def test_write_can_need_as_many_locks_as_the_limit(simulated_cluster):
     async def main(shared):
-        tokens = await asyncio.gather(*(AsyncLock(shared, str(each)).acquire() for each in range(GUARDS_LIMIT)))
+        tokens = await asyncio.gather(*(AsyncLock(shared, str(each)).acquire() for each in range(LOCK_CONDITIONS_LIMIT)))
         await shared.set("key", b"", lock=tuple(tokens))
         assert await shared.get("key") == b""
 
@@ -228,7 +228,7 @@ async def test_release_does_not_overtake_the_writes_of_a_task(simulated_cluster)
     await run(simulated_cluster, main)
 
 
-async def test_block_that_another_task_ends_leaves_no_guard_behind(simulated_cluster):
+async def test_block_that_another_task_ends_leaves_no_condition_behind(simulated_cluster):
     """asyncio closes an abandoned generator in a task of its own."""
 
     async def main(shared):
@@ -251,7 +251,7 @@ async def test_block_that_another_task_ends_leaves_no_guard_behind(simulated_clu
 
 
 @pytest.mark.parametrize("name", ["job", "other"])
-async def test_block_of_its_own_does_not_end_the_guard_of_a_task_that_is_left_over(simulated_cluster, name):
+async def test_block_of_its_own_does_not_end_the_condition_of_a_task_that_is_left_over(simulated_cluster, name):
     async def main(shared):
         async def write():
             await asyncio.sleep(1)

@@ -147,7 +147,7 @@ def test_guarded_write_needs_the_lock_when_it_is_applied():
     holder, waiter = ask(world, 3), ask(world, 1)
 
     def guarded(node, request, value):
-        return extended_command(Operation.GUARDED, world[node].core._owner, request.number, 0, write_command("key", value))
+        return extended_command(Operation.LOCK_CONDITION, world[node].core._owner, request.number, 0, write_command("key", value))
 
     assert (submit(world, 3, guarded(3, holder, b"holder")), submit(world, 1, guarded(1, waiter, b"waiter"))) == (b"", NOT_HELD)
     world.blocked = lambda sender, receiver, data: 3 in (sender, receiver)

@@ -1,4 +1,4 @@
-"""Decides which locks a write to a dictionary needs.
+"""Decides a write's *lock conditions*: the acquisitions that must still hold their locks when it is applied.
 
 A job that is left over from a lost lock makes the same calls as one that never needed the lock. So nothing is inferred: on a
 dictionary with locks, each write has tokens, from its ``lock`` argument or its enclosing blocks, or it passes ``lock=False``.
@@ -14,14 +14,14 @@ from libcpg.replication.errors import LockLost
 from libcpg.replication.lock_blocks import enclosing_blocks
 from libcpg.replication.upkeep.lock_requests import LockRequests, Request
 
-GUARDS_LIMIT: Final = 512
+LOCK_CONDITIONS_LIMIT: Final = 512
 """The maximum number of locks that one write can need. ``apply`` recurses for each, and must not exhaust any replica's stack."""
 
-Guard = int | tuple[int, ...] | Literal[False] | None
+LockCondition = int | tuple[int, ...] | Literal[False] | None
 """A write's ``lock`` argument: the tokens that it needs, False for none, or None for those of the enclosing blocks."""
 
 
-def guarding_requests(replica: AsyncReplica[Any], lock: Guard) -> list[Request]:
+def required_requests(replica: AsyncReplica[Any], lock: LockCondition) -> list[Request]:
     """Return the acquisitions that a write needs. Raises LockLost, BadOperation, TypeError, InvalidParameter, BadHandle."""
     if lock is False:
         return []
@@ -32,8 +32,8 @@ def guarding_requests(replica: AsyncReplica[Any], lock: Guard) -> list[Request]:
     if not tokens:
         requests.declare(has_locks=False)
         return []
-    if len(tokens) > GUARDS_LIMIT:
-        raise InvalidParameter(f"lock: expected at most {GUARDS_LIMIT} tokens, got {len(tokens)}")
+    if len(tokens) > LOCK_CONDITIONS_LIMIT:
+        raise InvalidParameter(f"lock: expected at most {LOCK_CONDITIONS_LIMIT} tokens, got {len(tokens)}")
     found = []
     for token in tokens:
         request = requests.granted.get(token)
