@@ -27,7 +27,7 @@ from libcpg.replication.daemon_monitor import DaemonMonitor
 from libcpg.replication.disk.backup import write_backup
 from libcpg.replication.errors import NotApplied
 from libcpg.replication.host import Disk, current_host
-from libcpg.replication.lock_blocks import forget_blocks
+from libcpg.replication.lock_blocks import forget_locks
 from libcpg.replication.protocol.log import logger
 from libcpg.replication.protocol.machine import StateMachine
 from libcpg.replication.protocol.peers import check_settings
@@ -412,7 +412,7 @@ class _Confirmation(asyncio.Future[bytes]):
 def _replica_context() -> Context:
     """Return a copy of the current context, which has the application's settings, but is in no lock's block."""
     context = copy_context()
-    context.run(forget_blocks)
+    context.run(forget_locks)
     context.run(decimal.setcontext, context.run(decimal.getcontext).copy())  # Other tasks can modify the original in place.
     return context
 

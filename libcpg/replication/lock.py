@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
+import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import suppress
 from queue import Empty, SimpleQueue
-from typing import Any
+from typing import Any, TypeVar, cast
 
 from coroipc.caller import deadline_after, remaining
 from coroipc.errors import BadOperation, InvalidParameter
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
 from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedDictionary
 from libcpg.replication.errors import NotApplied
-from libcpg.replication.lock_blocks import Block
+from libcpg.replication.lock_blocks import AcquireCall, Block
 from libcpg.replication.lock_conditions import is_held
 from libcpg.replication.protocol.log import logger
 from libcpg.replication.state.commands import encode_key
@@ -23,6 +25,8 @@ from libcpg.replication.state.dictionary import DictionaryState
 from libcpg.replication.state.lock_table import DEFAULT_LEASE, Holder
 from libcpg.replication.status import State
 from libcpg.replication.upkeep.lock_requests import LockRequests, Request
+
+F = TypeVar("F", bound=Callable[..., object])
 
 
 class _Lock:
@@ -41,6 +45,8 @@ class _Lock:
         self._blocks: list[Block] = []
         """The open blocks. There can be several, since another task may enter one after the lock has been lost."""
         self._request: Request | None = None
+        self._call: AcquireCall | None = None
+        """The call that has acquired the lock, until it is released or becomes a block."""
         self._beginning = threading.Lock()
 
     @property
@@ -63,11 +69,19 @@ class _Lock:
 
     def release(self) -> None:
         """Give up the lock without waiting for a confirmation. It does nothing if the lock is not held."""
+        self._end_call()
         request = self._request
         if request is not None and not request.ended and not self._replica._is_inherited:
             if not request.token or is_held(self._replica, request):  # The replica ends a lost lock, and reports the loss.
                 request.ended = True
+                for block in self._blocks[:]:
+                    block.was_released |= block.token == request.token
             self._wake()
+
+    def _end_call(self) -> None:
+        call, self._call = self._call, None
+        if call is not None:
+            call.is_open = False
 
     def _wake(self) -> None:
         raise NotImplementedError
@@ -93,6 +107,7 @@ class _Lock:
 
     def _enter(self, token: int) -> int:
         self._blocks.append(Block(self._replica, self._name, token))
+        self._end_call()
         return token
 
     def _exit(self) -> None:
@@ -100,6 +115,7 @@ class _Lock:
         if blocks := self._blocks[:]:
             block = next((each for each in reversed(blocks) if each.was_entered_here()), blocks[0])
             self._blocks.remove(block)
+            block.was_released |= block.token == self.token
             block.close()
         if self._request is None or all(each.token != self._request.token for each in self._blocks[:]):
             self.release()
@@ -133,8 +149,10 @@ class _Lock:
         if request.claiming and self._replica.status.state is State.READY:
             yield is_decided, self._replica._failure_timeout
 
-    def _outcome(self, request: Request, wait: bool) -> int | None:
+    def _outcome(self, request: Request, call: AcquireCall, wait: bool) -> int | None:
         if request.token:
+            self._call = call
+            call.open()
             return request.token
         if request.error is not None:
             raise request.error
@@ -147,7 +165,8 @@ class Lock(_Lock):
     """A fair lock that is released when its holder exits. As a context manager, it yields the fencing token.
 
     Inside that block, and in the tasks that it starts, writes to the lock's dictionary raise LockLost once the lock is lost or
-    released. Every other write to that dictionary must pass ``lock=token`` or ``lock=False``.
+    released. Every other write to that dictionary must pass ``lock=token`` or ``lock=False``. So must the writes of a task
+    between its ``acquire`` and ``release``, even inside another lock's block.
 
     A paused holder may act before it learns of the loss. Send the token with every request to the protected
     resource, which must reject tokens lower than the highest it has seen. Tokens only increase, but **without a state_directory
@@ -218,7 +237,7 @@ class Lock(_Lock):
         try:
             for condition, limit in self._phases(request, timeout, wait):
                 self._wait(condition, limit, poll=1.0)
-            token = self._outcome(request, wait)
+            token = self._outcome(request, AcquireCall(self._replica, self._name), wait)
         finally:
             if token is None:
                 self.release()
@@ -244,6 +263,15 @@ class Lock(_Lock):
             self._signals.put(None)
 
 
+def _coroutine_function(function: F) -> F:
+    """Let ``inspect`` and ``unittest.mock`` treat a function that returns a coroutine like an ``async def``."""
+    if sys.version_info >= (3, 12):
+        inspect.markcoroutinefunction(function)
+    else:
+        function._is_coroutine = asyncio.coroutines._is_coroutine
+    return function
+
+
 class AsyncLock(_Lock):
     """The asyncio variant of ``Lock``, for ``async with``. Cancelling a waiter removes it from the queue."""
 
@@ -259,15 +287,16 @@ class AsyncLock(_Lock):
         super().__init__(dictionary, name, grace, on_lost)
         self._event = asyncio.Event()
 
-    async def acquire(self, timeout: float | None = None) -> int:
+    # These two note the call before they return a coroutine, because gather() or wait_for() may run that in another task.
+    @_coroutine_function
+    def acquire(self, timeout: float | None = None) -> Coroutine[Any, Any, int]:
         """``Lock.acquire`` for asyncio."""
-        token = await self._acquire(timeout, wait=True)
-        assert token is not None
-        return token
+        return cast("Coroutine[Any, Any, int]", self._acquire(AcquireCall(self._replica, self._name), timeout, wait=True))
 
-    async def try_acquire(self, timeout: float | None = TIMEOUT) -> int | None:
+    @_coroutine_function
+    def try_acquire(self, timeout: float | None = TIMEOUT) -> Coroutine[Any, Any, int | None]:
         """``Lock.try_acquire`` for asyncio."""
-        return await self._acquire(timeout, wait=False)
+        return self._acquire(AcquireCall(self._replica, self._name), timeout, wait=False)
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
         """``Lock.wait_lost`` for asyncio."""
@@ -283,13 +312,13 @@ class AsyncLock(_Lock):
     async def __aexit__(self, *unused: object) -> None:
         self._exit()
 
-    async def _acquire(self, timeout: float | None, wait: bool) -> int | None:
+    async def _acquire(self, call: AcquireCall, timeout: float | None, wait: bool) -> int | None:
         deadline_for(timeout, time.monotonic())
         request, token = self._begin(waits=wait and timeout != 0), None
         try:
             for condition, limit in self._phases(request, timeout, wait):
                 await self._wait(condition, limit)
-            token = self._outcome(request, wait)
+            token = self._outcome(request, call, wait)
         finally:
             if token is None:
                 self.release()

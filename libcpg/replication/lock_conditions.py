@@ -2,16 +2,17 @@
 
 A job that is left over from a lost lock makes the same calls as one that never needed the lock. So nothing is inferred: on a
 dictionary with locks, each write has tokens, from its ``lock`` argument or its enclosing blocks, or it passes ``lock=False``.
+The blocks do not count while the task also has a lock from ``acquire``, whose token they would leave out.
 """
 
 from __future__ import annotations
 
 from typing import Any, Final, Literal
 
-from coroipc.errors import InvalidParameter
+from coroipc.errors import BadOperation, InvalidParameter
 from libcpg.replication.async_replica import AsyncReplica
 from libcpg.replication.errors import LockLost
-from libcpg.replication.lock_blocks import enclosing_blocks
+from libcpg.replication.lock_blocks import enclosing_blocks, open_calls
 from libcpg.replication.upkeep.lock_requests import LockRequests, Request
 
 LOCK_CONDITIONS_LIMIT: Final = 512
@@ -27,7 +28,7 @@ def required_requests(replica: AsyncReplica[Any], lock: LockCondition) -> list[R
         return []
     replica._open_core()
     requests: LockRequests = replica._machine.requests
-    names = {each.token: each.name for each in enclosing_blocks() if each.replica is replica} if lock is None else {}
+    names = _default_tokens(replica) if lock is None else {}
     tokens = list(names) if lock is None else _tokens(lock)
     if not tokens:
         requests.declare(has_locks=False)
@@ -51,6 +52,18 @@ def is_held(replica: AsyncReplica[Any], request: Request) -> bool:
     The lease is not enough, because the others do not wait for it once the connection has closed.
     """
     return not replica._is_inherited and replica._is_connected() and request.is_held(replica._loop.time())
+
+
+def _default_tokens(replica: AsyncReplica[Any]) -> dict[int, str]:
+    """Return the enclosing blocks' lock names by token. Raises BadOperation if the write may also depend on another lock."""
+    names = {block.token: block.name for block in enclosing_blocks() if block.replica is replica}
+    for call in open_calls(replica) if names else ():
+        if call.name not in names.values():
+            raise BadOperation(
+                f"this write has no token, but the lock {call.name!r} was acquired without 'with', and has not been released",
+                "until its release(), pass lock= with the tokens that each write needs, even inside another lock's block",
+            )
+    return names
 
 
 def _tokens(lock: int | tuple[int, ...]) -> list[int]:

@@ -1,11 +1,12 @@
 """A write needs the locks whose tokens it has, from ``lock=`` or from its blocks. Anybody can ask who holds it."""
 
 import asyncio
+from unittest.mock import AsyncMock, create_autospec
 
 import pytest
 
 from libcpg import BadOperation, InvalidParameter
-from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, Holder, LockLost
+from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, Holder, LockLost, lock_blocks
 from libcpg.replication.lock_blocks import enclosing_blocks
 from libcpg.replication.lock_conditions import LOCK_CONDITIONS_LIMIT
 from libcpg.replication.state.commands import Operation, extended_command
@@ -250,22 +251,86 @@ async def test_block_that_another_task_ends_leaves_no_condition_behind(simulated
     await run(simulated_cluster, main)
 
 
+@pytest.mark.parametrize("end", ["left", "released", "lost"])
 @pytest.mark.parametrize("name", ["job", "other"])
-async def test_block_of_its_own_does_not_end_the_condition_of_a_task_that_is_left_over(simulated_cluster, name):
+async def test_block_of_its_own_replaces_an_ended_one_unless_that_has_lost_another_lock(simulated_cluster, name, end):
     async def main(shared):
         async def write():
             await asyncio.sleep(1)
-            async with AsyncLock(shared, name) as token:
-                with pytest.raises(LockLost, match="'job' is not held by the block"):
-                    await shared.set("refused", b"")
-                await shared.set("key", b"", lock=token)
+            async with AsyncLock(shared, name):
+                await shared.set("key", b"")
 
-        async with AsyncLock(shared, "job"):
+        async with (lock := AsyncLock(shared, "job")):
             task = asyncio.create_task(write())
-        await task
-        assert list(await shared.items()) == ["key"]
+            if end == "lost":
+                await take_away(shared, lock)
+            elif end == "released":
+                lock.release()
+        if (name, end) == ("other", "lost"):
+            with pytest.raises(LockLost, match="'job' is not held by the block"):
+                await task
+        else:
+            await task
 
     await run(simulated_cluster, main)
+
+
+async def test_acquire_in_a_block_refuses_only_its_own_task_and_only_until_the_release(simulated_cluster):
+    async def main(shared):
+        async def heartbeat():
+            await acquired.wait()
+            await shared.set("heartbeat", b"")
+
+        async def take_elsewhere():
+            await AsyncLock(shared, "job").acquire()
+
+        job, acquired = AsyncLock(shared, "job"), asyncio.Event()
+        async with AsyncLock(shared, "leader"):
+            task = asyncio.create_task(heartbeat())
+            token = await job.acquire()
+            acquired.set()
+            await task
+            with pytest.raises(BadOperation, match="'job' was acquired without 'with'"):
+                await shared.set("refused", b"")
+            await shared.set("token", b"", lock=token)
+            job.release()
+            await shared.set("released", b"")
+            await asyncio.create_task(take_elsewhere())
+            assert await job.try_acquire() is None
+            await shared.set("not acquired", b"")
+        assert list(await shared.items()) == ["heartbeat", "not acquired", "released", "token"]
+
+    await run(simulated_cluster, main)
+
+
+async def test_next_acquisition_supersedes_a_lost_one_that_was_never_released(simulated_cluster):
+    async def main(shared):
+        async with AsyncLock(shared, "leader"):
+            await (lost := AsyncLock(shared, "job")).acquire()
+            await take_away(shared, lost)
+            async with AsyncLock(shared, "job"):
+                await shared.set("inside", b"")
+            await shared.set("after", b"")
+
+    await run(simulated_cluster, main)
+
+
+async def test_task_does_not_collect_its_calls_of_acquire(simulated_cluster):
+    async def main(shared):
+        lock = AsyncLock(shared, "job")
+        for _ in range(5):
+            lock.acquire().close()
+            await lock.acquire()
+            lock.release()
+        assert len(lock_blocks._calls.get()) == 1
+
+    await run(simulated_cluster, main)
+
+
+def test_mock_of_a_lock_can_be_awaited():
+    lock = create_autospec(AsyncLock, instance=True)
+    assert isinstance(lock.acquire, AsyncMock)
+    assert isinstance(lock.try_acquire, AsyncMock)
 
 
 async def test_chain_of_tasks_does_not_collect_blocks(simulated_cluster):
@@ -277,7 +342,7 @@ async def test_chain_of_tasks_does_not_collect_blocks(simulated_cluster):
                 task = asyncio.create_task(link(left - 1))
             return await task
 
-        assert await link(5) == 2
+        assert await link(5) == 1
 
     await run(simulated_cluster, main)
 
