@@ -22,7 +22,7 @@ from unittest.mock import patch
 from coroipc.handshake import Daemon
 from corosyncsim.applications.clocks import BEGINNING
 from corosyncsim.applications.loop import current
-from corosyncsim.applications.sandbox import Discarded
+from corosyncsim.applications.sandbox import Discarded, simulating
 from corosyncsim.kernel import Kernel
 from libcpg.replication.disk.storage import StateDirectory
 from libcpg.replication.host import ReplicaEnvironment, already_claimed
@@ -106,6 +106,9 @@ class SimulatedHost(ReplicaEnvironment):
     def scheduler(self) -> Callable[[Callable[[], object]], object]:
         return current.get().when_idle
 
+    def wait_readable(self, descriptor: int, seconds: float) -> bool:
+        return False  # A simulated connection holds nothing back.
+
     def claim(self, group: bytes, daemon: Daemon) -> AbstractContextManager[object]:
         if not current.get().alive:
             raise Discarded
@@ -120,7 +123,10 @@ class SimulatedHost(ReplicaEnvironment):
     ) -> SimulatedDisk:
         if (earlier := self._disks.pop((directory, group), None)) is not None:
             earlier.close(sync=True)
-        with patch.object(sqlite3, "connect", partial(_connect_without_syncs, sqlite3.connect)):
+        with (
+            patch.object(sqlite3, "connect", partial(_connect_without_syncs, sqlite3.connect)),
+            simulating(current.get().loop, restricted=False),  # These files are the host's, which outlives the process.
+        ):
             storage = StateDirectory(self._root() / directory.lstrip("/"), group, node, replicas)
         disk = self._disks[directory, group] = SimulatedDisk(storage, self, wake)
         return disk

@@ -25,6 +25,7 @@ from typing import Any, Final, NoReturn, TypeVar
 from zlib import crc32
 
 from corosyncsim.applications import ordering, sandbox
+from corosyncsim.applications.open_files import OpenFiles
 from corosyncsim.applications.settings import Settings
 from corosyncsim.applications.workers import Pools
 from corosyncsim.kernel import Kernel
@@ -117,6 +118,7 @@ class Incarnation:
         """Stop for good. The tasks are kept, because collecting them would run their ``finally`` blocks."""
         self.alive = False
         self.resources.close()
+        self.loop.open_files.close(self)
         for pool in self.pools.all():
             pool.release_idle_workers()
         for task in self.tasks:
@@ -137,6 +139,7 @@ class Incarnation:
             with suppress(BaseException):
                 for _ in range(sandbox.UNWIND_ATTEMPTS):
                     context.run(coroutine.throw, sandbox.Discarded())
+        self.loop.open_files.free_numbers(self)
 
     def task_ended(self, task: asyncio.Task[Any]) -> None:
         del self.tasks[task]
@@ -163,6 +166,7 @@ class Incarnation:
     def exit_if_done(self) -> None:
         if not self.tasks and not any(pool.busy for pool in self.pools.all()):
             self.run_exit_functions()
+            self.loop.open_files.flush(self)
             self.on_exit(self._returncode or 0)
 
     def run_exit_functions(self) -> None:
@@ -249,6 +253,7 @@ class Loop(asyncio.BaseEventLoop):
         self.abrupt_exits = 0
         self.inherited_files: dict[int, object] = {}
         """The file of each descriptor that was open before the test."""
+        self.open_files = OpenFiles()
         self.failed_tasks: list[tuple[str, asyncio.Task[Any]]] = []
         self.incarnations: list[Incarnation] = []
         self.test = self.active = Incarnation(self, "the test", TEST_PID, "test")

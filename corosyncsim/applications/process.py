@@ -65,7 +65,7 @@ class Process(Generic[T]):
         return self.running and self._incarnation.paused
 
     def kill(self) -> None:
-        """End the process immediately, like SIGKILL. Its connections close, and none of its cleanup runs."""
+        """End the process immediately, like SIGKILL. Its connections and files close, and none of its cleanup runs."""
         self._end("is killed")
 
     def terminate(self) -> None:

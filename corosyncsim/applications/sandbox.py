@@ -54,7 +54,7 @@ class _ThisThread(threading.local):
     """The ``Loop``, while the thread runs simulated code. Its module and that of ``Worker`` import this one."""
     worker: Any = None
     restricted = True
-    """False in a fixture, which has only the virtual clocks."""
+    """False in a fixture or a host's own code, which have only the virtual clocks."""
 
 
 this_thread: Final = _ThisThread()
@@ -92,6 +92,11 @@ def is_restricted() -> bool:
     if this_thread.loop is None or not this_thread.restricted:
         return False
     return not is_called_from((*DEBUGGERS, IMPORTER), sys._getframe())
+
+
+def opener(loop: Any) -> object:
+    """Return the process to which a file that is opened now belongs; None for the test, an import or the simulator."""
+    return loop.owner() if loop.owner() is not loop.test and is_restricted() else None
 
 
 def is_debugger() -> bool:
@@ -146,5 +151,8 @@ def _audit(event: str, arguments: tuple[Any, ...]) -> None:
     if event in _REFUSED:
         if is_restricted():
             refuse(f"{event.replace('__new__', 'socket')}(): {_REFUSED[event]}")
+    elif event == "sqlite3.connect/handle":
+        if (loop := this_thread.loop) is not None:
+            loop.open_files.add_connection(opener(loop), arguments[0])
     elif (event in _FILE_CHANGES or (event == "open" and arguments[2] & (os.O_WRONLY | os.O_RDWR))) and discarding.get():
         raise Discarded

@@ -200,6 +200,7 @@ def _running_loop(loop: Loop) -> Iterator[None]:
         loop.finished = True
         try:
             for incarnation in loop.incarnations:
+                loop.open_files.flush(incarnation)  # The test may go on to read what a running process has written.
                 incarnation.end()
             logging.disable()
             for incarnation in loop.incarnations:

@@ -9,11 +9,12 @@ from __future__ import annotations
 import os
 import weakref
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import Any, Final
 
 from corosyncsim.applications import exits, settings, signals
 from corosyncsim.applications.loop import Loop
+from corosyncsim.applications.open_files import close_descriptor, file_of, open_descriptor, open_stream
 from corosyncsim.applications.redirect import Redirections, Replacement
 from corosyncsim.applications.sandbox import SIGNAL, SUBPROCESS, is_debugger, is_restricted, refuse
 
@@ -62,13 +63,18 @@ _WITHOUT_EFFECT: Final = {
 """The results of the calls that concern only what a simulated process cannot do: fork, crash Python, or time its collector."""
 
 
-def _refusing(name: str, reason: str, applies: Callable[..., bool] = lambda *unused, **options: is_restricted()) -> Replacement:
+def _refusing(
+    name: str,
+    reason: str,
+    applies: Callable[..., bool] = lambda *unused, **options: is_restricted(),
+    otherwise: Replacement = lambda loop, real, /, *arguments, **keywords: real(*arguments, **keywords),
+) -> Replacement:
     """Return a replacement for a call. ``applies`` takes the loop and the call's arguments."""
 
     def call(loop: Loop, real: Callable[..., object], *arguments: object, **keywords: object) -> object:
         if applies(loop, *arguments, **keywords):
             refuse(f"{name.replace('_signal.', 'signal.').replace('_socket.', 'socket.')}(): {reason}")
-        return real(*arguments, **keywords)
+        return otherwise(loop, real, *arguments, **keywords)
 
     return call
 
@@ -77,18 +83,11 @@ def _returning(result: object) -> Replacement:
     return lambda loop, real, *arguments, **keywords: result if is_restricted() else real(*arguments, **keywords)
 
 
-def _file_of(descriptor: int) -> tuple[int, int] | None:
-    with suppress(OSError):
-        status = os.fstat(descriptor)
-        return status.st_dev, status.st_ino
-    return None
-
-
 def _is_inherited(loop: Loop, fd: int, *unused: object) -> bool:
     """Return whether a descriptor is not the caller's to close or change. The test itself may close those of its fixtures."""
     if loop.inherited_files.get(fd) is None or (fd > 2 and loop.owner() is loop.test):
         return False
-    return loop.inherited_files[fd] == _file_of(fd) and is_restricted()
+    return loop.inherited_files[fd] == file_of(fd) and is_restricted()
 
 
 def _takes_inherited(loop: Loop, file: object, *arguments: object, closefd: object = True, **unused: object) -> bool:
@@ -109,8 +108,10 @@ REPLACEMENTS: Final[dict[str, Replacement]] = {
     },
     # Not even an import may replace the real process.
     **{name: _refusing(name, SUBPROCESS, lambda *unused, **options: not is_debugger()) for name in ("os.execv", "os.execve")},
-    **{name: _refusing(name, _INHERITED, _is_inherited) for name in ("os.close", "os.set_blocking", "os.set_inheritable")},
-    "_io.open": _refusing("open", _INHERITED, _takes_inherited),
+    **{name: _refusing(name, _INHERITED, _is_inherited) for name in ("os.set_blocking", "os.set_inheritable")},
+    "_io.open": _refusing("open", _INHERITED, _takes_inherited, open_stream),
+    "os.close": _refusing("os.close", _INHERITED, _is_inherited, close_descriptor),
+    **dict.fromkeys(("os.open", "os.dup"), open_descriptor),
     "os.dup2": _refusing("os.dup2", _INHERITED, lambda loop, fd, fd2, inheritable=True: _is_inherited(loop, fd2)),
     "resource.prlimit": _refusing("resource.prlimit", _SHARED, _sets_limits),
     **{name: _returning(result) for name, result in _WITHOUT_EFFECT.items()},
@@ -125,7 +126,7 @@ _REDIRECTIONS: Final = Redirections(REPLACEMENTS)
 def simulated_calls(loop: Loop) -> Iterator[None]:
     """Put the rule in force, and afterwards undo what the test has changed in the real process."""
     weakref.finalize(loop, int).detach()  # The first one registers an atexit function, which runs those of the whole program.
-    loop.inherited_files = {int(name): _file_of(int(name)) for name in os.listdir("/proc/self/fd")}
+    loop.inherited_files = {int(name): file_of(int(name)) for name in os.listdir("/proc/self/fd")}
     loop.test.settings.save([settings.RECURSION_LIMIT, *settings.ASSIGNED])
     try:
         with _REDIRECTIONS.applied():

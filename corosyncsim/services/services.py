@@ -72,6 +72,7 @@ class Services:
         listed = {} if self.options.allow_downscale and self.options.expected_votes else self.addresses
         for position, (member, address) in enumerate(listed.items()):
             keys[f"nodelist.node.{position}.nodeid"] = uint32(member)
+            keys[f"nodelist.node.{position}.name"] = text(f"node{member}")
             keys[f"nodelist.node.{position}.ring0_addr"] = text(address)
             if self.options.votes:
                 keys[f"nodelist.node.{position}.quorum_votes"] = uint32(self.journal.electorate.votes[member])

@@ -35,9 +35,9 @@ LEFT_REAL = {
         "faulthandler": "is_enabled",
     },
     "uses files, which are real": {
-        "os": """access chmod chown copy_file_range dup eventfd eventfd_read eventfd_write fchmod fchown fdatasync fpathconf
+        "os": """access chmod chown copy_file_range eventfd eventfd_read eventfd_write fchmod fchown fdatasync fpathconf
             fstat fstatvfs fsync ftruncate fwalk get_blocking get_inheritable getxattr grantpt isatty lchmod lchown link listdir
-            listxattr lseek lstat makedirs memfd_create mkdir mkfifo mknod open openpty pathconf pipe pipe2 posix_fadvise
+            listxattr lseek lstat makedirs memfd_create mkdir mkfifo mknod openpty pathconf pipe pipe2 posix_fadvise
             posix_fallocate posix_openpt pread preadv ptsname pwrite pwritev read readinto readlink readv remove removedirs
             removexattr rename renames replace rmdir scandir sendfile setxattr splice stat statvfs statx symlink sync truncate
             ttyname unlink unlockpt utime walk write writev _fwalk _walk""",
