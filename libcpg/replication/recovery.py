@@ -9,6 +9,8 @@ services' tokens far beyond that, so they are scaled again if a directory may be
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from libcpg.replication.disk.storage import StateDirectory
 from libcpg.replication.protocol import wire
 from libcpg.replication.protocol.election import Reports
@@ -31,6 +33,12 @@ class Directories:
             self.traces = [] if log_epoch else self._storage.find_traces()
             self._has_unusable_backup = any(map(self._storage.looks_like_backup, self.traces))
 
+    def recheck_traces(self, log_epoch: int) -> None:
+        """Notice that the operator has moved them away. An error, such as a lack of descriptors, must not stop the replica."""
+        if self.traces:
+            with suppress(OSError):
+                self.look_for_traces(log_epoch)
+
     def report_trailer(self, own: Report) -> bytes:
         """Return what a REPORT says about this replica's directory."""
         trailer = wire.TRACES if self.traces else b""
@@ -48,8 +56,9 @@ class Directories:
         return any(report.flags & wire.RESTARTED for node, report in reports.items() if node not in small)
 
     def explain_loss(self, reports: Reports) -> None:
-        if problem := self.obstacle(reports):
-            logger.error("%s", problem)
+        with suppress(OSError):
+            if problem := self.obstacle(reports):
+                logger.error("%s", problem)
 
     def obstacle(self, reports: Reports) -> str:
         """Return why a recovery must not be forced, if there is a reason."""

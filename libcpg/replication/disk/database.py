@@ -6,6 +6,9 @@ records its owner: it may lag, but cannot lead or be missing.
 
 A compaction fills a second pair of tables, which are never read until they take the place of the first.
 We make the checkpoints ourselves, because each must be followed by a new stamp; see ``write_ahead_log``.
+
+Other programs share the volume. After a failed write, a checkpoint shrinks the write-ahead log again. The database's own file
+never shrinks, so a compaction starts only if it fits; the pages of one that fails nevertheless are reused for the rows.
 """
 
 from __future__ import annotations
@@ -14,7 +17,6 @@ import ctypes
 import errno
 import os
 import sqlite3
-import struct
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
@@ -23,6 +25,7 @@ from zlib import crc32
 
 from coroipc.errors import NotSupported
 from coroipc.forking import detach_in_child
+from libcpg.replication.disk.serial_file import SerialFile
 from libcpg.replication.disk.storage_v1 import sync_directory
 from libcpg.replication.disk.write_ahead_log import next_stamp
 
@@ -49,8 +52,6 @@ PRAGMA journal_size_limit = {8 << 20};
 _TABLES: Final = ("snapshot", "journal")
 SUFFIXES: Final = ("-serial", "-wal", "-shm", "")
 """The endings of a database's file names."""
-_SERIAL: Final = struct.Struct("<qq")
-"""The number and its complement."""
 _ERRNOS: Final = {sqlite3.SQLITE_FULL: errno.ENOSPC, sqlite3.SQLITE_READONLY: errno.EROFS}
 
 
@@ -100,8 +101,10 @@ class Database:
     def __init__(self, path: Path, versions: range) -> None:
         """Open the file, with at least the first of the format ``versions``. Raises NotSupported beyond the last."""
         self._path = path
-        self._serial_file = Path(f"{path}-serial")
+        self._serial_file = SerialFile(Path(f"{path}-serial"))
         self._log_bytes = 0
+        self._has_failed = False
+        """Whether a write has failed since the last snapshot was stored."""
         with _errors(self._path):
             self._connection = sqlite3.connect(
                 f"{path.as_uri()}?mode=rw", uri=True, isolation_level=None, check_same_thread=False
@@ -116,8 +119,10 @@ class Database:
             self.raise_version(versions[0])
             (self._serial,) = self._connection.execute("SELECT coalesce(max(serial), 0) FROM journal").fetchone()
             self.owner = _owner(self._connection)
+            self._has_parts = _has_table(self._connection, "next_snapshot")
+            """Whether the tables of an unfinished compaction may exist."""
         self._inodes = {name: os.stat(name).st_ino for name in (str(path), f"{path}-wal")}
-        noted = self._noted_serial()
+        noted = self._serial_file.read()
         self.lost_writes = self.owner is not None if noted is None else self._serial < noted
         """Whether the file may have lacked a transaction that had been synced, when it was opened."""
 
@@ -159,13 +164,16 @@ class Database:
             return snapshot, list(self._verified("journal"))
 
     def append(self, row: bytes) -> None:
-        with _errors(self._path):
+        """Append a row. That abandons any unfinished compaction."""
+        with self._writing():
             self._insert("journal", row)
         self._committed()
+        with suppress(OSError):
+            self._drop_parts()
 
     def append_unsynced(self, row: bytes) -> None:
         """Append a row that survives the process, but perhaps not a power failure before the next write."""
-        with _errors(self._path):
+        with self._writing():
             try:
                 self._connection.execute("PRAGMA synchronous = NORMAL")
                 self._insert("journal", row, self._serial)
@@ -173,8 +181,17 @@ class Database:
                 self._connection.execute("PRAGMA synchronous = FULL")
         self._limit_log()
 
+    def prepare_compaction(self, size: int) -> None:
+        """Raise OSError unless there is room for a second snapshot of this size."""
+        self._drop_parts()
+        with _errors(self._path):
+            (free_pages,) = self._connection.execute("PRAGMA freelist_count").fetchone()
+        if (growth := size - free_pages * _PAGE) > 0:
+            self._check_room(growth + _CHECKPOINT_BYTES)
+
     def append_with_part(self, row: bytes, part: memoryview, first_row: bytes | None, *, is_last: bool) -> None:
         """Append a row, and a part of the next snapshot. The first part comes with the ``first_row`` of the next journal."""
+        self._has_parts = True
         with self._transaction():
             if first_row is not None:
                 self._for_both_tables("DROP TABLE IF EXISTS next_{0}", f"CREATE TABLE next_{{0}} ({_COLUMNS})")
@@ -183,21 +200,29 @@ class Database:
             self._insert("next_snapshot", part)
             if is_last:
                 self._for_both_tables("DROP TABLE {0}", "ALTER TABLE next_{0} RENAME TO {0}")
+        if is_last:
+            self._has_parts = self._has_failed = False
 
     def replace(self, snapshot: bytes, row: bytes) -> None:
         """Replace the whole contents."""
+        if self._has_failed:  # Each further attempt would fill the volume for a moment.
+            self._check_room(len(snapshot) - os.stat(f"{self._path}-wal").st_size)
+        if len(snapshot) > _CHECKPOINT_BYTES:  # After a failure, there might be no room for the checkpoint's own pages.
+            self.checkpoint()
         with self._transaction():
             self._for_both_tables("DELETE FROM {0}", "DROP TABLE IF EXISTS next_{0}")
             for part in _parts(snapshot):
                 self._insert("snapshot", part)
             self._insert("journal", row)
+        self._has_parts = self._has_failed = False
 
     def take_over(self, owner: Owner) -> None:
         """Record the owner, and draw a stamp that no earlier copy has. A failure is left for the next write to report."""
         with suppress(sqlite3.Error, OSError), self._connection:
             self._connection.execute("BEGIN IMMEDIATE")
+            self._serial_file.open()
             if owner != self.owner:
-                self._note_serial(os.O_SYNC)
+                self._serial_file.write(self._serial, sync=True)
                 sync_directory(self._path.parent)
                 _set_owner(self._connection, owner)
             (stamp,) = self._connection.execute(f"SELECT -1 - (random() & {(1 << 30) - 1})").fetchone()
@@ -214,7 +239,7 @@ class Database:
             self._log_bytes = 0
 
     def close(self) -> None:
-        with _errors(self._path):
+        with _errors(self._path), closing(self._serial_file):
             self._connection.close()
 
     def check_files(self) -> None:
@@ -245,11 +270,33 @@ class Database:
             raise
 
     @contextmanager
+    def _writing(self) -> Iterator[None]:
+        try:
+            with _errors(self._path):
+                yield
+        except OSError:
+            self._has_failed = True
+            self.checkpoint()
+            raise
+
+    @contextmanager
     def _transaction(self) -> Iterator[None]:
-        with _errors(self._path), self._connection:
+        with self._writing(), self._connection:
             self._connection.execute("BEGIN IMMEDIATE")
             yield
         self._committed()
+
+    def _drop_parts(self) -> None:
+        if self._has_parts:
+            with self._writing():
+                self._for_both_tables("DROP TABLE IF EXISTS next_{0}")
+            self._has_parts = False
+
+    def _check_room(self, size: int) -> None:
+        volume = os.statvfs(self._path)
+        free = (volume.f_bavail if os.geteuid() else volume.f_bfree) * volume.f_frsize
+        if volume.f_blocks and free < size:  # Some file systems report no size.
+            raise OSError(errno.ENOSPC, f"a snapshot needs {size:,} more bytes, and {free:,} are free", str(self._path))
 
     def _for_both_tables(self, *statements: str) -> None:
         for table in _TABLES:
@@ -263,25 +310,12 @@ class Database:
     def _committed(self) -> None:
         self.check_files()
         self._serial += 1
-        self._note_serial()
+        self._serial_file.write(self._serial)
         self._limit_log()
 
     def _limit_log(self) -> None:
         if self._log_bytes >= _CHECKPOINT_BYTES:
             self.checkpoint()
-
-    def _note_serial(self, flags: int = 0) -> None:
-        descriptor = os.open(self._serial_file, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | flags, 0o600)
-        try:
-            os.write(descriptor, _SERIAL.pack(self._serial, ~self._serial))
-        finally:
-            os.close(descriptor)
-
-    def _noted_serial(self) -> int | None:
-        with suppress(FileNotFoundError, struct.error):
-            serial, complement = _SERIAL.unpack_from(self._serial_file.read_bytes())
-            return int(serial) if serial == ~complement else None
-        return None
 
     def _verified(self, table: str) -> Iterator[bytes]:
         # An unfinished query would keep the file open after close().
@@ -304,9 +338,12 @@ def _insert(connection: sqlite3.Connection, table: str, serial: int, data: bytes
     connection.execute(f"INSERT INTO {table} (serial, checksum, data) VALUES (?, ?, ?)", (serial, crc32(data), data))
 
 
+def _has_table(connection: sqlite3.Connection, name: str) -> bool:
+    return bool(connection.execute("SELECT 1 FROM sqlite_master WHERE name = ?", (name,)).fetchall())
+
+
 def _owner(connection: sqlite3.Connection) -> Owner | None:
-    has_table = connection.execute("SELECT 1 FROM sqlite_master WHERE name = 'owner'").fetchall()
-    rows = connection.execute("SELECT service, node FROM owner").fetchall() if has_table else []
+    rows = connection.execute("SELECT service, node FROM owner").fetchall() if _has_table(connection, "owner") else []
     return Owner(*rows[0]) if rows else None
 
 

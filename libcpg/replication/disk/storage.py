@@ -179,6 +179,8 @@ class StateDirectory:
             self._database.replace(record.snapshot, row.encode())
             self.replay_differs = False
         elif (part := record.part) is not None:
+            if not part.start:
+                self._database.prepare_compaction(len(part.state.snapshot or b""))
             first_row = None if part.start else row._replace(record=part.state).encode()
             self._database.append_with_part(row.encode(), part.data, first_row, is_last=part.is_last)
         elif record.needs_sync:

@@ -3,7 +3,8 @@
 One write is in progress at a time, and the changes made meanwhile form the next. A replica acknowledges only the entries that are
 on its disk. After a change of its ``Vote`` it sends nothing until that is on disk too, since every message repeats it.
 
-A compaction spreads its snapshot over many writes, so that no acknowledgement waits for all of it.
+A compaction spreads its snapshot over many writes, so that no acknowledgement waits for all of it. If it fails, the log
+continues without it. A snapshot blocks the application's loop, so after a failure the next one waits, twice as long each time.
 """
 
 from __future__ import annotations
@@ -20,6 +21,11 @@ from libcpg.replication.protocol.transfer import Sizes
 _ROW_OVERHEAD: Final = 100
 _RECORD_LIMIT: Final = 32 << 20
 """The size limit for the entries of one record, in bytes."""
+_LONGEST_PAUSE_RETRIES: Final = 8
+"""The limit for the pause before a snapshot without which the replica cannot vote, in units of the pause after a plain write."""
+_SNAPSHOT_BYTES_PER_SECOND: Final = 16 << 20
+"""That limit grows by a second for each such amount of snapshot, so that the attempts take a few percent of a core."""
+_LONGEST_COMPACTION_PAUSE_SECONDS: Final = 300.0
 
 
 class Vote(NamedTuple):
@@ -141,7 +147,9 @@ class DiskJournal(Journal):
         """The last part written of a compaction that is not complete."""
         self._votes = 0
         self._needs_snapshot = self._busy = False
-        self._retry_at = -math.inf
+        self._now = self._retry_at = self._compact_at = -math.inf
+        self._snapshot_pause = 0.0
+        """The seconds to wait after the latest failure of a snapshot or a compaction; 0 once one has succeeded."""
         self._failures: list[CommandPosition] = []
         """The commands that have failed since the last record."""
         log.on_failure = lambda position, error: self._failures.append(position)
@@ -162,28 +170,35 @@ class DiskJournal(Journal):
         self._acknowledged = self._log.last
 
     def flush(self, vote: Vote, now: float) -> None:
+        self._now = now
         is_due = now >= self._retry_at if self.failed else self._needs_sync or self._commit < self._log.commit
         if self._busy or not is_due:
             return
         self._retry_at = now + self._retry_seconds
+        # A disk that lags too far needs a snapshot as well.
+        needs_snapshot = self._needs_snapshot or self._written < self._log.base
         try:
-            record = self._next_record(vote)
+            record = self._snapshot(vote) if needs_snapshot else self._next_record(vote)
         except Exception as error:
+            self._postpone_snapshot(self._snapshot_bytes)
             self._fail(error)
             return
+        # A failed write may have taken effect, so the next record must extend both the old contents and the new.
+        can_omit_snapshot = not needs_snapshot and self._written >= record.first - 1
         self._busy, self._needs_snapshot, self._written = True, False, record.first + len(record.entries) - 1
-        self._write(record, partial(self._done, record, self._votes))
+        self._write(record, partial(self._done, record, self._votes, can_omit_snapshot))
 
     @property
     def _needs_sync(self) -> bool:
         return self.held or self.failed or self._written < self._log.last or self._part is not None
 
+    def _snapshot(self, vote: Vote) -> Record:
+        self._failures.clear()  # They may belong to a log that has been replaced.
+        return Record.of_state(vote, self._log)
+
     def _next_record(self, vote: Vote) -> Record:
         log = self._log
-        # A vote goes to disk together with the whole log that it describes. A disk that lags too far needs a snapshot as well.
-        if self._needs_snapshot or self._written < log.base:
-            self._failures.clear()  # They may belong to a log that has been replaced.
-            return Record.of_state(vote, log)
+        # A vote goes to disk together with the whole log that it describes.
         entries = log.after(self._written, sys.maxsize if self.held else _RECORD_LIMIT)
         last = self._written + len(entries)
         commit = min(log.commit, last)
@@ -194,23 +209,30 @@ class DiskJournal(Journal):
         if self._part is not None:
             return record._replace(part=Part(self._part.state, self._part.end, self._part.end + step))
         is_long = self._record_bytes > self._stagger * max(self._sizes.log, self._snapshot_bytes)
+        is_due = self._now >= self._compact_at if self._snapshot_pause else is_long
         # Only new entries start a compaction, so a replica that the group has not admitted keeps its log.
-        if is_long and entries and last == log.last:
+        if is_due and not self.failed and entries and last == log.last:
             try:
                 part = Part(Record.of_state(vote, log), 0, step)
                 return part.state if part.is_last else record._replace(part=part)
             except Exception:
                 logger.exception("cannot take a snapshot, so the state directory keeps growing")
-                self._record_bytes = 0
+                self._postpone_compaction()
         return record
 
-    def _done(self, record: Record, votes: int, error: Exception | None) -> None:
+    def _done(self, record: Record, votes: int, can_omit_snapshot: bool, error: Exception | None) -> None:
         self._busy, self.progressed, self._part = False, True, None
         if error is not None:
             self._written = min(self._written, record.first - 1)
-            # It may have replaced the records that the next would extend.
-            self._needs_snapshot |= record.snapshot is not None or record.part is not None
-            self._fail(error)
+            if record.snapshot is None and record.part is None:
+                self._fail(error)
+            elif can_omit_snapshot:
+                logger.warning("postponing a compaction, so the state directory keeps growing: %s", error)
+                self._postpone_compaction()
+            else:
+                self._needs_snapshot = True
+                self._postpone_snapshot(len(record.snapshot or b""))
+                self._fail(error)
             return
         if self.failed:
             logger.warning("this replica can write to its state directory again")
@@ -218,12 +240,25 @@ class DiskJournal(Journal):
         self._failures = [position for position in self._failures if position[0] > record.commit]
         if record.part is not None and not record.part.is_last:
             self._part = record.part
+        elif record.part is not None or record.snapshot is not None:
+            self._snapshot_pause = 0.0
         snapshot = record.part.state.snapshot if record.part is not None and not record.part.start else record.snapshot
         if snapshot is not None:
             self._snapshot_bytes, self._record_bytes = len(snapshot), 0
         self._record_bytes += record.size
         if votes == self._votes:
             self.held, self._acknowledged = False, record.first + len(record.entries) - 1
+
+    def _postpone_compaction(self) -> None:
+        self._compact_at = self._now + self._longer_pause(_LONGEST_COMPACTION_PAUSE_SECONDS)
+
+    def _postpone_snapshot(self, size: int) -> None:
+        limit = _LONGEST_PAUSE_RETRIES * self._retry_seconds + size / _SNAPSHOT_BYTES_PER_SECOND
+        self._retry_at = self._now + self._longer_pause(limit)
+
+    def _longer_pause(self, limit: float) -> float:
+        self._snapshot_pause = min(max(2 * self._snapshot_pause, self._retry_seconds), limit)
+        return self._snapshot_pause
 
     def _fail(self, error: Exception) -> None:
         if not self.failed:

@@ -27,7 +27,8 @@ from libcpg.replication.upkeep.lease_record import LeaseRecord
 
 REQUEST_LIMIT: Final = 1024
 """The maximum number of locks that one replica can hold or wait for."""
-_TRANSIENT: Final = (State.READY, State.RECOVERING, State.NO_MAJORITY)
+_TRANSIENT: Final = (State.READY, State.RECOVERING, State.NO_MAJORITY, State.DISK_FAILED)
+"""The states in which only its lease ends a lock."""
 
 
 class Request:

@@ -40,8 +40,8 @@ WITH_A_VALUE = {
     "engine stall": (faults.STALL, (NAMES.index("cpg"), NAMES.index("cmap"))),
 }
 OF_A_PAIR = {"one way": faults.ONE_WAY, "pair": faults.NOT_TRANSITIVE}
-KINDS = (*OF_THE_CLUSTER, *WITH_A_VALUE, *OF_A_PAIR, "pause", "slow disk", "traffic")
-TARGETS = {"guest pause": {"process", "host"}, "host down": {"process", "host"}, "slow disk": {"disk"}}
+KINDS = (*OF_THE_CLUSTER, *WITH_A_VALUE, *OF_A_PAIR, "pause", "slow disk", "full disk", "traffic")
+TARGETS = {"guest pause": {"process", "host"}, "host down": {"process", "host"}, "slow disk": {"disk"}, "full disk": {"disk"}}
 TARGETS |= {kind: {"process"} for kind in ("pause", "restart", "other version")}
 """What a fault occupies on its node, if that is not just the host. Faults with different targets can overlap."""
 
@@ -78,6 +78,8 @@ async def strike(service, kind, node, seconds):
         injector.inject(faults.Fault(0, OF_A_PAIR[kind], seconds, tuple(pair)))
     elif kind == "slow disk":
         service.sync_seconds[node] = seconds
+    elif kind == "full disk":
+        cluster._hosts[node].disk_is_full = True
     elif kind == "traffic":
         cluster.spawn(node, send_traffic, seconds)
     elif kind in ("restart", "other version"):
@@ -89,6 +91,8 @@ async def strike(service, kind, node, seconds):
     injector.heal()
     if kind == "slow disk":
         service.sync_seconds[node] = 0
+    if kind == "full disk":
+        cluster._hosts[node].disk_is_full = False
     if kind in ("pause", "guest pause"):
         process.resume()
     if not process.running and cluster.nodes[node].host_up:

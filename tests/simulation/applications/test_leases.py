@@ -8,7 +8,7 @@ import pytest
 from corosyncsim.impairments import LossyPort
 from libcmap import AsyncCmap
 from libcpg import AccessDenied
-from libcpg.replication import daemon_monitor
+from libcpg.replication import State, daemon_monitor
 from libcpg.replication.leases.exchange import Leases
 from tests.simulation.applications.holders import LEASE, STANDARD, Service, now
 from tests.simulation.applications.lease_sweeps import DELAY, strike
@@ -153,6 +153,41 @@ async def test_holder_whose_disk_hangs_is_replaced(cluster_of_three):
     service.sync_seconds[2] = 1000
     service.processes[3].restart()
     assert await service.handover() < 2 * LEASE + MARGIN
+
+
+async def fail_disks(service, nodes, seconds):
+    """The restart causes an election, for which every replica must write."""
+    service.processes[3].restart()
+    await asyncio.gather(*(strike(service, "full disk", node, seconds) for node in nodes))
+
+
+@pytest.mark.parametrize(
+    ("full", "leader"), [((2,), 1), *(pytest.param(*case, marks=extensive) for case in [((2,), 2), ((1, 2), 1)])], ids=str
+)
+async def test_full_disks_cost_no_lock_within_the_lease(cluster_of_three, full, leader):
+    service = await Service(cluster_of_three()).start(2, 1, leader=leader)
+    await fail_disks(service, full, LEASE)
+    assert service.shared[2].status.state is State.DISK_FAILED
+    await service.cluster.wait_until(service.is_ready, 5)
+    await asyncio.sleep(2)
+    assert (service.holder(), service.losses, service.lost_keys) == (2, [], [])
+
+
+@extensive
+async def test_holder_whose_disk_stays_full_is_replaced(cluster_of_three):
+    service = await Service(cluster_of_three()).start(2, 1, leader=1)
+    _, seconds = await asyncio.gather(fail_disks(service, [2], 30), service.handover())
+    assert LEASE < seconds < 2 * LEASE + MARGIN
+
+
+async def test_single_replica_with_a_full_disk_loses_its_lock_with_its_connection(simulated_cluster):
+    service = await Service(simulated_cluster(1)).start(1)
+    service.cluster._hosts[1].disk_is_full = True
+    service.cluster.spawn(1, service.shared[1].set, "key", b"", None, lock=False)
+    await service.cluster.wait_until(lambda: service.shared[1].status.state is State.DISK_FAILED)
+    assert service.holder() == 1
+    service.cluster.nodes[1].leave()
+    await service.cluster.wait_until(lambda: service.losses, 5)
 
 
 async def test_each_lock_of_a_process_has_its_own_lease_and_keys_have_the_longest(cluster_of_three):

@@ -9,10 +9,7 @@ import pytest
 
 from libcpg import Address, BadOperation, ConfigurationChange
 from libcpg.replication import Core, State, StateDirectory
-from libcpg.replication.protocol.journal import DiskJournal, Vote
 from libcpg.replication.protocol.log import Log
-from libcpg.replication.protocol.transfer import Sizes
-from libcpg.replication.protocol.wire import ENTRY, pack_list
 from libcpg.replication.state.commands import write_command
 from libcpg.replication.upkeep.managed_state import ManagedState
 from tests.simulation.replication.steps import Journal, ask, begin, data, formed, read, restart, states, submit
@@ -89,19 +86,6 @@ def test_follower_fills_a_gap_while_the_leaders_disk_hangs(world):
     begin(world, 1, b"missed")
     world.run(1)
     assert submit(world, 2, b"next", 2) == b"3"
-
-
-def test_failed_compaction_is_repeated_without_new_entries():
-    log, writes = Log(Journal()), []
-    journal = DiskJournal(log, lambda record, done: writes.append((record, done)), (0, 1000), Sizes(log=10), 1, retry_seconds=1)
-    log.append(ENTRY.pack(1, 1, 1) + pack_list([b"x"]))
-    log.apply_up_to(1)
-    for now, error in enumerate([OSError("full"), None]):
-        journal.flush(Vote(1, 1, 1), now)
-        record, done = writes.pop()
-        assert record.snapshot
-        done(error)
-    assert (journal.failed, journal.acknowledged) == (False, 1)
 
 
 @pytest.mark.extensive
