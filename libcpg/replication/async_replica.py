@@ -21,7 +21,7 @@ from coroipc.errors import BadHandle, CorosyncError, InheritedConnection, Invali
 from coroipc.handshake import Daemon
 from coroipc.system import current_system
 from libcpg.messages import ConfigurationChange
-from libcpg.replication.connection import CallbackCpg
+from libcpg.replication.connection import CallbackCpg, may_have_backlog
 from libcpg.replication.core import FAILURE_TIMEOUT, Core
 from libcpg.replication.daemon_monitor import DaemonMonitor
 from libcpg.replication.disk.backup import write_backup
@@ -33,7 +33,8 @@ from libcpg.replication.protocol.machine import StateMachine
 from libcpg.replication.protocol.peers import check_settings
 from libcpg.replication.protocol.submissions import Outcome, Submission
 from libcpg.replication.status import State, Status
-from libcpg.session import Group, group_name
+from libcpg.replication.timeouts import deadline_for
+from libcpg.session import Event, Group, group_name
 
 M = TypeVar("M", bound=StateMachine)
 R = TypeVar("R")
@@ -42,6 +43,9 @@ TIMEOUT: Final = 10.0
 """Default seconds to wait for a confirmation."""
 RECONNECT_PAUSE: Final = 0.2
 _CONGESTION_PAUSE: Final = 0.002
+_REFILL_SECONDS: Final = 0.02
+"""How long a turn waits for the daemon to pass on the events that it has held back."""
+_LONGEST_CATCH_UP_SECONDS: Final = 1.0
 _LEVELS: Final = {State.LOST: logging.ERROR, State.DIVERGED: logging.ERROR, State.NO_MAJORITY: logging.WARNING}
 
 
@@ -104,6 +108,7 @@ class AsyncReplica(Generic[M]):
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due = math.inf
         self._turn_due = False
+        self._turn_ended_at = -math.inf
         self._context = Context()
         self._failure: BaseException | None = None
         self._pid, self._thread = os.getpid(), 0
@@ -309,7 +314,7 @@ class AsyncReplica(Generic[M]):
             return
         try:
             with self._exclusive:
-                self._exchange(core)
+                self._catch_up(core)
         except BaseException as error:
             logger.exception("stopping this replica, since its state may be damaged")
             self._failure = error
@@ -330,7 +335,22 @@ class AsyncReplica(Generic[M]):
         self._timer, self._timer_due = None, math.inf
         self._turn()
 
-    def _exchange(self, core: Core) -> None:
+    def _catch_up(self, core: Core) -> None:
+        """Handle all that has arrived, however rarely the loop gives the replica a turn.
+
+        The event ring holds 1 MiB, and the daemon refills it only after a read. Waiting for that takes at most as long as the
+        loop has spent on other things, so that a flood cannot starve the application.
+        """
+        now = self._loop.time()
+        end = now + min(now - self._turn_ended_at, _LONGEST_CATCH_UP_SECONDS)
+        while may_have_backlog(self._exchange(core)) and (left := end - self._loop.time()) > 0:
+            connection = self._connection
+            if connection is None or not current_host.get().wait_readable(connection.fileno(), min(left, _REFILL_SECONDS)):
+                break
+        self._turn_ended_at = self._loop.time()
+
+    def _exchange(self, core: Core) -> list[Event]:
+        """Handle the events of one read, and return them."""
         try:
             events = [] if self._connection is None else self._connection.pending_events()
         except CorosyncError as error:
@@ -340,6 +360,7 @@ class AsyncReplica(Generic[M]):
         for event in events:
             core.handle(event, now)
         core.advance_in_bulk(now, self._send, linger=True)
+        return events
 
     def _send(self, messages: Collection[bytes]) -> int:
         assert self._connection is not None  # The core sends only while it is in the group.
@@ -425,10 +446,3 @@ def _log_unsaved(error: Exception | None) -> None:
 def _log_failure(task: asyncio.Task[None]) -> None:
     if not task.cancelled() and (error := task.exception()):
         logger.error("the replica was not closed cleanly", exc_info=error)
-
-
-def deadline_for(timeout: float | None, now: float) -> float:
-    """Convert a timeout to a deadline. Raises InvalidParameter."""
-    if timeout is not None and not timeout >= 0:
-        raise InvalidParameter(f"timeout: expected seconds or None, got {timeout}")
-    return math.inf if timeout is None else now + timeout

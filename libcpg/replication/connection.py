@@ -15,6 +15,11 @@ from libcpg.session import MCAST_FLOW_LIMIT, Event
 CONNECT_TIMEOUT: Final = 10.0
 READ_AHEAD_LIMIT: Final = 64 << 20
 """The size limit in bytes for the messages that are read while the event loop is blocked."""
+_EVENTS_PER_READ: Final = 1 << 14
+"""More than the event ring holds."""
+_MANY_EVENTS: Final = 64
+_MANY_BYTES: Final = 128 << 10
+"""A read that has emptied a full ring returns at least this much, since no message takes more than the rest of the ring."""
 
 
 class CallbackCpg(AsyncCpg):
@@ -42,11 +47,11 @@ class CallbackCpg(AsyncCpg):
         known = len(self._ahead)
         while self._bytes_ahead < READ_AHEAD_LIMIT and (events := self._read()):
             self._ahead += events
-            self._bytes_ahead += sum(len(each.data) for each in events if isinstance(each, Deliver))
+            self._bytes_ahead += _size(events)
         return self._ahead[known:]
 
     def _read(self) -> list[Event]:
-        return [event for event in map(self._event, self._caller.pending_events()) if event is not None]
+        return [event for event in map(self._event, self._caller.pending_events(_EVENTS_PER_READ)) if event is not None]
 
     def is_alive(self) -> bool:
         """Poll the socket, and return whether it is still connected. Any thread may call this."""
@@ -58,3 +63,12 @@ class CallbackCpg(AsyncCpg):
 
     def send(self, messages: Collection[bytes]) -> int:
         return self._caller.send_many(self._session.mcast_many(messages), MCAST_FLOW_LIMIT)
+
+
+def may_have_backlog(events: list[Event]) -> bool:
+    """Return whether the daemon may have held back further events, because the ring or the socket was full."""
+    return len(events) >= _MANY_EVENTS or _size(events) >= _MANY_BYTES
+
+
+def _size(events: list[Event]) -> int:
+    return sum([len(event.data) for event in events if isinstance(event, Deliver)])

@@ -9,6 +9,7 @@ import asyncio
 import errno
 import hashlib
 import os
+import select
 import socket
 import time
 from collections.abc import Callable, Collection
@@ -46,6 +47,12 @@ class ReplicaEnvironment:
     def scheduler(self) -> Callable[[Callable[[], object]], object]:
         """Return a function that has the running loop call its argument after the tasks that are ready."""
         return asyncio.get_running_loop().call_soon
+
+    def wait_readable(self, descriptor: int, seconds: float) -> bool:
+        """Block until a connection has events, for at most ``seconds``, and return whether it has."""
+        poll = select.poll()
+        poll.register(descriptor, select.POLLIN)
+        return bool(poll.poll(seconds * 1000))
 
     def open_disk(self, directory: str, group: bytes, node: int, replicas: Collection[int], wake: Callable[[], object]) -> Disk:
         """Open a state directory. ``wake`` is called in the running loop after each write."""
