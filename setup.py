@@ -46,7 +46,7 @@ HOT = {
     "corosyncd/daemon/runtime": "node",
     # The replication library's protocol and dictionary. Modules with a class that interpreted code extends are omitted, unless
     # that class allows it: compiled callers would skip the overrides. So are results.py and the leases, whose large
-    # integers would be rounded to floats.
+    # integers would be rounded to floats, and values.py, whose annotations applications read.
     "libcpg/replication": "core",
     "libcpg/replication/protocol": "consensus digests divergence echo election journal log peers read_index submissions "
     "transfer wire",

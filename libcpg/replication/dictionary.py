@@ -19,15 +19,17 @@ from libcpg.replication.state.commands import (
     NOT_HELD,
     SUCCEEDED,
     Operation,
+    checked_key,
     checked_revision,
     extended_command,
     swap_command,
     update_command,
     write_command,
 )
-from libcpg.replication.state.dictionary import DictionaryState, Entry
+from libcpg.replication.state.dictionary import DictionaryState
 from libcpg.replication.status import State, Status
 from libcpg.replication.upkeep.managed_state import ManagedState
+from libcpg.replication.values import Entry
 from libcpg.replication.watch import AsyncWatch, Watch, close_watches
 from libcpg.session import Group
 
@@ -85,6 +87,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
 
     def get(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> bytes | None:
         """Return a key's value, or None if it is absent."""
+        checked_key(key)
         return self.read(lambda state: state.data.get(key), local=local, timeout=timeout)
 
     def items(
@@ -104,6 +107,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
 
     def entry(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> Entry | None:
         """Return a key's value with its revision, or None if it is absent."""
+        checked_key(key)
         return self.read(lambda state: state.entry(key), local=local, timeout=timeout)
 
     def set(
@@ -232,6 +236,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
 
     async def get(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> bytes | None:
         """``ReplicatedDictionary.get`` for asyncio."""
+        checked_key(key)
         return await self.read(lambda state: state.data.get(key), local=local, timeout=timeout)
 
     async def items(
@@ -248,6 +253,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
 
     async def entry(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> Entry | None:
         """``ReplicatedDictionary.entry`` for asyncio."""
+        checked_key(key)
         return await self.read(lambda state: state.entry(key), local=local, timeout=timeout)
 
     async def set(

@@ -14,7 +14,7 @@ from typing import Any, TypeVar, cast
 
 from coroipc.caller import deadline_after, remaining
 from coroipc.errors import BadOperation, InvalidParameter
-from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
+from libcpg.replication.async_replica import TIMEOUT, AsyncReplica
 from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedDictionary
 from libcpg.replication.errors import NotApplied
 from libcpg.replication.lock_blocks import AcquireCall, Block
@@ -22,9 +22,11 @@ from libcpg.replication.lock_conditions import is_held
 from libcpg.replication.protocol.log import logger
 from libcpg.replication.state.commands import encode_key
 from libcpg.replication.state.dictionary import DictionaryState
-from libcpg.replication.state.lock_table import DEFAULT_LEASE, Holder
+from libcpg.replication.state.lock_table import DEFAULT_LEASE
 from libcpg.replication.status import State
+from libcpg.replication.timeouts import deadline_for
 from libcpg.replication.upkeep.lock_requests import LockRequests, Request
+from libcpg.replication.values import Holder
 
 F = TypeVar("F", bound=Callable[..., object])
 
@@ -268,7 +270,7 @@ def _coroutine_function(function: F) -> F:
     if sys.version_info >= (3, 12):
         inspect.markcoroutinefunction(function)
     else:
-        function._is_coroutine = asyncio.coroutines._is_coroutine
+        vars(function)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
     return function
 
 

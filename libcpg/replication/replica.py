@@ -21,12 +21,13 @@ from typing import Final, Generic, Self, TypeVar
 from coroipc.channel import CLOSE_TIMEOUT
 from coroipc.errors import BadOperation, CorosyncError, InheritedConnection, QueueFull
 from coroipc.system import current_system
-from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
+from libcpg.replication.async_replica import TIMEOUT, AsyncReplica
 from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.errors import NotApplied, OutcomeUnknown
 from libcpg.replication.protocol.machine import StateMachine
 from libcpg.replication.protocol.submissions import QUEUED_COMMANDS_LIMIT, Outcome, call_back, check_command
 from libcpg.replication.status import State, Status
+from libcpg.replication.timeouts import deadline_for, thread_timeout
 from libcpg.session import Group
 
 M = TypeVar("M", bound=StateMachine)
@@ -337,12 +338,12 @@ class _Result(Future[bytes]):
     def result(self, timeout: float | None = None) -> bytes:
         if not self.done():
             self._check_may_wait()
-        return super().result(timeout)
+        return super().result(thread_timeout(timeout))
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         if not self.done():
             self._check_may_wait()
-        return super().exception(timeout)
+        return super().exception(thread_timeout(timeout))
 
 
 def _seconds_until(deadline: float) -> float | None:
@@ -351,8 +352,7 @@ def _seconds_until(deadline: float) -> float | None:
     This slightly exceeds the deadline, because the replica's thread normally reports the timeout itself, with a more specific
     error.
     """
-    seconds = max(deadline - time.monotonic(), 0) + _REPORT_SECONDS
-    return seconds if seconds < threading.TIMEOUT_MAX else None
+    return thread_timeout(max(deadline - time.monotonic(), 0) + _REPORT_SECONDS)
 
 
 def _finish(future: Future[bytes], outcome: Outcome) -> None:

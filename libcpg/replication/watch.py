@@ -15,7 +15,9 @@ from weakref import ref
 
 from coroipc.caller import deadline_after, remaining
 from coroipc.errors import BadHandle, InheritedConnection, QueueFull
-from libcpg.replication.state.dictionary import Change, DictionaryState
+from libcpg.replication.state.dictionary import DictionaryState
+from libcpg.replication.timeouts import thread_timeout
+from libcpg.replication.values import Change
 
 WATCH_LIMIT: Final = 64 << 20
 """The size limit for a watch's unread changes in bytes. Each change counts 200 bytes plus its key and values."""
@@ -33,9 +35,11 @@ class Subscription:
 
     initial: dict[str, bytes]
     """The matching items at the start of the watch, sorted by key. The changes continue from exactly this state."""
+    initial_revision: int
+    """The dictionary's revision in that state. Each later change has a higher one."""
 
     def __init__(self, state: DictionaryState, prefix: str, wake: Callable[[], object]) -> None:
-        self.initial = state.data.with_prefix(prefix)
+        self.initial, self.initial_revision = state.data.with_prefix(prefix), state.revision
         self._prefix = prefix
         self._wake = wake
         self._pid = os.getpid()
@@ -117,7 +121,7 @@ class Watch(Subscription):
             if timeout != 0:
                 self._check_may_wait()
             try:
-                self._signals.get(timeout=remaining(deadline))
+                self._signals.get(timeout=thread_timeout(remaining(deadline)))
             except Empty:
                 break
         return changes

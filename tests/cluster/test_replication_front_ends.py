@@ -1,6 +1,7 @@
 """Locks, state directories and the ways in which ordinary programs use a replica, on a real daemon."""
 
 import asyncio
+import math
 import pickle
 import shutil
 import subprocess
@@ -401,3 +402,26 @@ def test_eventlet_is_refused_clearly(node, tmp_path, monkeypatch):
     patched.add("thread")
     with pytest.raises(NotSupported, match="eventlet"):
         ReplicatedDictionary("green", [1], create=True, state_directory=tmp_path, instance=node.instance)
+
+
+@pytest.mark.parametrize("timeout", [math.inf, 1e18])
+def test_blocking_calls_accept_an_endless_timeout(cluster, timeout):
+    """Each check that a call may wait shows that it is about to, and lets it end."""
+    with cluster[1].connect(ReplicatedDictionary, "endless", [1], create=True, state_directory=None) as shared:
+        shared.set("key", b"", timeout, ephemeral=True, lock=False)
+        assert Lock(shared, "job").acquire(timeout)
+        watch = shared.watch(timeout=timeout)
+        watch._check_may_wait = lambda: shared.set("other", b"", timeout, lock=False)
+        assert watch.next_change(timeout).key == watch.next_changes(timeout)[0].key == "other"
+        for wait in ("result", "exception"):
+            getattr(shared.submit_nowait(write_command("other", b""), timeout), wait)(timeout)
+        shared._check_may_wait = shared.close
+        assert shared.wait_keys_lost(timeout=timeout) == {"key"}
+
+
+def test_watch_has_the_revision_of_its_initial_items(cluster):
+    with cluster[1].connect(ReplicatedDictionary, "revision", [1], create=True, state_directory=None) as shared:
+        shared.update({"watched/1": b"", "other": b""}, DEADLINE)
+        watch = shared.watch("watched/", timeout=DEADLINE)
+        shared.set("watched/2", b"", DEADLINE)
+        assert shared.entry("other").revision == watch.initial_revision == watch.next_change(DEADLINE).revision - 1

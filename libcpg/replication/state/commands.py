@@ -9,7 +9,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator, Mapping
 from enum import IntEnum
-from typing import Final, cast
+from typing import Any, Final
 
 from coroipc.errors import InvalidParameter, NameTooLong
 from libcpg.replication.protocol.wire import NUMBER, pack_list, unpack_list
@@ -60,24 +60,26 @@ class Operation(IntEnum):
 _LOCK_CONDITION: Final = ESCAPE + bytes([Operation.LOCK_CONDITION])
 
 
-def write_command(key: str, value: bytes | None) -> bytes:
+# An application's keys and values arrive as ``object``, or compiled code would refuse a wrong type with an error of its own.
+def write_command(key: object, value: object) -> bytes:
     """Encode setting a key, or deleting it if ``value`` is None. The result is SUCCEEDED if the key existed."""
     return _command(key, ANY, b"", value)
 
 
-def swap_command(key: str, expected: bytes | None, value: bytes | None) -> bytes:
+def swap_command(key: object, expected: object, value: object) -> bytes:
     """Encode a compare-and-set, in which None means absent. The result is SUCCEEDED if the key had the expected value."""
-    return _command(key, _length(expected), expected or b"", value)
+    data = _checked_value(expected)
+    return _command(key, _length(data), data or b"", value)
 
 
-def update_command(writes: Mapping[str, bytes | None], expected: Mapping[str, Condition], owner: Owner) -> bytes:
+def update_command(writes: Mapping[Any, object], expected: Mapping[Any, object], owner: Owner) -> bytes:
     """Encode an UPDATE, as a list of alternating keys and values. The result is SUCCEEDED if the conditions held."""
     items: list[bytes] = []
     for key, condition in expected.items():
         if isinstance(condition, int) and not isinstance(condition, bool):
             items += _REVISION + encode_key(key), NUMBER.pack(checked_revision(condition))
         else:
-            items += _pair(key, cast("bytes | None", condition))
+            items += _pair(key, condition)
     conditions = len(items) // 2
     for key, value in writes.items():
         items += _pair(key, value)
@@ -155,12 +157,17 @@ def required_request_numbers(command: bytes) -> Iterator[int]:
 
 def encode_key(key: object) -> bytes:
     """Encode a key. Raises TypeError, NameTooLong."""
-    if not isinstance(key, str):
-        raise TypeError(f"expected a key as str, got {type(key).__name__}")
-    name = key.encode()
+    name = checked_key(key).encode()
     if len(name) > KEY_LIMIT:
         raise NameTooLong(f"a key of {len(name)} bytes, expected at most {KEY_LIMIT}")
     return name
+
+
+def checked_key(key: object) -> str:
+    """Return the argument if it is text. Raises TypeError."""
+    if not isinstance(key, str):
+        raise TypeError(f"expected a key as str, got {type(key).__name__}")
+    return key
 
 
 def checked_revision(revision: object) -> int:
@@ -170,17 +177,22 @@ def checked_revision(revision: object) -> int:
     return revision
 
 
-def _pair(key: str, value: bytes | None) -> tuple[bytes, bytes]:
-    return (_NONE if _length(value) == ABSENT else _VALUE) + encode_key(key), value or b""
-
-
-def _length(value: object) -> int:
-    """Return a value's length for a command's header, or ``ABSENT`` for None. Raises TypeError."""
+def _checked_value(value: object) -> bytes | None:
     if value is not None and not isinstance(value, bytes):
         raise TypeError(f"expected a value as bytes, got {type(value).__name__}")
+    return value
+
+
+def _pair(key: object, value: object) -> tuple[bytes, bytes]:
+    data = _checked_value(value)
+    return (_NONE if data is None else _VALUE) + encode_key(key), data or b""
+
+
+def _length(value: bytes | None) -> int:
+    """Return a value's length for a command's header, or ``ABSENT`` for None."""
     return ABSENT if value is None else len(value)
 
 
-def _command(key: str, expected_length: int, expected: bytes, value: bytes | None) -> bytes:
-    name = encode_key(key)
-    return b"".join([COMMAND.pack(len(name), expected_length, _length(value)), name, expected, value or b""])
+def _command(key: object, expected_length: int, expected: bytes, value: object) -> bytes:
+    name, data = encode_key(key), _checked_value(value)
+    return b"".join([COMMAND.pack(len(name), expected_length, _length(data)), name, expected, data or b""])

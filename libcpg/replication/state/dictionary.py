@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import OrderedDict, deque
 from collections.abc import Callable, Mapping
 from itertools import compress, filterfalse
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coroipc.errors import NotSupported
 from libcpg.replication.compiling import mypyc_attr
@@ -35,6 +35,7 @@ from libcpg.replication.state.lock_table import LockTable, Owner, shared_owner
 from libcpg.replication.state.snapshot import pack_snapshot, unpack_snapshot
 from libcpg.replication.state.sorted_items import Place, SortedItems
 from libcpg.replication.state.watch_index import WatchIndex
+from libcpg.replication.values import Change, Entry
 
 DICTIONARY_LIMIT = 512 << 20
 """The size limit for all keys and values, plus 8 bytes per key. It ensures that the snapshot can be transferred."""
@@ -53,28 +54,6 @@ _TOKENS_PER_MICROSECOND: Final = 1024
 """The factor from the time of day to a lock token, in a service that was created by a version up to 1.0.0rc9."""
 _LOCKS: Final = ("locks", "guarding locks")
 """A snapshot's JSON key for the locks, without and with lock conditions."""
-
-
-class Entry(NamedTuple):
-    """A key's value, with the revision and the owner of its last write."""
-
-    value: bytes
-    revision: int
-    """The revision of the last write. Keys from the first stored format share one revision."""
-    owner: int | None
-    """The node id of the replica that owns an ephemeral key; None for an ordinary key."""
-
-
-class Change(NamedTuple):
-    """A key was set or deleted."""
-
-    key: str
-    value: bytes | None
-    """The new value; None if the key was deleted."""
-    previous: bytes | None
-    """The previous value; None if the key is new."""
-    revision: int
-    """Counts the dictionary's changes, and is the same on all replicas. A forced recovery makes it skip ahead."""
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -109,9 +88,9 @@ class DictionaryState:
         self._staged: dict[Any, None] = {}
         """The watches that hold back changes."""
 
-    def entry(self, key: object) -> Entry | None:
+    def entry(self, key: str) -> Entry | None:
         """Return a key's Entry, or None if it is absent."""
-        if not isinstance(key, str) or key not in self.data:
+        if key not in self.data:
             return None
         place, _, revision = self.data.find(key)
         owner = self.data.owner(place)

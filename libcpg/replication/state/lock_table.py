@@ -11,7 +11,9 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
+
+from libcpg.replication.values import Holder
 
 Owner = tuple[int, int]
 """A replica's node id and incarnation."""
@@ -24,15 +26,6 @@ DEFAULT_LEASE: Final = "\0default lease"
 LEASE_LIMIT_SECONDS: Final = 30 * 86400.0
 """The longest lease. Its milliseconds fit into 32 bits."""
 _SERIALS: Final = 1 << 32
-
-
-class Holder(NamedTuple):
-    """The holder of a lock."""
-
-    node: int
-    """The node id of its replica."""
-    token: int | None
-    """Its fencing token; None if this replica has the lock from a snapshot of version 1.3.0."""
 
 
 @lru_cache

@@ -17,6 +17,7 @@ from libcpg.replication.protocol.log import logger
 from libcpg.replication.state.commands import encode_key, written_keys
 from libcpg.replication.state.lock_table import Owner
 from libcpg.replication.status import State
+from libcpg.replication.timeouts import thread_timeout
 
 UNREAD_LIMIT: Final = 65536
 """The most keys from earlier losses that are kept for ``wait``. The oldest are dropped."""
@@ -91,7 +92,7 @@ class LostKeys:
             while not (lost := self._take(keys)):
                 if timeout != 0:
                     check_may_wait()
-                signals.get(timeout=remaining(deadline))
+                signals.get(timeout=thread_timeout(remaining(deadline)))
             return lost
         return set()
 

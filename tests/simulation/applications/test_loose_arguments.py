@@ -1,10 +1,14 @@
-"""Arguments that work in the pure library, although their types differ from the annotations, also work in the compiled one."""
+"""Arguments that work in the pure library, although their types differ from the annotations, also work in the compiled one.
+
+Wrong ones get the same error in both.
+"""
 
 from fractions import Fraction
+from typing import get_type_hints
 
 import pytest
 
-from libcpg.replication import AsyncLock, AsyncReplica, AsyncReplicatedDictionary, CommandFailed
+from libcpg.replication import AsyncLock, AsyncReplica, AsyncReplicatedDictionary, Change, CommandFailed, Entry, Holder
 
 pytestmark = pytest.mark.simulation
 
@@ -59,12 +63,43 @@ async def test_strict_results_is_any_truth_value(simulated_cluster, strict):
 
 
 @pytest.mark.parametrize("key", [None, 1, b"key"])
-async def test_a_key_that_is_not_text_is_absent(simulated_cluster, key):
+async def test_key_that_is_not_text_is_refused_in_the_librarys_words(simulated_cluster, key):
     async def use(shared):
-        await shared.set("key", b"value")
-        return await shared.get(key), await shared.entry(key)
+        for call in (
+            shared.get(key),
+            shared.entry(key),
+            shared.set(key, b""),
+            shared.delete(key),
+            shared.compare_and_set(key, None, b""),
+            shared.replace(key, 0, b""),
+            shared.update({key: b""}),
+            shared.update({}, expected={key: 0}),
+        ):
+            with pytest.raises(TypeError, match=f"^expected a key as str, got {type(key).__name__}$"):
+                await call
 
-    assert await on_both_nodes(simulated_cluster, use) == (None, None)
+    await on_both_nodes(simulated_cluster, use)
+
+
+async def test_value_that_is_not_bytes_is_refused_in_the_librarys_words(simulated_cluster):
+    async def use(shared):
+        for call in (
+            shared.set("key", "text"),
+            shared.compare_and_set("key", "text", b""),
+            shared.compare_and_set("key", None, "text"),
+            shared.replace("key", 0, "text"),
+            shared.update({"key": "text"}),
+            shared.update({}, expected={"key": "text"}),
+        ):
+            with pytest.raises(TypeError, match=r"^expected a value as bytes, got str$"):
+                await call
+
+    await on_both_nodes(simulated_cluster, use)
+
+
+@pytest.mark.parametrize(("kind", "field", "hint"), [(Entry, "owner", int), (Change, "value", bytes), (Holder, "token", int)])
+def test_optional_field_keeps_its_annotation(kind, field, hint):
+    assert get_type_hints(kind)[field] == hint | None
 
 
 async def test_grace_is_any_number(simulated_cluster):
