@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import math
 import struct
+import sys
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
-from typing import Final
+from numbers import Real
+from typing import Any, Final
 from zlib import crc32
 
 from coroipc.errors import InvalidParameter, TryAgain
@@ -32,12 +34,14 @@ def one_at_a_time(send: Callable[[bytes], object]) -> SendMany:
     return send_first
 
 
-def check_settings(replicas: Collection[object], failure_timeout: float) -> None:
+def check_settings(replicas: object, failure_timeout: Any) -> None:
     """Raise InvalidParameter unless the replica list and the failure timeout are valid."""
-    valid = isinstance(replicas, Collection) and all(isinstance(node, int) and 0 < node < 1 << 32 for node in replicas)
-    if not valid or not 0 < len(replicas) == len(set(replicas)) <= REPLICA_LIMIT:
+    nodes = list(replicas) if isinstance(replicas, Collection) else []
+    valid = all(isinstance(node, int) and 0 < node < 1 << 32 for node in nodes)
+    if not valid or not 0 < len(nodes) == len(set(nodes)) <= REPLICA_LIMIT:
         raise InvalidParameter(f"replicas: expected 1 to {REPLICA_LIMIT} distinct node ids, such as [1, 2, 3], got {replicas!r}")
-    if not 0 < failure_timeout < math.inf:
+    is_number = isinstance(failure_timeout, Real)
+    if not is_number or not 0 < failure_timeout <= sys.float_info.max:
         raise InvalidParameter(f"failure_timeout: expected a positive number of seconds, got {failure_timeout!r}")
 
 

@@ -157,7 +157,7 @@ def required_request_numbers(command: bytes) -> Iterator[int]:
 
 def encode_key(key: object) -> bytes:
     """Encode a key. Raises TypeError, NameTooLong."""
-    name = checked_key(key).encode()
+    name = str.encode(checked_key(key))  # Reads would not use a subclass's own method.
     if len(name) > KEY_LIMIT:
         raise NameTooLong(f"a key of {len(name)} bytes, expected at most {KEY_LIMIT}")
     return name

@@ -3,12 +3,25 @@
 Wrong ones get the same error in both.
 """
 
+import asyncio
+import math
+import re
+from decimal import Decimal
 from fractions import Fraction
 from typing import get_type_hints
 
 import pytest
 
-from libcpg.replication import AsyncLock, AsyncReplica, AsyncReplicatedDictionary, Change, CommandFailed, Entry, Holder
+from libcpg.replication import (
+    AsyncLock,
+    AsyncReplica,
+    AsyncReplicatedDictionary,
+    Change,
+    CommandFailed,
+    Entry,
+    Holder,
+    InvalidParameter,
+)
 
 pytestmark = pytest.mark.simulation
 
@@ -108,3 +121,33 @@ async def test_grace_is_any_number(simulated_cluster):
             return lock.held
 
     assert await on_both_nodes(simulated_cluster, use) is True
+
+
+@pytest.mark.parametrize("seconds", [0, "2", Decimal(2), 10**400], ids=["zero", "text", "Decimal", "huge"])
+def test_wrong_failure_timeout_is_shown_as_it_was_given(seconds):
+    with pytest.raises(InvalidParameter, match=re.escape(f"seconds, got {seconds!r}:")):
+        AsyncReplica("group", Echo(), [1], state_directory=None, failure_timeout=seconds)
+
+
+async def test_key_is_its_text_even_if_its_class_encodes_differently(simulated_cluster):
+    class Loud(str):
+        def encode(self):
+            return b"KEY"
+
+    async def use(shared):
+        await shared.set(Loud("key"), b"value")
+        return await shared.get(Loud("key"))
+
+    assert await on_both_nodes(simulated_cluster, use) == b"value"
+
+
+async def test_waits_accept_an_endless_timeout(simulated_cluster):
+    async def use(shared):
+        watch, token = await shared.watch(timeout=math.inf), await AsyncLock(shared, "lock").acquire(math.inf)
+        change, _ = await asyncio.gather(
+            watch.next_change(math.inf), shared.set("key", b"", math.inf, ephemeral=True, lock=token)
+        )
+        lost, _ = await asyncio.gather(shared.wait_keys_lost(timeout=math.inf), shared.aclose())
+        return change.key, lost
+
+    assert await on_both_nodes(simulated_cluster, use) == ("key", {"key"})
