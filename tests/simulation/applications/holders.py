@@ -3,6 +3,7 @@
 import asyncio
 from collections import defaultdict
 from contextlib import suppress
+from unittest.mock import patch
 
 from libcpg import CorosyncError, replication
 from tests.simulation.replication.previous import previous
@@ -70,6 +71,8 @@ class Service:
         library = previous() if node in self.old else replication
         while True:
             shared = library.AsyncReplicatedDictionary("group", self.replicas, create=True, state_directory="/state")
+            # The host is shared, but each version stores its own kind of record.
+            shared._open = patch("corosyncsim.applications.host.StateDirectory", library.StateDirectory)(shared._open)
             with suppress(CorosyncError):
                 await shared.connect()
                 break

@@ -177,7 +177,7 @@ async def test_full_disks_cost_no_lock_within_the_lease(cluster_of_three, full, 
 async def test_holder_whose_disk_stays_full_is_replaced(cluster_of_three):
     service = await Service(cluster_of_three()).start(2, 1, leader=1)
     _, seconds = await asyncio.gather(fail_disks(service, [2], 30), service.handover())
-    assert LEASE < seconds < 2 * LEASE + MARGIN
+    assert 2 * LEASE - MARGIN < seconds < 2 * LEASE + MARGIN
 
 
 async def test_single_replica_with_a_full_disk_loses_its_lock_with_its_connection(simulated_cluster):
