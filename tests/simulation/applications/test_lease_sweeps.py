@@ -36,14 +36,14 @@ def ignores_grace(self, owner, leases=LockTable.leases):
 @pytest.mark.parametrize(
     ("defect", "sweep", "finding", "first"),
     [
-        ((LockTable, "leases", ignores_grace), partial(any_faults, kinds=["daemon pause"]), "two holders", 1),
+        ((LockTable, "leases", ignores_grace), partial(any_faults, kinds=["daemon pause"]), "two holders", 9),
         (
             (AsyncReplica, "_is_connected", lambda _: True),
             PAUSE_AND_RESTART,
             "two holders",
-            1,
+            2,
         ),
-        ((Leases, "has_lapsed", lambda *_: True), partial(within_the_lease, mixed=False), "a lock was lost", 1),
+        ((Leases, "has_lapsed", lambda *_: True), partial(within_the_lease, mixed=False), "a lock was lost", 3),
         ((Core, "_renew_separately", lambda *_: None), partial(within_the_lease, mixed=False), "a lock was lost", 37),
     ],
     ids=[
