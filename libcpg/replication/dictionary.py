@@ -12,21 +12,23 @@ from coroipc.handshake import Daemon
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica
 from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.errors import LockLost
-from libcpg.replication.lock_guards import Guard, guarding_requests
+from libcpg.replication.lock_conditions import LockCondition, required_requests
 from libcpg.replication.replica import Replica
 from libcpg.replication.state.commands import (
     NOT_HELD,
     SUCCEEDED,
     Operation,
+    checked_key,
     checked_revision,
     extended_command,
     swap_command,
     update_command,
     write_command,
 )
-from libcpg.replication.state.dictionary import DictionaryState, Entry
+from libcpg.replication.state.dictionary import DictionaryState
 from libcpg.replication.status import State, Status
 from libcpg.replication.upkeep.managed_state import ManagedState
+from libcpg.replication.values import Entry
 from libcpg.replication.watch import AsyncWatch, Watch, close_watches
 from libcpg.session import Group
 
@@ -45,6 +47,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
     A write with ``lock=token`` is applied only while that acquisition holds its lock, and otherwise raises LockLost. A tuple
     needs all of its tokens, and ``lock=False`` needs none. Inside ``with lock:``, and in the tasks that it starts, the default
     is the tokens of the enclosing blocks. Anywhere else, a write without ``lock`` raises BadOperation if this object has a lock.
+    It also does so between the task's ``acquire`` and ``release`` of any lock.
     """
 
     def __init__(
@@ -83,6 +86,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
 
     def get(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> bytes | None:
         """Return a key's value, or None if it is absent."""
+        checked_key(key)
         return self.read(lambda state: state.data.get(key), local=local, timeout=timeout)
 
     def items(
@@ -102,6 +106,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
 
     def entry(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> Entry | None:
         """Return a key's value with its revision, or None if it is absent."""
+        checked_key(key)
         return self.read(lambda state: state.entry(key), local=local, timeout=timeout)
 
     def set(
@@ -111,12 +116,12 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard = None,
+        lock: LockCondition = None,
     ) -> None:
         """Set a key. An ``ephemeral`` key is deleted when this replica exits or fails, unless it has been overwritten by then."""
         self._write(_set_command(key, value), timeout, ephemeral, lock)
 
-    def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard = None) -> bool:
+    def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: LockCondition = None) -> bool:
         """Delete a key, and return whether it existed."""
         return self._write(write_command(key, None), timeout, False, lock)
 
@@ -128,7 +133,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard = None,
+        lock: LockCondition = None,
     ) -> bool:
         """Set a key if it has the expected value, and return whether it was set.
 
@@ -144,7 +149,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard = None,
+        lock: LockCondition = None,
     ) -> bool:
         """Like ``compare_and_set``, but compare the key's revision, which is 0 if it is absent."""
         return self._write(write_command(key, value), timeout, ephemeral, lock, checked_revision(revision))
@@ -156,7 +161,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         *,
         expected: Mapping[str, bytes | int | None] | None = None,
         ephemeral: bool = False,
-        lock: Guard = None,
+        lock: LockCondition = None,
     ) -> bool:
         """Apply all ``writes`` in one step if the ``expected`` conditions hold, and return whether they did.
 
@@ -187,7 +192,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         command: bytes,
         timeout: float | None,
         ephemeral: bool,
-        lock: Guard,
+        lock: LockCondition,
         revision: int | None = None,
     ) -> bool:
         return _succeeded(self.submit(_extended(self._replica, command, ephemeral, revision, lock), timeout))
@@ -229,6 +234,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
 
     async def get(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> bytes | None:
         """``ReplicatedDictionary.get`` for asyncio."""
+        checked_key(key)
         return await self.read(lambda state: state.data.get(key), local=local, timeout=timeout)
 
     async def items(
@@ -245,6 +251,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
 
     async def entry(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> Entry | None:
         """``ReplicatedDictionary.entry`` for asyncio."""
+        checked_key(key)
         return await self.read(lambda state: state.entry(key), local=local, timeout=timeout)
 
     async def set(
@@ -254,12 +261,12 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard = None,
+        lock: LockCondition = None,
     ) -> None:
         """``ReplicatedDictionary.set`` for asyncio."""
         await self._write(_set_command(key, value), timeout, ephemeral, lock)
 
-    async def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: Guard = None) -> bool:
+    async def delete(self, key: str, timeout: float | None = TIMEOUT, *, lock: LockCondition = None) -> bool:
         """``ReplicatedDictionary.delete`` for asyncio."""
         return await self._write(write_command(key, None), timeout, False, lock)
 
@@ -271,7 +278,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard = None,
+        lock: LockCondition = None,
     ) -> bool:
         """``ReplicatedDictionary.compare_and_set`` for asyncio."""
         return await self._write(swap_command(key, expected, value), timeout, ephemeral, lock)
@@ -284,7 +291,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         timeout: float | None = TIMEOUT,
         *,
         ephemeral: bool = False,
-        lock: Guard = None,
+        lock: LockCondition = None,
     ) -> bool:
         """``ReplicatedDictionary.replace`` for asyncio."""
         return await self._write(write_command(key, value), timeout, ephemeral, lock, checked_revision(revision))
@@ -296,7 +303,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         *,
         expected: Mapping[str, bytes | int | None] | None = None,
         ephemeral: bool = False,
-        lock: Guard = None,
+        lock: LockCondition = None,
     ) -> bool:
         """``ReplicatedDictionary.update`` for asyncio."""
         return _succeeded(await self.submit(_update(self, writes, expected, ephemeral, lock), timeout))
@@ -314,7 +321,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         command: bytes,
         timeout: float | None,
         ephemeral: bool,
-        lock: Guard,
+        lock: LockCondition,
         revision: int | None = None,
     ) -> bool:
         return _succeeded(await self.submit(_extended(self, command, ephemeral, revision, lock), timeout))
@@ -325,12 +332,12 @@ def _extended(
     command: bytes,
     ephemeral: bool,
     revision: int | None,
-    lock: Guard,
+    lock: LockCondition,
 ) -> bytes:
     if ephemeral or revision is not None:
         owner = replica._open_core()._owner if ephemeral else (0, 0)
         command = extended_command(Operation.WRITE, owner, revision is not None, revision or 0, command)
-    return _guarded(replica, command, lock)
+    return _with_lock_conditions(replica, command, lock)
 
 
 def _update(
@@ -338,19 +345,19 @@ def _update(
     writes: Mapping[str, bytes | None],
     expected: Mapping[str, bytes | int | None] | None,
     ephemeral: bool,
-    lock: Guard,
+    lock: LockCondition,
 ) -> bytes:
     expected = {} if expected is None else expected
     for name, mapping in (("writes", writes), ("expected", expected)):
         if not isinstance(mapping, Mapping):
             raise TypeError(f"{name}: expected a mapping of keys, got {type(mapping).__name__}")
     owner = replica._open_core()._owner if ephemeral else (0, 0)
-    return _guarded(replica, update_command(writes, expected, owner), lock)
+    return _with_lock_conditions(replica, update_command(writes, expected, owner), lock)
 
 
-def _guarded(replica: AsyncReplica[DictionaryState], command: bytes, lock: Guard) -> bytes:
-    for request in guarding_requests(replica, lock):
-        command = extended_command(Operation.GUARDED, replica._open_core()._owner, request.number, 0, command)
+def _with_lock_conditions(replica: AsyncReplica[DictionaryState], command: bytes, lock: LockCondition) -> bytes:
+    for request in required_requests(replica, lock):
+        command = extended_command(Operation.LOCK_CONDITION, replica._open_core()._owner, request.number, 0, command)
     return command
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator, Mapping
 from enum import IntEnum
-from typing import Final, cast
+from typing import Any, Final
 
 from coroipc.errors import InvalidParameter, NameTooLong
 from libcpg.replication.protocol.wire import NUMBER, pack_list, unpack_list
@@ -19,7 +19,7 @@ KEY_LIMIT: Final = 4096
 """The maximum length of a key in UTF-8 bytes."""
 SUCCEEDED: Final = b"\1"
 NOT_HELD: Final = b"\2"
-"""The result of a guarded write whose lock was not held."""
+"""The result of a write whose lock condition did not hold."""
 COMMAND: Final = struct.Struct("<Hii")
 """Lengths of the key, the expected value and the new value, which follow."""
 ABSENT: Final = -1
@@ -51,33 +51,35 @@ class Operation(IntEnum):
     RELEASE = 3
     EXPIRE = 4
     TRY = 5
-    GUARDED = 6
+    LOCK_CONDITION = 6
     """Another command, which is applied only if the owner's request holds its lock."""
     UPDATE = 7
     """Several writes, if all conditions hold. The request number counts the conditions, and an owner makes the keys ephemeral."""
 
 
-_GUARDED: Final = ESCAPE + bytes([Operation.GUARDED])
+_LOCK_CONDITION: Final = ESCAPE + bytes([Operation.LOCK_CONDITION])
 
 
-def write_command(key: str, value: bytes | None) -> bytes:
+# An application's keys and values arrive as ``object``, or compiled code would refuse a wrong type with an error of its own.
+def write_command(key: object, value: object) -> bytes:
     """Encode setting a key, or deleting it if ``value`` is None. The result is SUCCEEDED if the key existed."""
     return _command(key, ANY, b"", value)
 
 
-def swap_command(key: str, expected: bytes | None, value: bytes | None) -> bytes:
+def swap_command(key: object, expected: object, value: object) -> bytes:
     """Encode a compare-and-set, in which None means absent. The result is SUCCEEDED if the key had the expected value."""
-    return _command(key, _length(expected), expected or b"", value)
+    data = _checked_value(expected)
+    return _command(key, _length(data), data or b"", value)
 
 
-def update_command(writes: Mapping[str, bytes | None], expected: Mapping[str, Condition], owner: Owner) -> bytes:
+def update_command(writes: Mapping[Any, object], expected: Mapping[Any, object], owner: Owner) -> bytes:
     """Encode an UPDATE, as a list of alternating keys and values. The result is SUCCEEDED if the conditions held."""
     items: list[bytes] = []
     for key, condition in expected.items():
         if isinstance(condition, int) and not isinstance(condition, bool):
             items += _REVISION + encode_key(key), NUMBER.pack(checked_revision(condition))
         else:
-            items += _pair(key, cast("bytes | None", condition))
+            items += _pair(key, condition)
     conditions = len(items) // 2
     for key, value in writes.items():
         items += _pair(key, value)
@@ -111,7 +113,10 @@ def extended_command(operation: Operation, owner: Owner, number: int, counter: i
 
 
 def effect(command: bytes) -> tuple[dict[str, Condition], dict[str, bytes | None], bool]:
-    """Return a command's conditions and writes, and whether they are ephemeral. Its guards are ignored. Raises MALFORMED."""
+    """Return a command's conditions and writes, and whether they are ephemeral. Lock conditions are ignored.
+
+    Raises MALFORMED.
+    """
     revision, is_ephemeral = None, False
     while command.startswith(ESCAPE):
         operation, node, _, number, counter = EXTENDED.unpack_from(command, len(ESCAPE))
@@ -120,7 +125,7 @@ def effect(command: bytes) -> tuple[dict[str, Condition], dict[str, bytes | None
             return *decode_update(number, command), bool(node)
         if operation == Operation.WRITE:
             revision, is_ephemeral = counter if number else None, bool(node)
-        elif operation != Operation.GUARDED:
+        elif operation != Operation.LOCK_CONDITION:
             return {}, {}, False
     key_length, expected_length, value_length = COMMAND.unpack_from(command)
     start = COMMAND.size + key_length
@@ -142,22 +147,27 @@ def written_keys(command: bytes, result: bytes) -> dict[str, bool]:
     return {key: is_ephemeral and value is not None for key, value in writes.items()}
 
 
-def guarding_numbers(command: bytes) -> Iterator[int]:
-    """Yield the numbers of the lock requests that guard a command."""
+def required_request_numbers(command: bytes) -> Iterator[int]:
+    """Yield the numbers of the lock requests that a command's lock conditions name."""
     start = 0
-    while command.startswith(_GUARDED, start) and len(command) >= start + len(ESCAPE) + EXTENDED.size:
+    while command.startswith(_LOCK_CONDITION, start) and len(command) >= start + len(ESCAPE) + EXTENDED.size:
         yield EXTENDED.unpack_from(command, start + len(ESCAPE))[3]
         start += len(ESCAPE) + EXTENDED.size
 
 
 def encode_key(key: object) -> bytes:
     """Encode a key. Raises TypeError, NameTooLong."""
-    if not isinstance(key, str):
-        raise TypeError(f"expected a key as str, got {type(key).__name__}")
-    name = key.encode()
+    name = str.encode(checked_key(key))  # Reads would not use a subclass's own method.
     if len(name) > KEY_LIMIT:
         raise NameTooLong(f"a key of {len(name)} bytes, expected at most {KEY_LIMIT}")
     return name
+
+
+def checked_key(key: object) -> str:
+    """Return the argument if it is text. Raises TypeError."""
+    if not isinstance(key, str):
+        raise TypeError(f"expected a key as str, got {type(key).__name__}")
+    return key
 
 
 def checked_revision(revision: object) -> int:
@@ -167,17 +177,22 @@ def checked_revision(revision: object) -> int:
     return revision
 
 
-def _pair(key: str, value: bytes | None) -> tuple[bytes, bytes]:
-    return (_NONE if _length(value) == ABSENT else _VALUE) + encode_key(key), value or b""
-
-
-def _length(value: object) -> int:
-    """Return a value's length for a command's header, or ``ABSENT`` for None. Raises TypeError."""
+def _checked_value(value: object) -> bytes | None:
     if value is not None and not isinstance(value, bytes):
         raise TypeError(f"expected a value as bytes, got {type(value).__name__}")
+    return value
+
+
+def _pair(key: object, value: object) -> tuple[bytes, bytes]:
+    data = _checked_value(value)
+    return (_NONE if data is None else _VALUE) + encode_key(key), data or b""
+
+
+def _length(value: bytes | None) -> int:
+    """Return a value's length for a command's header, or ``ABSENT`` for None."""
     return ABSENT if value is None else len(value)
 
 
-def _command(key: str, expected_length: int, expected: bytes, value: bytes | None) -> bytes:
-    name = encode_key(key)
-    return b"".join([COMMAND.pack(len(name), expected_length, _length(value)), name, expected, value or b""])
+def _command(key: object, expected_length: int, expected: bytes, value: object) -> bytes:
+    name, data = encode_key(key), _checked_value(value)
+    return b"".join([COMMAND.pack(len(name), expected_length, _length(data)), name, expected, data or b""])

@@ -1,39 +1,40 @@
-"""Decides which locks a write to a dictionary needs.
+"""Decides a write's *lock conditions*: the acquisitions that must still hold their locks when it is applied.
 
 A job that is left over from a lost lock makes the same calls as one that never needed the lock. So nothing is inferred: on a
 dictionary with locks, each write has tokens, from its ``lock`` argument or its enclosing blocks, or it passes ``lock=False``.
+The blocks do not count while the task also has a lock from ``acquire``, whose token they would leave out.
 """
 
 from __future__ import annotations
 
 from typing import Any, Final, Literal
 
-from coroipc.errors import InvalidParameter
+from coroipc.errors import BadOperation, InvalidParameter
 from libcpg.replication.async_replica import AsyncReplica
 from libcpg.replication.errors import LockLost
-from libcpg.replication.lock_blocks import enclosing_blocks
+from libcpg.replication.lock_blocks import enclosing_blocks, open_calls
 from libcpg.replication.upkeep.lock_requests import LockRequests, Request
 
-GUARDS_LIMIT: Final = 512
+LOCK_CONDITIONS_LIMIT: Final = 512
 """The maximum number of locks that one write can need. ``apply`` recurses for each, and must not exhaust any replica's stack."""
 
-Guard = int | tuple[int, ...] | Literal[False] | None
+LockCondition = int | tuple[int, ...] | Literal[False] | None
 """A write's ``lock`` argument: the tokens that it needs, False for none, or None for those of the enclosing blocks."""
 
 
-def guarding_requests(replica: AsyncReplica[Any], lock: Guard) -> list[Request]:
+def required_requests(replica: AsyncReplica[Any], lock: LockCondition) -> list[Request]:
     """Return the acquisitions that a write needs. Raises LockLost, BadOperation, TypeError, InvalidParameter, BadHandle."""
     if lock is False:
         return []
     replica._open_core()
     requests: LockRequests = replica._machine.requests
-    names = {each.token: each.name for each in enclosing_blocks() if each.replica is replica} if lock is None else {}
+    names = _default_tokens(replica) if lock is None else {}
     tokens = list(names) if lock is None else _tokens(lock)
     if not tokens:
         requests.declare(has_locks=False)
         return []
-    if len(tokens) > GUARDS_LIMIT:
-        raise InvalidParameter(f"lock: expected at most {GUARDS_LIMIT} tokens, got {len(tokens)}")
+    if len(tokens) > LOCK_CONDITIONS_LIMIT:
+        raise InvalidParameter(f"lock: expected at most {LOCK_CONDITIONS_LIMIT} tokens, got {len(tokens)}")
     found = []
     for token in tokens:
         request = requests.granted.get(token)
@@ -51,6 +52,18 @@ def is_held(replica: AsyncReplica[Any], request: Request) -> bool:
     The lease is not enough, because the others do not wait for it once the connection has closed.
     """
     return not replica._is_inherited and replica._is_connected() and request.is_held(replica._loop.time())
+
+
+def _default_tokens(replica: AsyncReplica[Any]) -> dict[int, str]:
+    """Return the enclosing blocks' lock names by token. Raises BadOperation if the write may also depend on another lock."""
+    names = {block.token: block.name for block in enclosing_blocks() if block.replica is replica}
+    for call in open_calls(replica) if names else ():
+        if call.name not in names.values():
+            raise BadOperation(
+                f"this write has no token, but the lock {call.name!r} was acquired without 'with', and has not been released",
+                "until its release(), pass lock= with the tokens that each write needs, even inside another lock's block",
+            )
+    return names
 
 
 def _tokens(lock: int | tuple[int, ...]) -> list[int]:
