@@ -80,6 +80,8 @@ class State(Message):
     """The CIB on the host's disk. It is reported with the dependents, except by 2.0.0 and earlier."""
     pacemaker_files: PacemakerFiles | None = None
     """Pacemaker's key and the like. They are reported with the dependents, except by 3.0.0 and earlier."""
+    pacemaker_stopped: bool = False
+    """Whether Pacemaker has resources here, but is neither running, starting nor masked. It is reported with the probe."""
 
     @property
     def outdated(self) -> bool:

@@ -97,6 +97,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
         private=is_private(paths[0]),
         cloud=cloud.provider(),
         workload=workload.read() if request.workload and snapshot and runs_pacemaker() else None,
+        pacemaker_stopped=request.probe and snapshot is not None and stored_cib.is_unserved(workload.PATIENT_SECONDS),
         cib=stored_cib.read() if request.details or request.dependents else None,
         pacemaker_files=pacemaker_files.read() if request.details or request.dependents else None,
     )

@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 import os
+from typing import Final
 
+from coroipc.errors import CorosyncError
 from corosyncd.pacemaker_sockets import UNIX_SOCKETS, is_listening
+from libcpg import Cpg
+
+PACEMAKER_CIB: Final = "/var/lib/pacemaker/cib/cib.xml"
 
 
 def runs_pacemaker() -> bool:
@@ -13,3 +18,12 @@ def runs_pacemaker() -> bool:
         return not os.environ.get("COROSYNC_INSTANCE") and is_listening("", UNIX_SOCKETS)
     except OSError:
         return False
+
+
+def members_with_pacemaker(seconds: float) -> list[int] | None:
+    """Return the members that run Pacemaker, whose controllers all join one process group; None if the query fails."""
+    try:
+        with Cpg(timeout=seconds) as cpg:
+            return sorted({member.nodeid for member in cpg.iterate() if member.group.rstrip(b"\0") == b"crmd"})
+    except CorosyncError:
+        return None

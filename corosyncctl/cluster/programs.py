@@ -9,11 +9,11 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from coroipc.syscalls import memfd_create
+from corosyncctl.cluster.pacemaker_presence import PACEMAKER_CIB as PACEMAKER_CIB
 from corosyncctl.startup import SYSTEM_DIRECTORIES
 from corosyncctl.tool import Failed
 from corosyncd.environment import for_tools
 
-PACEMAKER_CIB: Final = "/var/lib/pacemaker/cib/cib.xml"
 RUN_SECONDS: Final = 90.0
 OUTPUT_BYTES: Final = 1 << 14
 """How much of the end of a command's output is kept."""

@@ -6,9 +6,13 @@ import argparse
 import json
 
 from corosyncctl.cluster.snapshot import SCHEMA
+from corosyncctl.diagnose.checks import all_nodes
 from corosyncctl.diagnose.checks.catalog import RULES
 from corosyncctl.diagnose.checks.measurements import gather
 from corosyncctl.diagnose.checks.report import as_json, examine, reasoning, report
+from corosyncctl.diagnose.collect.observe import thoroughly
+from corosyncctl.diagnose.collect.remote import other_hosts
+from corosyncctl.diagnose.model import findings
 from corosyncctl.tool import UNREACHABLE
 
 
@@ -19,6 +23,7 @@ def add_doctor(parser: argparse.ArgumentParser) -> None:
         "-c", "--config", default="", metavar="FILE", help="the configuration (default: the daemon's default file)"
     )
     parser.add_argument("--json", action="store_true", help="print JSON")
+    parser.add_argument("--ssh", action="store_true", help="check all nodes, over ssh, and print each result once")
     parser.set_defaults(run=doctor)
 
 
@@ -27,11 +32,22 @@ def doctor(options: argparse.Namespace) -> int:
     if options.rule:
         print(reasoning(options.rule))
         return 0
-    facts = gather(options.config)
-    found = examine(facts)
-    if options.json:
-        checks = [as_json(name, result) for name, result in found.items()]
-        print(json.dumps({"schema": SCHEMA, "findings": checks, "diagnosis": [each.as_json() for each in facts.findings]}))
+    observed = thoroughly(options.config)
+    measured = gather(options.config, observed)
+    results = examine(measured)
+    if getattr(options, "ssh", False):
+        reports = {observed.name(observed.here): all_nodes.NodeReport(results, measured.at_boot)}
+        # The hosts in an example's nodelist are no peers of this one.
+        reports |= all_nodes.ask([] if observed.here in observed.unconfigured else other_hosts(observed), options.config)
+        combined = all_nodes.combine(reports)
+        rows = [(shared.rule, all_nodes.labelled(shared, len(reports))) for shared in combined]
+        checks = [{**as_json(shared.rule, shared.result), "nodes": shared.nodes} for shared in combined]
     else:
-        print(report(found))
-    return UNREACHABLE if facts.snapshot is None else max(0, *(finding.severity for finding in found.values()))
+        rows = list(results.items())
+        checks = [{**as_json(name, result)} for name, result in rows]
+    if options.json:
+        diagnosis = findings.as_json(measured.findings)
+        print(json.dumps({"schema": SCHEMA, "findings": checks, "at_boot": measured.at_boot} | diagnosis))
+    else:
+        print(report(rows))
+    return UNREACHABLE if measured.snapshot is None else max(0, *(result.severity for _, result in rows))

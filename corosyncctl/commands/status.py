@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from corosyncctl.cluster.snapshot import SCHEMA, VOTING, ObservedLink, ObservedNode, Snapshot, retransmit_share
 from corosyncctl.cluster.verdict import verdict
-from corosyncctl.commands.workload import alarm, resource_lines, workload_as_json
+from corosyncctl.commands.workload import alarm, service_lines, services_as_json
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.diagnose.model import findings
@@ -45,11 +45,11 @@ def status(options: argparse.Namespace) -> int:
         import json  # Imported lazily to keep the text output fast.
 
         state = observed.snapshot.as_json() if observed.snapshot else {"schema": SCHEMA, "error": "the daemon is not responding"}
-        print(json.dumps(state | workload_as_json(observed.workload) | findings.as_json(found)))
+        print(json.dumps(state | services_as_json(observed) | findings.as_json(found)))
     if observed.snapshot is None:
         observe.fail_without_daemon(observed)
     if not options.json:
-        show(observed.snapshot, observed.workload)
+        show(observed.snapshot, observed.workload, service_lines(observed))
         show_findings(found)
     return findings.exit_status(found)
 
@@ -60,13 +60,13 @@ def show_findings(found: Sequence[Finding]) -> None:
         print("", *each.lines(), sep="\n")
 
 
-def show(snapshot: Snapshot, workload: Workload | None = None) -> None:
-    """Print the verdict, what runs where, and a row for each voter with its links."""
+def show(snapshot: Snapshot, workload: Workload | None = None, services: Sequence[str] = ()) -> None:
+    """Print the verdict, the lines on the services, and a row for each voter with its links."""
     members = [node for node in snapshot.nodes if node.member]
     print(
         f"{snapshot.cluster} · {alarm(workload)}{len(members)} of {len(snapshot.nodes)} nodes · {verdict(snapshot)} · "
         f"ring {snapshot.representative:x}.{snapshot.sequence:x}",
-        *resource_lines(workload),
+        *services,
         "",
         sep="\n",
     )

@@ -11,7 +11,6 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
-from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 from rich.console import Group, RenderableType
@@ -19,16 +18,16 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
+from coroipc.errors import CorosyncError
 from corosyncctl.agent.client import Agents
 from corosyncctl.agent.state import State
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.snapshot import SCHEMA, ObservedLink, Snapshot
 from corosyncctl.cluster.verdict import verdict
-from corosyncctl.cluster.workload import Workload
-from corosyncctl.commands.workload import alarm, resource_lines, workload_as_json
+from corosyncctl.commands.workload import alarm, service_lines, services_as_json
 from corosyncctl.config_files.edits import shared_settings
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
-from corosyncctl.diagnose.collect.observe import quickly, read_workload
+from corosyncctl.diagnose.collect.observe import PacemakerReading, quickly, read_pacemaker, with_voting
 from corosyncctl.diagnose.collect.remote import survey, with_states
 from corosyncctl.diagnose.model import findings
 from corosyncctl.diagnose.model.findings import Finding, Severity
@@ -70,14 +69,14 @@ def show(options: argparse.Namespace) -> int:
         return _watch(lambda: _local(sampler, next(workloads)), WATCH_SECONDS, options.json)
 
 
-def _workloads(pool: ThreadPoolExecutor) -> Iterator[Workload | None]:
+def _workloads(pool: ThreadPoolExecutor) -> Iterator[PacemakerReading]:
     """Yield Pacemaker's latest reply. Only the first is waited for."""
-    latest = pool.submit(read_workload, patient=False).result()
+    latest = pool.submit(read_pacemaker, patient=False).result()
     while True:
         due = time.monotonic() + WORKLOAD_SECONDS
         while time.monotonic() < due:
             yield latest
-        asked = pool.submit(read_workload, patient=False)
+        asked = pool.submit(read_pacemaker, patient=False)
         while not asked.done():
             yield latest
         latest = asked.result()
@@ -145,19 +144,21 @@ def _signature(found: list[Finding]) -> list[str]:
     return [re.sub(r"\bin \d+ s\b|\d\d:\d\d:\d\d", "", each.summary + each.next_step) for each in found]
 
 
-def _local(sampler: Sampler, workload: Workload | None) -> Screen:
+def _local(sampler: Sampler, pacemaker: PacemakerReading) -> Screen:
     reading = sampler.current(READING_AGE)
     if reading is None:
         error, found = sampler.error or "the daemon does not respond", overview.outage(sampler)
         data = {"schema": SCHEMA, "error": error} | findings.as_json(found)
         return Screen(Group(text(error, "red"), *_lines(found)), data, UNREACHABLE, (error, _signature(found)))
-    observed = replace(overview.observations_of(reading, sampler.state_directory, sampler.files), workload=workload)
-    view, found = reading.snapshot, diagnose(observed).findings
+    observed = pacemaker.added_to(overview.observations_of(reading, sampler.state_directory, sampler.files))
+    with suppress(CorosyncError):  # The sampler reports a daemon that has stopped.
+        observed = with_voting(observed)
+    view, workload, found = reading.snapshot, observed.workload, diagnose(observed).findings
     members = f"{len(view.nodes) - len(view.missing)} of {len(view.nodes)} nodes"
     head = f"{view.cluster} · {alarm(workload)}{members} · {verdict(view)} · {overview.margin(view)}"
-    placement, style = resource_lines(workload), "bold" if view.quorate and not alarm(workload) else "bold red"
+    placement, style = service_lines(observed), "bold" if view.quorate and not alarm(workload) else "bold red"
     content = Group(text(head, style), *map(text, placement), text(""), _links([view]), *_lines(found))
-    data = view.as_json() | workload_as_json(workload) | findings.as_json(found)
+    data = view.as_json() | services_as_json(observed) | findings.as_json(found)
     return Screen(content, data, 0, (head, placement, view.sequence, view.problems(), _signature(found)))
 
 
@@ -168,7 +169,7 @@ def _cluster(config: str) -> Screen:
         observed = quickly(config)
     states = asked.result()
     observed = with_states(observed, states, None if config else agents.ssh)
-    found, own, placement = diagnose(observed).findings, observed.snapshot, resource_lines(observed.workload)
+    found, own, placement = diagnose(observed).findings, observed.snapshot, service_lines(observed)
     apart = {*observed.unconfigured, *observed.strangers} - {observed.here}
     known = {host: state for host, state in states.items() if isinstance(state, State) and host.id not in apart}
     rows = [_row(host, state, known) if host.id not in apart else _foreign_row(host, state) for host, state in states.items()]
@@ -188,7 +189,7 @@ def _cluster(config: str) -> Screen:
     links = _links(state.snapshot for state in known.values() if state.snapshot)
     content = Group(text(head, "bold"), *map(text, placement), text(""), result, *notes, text(""), links, *_lines(found))
     status = UNREACHABLE if own is None else max(findings.exit_status(found), any(row["problems"] for row in rows))
-    data = (own.as_json() if own else {"schema": SCHEMA}) | {"views": rows} | workload_as_json(observed.workload)
+    data = (own.as_json() if own else {"schema": SCHEMA}) | {"views": rows} | services_as_json(observed)
     nodes = [(row["problems"], row["configuration"], row["version"]) for row in rows]
     return Screen(content, data | findings.as_json(found), int(status), (nodes, placement, _signature(found)))
 

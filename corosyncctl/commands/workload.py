@@ -1,22 +1,27 @@
-"""The parts of ``status`` that show Pacemaker's resources, in each of its views."""
+"""The parts of ``status`` that show Pacemaker's resources and the readiness for a failover, in each of its views."""
 
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from corosyncctl.diagnose.analysis import resources
+from corosyncctl.cluster.workload import Workload
+from corosyncctl.diagnose.analysis import failover, resources
+from corosyncctl.diagnose.model.observations import Observations
 
-if TYPE_CHECKING:
-    from corosyncctl.cluster.workload import Workload
 
-
-def workload_as_json(workload: Workload | None) -> dict[str, Any]:
-    """Return the field that ``status`` adds to its JSON where Pacemaker runs."""
-    if workload is None:
-        return {}
-    fields = {name: value for name, value in asdict(workload).items() if name != "outages"}
-    return {"resources": fields | {"unclean": [node.name for node in workload.unclean], "unknown": workload.unknown or None}}
+def services_as_json(observed: Observations) -> dict[str, Any]:
+    """Return the fields that ``status`` adds to a snapshot: ``failover``, and ``resources`` where Pacemaker runs."""
+    found: dict[str, Any] = {}
+    if workload := observed.workload:
+        fields = {name: value for name, value in asdict(workload).items() if name not in ("outages", "failover")}
+        found["resources"] = fields | {"unclean": [node.name for node in workload.unclean], "unknown": workload.unknown or None}
+    if observed.snapshot:
+        found["failover"] = [
+            asdict(loss) | {"id": loss.id or None, "verdict": loss.verdict, "unknown": loss.unknown or None}
+            for loss in failover.losses(observed)
+        ]
+    return found
 
 
 def alarm(workload: Workload | None) -> str:
@@ -26,6 +31,7 @@ def alarm(workload: Workload | None) -> str:
     return "RESOURCE DOWN · " if workload and workload.outages else ""
 
 
-def resource_lines(workload: Workload | None) -> list[str]:
-    """Return the line that says what runs where, if Pacemaker runs."""
-    return [f"Resources: {resources.placement(workload)}."] if workload else []
+def service_lines(observed: Observations) -> list[str]:
+    """Return the line that says what runs where, if Pacemaker runs, and those on the loss of a node."""
+    placement = [f"Resources: {resources.placement(observed.workload)}."] if observed.workload else []
+    return [*placement, *failover.lines(failover.losses(observed))]

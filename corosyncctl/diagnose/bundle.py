@@ -103,6 +103,9 @@ def collect(config: str) -> dict[str, str]:
         "files": case.files[case.here]._asdict() if case.here in case.files else None,
         "system_log_problem": system_log.problem,
         "workload": encode(case.workload),
+        "pacemakers": case.pacemakers,
+        "pacemaker_stopped": bool(case.stopped_pacemakers),
+        "voting": {key: privacy.map_value(key, value) if isinstance(value, str) else value for key, value in case.voting.items()},
         "unconfigured": case.unconfigured[case.here].predicate if case.here in case.unconfigured else "",
     }
     links = case.vantages[case.here].links if case.snapshot else []
@@ -111,7 +114,7 @@ def collect(config: str) -> dict[str, str]:
     files = {
         "observed.json": json.dumps(observed),
         **_logs(case.records.get(case.here, []), system_log),
-        "doctor.txt": report.report(report.examine(found)) + "\n",
+        "doctor.txt": report.report(report.examine(found).items()) + "\n",
         "map.txt": "".join(
             f"{key} = {privacy.map_value(key, value)}\n"
             for key, value in found.running.items()
@@ -170,6 +173,7 @@ def observations_of(files: dict[str, str], events: list[Event] | None = None, pa
     observed = json.loads(files["observed.json"])
     here, (peers, mtus, duplicates) = int(observed["node"]), observed["network"]
     lack = observed.get("unconfigured")
+    pacemakers = observed.get("pacemakers", ())
     if events is None:
         events = list(parse(files["events.jsonl"].split("\n")))
     return Observations(
@@ -196,6 +200,9 @@ def observations_of(files: dict[str, str], events: list[Event] | None = None, pa
         files={here: stored_survey.files_of(observed["files"])} if observed.get("files") else {},
         stored_logs={here: SystemLog(parts, printable(observed.get("system_log_problem", _NO_SYSTEM_LOG)))},
         workload=decode(Workload, observed["workload"]) if observed.get("workload") else None,
+        pacemakers=None if pacemakers is None else list(map(int, pacemakers)),
+        stopped_pacemakers=[here] if observed.get("pacemaker_stopped") else [],
+        voting=dict(observed.get("voting", {})),
         unconfigured={here: Unconfigured(printable(lack), bool(observed["snapshot"]))} if lack else {},
     )
 

@@ -71,6 +71,24 @@ def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
                 _check_start(node, sbd, node.dependents, verdict)
 
 
+def failover_faults(number: int, node: Node, lost_node: str, *, needs_watchdog: bool) -> Iterator[str]:
+    """Yield why this node's sbd would spoil the failover from a node, each followed by the remedy.
+
+    ``needs_watchdog`` says that the lost node has no other fence.
+    """
+    if (sbd := node.dependents.sbd) is None:
+        return
+    yield from (text for rule, text in _broken_rules(node, sbd, node.keys) if rule is _Rule.TWO_NODE)
+    if needs_watchdog and sbd.diskless:
+        verdict = Verdict()
+        _check_reaction(number, node, sbd, verdict)
+        if lost_node == node.name:
+            _check_name(number, node, sbd, verdict)
+        yield from (objection.text for objection in verdict.objections)
+        if sbd.timeout is not None:
+            yield from (text for _, text in _broken_fence_rules(node.dependents, Timers.of(node.keys), sbd.timeout))
+
+
 def seconds_of(text: str) -> int | None:
     """Parse a duration as Pacemaker and sbd do, in whole seconds. Return None if it is invalid."""
     found = re.fullmatch(r"\s*([+-]?\d{1,12})(?:\.\d*)?\s*(?:(ms|us|s|m|h)[a-z]*)?\s*", text.lower())
@@ -144,10 +162,11 @@ def _name_in_pacemaker(number: int, node: Node, cib: Dependents) -> str:
 
 def _is_fence(name: str, sbd: Sbd, cib: Dependents) -> bool:
     """Return whether the other nodes rely on sbd to reset this one. Debian's package enables it beside a power fence too."""
-    return sbd.msgwait is not None or not sbd.diskless or _is_assumed_to_reset(name, cib)
+    return sbd.msgwait is not None or not sbd.diskless or is_assumed_to_reset(name, cib)
 
 
-def _is_assumed_to_reset(name: str, cib: Dependents) -> bool:
+def is_assumed_to_reset(name: str, cib: Dependents) -> bool:
+    """Return whether Pacemaker counts a node as fenced once its watchdog must have expired."""
     return bool(_duration(cib, FENCE_TIMEOUT)) and not (cib.pacemaker and cib.pacemaker.exempts_from_watchdog(name))
 
 
@@ -178,7 +197,7 @@ def _check_reaction(number: int, node: Node, sbd: Sbd, verdict: Verdict) -> None
     By default, Pacemaker then exits there and leaves the resources running, until the watchdog expires after all.
     """
     cib = node.dependents
-    relies_on_watchdog = sbd.diskless and _is_assumed_to_reset(_name_in_pacemaker(number, node, cib), cib)
+    relies_on_watchdog = sbd.diskless and is_assumed_to_reset(_name_in_pacemaker(number, node, cib), cib)
     if relies_on_watchdog and (cib.cluster_property(REACTION) or "").lower() != "panic":
         name = cib.property_name(REACTION)
         verdict.refuse(

@@ -83,6 +83,14 @@ def is_masked(service: str) -> bool:
     return _is_systemd() and _systemctl("is-enabled", service).startswith("masked")
 
 
+def is_left_stopped(service: str, seconds: float = QUERY_SECONDS) -> bool:
+    """Return whether a service is neither active, nor masked, nor waiting for its turn to start, as it does during a boot."""
+    properties = ("ActiveState", "LoadState", "Job")
+    for unit in units.show([f"{service}.service"], *properties, ask=lambda command: reply_of(command, seconds)):
+        return unit.get("ActiveState") in _INACTIVE and unit.get("LoadState") != "masked" and not unit.get("Job")
+    return not is_active(service) and not is_masked(service)
+
+
 def dependents(services: Iterable[str]) -> list[str]:
     """Return the other services that systemd stops together with these."""
     found = units.show([f"{name}.service" for name in services], "RequiredBy", "BoundBy", "ConsistsOf", ask=_ask)

@@ -101,6 +101,28 @@ def properties(cib: Element) -> dict[str, str]:
     return _pairs(cib, "configuration/crm_config/cluster_property_set")
 
 
+def parameters(cib: Element, resource: str) -> dict[str, str]:
+    """Return the instance attributes in a primitive resource itself."""
+    primitive = next((element for element in cib.iter("primitive") if element.get("id") == resource), None)
+    return {} if primitive is None else _pairs(primitive, "instance_attributes")
+
+
+def online_nodes(monitor: Element) -> list[Element]:
+    """Return the nodes of all kinds that have joined. With fencing, a member without Pacemaker is online, but pending."""
+    return [node for node in monitor.iterfind("nodes/node[@online='true']") if node.get("pending") != "true"]
+
+
+def online_members(monitor: Element) -> list[str]:
+    """Return the names of the cluster nodes that have joined."""
+    return [node.get("name", "") for node in online_nodes(monitor) if node.get("type") == "member"]
+
+
+def id_of(node: Element) -> int:
+    """Return a node's id in the ring; 0 for a Pacemaker Remote node."""
+    number = node.get("id", "")
+    return int(number) if number.isdecimal() and node.get("type") != "remote" else 0
+
+
 def is_fencing_enabled(monitor: Element) -> bool:
     """Return whether Pacemaker fences the nodes that it loses."""
     names = ("stonith-enabled", "fencing-enabled")
@@ -147,7 +169,7 @@ def parse(cib: Element, monitor: Element, dc: str, idle: bool, cache: str) -> Pa
         remembered=sorted({int(each) for each in remembered if each.isdecimal()}),
         roles=roles(monitor),
         failures=failures(monitor),
-        guests=_guests(monitor),
+        guests=guests(monitor),
         watchdog_nodes=_watchdog_nodes(cib, monitor),
         cache_unknown=not cache,
     )
@@ -162,7 +184,8 @@ def _watchdog_nodes(cib: Element, monitor: Element) -> list[str]:
     return re.findall(r"[^\s,;]+", device.get("pcmk_host_list", "").lower())
 
 
-def _guests(monitor: Element) -> dict[str, str]:
+def guests(monitor: Element) -> dict[str, str]:
+    """Return the node that hosts each guest node or bundle replica."""
     places = {each.get("id"): node.get("name", "") for each in monitor.iter("resource") for node in each.iterfind("node")}
     launchers = {each.get("name", ""): each.get("id_as_resource") for each in monitor.iterfind("nodes/node[@id_as_resource]")}
     return {guest: places[launcher] for guest, launcher in launchers.items() if launcher in places}
@@ -187,7 +210,7 @@ def roles(monitor: Element) -> list[Role]:
         return []
     found: dict[tuple[str, bool], Role] = {}
     for resource, parents in _resources(monitor.iterfind("resources/*"), ()):
-        if resource.get("target_role", "").lower() == "stopped" or "true" in (resource.get("orphaned"), resource.get("removed")):
+        if resource.get("target_role", "").lower() == "stopped" or is_removed(resource):
             continue
         name = _role_name(resource, parents)
         nodes = [node.get("name", "") for node in resource.iterfind("node") if _is_working(resource)]
@@ -196,6 +219,11 @@ def roles(monitor: Element) -> list[Role]:
             added = nodes if not promoted or resource.get("role") in _PROMOTED else ()
             found[name, promoted] = Role(name, promoted, sorted((*earlier, *added)), [name_of(each) for each in parents])
     return list(found.values())
+
+
+def is_removed(resource: Element) -> bool:
+    """Return whether a resource has been deleted from the configuration."""
+    return "true" in (resource.get("orphaned"), resource.get("removed"))
 
 
 def placement(monitor: Element) -> dict[str, list[str]]:
@@ -209,8 +237,14 @@ def placement(monitor: Element) -> dict[str, list[str]]:
 
 def failures(monitor: Element) -> list[Failure]:
     """Return the failed actions that have not been cleaned up."""
-    role_names = {name_of(each): _role_name(each, parents) for each, parents in _resources(monitor.iterfind("resources/*"), ())}
-    return [_failure(each, role_names) for each in monitor.iterfind("failures/failure")]
+    names = role_names(monitor)
+    return [_failure(failure, names) for failure in monitor.iterfind("failures/failure")]
+
+
+def role_names(monitor: Element) -> dict[str, str]:
+    """Return the name of each resource's role, which differs from its own only in a bundle."""
+    resources = _resources(monitor.iterfind("resources/*"), ())
+    return {name_of(resource): _role_name(resource, parents) for resource, parents in resources}
 
 
 def last_action(status: Element) -> int:
@@ -258,11 +292,11 @@ def name_of(resource: Element) -> str:
     return resource.get("id", "").partition(":")[0]
 
 
-def _failure(failure: Element, role_names: Mapping[str, str]) -> Failure:
+def _failure(failure: Element, names: Mapping[str, str]) -> Failure:
     action, node = failure.get("op_key") or failure.get("id", ""), failure.get("node", "")
     resource = re.sub(r"(:\d+)?_(migrate_to|migrate_from|last_failure|[a-z-]+)_\d+$", "", action)
     text = f"{action} on {node} at {failure.get('last-rc-change', 'an unknown time')}: {_result(failure)}"
-    return Failure(role_names.get(resource, resource), node, text)
+    return Failure(names.get(resource, resource), node, text)
 
 
 def _result(failure: Element) -> str:

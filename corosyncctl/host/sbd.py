@@ -7,6 +7,7 @@ import re
 from contextlib import suppress
 from typing import Final
 
+from coroipc.library import Deadline
 from corosyncctl.cluster import units
 from corosyncctl.cluster.programs import NoReply, output_of
 from corosyncctl.guard.facts import Sbd
@@ -16,11 +17,12 @@ from corosyncd import sbd_processes
 from corosyncd.sbd_settings import find_file, read_settings
 
 SERVICE: Final = "sbd"
+_ASK_SECONDS: Final = 10.0
 _DEFAULT_TIMEOUT: Final = "15" if platform.machine().startswith("s390") else "5"
 
 
-def read() -> Sbd | None:
-    """Return sbd's settings, or None if it neither runs nor starts with the daemon."""
+def read(deadline: Deadline | None = None) -> Sbd | None:
+    """Return sbd's settings, or None if it neither runs nor starts with the daemon. The deadline applies if it runs."""
     running, file = sbd_processes.inquisitor() is not None, find_file()
     try:
         running = running or init_system.is_active(SERVICE)
@@ -40,22 +42,26 @@ def read() -> Sbd | None:
     diskless = usable < (2 if len(disks) > 2 else 1) or "-z" in options
     name = options.get("-n", platform.node())
     if disks:
-        header = _header(disks)
+        header = _header(disks, deadline)
         timeout, msgwait = header.get("watchdog"), header.get("msgwait")
     else:
         timeout, msgwait = seconds_of(options.get("-1") or variables.get("SBD_WATCHDOG_TIMEOUT") or _DEFAULT_TIMEOUT), None
     name_may_be_new = outdated and name.lower() != platform.node().lower()
-    return Sbd(running, diskless, timeout, outdated, msgwait, name, name_may_be_new, has_edited_unit())
+    return Sbd(running, diskless, timeout, outdated, msgwait, name, name_may_be_new, has_edited_unit(deadline))
 
 
-def has_edited_unit() -> bool:
+def has_edited_unit(deadline: Deadline | None = None) -> bool:
     """Return whether sbd's unit may override its file. sbd overwrites its command line, so its process does not tell."""
-    shown = units.show([f"{SERVICE}.service"], "FragmentPath", "DropInPaths")
+    shown = units.show([f"{SERVICE}.service"], "FragmentPath", "DropInPaths", ask=lambda command: _ask(command, deadline))
     paths = " ".join(value for unit in shown for value in unit.values()).split()
     return any(path.startswith(("/etc/", "/run/")) and f"/{SERVICE}.service" in path for path in paths)
 
 
-def _header(disks: list[str]) -> dict[str, int]:
+def _header(disks: list[str], deadline: Deadline | None) -> dict[str, int]:
     """Return the timeouts on the first disk that can be read. sbd requires the same ones on all."""
-    dump = next(filter(None, (output_of(["sbd", "-d", disk, "dump"], 10) for disk in disks)), "")
+    dump = next(filter(None, (_ask(["sbd", "-d", disk, "dump"], deadline) for disk in disks)), "")
     return {name: int(value) for name, value in re.findall(r"^Timeout \((\w+)\) *: (\d+)", dump, re.MULTILINE)}
+
+
+def _ask(command: list[str], deadline: Deadline | None) -> str | None:
+    return output_of(command, deadline.left() if deadline else _ASK_SECONDS)

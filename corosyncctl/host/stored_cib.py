@@ -15,8 +15,9 @@ from pathlib import Path
 from typing import Final
 from xml.etree import ElementTree
 
-from corosyncctl.cluster.programs import PACEMAKER_CIB
-from corosyncctl.host import pacemaker
+from corosyncctl.cluster.pacemaker_presence import runs_pacemaker
+from corosyncctl.cluster.programs import PACEMAKER_CIB, NoReply, has_pacemaker_cluster
+from corosyncctl.host import init_system, pacemaker
 from corosyncctl.tool import Failed
 
 FILE: Final = Path(PACEMAKER_CIB)
@@ -69,6 +70,19 @@ class StoredCib:
 def read() -> StoredCib:
     """Return the CIB on which Pacemaker would start."""
     return StoredCib() if os.environ.get("COROSYNC_INSTANCE") else _read(FILE.parent)
+
+
+def is_unserved(seconds: float) -> bool:
+    """Return whether this host has resources, and a Pacemaker that is neither running, starting nor masked.
+
+    It counts as starting if the init system does not reply within ``seconds``.
+    """
+    if not has_pacemaker_cluster() or runs_pacemaker() or not read().has_resources:
+        return False
+    try:
+        return init_system.is_left_stopped(pacemaker.SERVICE, seconds) and not runs_pacemaker()
+    except NoReply:
+        return False
 
 
 def _read(folder: Path) -> StoredCib:

@@ -121,6 +121,36 @@ class Resources(TypedDict):
     """Why the other fields are empty; null if Pacemaker has replied."""
 
 
+class Obstacle(TypedDict):
+    """A reason why the cluster would not survive the loss of a node."""
+
+    reason: str
+    """A human-readable description."""
+    remedy: str
+    """The recommended action."""
+    is_failure: bool
+    """Whether Pacemaker has recorded a failure. Anything else may be a choice."""
+
+
+class NodeLoss(TypedDict):
+    """What the [loss of a node](findings.md#readiness-for-a-failover) would do."""
+
+    name: str
+    """The node's name."""
+    id: int | None
+    """The node id; null for a Pacemaker Remote node."""
+    verdict: Literal["ready", "not ready", "unknown"]
+    """Whether the cluster would survive the loss."""
+    obstacles: list[Obstacle]
+    """Why it is not ready."""
+    stranded: list[str]
+    """The resources for which the scheduler would find no node, apart from the tied ones."""
+    tied: list[str]
+    """The resources that the location constraints tie to this node."""
+    unknown: str | None
+    """Why a question has no answer; null if all have one."""
+
+
 class StatusWithoutDaemon(Diagnosed):
     """The status if the local daemon does not respond."""
 
@@ -139,6 +169,8 @@ class Status(Snapshot, Diagnosed):
     """With `--ssh`: every node's own view."""
     resources: NotRequired[Resources]
     """The resources; present only if Pacemaker is running."""
+    failover: list[NodeLoss]
+    """The loss of each member and remote node; empty in a cluster of one node."""
 
 
 class Check(TypedDict):
@@ -160,13 +192,17 @@ class Check(TypedDict):
     """An optional improvement."""
     source: str
     """Where the limit comes from."""
+    nodes: NotRequired[list[str]]
+    """With `--ssh`: the names of the nodes that have this result. Those that pass share the first one's `measured`."""
 
 
 class Doctor(Diagnosed):
-    """The checks of this node."""
+    """The checks of this node or, with `--ssh`, of all nodes."""
 
     findings: list[Check]
     """Every check, including those that pass."""
+    at_boot: dict[str, bool] | None
+    """Whether this node starts each service of the cluster at boot; null if the init system did not reply."""
 
 
 class Event(TypedDict):

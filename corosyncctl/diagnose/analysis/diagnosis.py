@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
-from corosyncctl.diagnose.analysis import links, local, own_loss, resources, ring, unconfigured
+from corosyncctl.diagnose.analysis import failover, links, local, own_loss, resources, ring, unconfigured
 from corosyncctl.diagnose.analysis.absence import why
 from corosyncctl.diagnose.analysis.wording import findings_of
 from corosyncctl.diagnose.history.explanation import Cause, Explanation
@@ -70,6 +70,7 @@ def diagnose(observed: Observations) -> Diagnosis:
     ):
         found += local.files(observed)
     found += local.unfinished_restart(observed)
+    found += failover.findings(observed)
     if observed.multicast:
         found = [_with_multicast(each) for each in found]
     # Split brain comes first, because repairing its cause merges two sets of running services. An outage is next.

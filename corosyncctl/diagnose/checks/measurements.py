@@ -22,10 +22,10 @@ from corosyncctl.cluster import programs, versions
 from corosyncctl.cluster.confinement import Confinement, confinement
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.units import Dependent, restarting_dependents
-from corosyncctl.cluster.workload import Workload
-from corosyncctl.diagnose.analysis import logged
+from corosyncctl.cluster.workload import NodeLoss, Workload
+from corosyncctl.diagnose.analysis import failover, logged
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
-from corosyncctl.diagnose.collect import daemon_process, hardening, quorum_device, restart_policy, retransmits
+from corosyncctl.diagnose.collect import daemon_process, hardening, quorum_device, readiness, restart_policy, retransmits
 from corosyncctl.diagnose.collect.daemon_process import DaemonProcess
 from corosyncctl.diagnose.collect.network import ping_all
 from corosyncctl.diagnose.collect.observe import thoroughly
@@ -139,6 +139,12 @@ class HostMeasurements:
     dependents: Dependents = field(default_factory=Dependents)
     workload: Workload | None = None
     """None unless Pacemaker runs on this host."""
+    losses: tuple[NodeLoss, ...] = ()
+    """What the loss of each node would do."""
+    fence_tests: tuple[readiness.FenceTest, ...] | str = ()
+    """The results for this node's fence devices, or why they were not tested."""
+    at_boot: Mapping[str, bool] | None = field(default_factory=dict)
+    """Whether each service of the cluster starts at boot; None if the init system did not reply."""
 
 
 def gather(path: str = "", observed: Observations | None = None) -> HostMeasurements:
@@ -170,6 +176,9 @@ def gather(path: str = "", observed: Observations | None = None) -> HostMeasurem
         fencing_watchdog=above.proxmox_ha,
         dependents=above,
         workload=observed.workload,
+        losses=tuple(failover.losses(observed)),
+        fence_tests=readiness.fence_tests(snapshot),
+        at_boot=readiness.at_boot(has_device=any(key == "quorum.device.model" for key, _ in loaded.keys)),
         restart=restart_policy.find(),
         has_service=restart_policy.has_service(),
         installed=versions.installed(observed.snapshot),

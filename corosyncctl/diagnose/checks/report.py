@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import textwrap
 from collections import Counter
+from collections.abc import Collection
 from typing import Final
 
 from corosyncctl.diagnose.checks.catalog import RULES
@@ -30,16 +31,17 @@ def _findings(facts: HostMeasurements, check: str) -> Result | None:
 
 
 def as_json(name: str, finding: Result) -> dict[str, str]:
-    """Return the JSON form of a check's result, with its limit and source."""
+    """Return the JSON form of a check's result, with its limit and source. Those of a later version's check are empty."""
+    rule = RULES.get(name)
     return {
         "rule": name,
         "severity": finding.severity.name.lower(),
         "result": label(finding.severity).lower(),
         "measured": finding.measured,
-        "limit": RULES[name].limit,
+        "limit": rule.limit if rule else "",
         "next_step": finding.next_step,
         "suggestion": finding.suggestion,
-        "source": RULES[name].source,
+        "source": rule.source if rule else "",
     }
 
 
@@ -48,18 +50,18 @@ def label(severity: Severity) -> str:
     return "UNKNOWN" if severity is Severity.SKIP else severity.name
 
 
-def report(found: dict[str, Result]) -> str:
-    """Format each result with its next step, followed by a summary line."""
-    width = max(map(len, found))
-    margin = max(len(label(finding.severity)) for finding in found.values())
+def report(found: Collection[tuple[str, Result]]) -> str:
+    """Format each check's name and result with its next step, followed by a summary line."""
+    width = max(len(name) for name, _ in found)
+    margin = max(len(label(finding.severity)) for _, finding in found)
     lines = []
-    for name, finding in found.items():
+    for name, finding in found:
         first, *others = finding.measured.split("\n")
         lines.append(f"{label(finding.severity):{margin}}  {name:{width}}  {first}")
         lines += [f"{'':{margin + width + 4}}{line}" for line in others]
         if advice := finding.next_step or (finding.suggestion and f"Suggestion: {finding.suggestion}"):
             lines += [f"{'':{margin + width + 4}}{line}" for line in advice.split("\n")]
-    counts = Counter(finding.severity for finding in found.values())
+    counts = Counter(finding.severity for _, finding in found)
     troubles = {"problem": counts[Severity.FAIL], "warning": counts[Severity.WARN]}
     words = [counted(number, word) for word, number in troubles.items() if number] or ["no problems"]
     words += [f"{counts[Severity.PASS]} passed"] + [f"{counts[Severity.SKIP]} unknown"] * bool(counts[Severity.SKIP])

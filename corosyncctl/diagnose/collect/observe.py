@@ -6,19 +6,19 @@ import os
 import re
 import socket
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NoReturn
+from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 from coroipc.errors import CorosyncError, LibraryError, TimedOut
 from corosyncctl.cluster import restart_record
 from corosyncctl.cluster.flight_record import ASK_SECONDS, state_directory
 from corosyncctl.cluster.handshakes import listen
 from corosyncctl.cluster.node_list import setting
-from corosyncctl.cluster.pacemaker_presence import runs_pacemaker
+from corosyncctl.cluster.pacemaker_presence import PACEMAKER_CIB, members_with_pacemaker, runs_pacemaker
 from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, take_probed, time_limit
 from corosyncctl.cluster.unconfigured import Outline
 from corosyncctl.cluster.uptime import uptime
@@ -64,16 +64,47 @@ def quickly(config: str = "") -> Observations:
     observed = _with_own_example(_with_surroundings(observed, snapshot), config)
     doubtful = [node for node in snapshot.nodes if not node.member or not all(link.connected for link in node.links)]
     observed = _probed(observed, snapshot) if 0 < len(doubtful) <= PROBED_NODES else observed
-    return replace(observed, workload=read_workload(patient=False))
+    return read_pacemaker(patient=False).added_to(with_voting(observed))
 
 
-def read_workload(*, patient: bool) -> Workload | None:
-    """Ask Pacemaker for its resources. Return None if it does not run on this host."""
-    if not runs_pacemaker():
-        return None
-    from corosyncctl.host import workload
+class PacemakerReading(NamedTuple):
+    """What this host knows of Pacemaker. See the fields of ``Observations``."""
 
-    return workload.read(workload.PATIENT_SECONDS if patient else workload.ASK_SECONDS)
+    workload: Workload | None = None
+    pacemakers: Collection[int] | None = ()
+    is_stopped: bool = False
+
+    def added_to(self, observed: Observations) -> Observations:
+        """Return the observations with this reading."""
+        stopped = [observed.here] if self.is_stopped else []
+        return replace(observed, workload=self.workload, pacemakers=self.pacemakers, stopped_pacemakers=stopped)
+
+
+def read_pacemaker(*, patient: bool) -> PacemakerReading:
+    """Ask Pacemaker for its resources. If it does not run on this host, find out whether it should, and where it does."""
+    if runs_pacemaker():
+        from corosyncctl.host import workload
+
+        return PacemakerReading(workload.read(workload.PATIENT_SECONDS if patient else workload.ASK_SECONDS))
+    if os.environ.get("COROSYNC_INSTANCE"):
+        return PacemakerReading()
+    is_stopped = False
+    if os.path.exists(PACEMAKER_CIB):
+        from corosyncctl.host import stored_cib
+
+        is_stopped = stored_cib.is_unserved(ASK_SECONDS)
+    return PacemakerReading(None, members_with_pacemaker(ASK_SECONDS), is_stopped)
+
+
+def with_voting(observed: Observations) -> Observations:
+    """Add votequorum's keys, if a prediction needs them. Raises CorosyncError."""
+    votes = observed.snapshot and observed.snapshot.votes
+    if not votes or "auto_tie_breaker" not in votes.features:
+        return observed
+    from corosyncctl.cluster.prediction import voting_values
+
+    with Cmap(timeout=ASK_SECONDS) as cmap:
+        return replace(observed, voting=voting_values(cmap))
 
 
 def thoroughly(config: str = "") -> Observations:
@@ -95,7 +126,7 @@ def thoroughly(config: str = "") -> Observations:
             events = _log(partial(setting, cmap))
     loaded = load(source.specified(config) or snapshot.config_file, hint=str(observed.here), host=host_facts(snapshot))
     files = files_of(loaded, snapshot)
-    observed = replace(observed, uptimes={observed.here: uptime()}, workload=read_workload(patient=True))
+    observed = read_pacemaker(patient=True).added_to(with_voting(replace(observed, uptimes={observed.here: uptime()})))
     return replace(
         observed, records={observed.here: events} if events else {}, files={observed.here: files} if files else {}, loaded=loaded
     )

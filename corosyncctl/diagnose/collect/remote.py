@@ -131,6 +131,10 @@ def with_states(observed: Observations, states: Mapping[TargetHost, State | str]
         restarting={*observed.restarting, *(node for node, state in known.items() if state.restart_unfinished)},
         files={node: files for node, state in known.items() if (files := _files_in(state))},
         workload=_workload(observed, others.values()),
+        stopped_pacemakers=[
+            *observed.stopped_pacemakers,
+            *(node for node, state in others.items() if state.pacemaker_stopped and node in members),
+        ],
     )
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from typing import Any, Final
 
@@ -29,6 +29,7 @@ class _Daemons:
     stopped: list[int]
     restarting: list[int]
     workload: Workload | None = None
+    stopped_pacemakers: Sequence[int] = ()
 
 
 def stored(observed: Observations, files: Mapping[int, Files]) -> str:

@@ -154,6 +154,12 @@ class Observations:
     """The system logs in a bundle, which take the place of the hosts' own."""
     workload: Workload | None = None
     """Pacemaker's resources; None if it does not run, or was not asked."""
+    pacemakers: Collection[int] | None = ()
+    """The members that run Pacemaker; None if the daemon did not say. It is asked only if this node does not run it."""
+    stopped_pacemakers: Collection[int] = ()
+    """The members that have resources, and whose Pacemaker is neither running, starting nor masked."""
+    voting: Mapping[str, int | str] = field(default_factory=dict)
+    """votequorum's keys. They are read only with auto_tie_breaker, whose choice of node the snapshot does not show."""
     unconfigured: Mapping[int, Unconfigured] = field(default_factory=dict)
     """The hosts that lack the cluster's configuration. The other hosts among them count as stopped, and are no witnesses."""
 

@@ -1,0 +1,168 @@
+"""Works out from the CIB whether the other nodes can fence a node.
+
+Sources: ``cib_device_update``, ``can_fence_host_with_device`` and ``request_peer_fencing`` in Pacemaker's daemons/fenced.
+A device need not be started to be used, and a node in standby can use it. It must be enabled, and allowed on that node.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from shlex import quote
+from typing import Final, NamedTuple
+from xml.etree.ElementTree import Element
+
+from coroipc.library import Deadline
+from corosyncctl.cluster.workload import Obstacle
+from corosyncctl.guard.facts import Failure
+from corosyncctl.host import fencer, pacemaker
+from corosyncctl.tool import Failed, listed
+
+WATCHDOG: Final = "watchdog"
+"""The fencer's id for a node's own watchdog."""
+_SBD_AGENTS: Final = ("stonith:fence_sbd", "stonith:external/sbd")
+"""They can fence every node whose sbd watches the disk."""
+
+
+class Device(NamedTuple):
+    """An enabled fence device."""
+
+    name: str
+    agent: str
+    targets: Collection[str] | None
+    """The nodes that it can fence, in lower case; None if only its agent knows them."""
+    users: Collection[str]
+    """The online cluster nodes on which it is allowed."""
+    started_on: Collection[str]
+    failed_starts: Sequence[Failure]
+    """Its failures to start, on the nodes where it has not started since."""
+
+    def works_for(self, target: str) -> bool:
+        """Return whether a node other than the target may use the device, and has not failed to start it."""
+        return bool({*self.users} - {target, *(failure.node for failure in self.failed_starts)})
+
+
+def read(cib: Element, monitor: Element) -> list[Device]:
+    """Return the enabled fence devices, without the watchdog."""
+    instances: dict[str, list[Element]] = {}
+    for resource in monitor.iterfind("resources//resource"):
+        is_enabled = resource.get("target_role", "").lower() != "stopped" and not pacemaker.is_removed(resource)
+        if resource.get("resource_agent", "").startswith("stonith:") and is_enabled:
+            instances.setdefault(pacemaker.name_of(resource), []).append(resource)
+    return [_device(cib, monitor, name, resources) for name, resources in instances.items() if name != WATCHDOG]
+
+
+def _device(cib: Element, monitor: Element, name: str, instances: Sequence[Element]) -> Device:
+    agent = instances[0].get("resource_agent", "")
+    working = (instance for instance in instances if instance.get("failed") != "true")
+    started_on = {node.get("name", "") for instance in working for node in instance.iterfind("node")}
+    failures = (failure for failure in pacemaker.failures(monitor) if failure.resource == name and failure.node not in started_on)
+    failed_starts = [failure for failure in failures if "_start_0 on " in failure.text]
+    tried = {*started_on, *(failure.node for failure in failed_starts)}
+    holders = cib.iterfind("configuration/resources//*[@id]")
+    names = {holder.get("id", "") for holder in holders if any(part.get("id") == name for part in holder.iter("primitive"))}
+    users = [node for node in pacemaker.online_members(monitor) if node in tried or _is_allowed(cib, monitor, names, node)]
+    return Device(name, agent.removeprefix("stonith:"), _targets(cib, monitor, name, agent), users, started_on, failed_starts)
+
+
+def _targets(cib: Element, monitor: Element, name: str, agent: str) -> Collection[str] | None:
+    parameters = pacemaker.parameters(cib, name)
+    hosts, ports, check = (parameters.get(f"pcmk_host_{key}", "").lower() for key in ("list", "map", "check"))
+    if check == "static-list" or (not check and (hosts or ports)):
+        return {*re.findall(r"[^\s,;]+", hosts), *re.findall(r"([^\s,;:=]+)[:=]", ports)}
+    if check == "none" or agent in _SBD_AGENTS:
+        return {node.get("name", "").lower() for node in monitor.iterfind("nodes/node")}
+    return None
+
+
+def _is_allowed(cib: Element, monitor: Element, names: Collection[str], node: str) -> bool:
+    """Return whether the location constraints allow a resource on a node. ``names`` are its own and those of its parents."""
+    bans = (ban for ban in monitor.iterfind("bans/ban") if ban.get("node") == node)
+    if any(ban.get("resource", "").partition(":")[0] in names for ban in bans):
+        return False
+    if monitor.find("summary/cluster_options[@symmetric-cluster='false']") is None:
+        return True
+    for location in cib.iterfind("configuration/constraints/rsc_location"):
+        subjects = {location.get("rsc"), *(reference.get("id") for reference in location.iter("resource_ref"))}
+        applies = not subjects.isdisjoint(names) or any(_matches(location.get("rsc-pattern"), name) for name in names)
+        if applies and location.get("node", node) == node:
+            return True
+    return False
+
+
+def _matches(pattern: str | None, name: str) -> bool:
+    with suppress(re.error):
+        return pattern is not None and re.search(pattern, name) is not None
+    return False
+
+
+def levels(cib: Element, target: str) -> list[list[str]]:
+    """Return the devices of each fencing level for a node. A level succeeds only if all of its devices do."""
+    configured = cib.findall("configuration/fencing-topology/fencing-level")
+    chosen = [level for level in configured if level.get("target", "").lower() == target.lower()]
+    if not chosen:
+        nodes = (node for node in cib.iterfind("configuration/nodes/node") if node.get("uname") == target)
+        attributes = {(pair.get("name"), pair.get("value")) for node in nodes for pair in node.iter("nvpair")}
+        chosen = [
+            level
+            for level in configured
+            if _matches(level.get("target-pattern"), target)
+            or (level.get("target-attribute"), level.get("target-value")) in attributes
+        ]
+    return [re.findall(r"[^\s,]+", level.get("devices", "")) for level in chosen]
+
+
+def for_target(devices: Sequence[Device], target: str, deadline: Deadline) -> list[Device]:
+    """Return the devices that can fence a node. The local fencer is asked about those without a list of hosts. Raises Failed."""
+    confirmed = fencer.devices_for(target, deadline.left()) if any(device.targets is None for device in devices) else ()
+    return [device for device in devices if device.name in confirmed or target.lower() in (device.targets or ())]
+
+
+def _suffice(cib: Element, devices: Sequence[Device], target: str, has_watchdog: bool) -> bool:
+    """Return whether these devices for a node, and its watchdog, suffice for the other nodes to fence it."""
+    usable = {device.name for device in devices if device.works_for(target)}
+    if has_watchdog:
+        usable.add(WATCHDOG)
+    return any(usable.issuperset(level) for level in levels(cib, target) or [[name] for name in usable])
+
+
+def _is_doubtful(device: Device, devices: Sequence[Device], target: str) -> bool:
+    """Return whether a device is untried on the other nodes, and its agent has failed on each of them."""
+    troubled = {failure.node for other in devices if other.agent == device.agent for failure in other.failed_starts}
+    return not ({*device.users} - troubled | {*device.started_on}) - {target}
+
+
+def obstacle(cib: Element, devices: Sequence[Device], target: str, deadline: Deadline, *, has_watchdog: bool) -> Obstacle | None:
+    """Return why the other nodes cannot fence a node, or None if they can. Raises Failed if that is not known."""
+    listing = [device for device in devices if target.lower() in (device.targets or ())]
+    own = listing if _suffice(cib, listing, target, has_watchdog) else for_target(devices, target, deadline)
+    if _suffice(cib, own, target, has_watchdog):
+        if not _suffice(cib, [device for device in own if not _is_doubtful(device, devices, target)], target, has_watchdog):
+            raise Failed("a fence device has failed on a node that has not tried the others; run corosyncctl doctor --ssh")
+        return None
+    unlisted = [device for device in devices if device.targets is None]
+    # An agent that fails cannot list its hosts either.
+    broken = (device for device in (*own, *unlisted) if not device.works_for(target))
+    if failures := [failure for device in broken for failure in device.failed_starts if failure.node != target]:
+        return Obstacle(
+            f"no other node can fence {target}, so its resources would not move ({listed((it.text for it in failures), 2)})",
+            f"Repair the fence device, then run: crm_resource --cleanup --resource {quote(failures[0].resource)}",
+            is_failure=True,
+        )
+    if elsewhere := [device.name for device in unlisted if device.name not in fencer.devices_for("", deadline.left())]:
+        raise Failed(f"{listed(elsewhere)} has no pcmk_host_list, and is not allowed on this node")
+    if not own and not has_watchdog:
+        return Obstacle(
+            f"{target} has no fence device, so its resources would not move",
+            "Configure or enable a fence device for each node, and check the names in its pcmk_host_list.",
+        )
+    if levels(cib, target):
+        return Obstacle(
+            f"no fencing level of {target} has only devices that another node can use, so its resources would not move",
+            "Correct the levels: cibadmin --query --scope fencing-topology",
+        )
+    return Obstacle(
+        f"no other node may use {listed(device.name for device in own)} to fence {target}, so its resources would not move",
+        "Allow the device on another node that runs Pacemaker: crm_mon -1 --neg-locations",
+    )
