@@ -13,6 +13,7 @@ import pytest
 from corosyncctl import terminal
 from corosyncctl.__main__ import main
 from corosyncctl.change import retirement, rollout
+from corosyncctl.cluster import pacemaker_presence
 from corosyncctl.commands import administration, dry_run, key, key_rotation, local_guard, quorum
 from corosyncctl.commands import map as map_command
 from corosyncctl.config_files.file_keys import all_keys_of
@@ -89,7 +90,7 @@ def changes(monkeypatch, tmp_path):
     monkeypatch.setattr(dry_run, "planned_keys", lambda _path: keys)
     for name in ("Cfg", "shut_down", "reload_cluster"):
         monkeypatch.setattr(administration, name, done)
-    monkeypatch.setattr(administration, "Cpg", MagicMock())
+    monkeypatch.setattr(pacemaker_presence, "Cpg", MagicMock())
     monkeypatch.setattr(quorum, "Votequorum", done)
     values = [(name, SimpleNamespace(value=value.python())) for name, value in keys.items()]
     cmap.__enter__.return_value = SimpleNamespace(items=lambda _prefix: values, set=done, delete=done)

@@ -138,7 +138,7 @@ def test_the_quarantined_node_does_not_blame_its_network(ctl):
 
 def test_watch_prints_a_change_of_health_but_not_the_countdown():
     entries = (HELD, HELD._replace(left=9), HELD._replace(passing=False))
-    first, later, failing = (views._local(sampler(having(entry)), None).signature for entry in entries)
+    first, later, failing = (views._local(sampler(having(entry)), views.PacemakerReading()).signature for entry in entries)
     assert first == later != failing
 
 

@@ -5,6 +5,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from corosyncctl.__main__ import main
+from corosyncctl.cluster import pacemaker_presence
 from corosyncctl.cluster.prediction import Partition
 from corosyncctl.cluster.units import Dependent
 from corosyncctl.commands import administration, local_guard, quorum
@@ -28,7 +29,7 @@ def on_node1(monkeypatch):
         view = device_view(cluster, 1)
         monkeypatch.setattr(administration, "take", lambda: view)
         monkeypatch.setattr(administration, "Cfg", MagicMock())
-        monkeypatch.setattr(administration, "Cpg", MagicMock())
+        monkeypatch.setattr(pacemaker_presence, "Cpg", MagicMock())
         monkeypatch.setattr(administration, "shut_down", lambda force: [])
         monkeypatch.setattr(administration, "restarting_dependents", tuple)
         monkeypatch.setattr(local_guard, "keys_in_force", lambda: keys(count, **FFSPLIT))

@@ -1,0 +1,262 @@
+"""What Pacemaker would do about the loss of node a, in states from the distribution's scheduler. No daemon runs."""
+
+import subprocess
+from xml.etree import ElementTree
+
+import pytest
+
+from coroipc.library import Deadline
+from corosyncctl.host import fencer, forecast, pacemaker, workload
+from tests.interop.cib_parts import ban, clone, pairs, primitive, rule
+
+pytestmark = pytest.mark.interop
+
+CIB = """<cib validate-with="pacemaker-3.5" admin_epoch="0" epoch="1" num_updates="0" have-quorum="1" dc-uuid="1"
+crm_feature_set="3.3.0"><configuration><crm_config><cluster_property_set id="options">{properties}</cluster_property_set>
+</crm_config><nodes>{nodes}</nodes><resources>{resources}</resources><constraints>{constraints}</constraints>{topology}
+</configuration><status/></cib>"""
+
+
+def device(name="power", meta=None, **parameters):
+    parameters = "".join(f'<nvpair id="{name}-{key}" name="pcmk_host_{key}" value="{it}"/>' for key, it in parameters.items())
+    content = f'<instance_attributes id="{name}-i">{parameters}</instance_attributes>{pairs("meta", name, **(meta or {}))}'
+    return f'<primitive id="{name}" class="stonith" type="fence_x">{content}</primitive>'
+
+
+def prefer(name, node, score=100):
+    return f'<rsc_location id="prefer-{name}-{node}" rsc="{name}" node="{node}" score="{score}"/>'
+
+
+def levels(*devices, target='target="a"'):
+    parts = (f'<fencing-level id="l{index}" {target} index="{index}" devices="{it}"/>' for index, it in enumerate(devices, 1))
+    return f"<fencing-topology>{''.join(parts)}</fencing-topology>"
+
+
+WEB, DB, POWER = primitive("web"), primitive("db"), device(list="a b c r")
+HOME = prefer("web", "a")
+REPLICAS = clone(DB, promotable="true")
+BUNDLE = f'<bundle id="b1"><podman image="i" replicas="2"/><network control-port="3121"/>{DB}</bundle>'
+REMOTE = '<primitive id="r" class="ocf" provider="pacemaker" type="remote"/>'
+WITH_PRIMARY = '<rsc_colocation id="with" rsc="web" with-rsc="all" with-rsc-role="Master" score="INFINITY"/>'
+WITH_WEB = '<rsc_colocation id="with" rsc="db" with-rsc="web" score="INFINITY"/>'
+NO_PING = rule('<expression id="e" attribute="pingd" operation="lt" value="1"/>')
+ONLY_ON_A = rule('<expression id="e" attribute="#uname" operation="ne" value="a"/>')
+OPT_IN = {"symmetric-cluster": "false"}
+WATCHDOG = {"have-watchdog": "true", "stonith-watchdog-timeout": "30"}
+STANDBY = {"b": {"standby": "on"}}
+
+
+@pytest.fixture
+def predict(tmp_path, monkeypatch):
+    """Return a function that starts a simulated cluster, changes it, and predicts the loss of each node.
+
+    ``attributes`` are transient, by node. ``failed`` has the resources that have failed to start, by node.
+    """
+
+    def simulate(resources=WEB, constraints=HOME, devices=POWER, *, nodes="ab", properties=None, attributes=None, **changes):
+        file = tmp_path / "cib.xml"
+
+        def run(*arguments):
+            command = ["crm_simulate", "--quiet", "--in-place", f"--xml-file={file}", *arguments]
+            subprocess.run(command, check=True, capture_output=True)
+
+        members = "".join(f'<node id="{number}" uname="{name}"/>' for number, name in enumerate(nodes, 1))
+        members += "".join(f'<node id="{name}" uname="{name}" type="remote"/>' for name in changes.get("remote", ()))
+        properties = {"node-health-strategy": "migrate-on-red"} | (properties or {})
+        text = CIB.format(
+            properties="".join(f'<nvpair id="{name}" name="{name}" value="{value}"/>' for name, value in properties.items()),
+            nodes=members,
+            resources=devices + resources,
+            constraints=constraints,
+            topology=changes.get("topology", ""),
+        )
+        file.write_text(text)
+        run(*(f"--node-up={name}" for name in nodes))
+        for node, name in changes.get("failed", {}).items():
+            run(f"--op-inject={name}_start_0@{node}=1")
+        cib = ElementTree.parse(file)
+        for node, values in (attributes or {}).items():
+            for name, value in values.items():
+                forecast.set_attribute(cib.find(f"status/node_state[@uname='{node}']"), name, value)
+        for node in changes.get("failed", {}):
+            for pair in cib.iterfind(f"status/node_state[@uname='{node}']//nvpair"):
+                pair.set("value", "INFINITY" if pair.get("name").startswith("fail-count-") else pair.get("value"))
+        for node in changes.get("without_pacemaker", ""):
+            state = cib.find(f"status/node_state[@uname='{node}']")
+            state.attrib.update(crmd="offline", join="down", expected="down")
+            state[:] = []
+        for path, name, value in changes.get("later", ()):
+            block = ElementTree.fromstring(pairs("meta", "later", **{name: value}))
+            block.tag = "cluster_property_set" if path == "crm_config" else block.tag
+            cib.find(f".//{path}").append(block)
+        cib.write(file)
+        for _ in range(changes.get("transitions", 2)):
+            run()
+        cib = ElementTree.parse(file).getroot()
+        monitor = forecast.status_of(cib, Deadline("test", 60))
+        monkeypatch.setattr(pacemaker, "read_monitor", lambda _: monitor)
+        monkeypatch.setattr(pacemaker, "read_cib", lambda _: cib)
+        monkeypatch.setattr(pacemaker, "is_idle", lambda *_: False)
+        monkeypatch.setattr(workload, "EXAMINE_SECONDS", changes.get("seconds", 60))
+        monkeypatch.setattr(fencer, "devices_for", lambda target, _: changes["fencer"].get(target, ()))
+        return workload.read()
+
+    return simulate
+
+
+def loss_of(found, name="a"):
+    assert not found.failover.unknown
+    return next(loss for loss in found.failover.losses if loss.name == name)
+
+
+def case(name, *expected, quick=False, **options):
+    return pytest.param(*expected, options, id=name, marks=[] if quick else [pytest.mark.extensive])
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        case("plain", quick=True),
+        case("group", resources=f'<group id="g">{DB}{WEB}</group>'),
+        case("clone", resources=WEB + clone(DB)),
+        case("follower-of-a-primary", resources=WEB + REPLICAS, constraints=WITH_PRIMARY,
+             attributes={"a": {"master-db": "9"}, "b": {"master-db": "5"}}),
+        case("bundle", resources=WEB + BUNDLE, remote=["b1-0", "b1-1"]),
+        case("remote-node", resources=WEB + REMOTE, constraints=prefer("web", "r"), remote="r"),
+        case("node-that-only-votes", nodes="abc", without_pacemaker="c", devices=device(list="a b")),
+        case("one-of-three-in-standby", nodes="abc", attributes=STANDBY),
+        case("failed-start-beside-a-third-node", nodes="abc", failed={"b": "web"}),
+        case("parked-resource", resources=f'<group id="g">{primitive("db", target_role="Stopped")}{WEB}</group>{primitive("x")}'),
+        case("connected-nodes", constraints=HOME + NO_PING, attributes={node: {"pingd": "1"} for node in "ab"}),
+        case("no-resources", resources="", constraints="", devices=""),
+        case("devices-banned-from-their-targets", devices=device("fa", list="A") + device("fb", map="b:2"),
+             constraints=HOME + ban("fa", "a") + ban("fb", "b")),
+        case("device-that-fails-on-its-target", devices=device("fa", list="a") + device("fb", list="b"),
+             failed={"a": "fa", "b": "fb"}),
+        case("cloned-device", devices=clone(POWER)),
+        case("device-for-any-host", devices=device(check="none")),
+        case("hosts-that-the-agent-lists", devices=device(), fencer={"a": ["power"], "b": ["power"]}),
+        case("sbd-disk", devices=device().replace("fence_x", "fence_sbd")),
+        case("watchdog", devices="", properties=WATCHDOG),
+        case("second-level", topology=levels("absent", "power")),
+        case("opt-in", properties=OPT_IN, constraints="".join(prefer(name, node) for name in ("web", "power") for node in "ab")),
+    ],
+)  # fmt: skip
+def test_an_ordinary_cluster_is_ready(predict, options):
+    losses = predict(**options).failover.losses
+    assert len(losses) >= 2
+    assert {(loss.verdict, *loss.tied) for loss in losses} == {("ready",)}, losses
+
+
+@pytest.mark.parametrize(
+    ("reason", "options"),
+    [
+        case("standby", "without a, web would run nowhere (b is in standby)", attributes=STANDBY, quick=True),
+        case("leftover-ban", "web would run nowhere (web is banned from b)", constraints=ban("web", "b", "cli-ban")),
+        case("banned-group", "db and web would run nowhere (g is banned from b)",
+             resources=f'<group id="g">{DB}{WEB}</group>', constraints=ban("g", "b", "cli-ban")),
+        case("spare-in-maintenance", "(b is in maintenance)", attributes={"b": {"maintenance": "true"}}),
+        case("spare-without-pacemaker", "web would run nowhere (Pacemaker is not running on b)", without_pacemaker="b"),
+        case("unmanaged", "(Pacemaker does not manage web)", later=[("primitive[@id='web']", "is_managed", "false")]),
+        case("replica-without-a-score", "db (promoted) would run nowhere", resources=REPLICAS, constraints="",
+             attributes={"a": {"master-db": "9"}}),
+        case("anti-colocation", "would run nowhere", resources=WEB + DB, constraints=HOME + WITH_WEB.replace('"INF', '"-INF')),
+        case("resource-between-two-nodes", "web would run nowhere (b is in standby)", constraints=prefer("web", "b"),
+             attributes=STANDBY, transitions=0),
+        case("maintenance-mode", "maintenance mode", later=[("crm_config", "maintenance_mode", "true")]),
+        case("fencing-disabled", "fencing is disabled", properties={"stonith-enabled": "false"}),
+        case("no-device", "a has no fence device", devices=""),
+        case("misspelt-host", "a has no fence device", devices=device(list="a.example.org b"), quick=True),
+        case("port-named-like-the-node", "a has no fence device", devices=device(map="b:a")),
+        case("host-that-the-agent-omits", "a has no fence device", devices=device(), fencer={"b": ["power"], "": ["power"]}),
+        case("disabled-device", "a has no fence device", devices=device(list="a", meta={"target_role": "Stopped"})
+             + device("other", list="b")),
+        case("watchdog-without-a-timeout", "a has no fence device", devices="", properties={"have-watchdog": "true"}),
+        case("device-banned-from-the-spare", "no other node may use power", constraints=HOME + ban("power", "b")),
+        case("device-not-opted-in", "no other node may use power", properties=OPT_IN,
+             constraints=HOME + prefer("web", "b", 1) + prefer("power", "a")),
+        case("incomplete-level", "no fencing level of a", topology=levels("power,absent", target='target-pattern="^a"')),
+        case("level-without-the-watchdog", "no fencing level of a", topology=levels("absent"), properties=WATCHDOG),
+    ],
+)  # fmt: skip
+def test_a_choice_is_an_obstacle_but_no_failure(predict, reason, options):
+    loss = loss_of(predict(**options))
+    assert [(reason in obstacle.reason, obstacle.is_failure) for obstacle in loss.obstacles] == [(True, False)], loss
+    assert not loss.tied
+
+
+@pytest.mark.parametrize(
+    ("reason", "options"),
+    [
+        case("failed-start", "without a, web would run nowhere (web_start_0 on b", failed={"b": "web"}, quick=True),
+        case("failed-start-beside-a-standby", "(web_start_0 on b", failed={"b": "web"}, attributes=STANDBY),
+        case("failed-device", "no other node can fence a, so its resources would not move (power_start_0 on b",
+             failed={"b": "power"}),
+        case("failed-device-without-a-list", "(power_start_0 on b", devices=device(), failed={"b": "power"}, fencer={}),
+        case("red-spare", "(the health of b is red)", attributes={"b": {"#health-disk": "red"}}),
+        case("spare-without-a-gateway", "(pingd is 0 on b)", constraints=NO_PING,
+             attributes={"a": {"pingd": "1"}, "b": {"pingd": "0"}}),
+    ],
+)  # fmt: skip
+def test_a_recorded_failure_that_stands_in_the_way_is_marked(predict, reason, options):
+    loss = loss_of(predict(**options))
+    assert [(reason in obstacle.reason, obstacle.is_failure) for obstacle in loss.obstacles] == [(True, True)], loss
+
+
+@pytest.mark.parametrize(
+    ("tied", "options"),
+    [
+        case("constraint", ["web"], constraints=ban("web", "b"), quick=True),
+        case("rule", ["web"], constraints=ONLY_ON_A),
+        case("opt-in", ["web"], properties=OPT_IN, constraints=HOME + prefer("power", "b")),
+        case("follower", ["web", "db"], resources=WEB + DB, constraints=ONLY_ON_A + WITH_WEB),
+        case("beside-a-standby", ["web"], constraints=ONLY_ON_A, attributes=STANDBY),
+    ],
+)
+def test_a_tied_resource_is_only_listed(predict, tied, options):
+    loss = loss_of(predict(**options))
+    assert (loss.verdict, loss.tied) == ("ready", tied)
+
+
+@pytest.mark.extensive
+def test_a_tied_resource_hides_no_other(predict):
+    loss = loss_of(predict(WEB + DB, ONLY_ON_A + ban("db", "b", "cli-ban")))
+    assert (loss.verdict, loss.stranded, loss.tied) == ("not ready", ["db"], ["web"])
+
+
+@pytest.mark.extensive
+def test_a_remote_node_needs_a_fence_device_and_a_place_for_its_resources(predict):
+    loss = loss_of(predict(WEB + REMOTE, ban("web", "ab", "cli-ban"), device(list="a b"), remote="r"), "r")
+    assert (loss.id, loss.stranded) == (0, ["web"])
+    assert loss.obstacles[0].reason.startswith("r has no fence device")
+
+
+@pytest.mark.parametrize(
+    ("reason", "options"),
+    [
+        case("device-of-another-node", "power has no pcmk_host_list", devices=device(), fencer={}),
+        case("untried-device-beside-a-failed-one", "has not tried", devices=device("fa", list="a") + device("fb", list="b"),
+             constraints=HOME + prefer("fa", "a"), failed={"b": "fb"}),
+    ],
+)  # fmt: skip
+def test_a_fence_that_the_facts_leave_open_is_unknown(predict, reason, options):
+    loss = loss_of(predict(**options))
+    assert (loss.verdict, reason in loss.unknown) == ("unknown", True)
+
+
+@pytest.mark.extensive
+def test_a_hung_forecast_is_unknown_and_hides_no_resource(predict, monkeypatch):
+    run = forecast.run
+    monkeypatch.setattr(forecast, "run", lambda *_, seconds: run("sleep", "600", seconds=seconds))
+    found = predict(seconds=1)
+    assert (found.running, found.failover.unknown) == ({"web": ["a"]}, "Pacemaker did not reply within 1 s")
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize(("constraints", "runs"), [(HOME, 3), (ONLY_ON_A, 4)], ids=["free", "tied"])
+def test_ordinary_resources_are_planned_but_not_simulated(predict, monkeypatch, constraints, runs):
+    """With 90 resources, a simulation would take longer than all the rest of ``status``."""
+    commands, run = [], forecast.run
+    monkeypatch.setattr(forecast, "run", lambda *command, seconds: commands.append(command) or run(*command, seconds=seconds))
+    predict(constraints=constraints, nodes="abc")
+    assert ["--run" in command for command in commands] == [True] * runs
