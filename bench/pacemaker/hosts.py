@@ -45,8 +45,10 @@ mount -t cgroup2 cgroup2 /sys/fs/cgroup
 mount --bind {folder}/pacemaker /var/lib/pacemaker
 mount -t overlay overlay -o lowerdir={folder}/sbin:/usr/sbin /usr/sbin
 mount -t overlay overlay -o lowerdir={agents}:/usr/lib/ocf/resource.d/heartbeat /usr/lib/ocf/resource.d/heartbeat
-mkdir -p /run/systemd/system
-export HOME=/run XDG_RUNTIME_DIR=/run SYSTEMD_UNIT_PATH={folder}/units LAB_FOLDER={folder}/..
+mkdir -p /run/systemd/system /run/.config/systemd/user {folder}/enabled
+# Which units are enabled or masked outlives a boot.
+mount --bind {folder}/enabled /run/.config/systemd/user
+export HOME=/run XDG_RUNTIME_DIR=/run SYSTEMD_UNIT_PATH=/run/.config/systemd/user:{folder}/units LAB_FOLDER={folder}/..
 export PCMK_logfile=/var/log/corosync/pacemaker.log
 # The hosts see all of the machine's processes, and must not wait for an sbd among them.
 export SBD_SYNC_RESOURCE_STARTUP=no
@@ -74,6 +76,7 @@ class Event(NamedTuple):
     host: str
     kind: str
     """``start``, ``stop`` or ``off``."""
+    resource: str = ""
 
 
 def seed_state(state: Path) -> None:
@@ -95,7 +98,7 @@ def now() -> float:
 def history(lab: NodeOwner) -> list[Event]:
     path = lab.folder / "history"
     lines = path.read_text().splitlines() if path.exists() else []
-    return [Event(float(seconds), host, kind) for seconds, host, kind in map(str.split, lines)]
+    return [Event(float(seconds), *words) for seconds, *words in map(str.split, lines)]
 
 
 class Host:
@@ -113,8 +116,12 @@ class Host:
         return self
 
     def __exit__(self, *_: object) -> None:
-        execute(self.node.folder / "power-off")
+        self.power_off()
         self._reap()
+
+    def power_off(self) -> None:
+        """Cut the host's power, as a fence does."""
+        execute(self.node.folder / "power-off")
 
     def power_on(self) -> None:
         """Boot a fenced host again, with its disk and its packet filters. It still counts as fenced."""
@@ -152,7 +159,7 @@ class Host:
         units = folder / "units"
         (units / "service.d").mkdir(parents=True)
         (units / "service.d/lab.conf").write_text(DROP_IN)
-        for name in ("basic.target", "network-online.target"):
+        for name in ("basic.target", "network-online.target", "multi-user.target"):
             (units / name).write_text("[Unit]\n")
         for name in ("corosync.service", "corosync-qdevice.service", "pacemaker.service"):
             shutil.copy(PACKAGED_UNITS / name, units)

@@ -52,7 +52,7 @@ class Operated:
         cases = ""
         for node in self.lab:
             shell = shlex.join(self.lab.network.enter(node.number, ["sh", "-c"], Path("/")))
-            cases += f'node{node.number}) test -e {node.folder}/off || exec {shell} "$3";;\n'
+            cases += f'node{node.number} | node{node.number}-*) test -e {node.folder}/off || exec {shell} "$3";;\n'
         self.install(
             "ssh", f'while [ "$1" != -- ]; do shift; done\ncase $2 in\n{cases}esac\necho "No route to host" >&2; exit 255'
         )
