@@ -27,6 +27,7 @@ EXAMPLES: Final = (
     "serve --listen 127.0.0.1:8080",
     "explain node2 --ssh",
     "explain node2 sosreport-node1.tar.xz sosreport-node2.tar.xz",
+    "doctor --ssh",
     "doctor --json",
     "events --follow",
     "report --ssh",

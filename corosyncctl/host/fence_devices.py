@@ -70,7 +70,7 @@ def _targets(cib: Element, monitor: Element, name: str, agent: str) -> Collectio
     parameters = pacemaker.parameters(cib, name)
     hosts, ports, check = (parameters.get(f"pcmk_host_{key}", "").lower() for key in ("list", "map", "check"))
     if check == "static-list" or (not check and (hosts or ports)):
-        return {*re.findall(r"[^\s,;]+", hosts), *re.findall(r"([^\s,;:=]+)[:=]", ports)}
+        return set(re.findall(r"[^\s,;:=]+", f"{hosts} {ports}"))  # build_port_aliases counts the ports as hosts too.
     if check == "none" or agent in _SBD_AGENTS:
         return {node.get("name", "").lower() for node in monitor.iterfind("nodes/node")}
     return None

@@ -1,12 +1,14 @@
 """What Pacemaker would do about the loss of node a, in states from the distribution's scheduler. No daemon runs."""
 
 import subprocess
+from contextlib import nullcontext
 from xml.etree import ElementTree
 
 import pytest
 
 from coroipc.library import Deadline
-from corosyncctl.host import fencer, forecast, pacemaker, workload
+from corosyncctl.guard.facts import Sbd
+from corosyncctl.host import failover, fencer, forecast, pacemaker, workload
 from tests.interop.cib_parts import ban, clone, pairs, primitive, rule
 
 pytestmark = pytest.mark.interop
@@ -133,6 +135,7 @@ def case(name, *expected, quick=False, **options):
              constraints=HOME + ban("fa", "a") + ban("fb", "b")),
         case("device-that-fails-on-its-target", devices=device("fa", list="a") + device("fb", list="b"),
              failed={"a": "fa", "b": "fb"}),
+        case("port-named-like-the-node", devices=device(map="a.example.org:a;b:2")),
         case("cloned-device", devices=clone(POWER)),
         case("device-for-any-host", devices=device(check="none")),
         case("hosts-that-the-agent-lists", devices=device(), fencer={"a": ["power"], "b": ["power"]}),
@@ -167,7 +170,6 @@ def test_an_ordinary_cluster_is_ready(predict, options):
         case("fencing-disabled", "fencing is disabled", properties={"stonith-enabled": "false"}),
         case("no-device", "a has no fence device", devices=""),
         case("misspelt-host", "a has no fence device", devices=device(list="a.example.org b"), quick=True),
-        case("port-named-like-the-node", "a has no fence device", devices=device(map="b:a")),
         case("host-that-the-agent-omits", "a has no fence device", devices=device(), fencer={"b": ["power"], "": ["power"]}),
         case("disabled-device", "a has no fence device", devices=device(list="a", meta={"target_role": "Stopped"})
              + device("other", list="b")),
@@ -242,6 +244,28 @@ def test_a_remote_node_needs_a_fence_device_and_a_place_for_its_resources(predic
 def test_a_fence_that_the_facts_leave_open_is_unknown(predict, reason, options):
     loss = loss_of(predict(**options))
     assert (loss.verdict, reason in loss.unknown) == ("unknown", True)
+
+
+@pytest.mark.parametrize(
+    ("reason", "options"),
+    [
+        case("as-in-the-guide", ""),
+        case("beside-a-power-fence", "", devices=POWER, sbd=Sbd(timeout=5), changes={"fence-reaction": "stop"}),
+        case("two-node", "sbd resets the node that outlives the other", devices=POWER, keys={"quorum.two_node": 1}),
+        case("no-panic", "fence-reaction is not panic", changes={"fence-reaction": "stop"}),
+        case("misnamed", "sbd looks for the node host instead of a", sbd=Sbd(timeout=35, name="host")),
+        case("impatient-pacemaker", "Pacemaker assumes a reset after 36 s", changes={"stonith-watchdog-timeout": "36"}),
+        case("short-request", "a fence can time out after 60 s", changes={"stonith-timeout": "60"}),
+    ],
+)
+def test_a_watchdog_must_obey_the_rules_of_the_guard(predict, monkeypatch, reason, options):
+    monkeypatch.setattr(failover.sbd_processes, "inquisitor", lambda: 1)
+    monkeypatch.setattr(failover.sbd, "read", lambda _: options.get("sbd", Sbd(timeout=35, name="a")))
+    monkeypatch.setattr(failover, "Cmap", lambda timeout: nullcontext({"runtime.votequorum.this_node_id": 1}))
+    monkeypatch.setattr(failover, "voting_values", lambda _: options.get("keys", {}))
+    properties = WATCHDOG | {"stonith-watchdog-timeout": "90", "stonith-timeout": "90", "fence-reaction": "panic"}
+    loss = loss_of(predict(devices=options.get("devices", ""), properties=properties | options.get("changes", {})))
+    assert [reason in obstacle.reason for obstacle in loss.obstacles] == ([True] if reason else []), loss
 
 
 @pytest.mark.extensive

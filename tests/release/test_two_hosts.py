@@ -139,7 +139,7 @@ def reader(fence, tmp_path):
 
 @pytest.mark.parametrize("fence", [POWER, SBD], ids=["power", "sbd"])
 def test_the_service_survives_the_loss_of_either_host(reader, fence):
-    *install, prepare, create, enable, fence2, fence1, service, doctor, curl = blocks(fence)
+    *install, prepare, create, enable, fence2, fence1, service, doctor, curl, status = blocks(fence)
     for block in install:
         reader.follow(block)
     assert reader.history().owners("service")[-1] == set()
@@ -160,6 +160,7 @@ def test_the_service_survives_the_loss_of_either_host(reader, fence):
 
     reader.follow(service)
     reader.check_health(doctor)
+    reader.follow(status, "Failover: ready for the loss of any node.")
     pull_the_plugs(reader, doctor, curl)
     if fence == POWER:
         search = "grep -rlFf /lab/password /etc /root /var/lib/pacemaker /var/log | xargs stat -c '%a %n'"

@@ -18,7 +18,7 @@ from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.tool import listed, printable
 
 SHOWN_OBSTACLES: Final = 4
-"""``status`` shows at most this many obstacles, and leaves the others to ``doctor``."""
+"""``status`` shows at most this many obstacles."""
 
 
 def losses(observed: Observations) -> list[NodeLoss]:
@@ -67,7 +67,7 @@ def _quorum_obstacles(view: Snapshot, voting: Mapping[str, int | str]) -> dict[i
         fact, remedy = " (the quorum device does not vote on every node)", "Check corosync-qdevice, and its server."
     elif absent:
         fact, remedy = f" ({absent} {'are' if view.missing[1:] else 'is'} missing)", f"Bring back {absent}."
-    elif len(members) == 2 and view.device_host is None:
+    elif len(needed) == len(members) == 2 and view.device_host is None:
         fact, remedy = " (there is no tie-breaker)", "Add a quorum device, with corosyncctl device add, or a third node."
     else:
         fact, remedy = "", "Spread the votes so that the others have a majority: corosyncctl quorum"
@@ -100,7 +100,7 @@ def lines(predicted: Sequence[NodeLoss]) -> list[str]:
         if not obstacle.is_failure:
             found += [f"  {line}" for line in obstacle.remedy.split("\n")]
     if hidden := len(shown[SHOWN_OBSTACLES:]):
-        found.append(f"Failover: corosyncctl doctor shows {hidden} more.")
+        found.append(f"Failover: corosyncctl status --json lists {hidden} more.")
     return [printable(line) for line in (*found, *(f"Failover: {remark}." for remark in remarks(predicted)))]
 
 

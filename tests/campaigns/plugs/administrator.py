@@ -10,7 +10,7 @@ from tests.campaigns.plugs.site import ARBITER, MEMBERS, PASSWORD_FILE, REMOTE
 SERVICE = """<primitive id="{0}" class="ocf" provider="heartbeat" type="Recorded">
 <operations><op id="{0}-monitor" name="monitor" interval="10s"/></operations></primitive>"""
 DEVICE = f"""<primitive id="fence-{{0}}" class="stonith" type="fence_lab"><instance_attributes id="fence-{{0}}-options">
-<nvpair id="fence-{{0}}-map" name="pcmk_host_map" value="{{1}}:{{0}}"/>
+<nvpair id="fence-{{0}}-hosts" name="pcmk_host_list" value="{{1}}"/><nvpair id="fence-{{0}}-port" name="port" value="{{0}}"/>
 <nvpair id="fence-{{0}}-password" name="password_file" value="{PASSWORD_FILE}"/></instance_attributes>
 <operations><op id="fence-{{0}}-monitor" name="monitor" interval="60s"/></operations></primitive>"""
 CONNECTION = """<primitive id="{0}" class="ocf" provider="pacemaker" type="remote"><instance_attributes id="{0}-options">
@@ -52,7 +52,7 @@ class Administrator:
         self.site.create(self.first, "resources", DEVICE.format(host.name, self.site.names[host]))
 
     def _point_device(self, host, name):
-        self.run(f"crm_resource --resource fence-{host.name} --set-parameter pcmk_host_map --parameter-value {name}:{host.name}")
+        self.run(f"crm_resource --resource fence-{host.name} --set-parameter pcmk_host_list --parameter-value {name}")
 
     def _or_forget(self, step):
         """Take a step, or forget it and return it."""
@@ -63,9 +63,11 @@ class Administrator:
 
     # The guide
 
-    def set_up(self):
+    def set_up(self, kind=None):
         """Follow the guide. The result says whether the tie-breaker was left out."""
-        kind = self.random.choice(("device", "device", "two_node", "two_node", "three", "three", "three", "no tie-breaker"))
+        kind = kind or self.random.choice(
+            ("device", "device", "two_node", "two_node", "three", "three", "three", "no tie-breaker")
+        )
         hosts = [self._install(number) for number in MEMBERS[: 3 if kind == "three" else 2]]
         self.site.names = {host: host.name for host in hosts}
         nodes = " ".join(f"{host.name}={host.node.address}" for host in hosts)
@@ -192,7 +194,7 @@ class Administrator:
         peer = next(member for member in self.site.members if member is not host)
         self.site.shell(host, "systemctl stop pacemaker corosync")
         self.site.shell(peer, f"corosyncctl node add {name}={host.node.address}; corosyncctl start {name}")
-        self.site.names[host] = name
+        self.site.names[host], self.site.has_changed = name, True
 
     def add_node(self):
         host = self._install(MEMBERS[2])

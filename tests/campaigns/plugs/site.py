@@ -29,6 +29,8 @@ class Site:
         self.names = {}
         """The name of each node, by host. Only the remote node is not a member."""
         self.off = set()
+        self.has_changed = False
+        """Whether a host has been installed or has joined since ``doctor`` last ran."""
         self.services = {"service": 1}
         """How many instances of each resource may run at once."""
 
@@ -46,6 +48,7 @@ class Site:
             self.power_on(self.hosts[number], boot=False)
         host = self.hosts[number]
         host.wait_booted()
+        self.has_changed = True
         self.say(f"{host.name} is installed{' with the example' if debian else ''}")
         self.shell(host, _ERASE, quiet=True)
         if debian:
@@ -135,9 +138,7 @@ class Site:
 @contextmanager
 def site(say, logs):
     """Yield a site on which no host is installed yet. The hosts' logs are copied into ``logs``."""
-    assert shutil.which(REMOTED), (
-        f"{REMOTED} is not on the PATH; extract it from the package pacemaker-remote"
-    )
+    assert shutil.which(REMOTED), f"{REMOTED} is not on the PATH; extract it from the package pacemaker-remote"
     with operated(ARBITER, links=1) as cluster, ExitStack() as stack:
         for node in cluster.lab:
             node.file.unlink()

@@ -5,6 +5,7 @@ names happens. Disabled fencing names a hang, so there the daemon is paused inst
 """
 
 import time
+from itertools import takewhile
 from random import Random
 
 from corosyncctl.host.controller import QUORUM_DELAY_SECONDS
@@ -13,8 +14,8 @@ from corosynclab import faults
 from tests.campaigns.plugs.administrator import Administrator
 from tests.campaigns.plugs.site import site
 
-ROUNDS = 3
-"""The most plugs in one cluster. A sequence ends early if the cluster cannot recover by itself."""
+ROUNDS = 6
+"""The most plugs in one cluster. A sequence ends early if no Pacemaker is left with quorum, or a service has run twice."""
 
 
 def run(seed, say, logs, rounds=ROUNDS):
@@ -30,7 +31,9 @@ def run(seed, say, logs, rounds=ROUNDS):
             victim, loss = _choose(administrator, random, is_sound)
             say(f"== {hosts.names[victim]}: {loss}")
             can_continue = _pull(administrator, victim, loss)
-            yield len(hosts.members), loss["verdict"] + loss.get("source", "")
+            verdict = loss["verdict"] + loss.get("source", "")
+            say(f"PLUG {len(hosts.members)} nodes: {verdict}")
+            yield len(hosts.members), verdict
             if not can_continue:
                 return
             hosts.power_on(victim)
@@ -54,9 +57,11 @@ def _work(administrator, random):
 def _choose(administrator, random, is_sound):
     """Return a host and the prediction for its loss, preferring one that is not ready, and then the one with the service."""
     hosts = administrator.site
-    status, doctor = (hosts.json(administrator.first, line) for line in ("status", "doctor --ssh"))
+    status = hosts.json(administrator.first, "status")
+    checks = hosts.json(administrator.first, "doctor --ssh")["findings"] if hosts.has_changed else []
+    hosts.has_changed = False
     losses = {host: next(loss for loss in status["failover"] if loss["name"] == name) for host, name in hosts.names.items()}
-    warnings = [check for check in doctor["findings"] if check["rule"] in ("failover", "fencing", "boot", "resources")]
+    warnings = [check for check in checks if check["rule"] in ("failover", "fencing", "boot", "resources")]
     warnings = [check for check in warnings if check["result"] in ("warn", "fail")]
     hosts.say("\n".join(f"doctor: {check['nodes']}: {check['measured']}" for check in warnings))
     if is_sound:
@@ -75,7 +80,7 @@ def _choose(administrator, random, is_sound):
 
 
 def _pull(administrator, victim, loss):
-    """Check a prediction. Return whether the victim is safely down, and the others have quorum."""
+    """Check a prediction. Return whether the sequence can continue."""
     hosts, name = administrator.site, administrator.site.names[victim]
     reasons = " ".join(obstacle["reason"] for obstacle in loss["obstacles"])
     held = {service for service, places in hosts.replay()[0].items() if places == {victim.name}}
@@ -87,24 +92,29 @@ def _pull(administrator, victim, loss):
         return False
     hosts.power_off(victim)
     loses_quorum = "would lose quorum" in reasons
-    is_unclean = bool(survivors) and _await_outcome(hosts, survivors[0], name, quorate=not loses_quorum)
+    is_unfenced = bool(survivors) and _await_outcome(hosts, survivors[0], name, quorate=not loses_quorum)
     down, tied = hosts.down(), set(loss["tied"])
-    hosts.say(f"down: {sorted(down)}; unclean: {is_unclean}")
+    hosts.say(f"down: {sorted(down)}; unfenced: {is_unfenced}")
     assert not hosts.replay()[1], f"{hosts.replay()[1]} has run twice"
     if loses_quorum:
         assert down == set(hosts.services)
     elif "would not move" in reasons or "maintenance mode" in reasons:
-        assert is_unclean
+        assert is_unfenced
         assert held <= down
     elif loss["verdict"] != "unknown":
-        assert not is_unclean
+        assert not is_unfenced
         assert down == {*loss["stranded"], *tied} & set(hosts.services)
         assert bool(down - tied) == (loss["verdict"] == "not ready") or "can run twice" in reasons
-    return bool(survivors) and not is_unclean and not loses_quorum and "can run twice" not in reasons
+    if loses_quorum or not survivors or "can run twice" in reasons:
+        return False
+    if is_unfenced:
+        administrator.run(f"stonith_admin --confirm {name}")
+        administrator.settle()
+    return True
 
 
 def _await_outcome(hosts, viewer, name, *, quorate):
-    """Wait until Pacemaker has done what it can about a lost node, and return whether that node is still unclean."""
+    """Wait until Pacemaker has done what it can about a lost node, and return whether that node remains unfenced."""
     busy_until = time.monotonic()
 
     def outcome():
@@ -113,11 +123,14 @@ def _await_outcome(hosts, viewer, name, *, quorate):
         node = monitor.find(f"nodes/node[@name='{name}']")
         is_lost = node is not None and (node.get("online") == "false" or node.get("unclean") == "true")
         has_noticed = is_lost and monitor.find(f"summary/current_dc[@with_quorum='{str(quorate).lower()}']") is not None
-        if has_noticed and len(monitor.findall(f".//fence_event[@target='{name}'][@status='failed']")) > FAILED_FENCES:
-            return [node]
+        fences = (event.get("status") for event in monitor.iterfind(f".//fence_event[@target='{name}']"))
+        failures = len(list(takewhile("failed".__eq__, (status for status in fences if status != "pending"))))  # Newest first.
         if not (has_noticed and hosts.is_idle(viewer)):
             busy_until = time.monotonic()
-        return time.monotonic() - busy_until > QUORUM_DELAY_SECONDS and [node]
+        if time.monotonic() - busy_until > QUORUM_DELAY_SECONDS or (has_noticed and failures > FAILED_FENCES):
+            # A remote node is no longer shown as unclean once its connection has been stopped.
+            return "unfenced" if failures or node.get("unclean") == "true" else "fenced"
+        return None
 
-    (node,) = hosts.wait(outcome, f"the outcome of the loss of {name}, {'with' if quorate else 'without'} quorum", viewer)
-    return node.get("unclean") == "true"
+    result = hosts.wait(outcome, f"the outcome of the loss of {name}, {'with' if quorate else 'without'} quorum", viewer)
+    return result == "unfenced"

@@ -13,7 +13,10 @@ from corosyncctl.diagnose.collect import remote
 from corosyncctl.diagnose.model.observations import Daemon, Observations
 from corosyncctl.tool import Failed
 
-FROM_STATES = ("views", "strangers", "boots", "uptimes", "hung", "stopped", "unconfigured", "restarting", "files", "workload")
+FROM_STATES = (
+    *("views", "strangers", "boots", "uptimes", "hung", "stopped", "unconfigured", "restarting", "files"),
+    *("workload", "stopped_pacemakers"),
+)
 
 
 def write_report(live, folder, monkeypatch, options="--ssh"):
@@ -34,7 +37,7 @@ def write_report(live, folder, monkeypatch, options="--ssh"):
     monkeypatch.setattr(bundle, "Cmap", Mock(side_effect=Failed("no daemon")))
     monkeypatch.setattr(bundle, "system_logs", lambda *_: {})
     monkeypatch.setattr(bundle.measurements, "gather", lambda *_: SimpleNamespace(running={}, written={}))
-    monkeypatch.setattr(bundle, "report", SimpleNamespace(examine=str, report=str))
+    monkeypatch.setattr(bundle, "report", SimpleNamespace(examine=lambda _: {}, report=str))
     monkeypatch.setattr(report, "collect", lambda _: collect(live.here))
     monkeypatch.setattr(report, "Agents", lambda _: SimpleNamespace(ask=ask, ssh=None))
     monkeypatch.setattr(remote, "survey", lambda *_, **__: {})

@@ -33,7 +33,9 @@ def test_everything_that_the_nodes_reply_is_restored():
 
     down = Workload(outages=[Outage("db", faults=["n3 is offline"])], stopped=["db"], unclean=[])
     states = {
-        2: state(2, "running", view(6, (1, 2), node=2, quorate=True), workload=down, restart_unfinished=True),
+        2: state(
+            2, "running", view(6, (1, 2), node=2, quorate=True), workload=down, restart_unfinished=True, pacemaker_stopped=True
+        ),
         3: state(3, "hung"),
         4: replace(state(None, "stopped"), errors=["a typo"]),
         5: state(None, "stopped", text=""),
@@ -43,7 +45,7 @@ def test_everything_that_the_nodes_reply_is_restored():
     live = with_states(own, {TargetHost(f"n{node}", node): each for node, each in states.items()})
     stored = stored_survey.restored(own, stored_survey.stored(live, live.files))
     changed = [each.name for each in fields(Observations) if getattr(live, each.name) != getattr(own, each.name)]
-    assert len(changed) == 11
+    assert len(changed) == 12
     assert [name for name in changed if not getattr(stored, name)] == []
     assert stored_survey.stored(stored, {}).count("n3 is offline") == 1
     assert (stored.stopped, stored.hung, stored.unconfigured, stored.views) == (live.stopped, {3}, live.unconfigured, live.views)

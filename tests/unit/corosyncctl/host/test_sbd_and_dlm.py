@@ -23,7 +23,7 @@ def read_sbd(tmp_path, monkeypatch):
     monkeypatch.setattr(sbd_settings, "FILES", [tmp_path / "sbd"])
     monkeypatch.setattr(sbd_processes, "PID_FILE", tmp_path / "pid")
     monkeypatch.setattr(sbd_processes, "PROCESSES", tmp_path)
-    monkeypatch.setattr(units, "show", lambda *_: [])
+    monkeypatch.setattr(units, "show", lambda *_, ask: [])
     monkeypatch.setattr(sbd, "output_of", lambda *_: "Timeout (watchdog) : 20\nTimeout (msgwait)  : 40\n")
 
     def read(text, disks=0, *, edited=0):
@@ -78,7 +78,7 @@ def test_a_name_that_was_added_under_a_running_sbd_may_not_be_in_force(read_sbd,
     ],
 )
 def test_only_the_administrator_s_files_for_sbd_count_as_edits(monkeypatch, fragment, drop_ins, expected):
-    monkeypatch.setattr(units, "show", lambda *_: [{"FragmentPath": fragment, "DropInPaths": drop_ins}])
+    monkeypatch.setattr(units, "show", lambda *_, ask: [{"FragmentPath": fragment, "DropInPaths": drop_ins}])
     assert sbd.has_edited_unit() == expected
 
 

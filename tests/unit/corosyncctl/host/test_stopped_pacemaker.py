@@ -1,0 +1,50 @@
+"""When a host counts as having resources that its Pacemaker does not serve."""
+
+import pytest
+
+from corosyncctl.cluster.programs import NoReply
+from corosyncctl.host import init_system, stored_cib
+
+STOPPED = "ActiveState=inactive\nLoadState=loaded\nJob=\n"
+CIB = "<cib><configuration><resources>{}</resources></configuration></cib>"
+
+
+@pytest.fixture
+def is_unserved(monkeypatch, tmp_path):
+    def ask(unit=STOPPED, resources="<primitive/>", installed=True, running=False):
+        def reply(_command, _seconds):
+            if unit is None:
+                raise NoReply("systemctl")
+            return unit
+
+        (tmp_path / "cib.xml").write_text(CIB.format(resources))
+        monkeypatch.delenv("COROSYNC_INSTANCE", raising=False)
+        monkeypatch.setattr(stored_cib, "FILE", tmp_path / "cib.xml")
+        monkeypatch.setattr(stored_cib, "has_pacemaker_cluster", lambda: installed)
+        monkeypatch.setattr(stored_cib, "runs_pacemaker", lambda: running)
+        monkeypatch.setattr(init_system, "reply_of", reply)
+        return stored_cib.is_unserved(1)
+
+    return ask
+
+
+@pytest.mark.parametrize("state", ["inactive", "failed"])
+def test_a_stopped_or_failed_unit_leaves_the_resources_unserved(is_unserved, state):
+    assert is_unserved(STOPPED.replace("inactive", state))
+
+
+@pytest.mark.parametrize(
+    "difference",
+    [
+        {"unit": STOPPED.replace("inactive", "activating")},
+        {"unit": STOPPED.replace("Job=", "Job=117")},
+        {"unit": STOPPED.replace("loaded", "masked")},
+        {"unit": None},
+        {"resources": ""},
+        {"installed": False},
+        {"running": True},
+    ],
+    ids=["starting", "queued at boot", "masked", "silent systemd", "blank CIB", "uninstalled", "started by hand"],
+)
+def test_an_ordinary_host_is_not_blamed(is_unserved, difference):
+    assert not is_unserved(**difference)
