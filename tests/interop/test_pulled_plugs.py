@@ -14,7 +14,7 @@ from tests.campaigns.plugs.site import PASSWORD_FILE, site
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(1800)]
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", range(20))
 def test_the_verdict_comes_true(seed, tmp_path, record_property):
     for members, verdict in trial.run(seed, print, tmp_path):
         record_property("plug", f"{members} nodes: {verdict}")

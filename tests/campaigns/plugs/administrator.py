@@ -7,6 +7,8 @@ from functools import partial
 
 from tests.campaigns.plugs.site import ARBITER, MEMBERS, PASSWORD_FILE, REMOTE
 
+KINDS = ("device", "device", "two_node", "two_node", "three", "three", "three", "no tie-breaker")
+"""The clusters that are set up, the likelier ones repeatedly."""
 SERVICE = """<primitive id="{0}" class="ocf" provider="heartbeat" type="Recorded">
 <operations><op id="{0}-monitor" name="monitor" interval="10s"/></operations></primitive>"""
 DEVICE = f"""<primitive id="fence-{{0}}" class="stonith" type="fence_lab"><instance_attributes id="fence-{{0}}-options">
@@ -65,9 +67,7 @@ class Administrator:
 
     def set_up(self, kind=None):
         """Follow the guide. The result says whether the tie-breaker was left out."""
-        kind = kind or self.random.choice(
-            ("device", "device", "two_node", "two_node", "three", "three", "three", "no tie-breaker")
-        )
+        kind = kind or self.random.choice(KINDS)
         hosts = [self._install(number) for number in MEMBERS[: 3 if kind == "three" else 2]]
         self.site.names = {host: host.name for host in hosts}
         nodes = " ".join(f"{host.name}={host.node.address}" for host in hosts)
@@ -90,18 +90,18 @@ class Administrator:
         self.has_device = True
 
     def choices(self):
-        """Return the steps that are possible now, the likelier ones repeatedly."""
+        """Return the steps that are possible now, the quick ones repeatedly."""
         site = self.site
-        steps = [self.standby, self.move, self.maintenance, self.disable_fencing, self.misspell_host, self.disable_device]
-        steps += [self.stop_pacemaker, self.fail_start, self.replace_host, self.replace_host, self.restart_all]
+        steps = 3 * [self.standby, self.move, self.maintenance, self.misspell_host, self.disable_device, self.fail_start]
+        steps += [self.disable_fencing, self.stop_pacemaker, self.stop_pacemaker, self.replace_host, self.restart_all]
         if "backup" not in site.services:
-            steps += [self.rename_host, self.rename_host, self.add_tied_resource]
+            steps += [self.rename_host, self.add_tied_resource]
         if "everywhere" not in site.services:
             steps.append(self.add_clone)
         if REMOTE not in site.hosts:
-            steps += [self.add_remote_node, self.add_remote_node]
+            steps.append(self.add_remote_node)
         if len(site.members) == 2 and not self.has_device:
-            steps += [self.add_node, self.add_node]
+            steps.append(self.add_node)
         if len(site.members) == 3:
             steps += [self.keep_only_the_vote, self.keep_only_the_vote]
         return steps

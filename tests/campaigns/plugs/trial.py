@@ -14,8 +14,8 @@ from corosynclab import faults
 from tests.campaigns.plugs.administrator import Administrator
 from tests.campaigns.plugs.site import site
 
-ROUNDS = 6
-"""The most plugs in one cluster. A sequence ends early if no Pacemaker is left with quorum, or a service has run twice."""
+ROUNDS = 10
+"""The most plugs in one cluster. A sequence ends early if quorum is lost, or a service has run twice."""
 
 
 def run(seed, say, logs, rounds=ROUNDS):
@@ -46,7 +46,7 @@ def run(seed, say, logs, rounds=ROUNDS):
 
 def _work(administrator, random):
     """Take up to two steps, and stop at one that has to be undone. Return the function that does so, or None."""
-    for _ in range(random.choice((0, 1, 1, 2, 2))):
+    for _ in range(random.choice((0, 0, 1, 1, 1, 2))):
         undo = random.choice(administrator.choices())()
         administrator.settle()
         if undo:
@@ -105,7 +105,7 @@ def _pull(administrator, victim, loss):
         assert not is_unfenced
         assert down == {*loss["stranded"], *tied} & set(hosts.services)
         assert bool(down - tied) == (loss["verdict"] == "not ready") or "can run twice" in reasons
-    if loses_quorum or not survivors or "can run twice" in reasons:
+    if loses_quorum or "can run twice" in reasons:
         return False
     if is_unfenced:
         administrator.run(f"stonith_admin --confirm {name}")
