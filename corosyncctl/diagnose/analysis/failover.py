@@ -136,6 +136,6 @@ def _runs_nowhere(observed: Observations) -> bool:
 
 def _to_start(observed: Observations) -> str:
     if _runs_nowhere(observed):
-        return "Run: corosyncctl start --all"
+        return "Start Pacemaker: corosyncctl start --all"
     names = " ".join(quote(observed.name(node)) for node in _stopped(observed))
-    return f"Run: corosyncctl start {names}\nOn a node that is only to vote, run instead: systemctl mask pacemaker"
+    return f"Start Pacemaker: corosyncctl start {names}\nOn a node that is only to vote, run instead: systemctl mask pacemaker"
