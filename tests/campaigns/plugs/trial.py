@@ -15,7 +15,7 @@ from tests.campaigns.plugs.administrator import Administrator
 from tests.campaigns.plugs.site import site
 
 ROUNDS = 10
-"""The most plugs in one cluster. A sequence ends early if quorum is lost, or a service has run twice."""
+"""The most plugs in one cluster. A sequence ends early if the cluster is not easily recovered."""
 
 
 def run(seed, say, logs, rounds=ROUNDS):
@@ -106,6 +106,8 @@ def _pull(administrator, victim, loss):
         assert down == {*loss["stranded"], *tied} & set(hosts.services)
         assert bool(down - tied) == (loss["verdict"] == "not ready") or "can run twice" in reasons
     if loses_quorum or "can run twice" in reasons:
+        return False
+    if is_unfenced and victim not in hosts.members:  # Pacemaker does not resume after a remote node's fence is confirmed.
         return False
     if is_unfenced:
         administrator.run(f"stonith_admin --confirm {name}")
