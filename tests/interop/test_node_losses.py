@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 import pytest
 
 from coroipc.library import Deadline
-from corosyncctl.guard.facts import Sbd
+from corosyncctl.guard.facts import Role, Sbd
 from corosyncctl.host import failover, fencer, forecast, pacemaker, workload
 from tests.interop.cib_parts import ban, clone, pairs, primitive, rule
 
@@ -218,6 +218,14 @@ def test_a_recorded_failure_that_stands_in_the_way_is_marked(predict, reason, op
 def test_a_tied_resource_is_only_listed(predict, tied, options):
     loss = loss_of(predict(**options))
     assert (loss.verdict, loss.tied) == ("ready", tied)
+
+
+def test_a_stop_of_one_instance_leaves_the_others_on_its_node():
+    stop = '<rsc_op operation="stop" on_node="b"><primitive id="db:1"/></rsc_op>'
+    graph = f"<graph><synapse><action_set>{stop}</action_set></synapse></graph>"
+    monitor = ElementTree.fromstring('<result><resources><resource id="db:0"/></resources></result>')
+    roles = [Role("db", False, ["a", "b", "b"]), Role("db", False, ["a", "b"])]
+    assert forecast._unplaced(ElementTree.fromstring(graph), monitor, "a", roles) == roles[1:]
 
 
 @pytest.mark.extensive
