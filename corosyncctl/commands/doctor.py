@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import argparse
 import json
+from collections.abc import Collection, Sequence
 
 from corosyncctl.cluster.snapshot import SCHEMA
 from corosyncctl.diagnose.checks import all_nodes
 from corosyncctl.diagnose.checks.catalog import RULES
-from corosyncctl.diagnose.checks.measurements import gather
+from corosyncctl.diagnose.checks.measurements import HostMeasurements, gather
 from corosyncctl.diagnose.checks.report import as_json, examine, reasoning, report
+from corosyncctl.diagnose.checks.result import Result
 from corosyncctl.diagnose.collect.observe import thoroughly
 from corosyncctl.diagnose.collect.remote import other_hosts
 from corosyncctl.diagnose.model import findings
@@ -32,19 +34,29 @@ def doctor(options: argparse.Namespace) -> int:
     if options.rule:
         print(reasoning(options.rule))
         return 0
+    if getattr(options, "ssh", False):
+        return _on_all_nodes(options)
+    measured = gather(options.config)
+    rows = examine(measured).items()
+    return _show(options, measured, rows, [as_json(name, result) for name, result in rows])
+
+
+def _on_all_nodes(options: argparse.Namespace) -> int:
     observed = thoroughly(options.config)
     measured = gather(options.config, observed)
-    results = examine(measured)
-    if getattr(options, "ssh", False):
-        reports = {observed.name(observed.here): all_nodes.NodeReport(results, measured.at_boot)}
-        # The hosts in an example's nodelist are no peers of this one.
-        reports |= all_nodes.ask([] if observed.here in observed.unconfigured else other_hosts(observed), options.config)
-        combined = all_nodes.combine(reports)
-        rows = [(shared.rule, all_nodes.labelled(shared, len(reports))) for shared in combined]
-        checks = [{**as_json(shared.rule, shared.result), "nodes": shared.nodes} for shared in combined]
-    else:
-        rows = list(results.items())
-        checks = [{**as_json(name, result)} for name, result in rows]
+    peers = [] if observed.here in observed.unconfigured else other_hosts(observed)  # An example's nodelist names no peers.
+    reports = {observed.name(observed.here): all_nodes.NodeReport(examine(measured), measured.at_boot)}
+    reports |= all_nodes.ask(peers, options.config)
+    combined = all_nodes.combine(reports)
+    rows = [(shared.rule, all_nodes.labelled(shared, len(reports))) for shared in combined]
+    checks = [{**as_json(shared.rule, shared.result), "nodes": shared.nodes} for shared in combined]
+    return _show(options, measured, rows, checks)
+
+
+def _show(
+    options: argparse.Namespace, measured: HostMeasurements, rows: Collection[tuple[str, Result]], checks: Sequence[object]
+) -> int:
+    """Print the results, which ``checks`` has in their JSON form, and return the exit status."""
     if options.json:
         diagnosis = findings.as_json(measured.findings)
         print(json.dumps({"schema": SCHEMA, "findings": checks, "at_boot": measured.at_boot} | diagnosis))
