@@ -55,6 +55,8 @@ class Site:
             shutil.copy(EXAMPLE, host.node.folder / "etc")
             cib = f"echo '{EXAMPLE_CIB}' | install -o hacluster -g haclient -m 600 /dev/stdin /var/lib/pacemaker/cib/cib.xml"
             self.shell(host, f"{cib}; systemctl enable --now corosync pacemaker", quiet=True)
+            # Pacemaker can hang if it is stopped while it is still starting its daemons. The example calls every host node1.
+            self.wait(lambda: "S_" in host.output("crmadmin --timeout=2000 --status node1"), "the example's Pacemaker", host)
         return host
 
     def install_remote_node(self):
