@@ -1,5 +1,6 @@
 """The verdicts on a failover come true when a host loses power. ``-rP`` shows each sequence, and ``--junitxml`` the verdicts."""
 
+import re
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -31,12 +32,13 @@ def administrator(request, tmp_path):
 
 @contextmanager
 def polled(hosts, observers):
-    """Run ``status`` on these hosts each second. Yield a set that receives the id and the severity of each finding."""
+    """Run ``status`` on these hosts each second. Yield a set that receives the severity and the id of each finding."""
     ended, found = threading.Event(), set()
 
     def poll(host):
         while not ended.wait(1):
-            found.update((finding["id"], finding["severity"]) for finding in hosts.json(host, "status")["diagnosis"])
+            _, text = hosts.cluster.ctl(host.node.number, "status")  # It has no JSON if the daemon exits meanwhile.
+            found.update(re.findall(r"(?m)^(WARN|FAIL|CRITICAL) ([a-z-]+):", text))
 
     with ThreadPoolExecutor(len(observers)) as pool:
         polls = pool.map(poll, observers)
@@ -60,7 +62,7 @@ def test_a_rolling_restart_and_a_failover_raise_no_alarm(administrator):
     assert hosts.holder()
     assert during_restart
     assert during_failover
-    names = {name for name, _ in during_restart | during_failover}
+    names = {name for _, name in during_restart | during_failover}
     assert names.isdisjoint({"pacemaker-stopped", "failover-at-risk", "resource-down", "failover-blocked"})
 
 
