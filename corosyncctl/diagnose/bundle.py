@@ -103,6 +103,11 @@ def collect(config: str) -> dict[str, str]:
         "files": observed.files[observed.here]._asdict() if observed.here in observed.files else None,
         "system_log_problem": system_log.problem,
         "workload": encode(observed.workload),
+        "pacemakers": observed.pacemakers,
+        "pacemaker_stopped": bool(observed.stopped_pacemakers),
+        "voting": {
+            key: privacy.map_value(key, value) if isinstance(value, str) else value for key, value in observed.voting.items()
+        },
         "unconfigured": observed.unconfigured[observed.here].predicate if observed.here in observed.unconfigured else "",
     }
     links = observed.by_node[observed.here].links if observed.snapshot else []
@@ -111,7 +116,7 @@ def collect(config: str) -> dict[str, str]:
     files = {
         "observed.json": json.dumps(stored),
         **_logs(observed.records.get(observed.here, []), system_log),
-        "doctor.txt": report.report(report.examine(found)) + "\n",
+        "doctor.txt": report.report(report.examine(found).items()) + "\n",
         "map.txt": "".join(
             f"{key} = {privacy.map_value(key, value)}\n"
             for key, value in found.running.items()
@@ -170,6 +175,7 @@ def observations_of(files: dict[str, str], events: list[Event] | None = None, pa
     observed = json.loads(files["observed.json"])
     here, (peers, mtus, duplicates) = int(observed["node"]), observed["network"]
     lack = observed.get("unconfigured")
+    pacemakers = observed.get("pacemakers", ())
     if events is None:
         events = list(parse(files["events.jsonl"].split("\n")))
     return Observations(
@@ -196,6 +202,9 @@ def observations_of(files: dict[str, str], events: list[Event] | None = None, pa
         files={here: stored_survey.files_of(observed["files"])} if observed.get("files") else {},
         stored_logs={here: SystemLog(parts, printable(observed.get("system_log_problem", _NO_SYSTEM_LOG)))},
         workload=decode(Workload, observed["workload"]) if observed.get("workload") else None,
+        pacemakers=None if pacemakers is None else list(map(int, pacemakers)),
+        stopped_pacemakers=[here] if observed.get("pacemaker_stopped") else [],
+        voting=dict(observed.get("voting", {})),
         unconfigured={here: Unconfigured(printable(lack), bool(observed["snapshot"]))} if lack else {},
     )
 
