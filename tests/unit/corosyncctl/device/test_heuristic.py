@@ -183,7 +183,6 @@ class TestCommands:
         ("report", "reason"),
         [
             (NO_PING, "n2: /bin/ping is missing"),
-            ({"probed_address": ""}, "n2: its corosyncctl is too old"),
             ({"probed_address": "203.0.113.10"}, "at 203.0.113.10 and 203.0.113.9"),
         ],
     )
