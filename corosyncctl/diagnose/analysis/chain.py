@@ -113,20 +113,26 @@ def lost_quorum(observed: Observations, loss: QuorumLoss) -> str:
     text = f"{observed.name(loss.node)} lost quorum at {moment(loss.line.time)}"
     if names := listed(map(observed.name, sorted(loss.left))):
         were = "were" if len(loss.left) > 1 else "was"
-        text += f", when {names} {were} shut down" if _was_planned(observed, loss) else f", when it lost contact with {names}"
+        if _all_left_by(observed, loss, Cause.STOPPED):
+            text += f", when {names} {were} shut down"
+        elif _all_left_by(observed, loss, Cause.STOPPED, Cause.LEFT):
+            text += f", when {names} left the ring"
+        else:
+            text += f", when it lost contact with {names}"
     if earlier := listed(map(observed.name, sorted(loss.absent - loss.left))):
         text += f"; {earlier} had left before"
     return f"{text}."
 
 
-def _was_planned(observed: Observations, loss: QuorumLoss) -> bool:
+def _all_left_by(observed: Observations, loss: QuorumLoss, *causes: Cause) -> bool:
+    """Return whether each departure that cost the quorum has one of these causes."""
     if loss.ring is None:
         return False
     departures = (departure for outage in outages(observed.incidents, {}) for departure in outage.departures)
     return loss.left <= {
         departure.node
         for departure in departures
-        if departure.cause is Cause.STOPPED and abs(departure.time - loss.ring.time) <= JITTER
+        if departure.cause in causes and abs(departure.time - loss.ring.time) <= JITTER
     }
 
 
@@ -161,7 +167,7 @@ def next_step(observed: Observations, found: Explanation) -> str:
 def _to_keep_quorum(observed: Observations, loss: QuorumLoss) -> str:
     if not loss.left:
         return "The votes changed without a departure. Check the quorum device and the expected votes."
-    if not _was_planned(observed, loss):
+    if not _all_left_by(observed, loss, Cause.STOPPED):
         return f"Find out why {listed(map(observed.name, sorted(loss.left)))} left, since that cost the quorum."
     if sum(node > 0 for node in observed.names) == 2:
         return "Two nodes need a working quorum device, or one loses quorum whenever the other stops."

@@ -28,8 +28,8 @@ def test_every_command_and_file_format_gets_a_page(tmp_path):
 
 def test_settings_show_their_type_reload_class_and_transport():
     page = text("corosync.yaml.5")
-    assert "Default: 3000.\n.sp\nValue: an integer number of milliseconds. Reload: applied live.\n" in page
-    assert "Value: knet, udpu, udp. Reload: refused.\n" in page
+    assert "Value: an integer number of milliseconds. Default: 3000. Reload: applied live.\n" in page
+    assert "Value: knet, udpu, udp. Default: knet. Reload: refused.\n" in page
     assert "Reload: needs a restart. Transport: udp.\n" in page
 
 

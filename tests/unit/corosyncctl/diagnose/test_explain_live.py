@@ -101,7 +101,7 @@ def test_live_and_bundle_agree(live, explain, monkeypatch, cause):
     monkeypatch.setattr(bundle, "_COMMANDS", {})
     monkeypatch.setattr(bundle, "Cmap", Mock(side_effect=Failed("no daemon")))
     monkeypatch.setattr(bundle.measurements, "gather", lambda *_: SimpleNamespace(running={}, written={}))
-    monkeypatch.setattr(bundle, "report", SimpleNamespace(examine=str, report=str))
+    monkeypatch.setattr(bundle, "report", SimpleNamespace(examine=lambda _: {}, report=str))
     members = {"manifest.json": '{"node": 1}'}
     for node in ALL:
         own = replace(whole, here=node, asked=False, records={node: whole.records[node]})
@@ -141,7 +141,7 @@ def test_log_over_the_limit_is_reported(live, monkeypatch):
 
 def test_past_loss_of_quorum(live):
     logs = running().stop().wait(60).stop_second().wait(60).start(2, 3).join(2, 3)
-    assert "elm was shut down; fir had left before. It had quorum again at 2025-06-02 09:03:02" in live(logs, "quorum").out
+    assert "elm left the ring; fir had left before. It had quorum again at 2025-06-02 09:03:02" in live(logs, "quorum").out
 
 
 def test_rotated_log_is_reported(live):

@@ -250,7 +250,9 @@ def agrees(part, whole):
     if part.cause in (whole.cause, Cause.UNKNOWN):
         return True
     if part.cause is Cause.SILENCE or part.lost:  # These state only a symptom.
-        return whole.cause is not Cause.STOPPED
+        return whole.cause not in (Cause.STOPPED, Cause.LEFT)
+    if part.cause is Cause.LEFT and whole.cause is Cause.STOPPED:  # Only the node's own log says why it has left.
+        return True
     if part.cause is Cause.HOST_FAILED and whole.cause is Cause.SILENCE:  # Only the fence explains the boot away.
         return part.confidence is not Confidence.CERTAIN and whole.last.cause is part.cause
     if part.cause is Cause.ENDED:
