@@ -13,6 +13,7 @@ from libcpg.replication.async_replica import TIMEOUT, AsyncReplica
 from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.errors import LockLost
 from libcpg.replication.lock_conditions import LockCondition, required_requests
+from libcpg.replication.protocol.wire import UpdateCommand
 from libcpg.replication.replica import Replica
 from libcpg.replication.state.commands import (
     NOT_HELD,
@@ -352,7 +353,7 @@ def _update(
         if not isinstance(mapping, Mapping):
             raise TypeError(f"{name}: expected a mapping of keys, got {type(mapping).__name__}")
     owner = replica._open_core()._owner if ephemeral else (0, 0)
-    return _with_lock_conditions(replica, update_command(writes, expected, owner), lock)
+    return UpdateCommand(_with_lock_conditions(replica, update_command(writes, expected, owner), lock))
 
 
 def _with_lock_conditions(replica: AsyncReplica[DictionaryState], command: bytes, lock: LockCondition) -> bytes:

@@ -16,7 +16,7 @@ from coroipc.errors import CorosyncError, InvalidParameter, QueueFull, TooBig
 from libcpg.replication.errors import CommandFailed, NotApplied, OutcomeUnknown
 from libcpg.replication.protocol.log import Failure, logger
 from libcpg.replication.protocol.results import PICKLE_REFUSED
-from libcpg.replication.protocol.wire import pack_list
+from libcpg.replication.protocol.wire import pack_commands
 
 COMMAND_LIMIT: Final = 512 << 10
 """The maximum size of a command in bytes."""
@@ -148,7 +148,7 @@ class Submissions:
 
     def encode_batch(self) -> bytes:
         """Return the batch's commands. Abandoned ones are blanked, so that a retry cannot apply them long after their timeout."""
-        return pack_list([b"" if submission.done is None else submission.command for submission in self.batch])
+        return pack_commands([b"" if submission.done is None else submission.command for submission in self.batch])
 
     def confirm_batch(self, results: list[bytes]) -> None:
         for submission, result in zip(self.batch, results, strict=True):

@@ -8,6 +8,8 @@ from enum import IntEnum
 from itertools import accumulate, pairwise
 from typing import Final, NamedTuple
 
+from libcpg.replication.compiling import mypyc_attr
+
 MAGIC: Final = b"RSM1"
 """Identifies the protocol."""
 VERSION: Final = 3
@@ -63,11 +65,21 @@ _SMALL_TOKENS_INDEX: Final = _VERSION_INDEX + 4
 SMALL_TOKENS: Final = CHECKPOINT.pack(_SMALL_TOKENS_INDEX, 0)
 """In a REPORT: the sender has lost its state, but nothing in its directory points to scaled fencing tokens."""
 _UPDATE_MARK: Final = b"\3"
-"""Follows the list of an entry in which version 3.0.0 has put an ``update``. Stored logs have such entries."""
+"""Follows the list of an entry that has an ``UpdateCommand``.
+
+A leader of 3.0.0 still admits a replica of 2.0.0. That one rejects a marked entry, but would skip the update in an unmarked one.
+"""
 _COUNT: Final = struct.Struct("<I")
 
 MALFORMED: Final = (ValueError, struct.error)
 """The exceptions that decoding can raise."""
+
+
+@mypyc_attr(native_class=False)
+class UpdateCommand(bytes):
+    """A dictionary's ``update``, whose entry gets the _UPDATE_MARK."""
+
+    __slots__ = ()
 
 
 class Kind(IntEnum):
@@ -215,6 +227,12 @@ def pack_lease_items(items: Iterable[LeaseItem]) -> bytes:
 def pack_list(items: Sequence[bytes]) -> bytes:
     """Encode a count, the lengths, and then the items."""
     return b"".join([struct.pack(f"<{len(items) + 1}I", len(items), *map(len, items)), *items])
+
+
+def pack_commands(commands: Sequence[bytes]) -> bytes:
+    """Encode the part of an entry that follows its ENTRY header."""
+    packed = pack_list(commands)
+    return packed + _UPDATE_MARK if UpdateCommand in map(type, commands) else packed
 
 
 def command_bounds(data: bytes, offset: int) -> list[int]:

@@ -7,10 +7,11 @@ from contextlib import aclosing, suppress
 import pytest
 
 from corosyncsim import simulate
-from libcpg import BadOperation, InvalidParameter, LibraryError, NameTooLong, QueueFull, TimedOut, TooBig
+from libcpg import BadOperation, InvalidParameter, LibraryError, NameTooLong, QueueFull, TimedOut, TooBig, replication
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, CommandFailed, Entry, LockLost, watch
 from libcpg.replication.state import dictionary as state
 from libcpg.replication.state import sorted_items
+from tests.simulation.replication.previous import previous
 
 ACCOUNTS = {f"account/{number}": b"100" for number in range(4)}
 simulation = pytest.mark.simulation
@@ -205,3 +206,28 @@ async def test_watch_drains_a_backlog_in_a_busy_loop(simulated_cluster):
         other.cancel()
 
     await alone(simulated_cluster, use)
+
+
+@pytest.mark.extensive
+@simulation
+async def test_replica_of_2_0_0_under_a_leader_of_3_0_0_does_not_skip_an_update(simulated_cluster):
+    """Today's replica refuses that one, but the leader still passes it every entry."""
+
+    async def run(node):
+        library = libraries[node]
+        async with library.AsyncReplicatedDictionary("group", [1, 2, 3], create=True, state_directory=None) as shared[node]:
+            await shared[node].wait_ready(None)
+            ready.add(node)
+            await asyncio.Event().wait()
+
+    cluster, shared, ready = simulated_cluster(3), {}, set()
+    libraries = {1: previous("3.0.0"), 2: previous("3.0.0"), 3: previous("2.0.0")}
+    processes = {node: cluster.spawn(node, run, node) for node in cluster.nodes}
+    await cluster.wait_until(lambda: len(ready) == 3)
+    libraries[2] = replication
+    processes[2].restart()
+    await asyncio.sleep(5)
+    assert shared[2].status.leader == 1
+    assert await cluster.spawn(2, shared[2].update, {"a": b"1", "b": b"1"}).wait()
+    await asyncio.sleep(5)
+    assert await cluster.spawn(3, shared[3].items).wait() == {"a": b"1", "b": b"1"}
