@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from typing import Final
 
 from corosyncd.config import schema
 from corosyncd.config.problems import LoadedConfiguration
@@ -10,6 +11,10 @@ from corosyncd.config.ring_parameters import DEFAULTS, DEVICE_KEY, derive
 from corosyncd.config.rules import FLAGS
 from corosyncd.engines.votequorum.configuration import Reading, StaticKeys, conflict, read
 from corosyncd.engines.votequorum.votes import TieBreaker
+from corosyncd.knet import DEFAULT_COMPRESSION_THRESHOLD
+
+_RENAMED: Final = {"logging.to_file": "logging.to_logfile", "logging.syslog_level": "logging.syslog_priority"}
+"""The present name of each setting that still applies under its former one."""
 
 
 def _votes(loaded: LoadedConfiguration) -> Reading | None:
@@ -27,8 +32,12 @@ def quorum_contradiction(loaded: LoadedConfiguration) -> str:
 def in_force(loaded: LoadedConfiguration) -> dict[str, tuple[str, str | None]]:
     """Return each key's effective value and its value in the file, if any. The configuration must be free of errors."""
     written = {name: str(value.python()) for name, value in loaded.keys}
+    renamed = {name: written[former] for former, name in _RENAMED.items() if former in written}
+    written = renamed | written
     found = _constant_defaults(loaded, written) | written | _ring(loaded) | _links(loaded) | _quorum(loaded)
     found["system.state_dir"] = loaded.settings["state_dir"]
+    if found["system.sched_rr"] == "auto":
+        found["system.sched_rr"] = "yes"
     return {name: (value, written.get(name)) for name, value in sorted(found.items())}
 
 
@@ -85,6 +94,7 @@ def _links(loaded: LoadedConfiguration) -> dict[str, str]:
             "totem.knet_pmtud_interval": knet["pmtud_interval"],
             "totem.knet_mtu": knet["mtu"],
             "totem.knet_compression_model": knet["compression"],
+            "totem.knet_compression_threshold": knet["compression_threshold"] or DEFAULT_COMPRESSION_THRESHOLD,
         }
         if "totem.knet_compression_level" in dict(loaded.keys):
             found["totem.knet_compression_level"] = knet["compression_level"]

@@ -85,3 +85,19 @@ def test_writing_a_default_into_the_file_changes_nothing(tmp_path, section):
         target = target.setdefault(name, {})
     target |= defaults
     assert behaviour(loaded(tmp_path, tree)) == expected
+
+
+@pytest.mark.parametrize(
+    ("section", "written", "key", "value"),
+    [
+        ("logging", {"to_file": "yes", "logfile": "ring.log"}, "to_logfile", "yes"),
+        ("logging", {"syslog_level": "debug"}, "syslog_priority", "debug"),
+        ("logging", {"syslog_level": "debug", "syslog_priority": "err"}, "syslog_priority", "err"),
+        ("system", {"sched_rr": "auto"}, "sched_rr", "yes"),
+        ("totem", {"knet_compression_model": "zlib", "knet_compression_threshold": 0}, "knet_compression_threshold", "100"),
+    ],
+)
+def test_synonyms_are_shown_as_they_apply(tmp_path, section, written, key, value):
+    tree = document()
+    tree[section] = tree.get(section, {}) | written
+    assert shown(tmp_path, tree)[f"{section}.{key}"] == value
