@@ -57,6 +57,7 @@ def remove_node(file: Editor, name: str, *, two_node: bool = True) -> None:
 
 
 def _adjust_quorum(file: Editor, votes: int, two_node: bool) -> None:
+    """Adapt the quorum section to a nodelist that has just gained ``votes``, which is negative after a removal."""
     if file.get(QUORUM, "provider") is None:
         return
     total = sum(node_votes(file))

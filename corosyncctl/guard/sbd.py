@@ -280,6 +280,7 @@ def _check_fence_timeout(node: Node, sbd: Sbd, cib: Dependents, verdict: Verdict
 
 
 def _check_longer_sync(node: Node, sbd: Sbd, timers: Timers, verdict: Verdict) -> None:
+    """Refuse ``timers`` that lengthen the quorum device's sync timeout, unless diskless sbd is known to outlast the new one."""
     if distrust := _distrust(node.dependents, sbd, timers):
         verdict.refuse(f"sbd would {'reset' if sbd.running else 'not start on'} {node.name}: {distrust}")
     elif sbd.outdated:
