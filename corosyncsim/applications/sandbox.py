@@ -37,6 +37,7 @@ UNWIND_ATTEMPTS: Final = 100
 DEBUGGERS: Final = ("/bdb.py", "/pydevd.py", "/_pytest/debugging.py", "/_pytest/capture.py")
 """The files of pdb and its relatives, of the debugger of VS Code and PyCharm, and those with which pytest frees the terminal."""
 IMPORTER: Final = "<frozen importlib._bootstrap>"
+_LOGGING: Final = ("/logging/__init__.py",)
 _REFUSED: Final = {
     **{f"socket.{call}": SOCKET for call in ("__new__", "bind", "connect", "sendto", "sendmsg")},
     **{f"socket.{call}": SOCKET for call in ("getaddrinfo", "getnameinfo", "gethostbyname", "gethostbyaddr")},
@@ -95,8 +96,12 @@ def is_restricted() -> bool:
 
 
 def opener(loop: Any) -> object:
-    """Return the process to which a file that is opened now belongs; None for the test, an import or the simulator."""
-    return loop.owner() if loop.owner() is not loop.test and is_restricted() else None
+    """Return the process to which a file that is opened now belongs; None for the test, an import or the simulator.
+
+    A log handler's file is nobody's either. All processes share the loggers, and any record can open or rotate the file.
+    """
+    is_process = loop.owner() is not loop.test and is_restricted()
+    return loop.owner() if is_process and not is_called_from(_LOGGING, sys._getframe()) else None
 
 
 def is_debugger() -> bool:

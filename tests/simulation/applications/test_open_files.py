@@ -2,9 +2,11 @@
 
 import asyncio
 import fcntl
+import logging
 import os
 import sqlite3
 from contextlib import closing
+from logging.handlers import RotatingFileHandler
 
 import pytest
 
@@ -120,6 +122,26 @@ async def test_kill_spares_a_file_that_has_reused_a_descriptor(simulated_cluster
     await cluster.wait_until(lambda: numbers[1:])
     first.kill()
     assert (numbers[0], is_locked(tmp_path / "lock")) == (numbers[1], True)
+
+
+HANDLERS = {
+    "delayed": lambda path: logging.FileHandler(path, delay=True),
+    "rotating": lambda path: RotatingFileHandler(path, maxBytes=15, backupCount=1),
+}
+
+
+@simulation
+@pytest.mark.parametrize("kind", HANDLERS)
+async def test_end_spares_a_log_file_that_the_process_happened_to_open(simulated_cluster, tmp_path, kind):
+    async def main(*lines):
+        for line in lines:
+            handler.handle(logging.makeLogRecord({"msg": line}))
+
+    cluster = simulated_cluster(1)
+    with closing(HANDLERS[kind](tmp_path / "log")) as handler:
+        await cluster.spawn(1, main, "fills the file", "first").wait()
+        await cluster.spawn(1, main, "second").wait()
+    assert (tmp_path / "log").read_text().endswith("first\nsecond\n")
 
 
 def test_simulation_leaks_no_descriptor_of_a_process(tmp_path):
