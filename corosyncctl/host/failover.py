@@ -129,7 +129,8 @@ class _Cluster:
 
     def _failure(self, name: str, roles: Sequence[Role]) -> Obstacle:
         devices = {device.name for device in self.devices}
-        failures = [failure for failure in self.view.failures if failure.node != name and failure.resource not in devices]
+        recorded = relaxed_cib.recorded_failures(self.cib, self.monitor)
+        failures = [failure for failure in recorded if failure.node != name and failure.resource not in devices]
         failures = [failure for failure in failures if any(role.resource == failure.resource for role in roles)] or failures
         facts = [*(failure.text for failure in failures), *outages.bad_attributes(self.cib), *outages.bad_health(self.monitor)]
         remedy = "Repair the cause: crm_mon -1 --failcounts --show-node-attributes"

@@ -16,12 +16,15 @@ from copy import deepcopy
 from typing import Final
 from xml.etree.ElementTree import Element
 
+from corosyncctl.guard.facts import Failure
 from corosyncctl.host import forecast, outages, pacemaker
 
 _RESTRICTIONS: Final = ("standby", "maintenance", "is-managed", "clone-min", "placement-strategy")
 """Node attributes, meta-attributes and cluster properties whose defaults restrict nothing."""
 _FAILURE_PREFIXES: Final = ("fail-count-", "last-failure-", "#health")
 _PROMOTION_SCORE: Final = "100"
+_MASKED_RESULTS: Final = {"2": "invalid parameter", "5": "not installed"}
+"""The exit statuses of a probe that ban a resource from the node, but that crm_mon does not list as failures."""
 
 
 def without_choices(cib: Element, monitor: Element, lost_node: str) -> Element:
@@ -45,12 +48,26 @@ def without_failures(cib: Element, monitor: Element, lost_node: str) -> Element:
     """Return a copy in which every failure has been cleaned up, and every node is as healthy and connected as the lost one."""
     relaxed = deepcopy(cib)
     _remove(relaxed, lambda element: element.tag == "nvpair" and element.get("name", "").startswith(_FAILURE_PREFIXES))
-    failures, attributes = pacemaker.failures(monitor), _attributes_of(relaxed, lost_node)
+    failures, attributes = recorded_failures(cib, monitor), _attributes_of(relaxed, lost_node)
     for state in relaxed.iterfind("status/node_state"):
         _forget_history(state, {failure.resource for failure in failures if failure.node == state.get("uname")})
         for name in outages.tested_attributes(cib).intersection(attributes):
             forecast.set_attribute(state, name, attributes[name])
     return relaxed
+
+
+def recorded_failures(cib: Element, monitor: Element) -> list[Failure]:
+    """Return the failed actions, including the probes that Pacemaker masks (``pcmk_xe_mask_probe_failure``)."""
+    found = pacemaker.failures(monitor)
+    for state in cib.iterfind("status/node_state"):
+        node = state.get("uname", "")
+        for history in state.iter("lrm_resource"):
+            name = pacemaker.name_of(history)
+            for probe in history.iterfind("lrm_rsc_op[@operation='monitor'][@interval='0']"):
+                result = _MASKED_RESULTS.get(probe.get("rc-code", ""))
+                if result and not any((failure.resource, failure.node) == (name, node) for failure in found):
+                    found.append(Failure(name, node, f"the probe of {name} on {node} failed: {result}"))
+    return found
 
 
 def _attributes_of(cib: Element, node: str) -> dict[str, str]:

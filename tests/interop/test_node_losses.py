@@ -73,7 +73,7 @@ def predict(tmp_path, monkeypatch):
             topology=changes.get("topology", ""),
         )
         file.write_text(text)
-        run(*(f"--node-up={name}" for name in nodes))
+        run(*(f"--node-up={name}" for name in nodes), *(f"--op-inject={result}" for result in changes.get("probes", ())))
         for node, name in changes.get("failed", {}).items():
             run(f"--op-inject={name}_start_0@{node}=1")
         cib = ElementTree.parse(file)
@@ -192,6 +192,8 @@ def test_a_choice_is_an_obstacle_but_no_failure(predict, reason, options):
     [
         case("failed-start", "without a, web would run nowhere (web_start_0 on b", failed={"b": "web"}, quick=True),
         case("failed-start-beside-a-standby", "(web_start_0 on b", failed={"b": "web"}, attributes=STANDBY),
+        case("software-missing-on-the-spare", "(the probe of web on b failed: not installed)", probes=["web_monitor_0@b=5"]),
+        case("file-missing-on-the-spare", "(the probe of web on b failed: invalid parameter)", probes=["web_monitor_0@b=2"]),
         case("failed-device", "no other node can fence a, so its resources would not move (power_start_0 on b",
              failed={"b": "power"}),
         case("failed-device-without-a-list", "(power_start_0 on b", devices=device(), failed={"b": "power"}, fencer={}),
@@ -210,6 +212,7 @@ def test_a_recorded_failure_that_stands_in_the_way_is_marked(predict, reason, op
     [
         case("constraint", ["web"], constraints=ban("web", "b"), quick=True),
         case("rule", ["web"], constraints=ONLY_ON_A),
+        case("not-installed-where-banned", ["web"], constraints=ONLY_ON_A, probes=["web_monitor_0@b=5"]),
         case("opt-in", ["web"], properties=OPT_IN, constraints=HOME + prefer("power", "b")),
         case("follower", ["web", "db"], resources=WEB + DB, constraints=ONLY_ON_A + WITH_WEB),
         case("beside-a-standby", ["web"], constraints=ONLY_ON_A, attributes=STANDBY),
