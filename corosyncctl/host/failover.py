@@ -152,6 +152,8 @@ class _Cluster:
             name = node.get("name", "")
             if name != lost_node and node.get("standby") == "true":
                 yield f"{name} is in standby", f"To end the standby, run: crm_standby --node {quote(name)} --delete"
+            if name != lost_node and node.get("shutdown") == "true":
+                yield f"Pacemaker is stopping on {name}", f"Once it has stopped, run: corosyncctl start {quote(name)}"
             if name != lost_node and node.get("maintenance") == "true":
                 command = f"crm_attribute --node {quote(name)} --name maintenance --delete"
                 yield f"{name} is in maintenance", f"To end the maintenance, run: {command}"

@@ -1,9 +1,9 @@
 """Copies of the CIB that show why a resource has no other node: a tie, a choice or a failure.
 
 The scheduler says where a resource would run, but not why it cannot run elsewhere. So it is asked again, with a copy from which
-every passing or indirect obstacle is gone. No node is in standby or maintenance, nothing is unmanaged, no move has left a ban,
-no resource keeps another off a node, and no node is full. Each node has the attributes that agents have set on the lost one, such
-as its connectivity, and may promote anything.
+every passing or indirect obstacle is gone. No node is stopping, in standby or in maintenance, nothing is unmanaged, no move has
+left a ban, no resource keeps another off a node, and no node is full. Each node has the attributes that agents have set on the
+lost one, such as its connectivity, and may promote anything.
 
 If a resource still has no node, only the location constraints remain, its own or those of what it depends on, and it is *tied*.
 If it has one, but only once the recorded failures are gone too, a failure stands in its way.
@@ -19,7 +19,7 @@ from xml.etree.ElementTree import Element
 from corosyncctl.guard.facts import Failure
 from corosyncctl.host import forecast, outages, pacemaker
 
-_RESTRICTIONS: Final = ("standby", "maintenance", "is-managed", "clone-min", "placement-strategy")
+_RESTRICTIONS: Final = ("standby", "shutdown", "maintenance", "is-managed", "clone-min", "placement-strategy")
 """Node attributes, meta-attributes and cluster properties whose defaults restrict nothing."""
 _FAILURE_PREFIXES: Final = ("fail-count-", "last-failure-", "#health")
 _PROMOTION_SCORE: Final = "100"

@@ -159,6 +159,7 @@ def test_an_ordinary_cluster_is_ready(predict, options):
         case("banned-group", "db and web would run nowhere (g is banned from b)",
              resources=f'<group id="g">{DB}{WEB}</group>', constraints=ban("g", "b", "cli-ban")),
         case("spare-in-maintenance", "(b is in maintenance)", attributes={"b": {"maintenance": "true"}}),
+        case("spare-shutting-down", "(Pacemaker is stopping on b)", attributes={"b": {"shutdown": "1700000000"}}),
         case("spare-without-pacemaker", "web would run nowhere (Pacemaker is not running on b)", without_pacemaker="b"),
         case("unmanaged", "(Pacemaker does not manage web)", later=[("primitive[@id='web']", "is_managed", "false")]),
         case("replica-without-a-score", "db (promoted) would run nowhere", resources=REPLICAS, constraints="",
