@@ -163,6 +163,10 @@ class _Cluster:
             resource = ban.get("resource", "")
             remedy = f"If the ban is no longer wanted, run: crm_resource --clear --resource {quote(resource)}"
             yield f"{resource} is banned from {ban.get('node')}", remedy
+        for location in self.cib.iterfind("configuration/constraints/rsc_location"):
+            if (constraint := location.get("id", "")).startswith(relaxed_cib.DRBD_FENCE):
+                remedy = f"If drbdadm status shows every replica UpToDate, delete the constraint {constraint}."
+                yield f"DRBD has fenced a replica of {location.get('rsc')}", remedy
         unmanaged = set(map(pacemaker.name_of, self.monitor.iterfind("resources//resource[@managed='false']")))
         if names := [role.resource for role in roles if role.resource in unmanaged]:
             yield f"Pacemaker does not manage {listed(names)}", "When the work is done, remove is-managed=false or maintenance."

@@ -19,6 +19,8 @@ from xml.etree.ElementTree import Element
 from corosyncctl.guard.facts import Failure
 from corosyncctl.host import forecast, outages, pacemaker
 
+DRBD_FENCE: Final = "drbd-fence-by-handler-"
+"""The prefix of the constraint with which DRBD's crm-fence-peer.sh keeps an outdated replica from being promoted."""
 _RESTRICTIONS: Final = ("standby", "shutdown", "maintenance", "is-managed", "clone-min", "placement-strategy")
 """Node attributes, meta-attributes and cluster properties whose defaults restrict nothing."""
 _FAILURE_PREFIXES: Final = ("fail-count-", "last-failure-", "#health")
@@ -31,7 +33,7 @@ def without_choices(cib: Element, monitor: Element, lost_node: str) -> Element:
     """Return a copy in which only the location constraints and the recorded failures restrict the resources."""
     relaxed = deepcopy(cib)
     _remove(relaxed, lambda element: element.tag == "nvpair" and element.get("name") in _RESTRICTIONS)
-    _remove(relaxed, lambda element: element.tag == "rsc_location" and element.get("id", "").startswith("cli-"))
+    _remove(relaxed, lambda element: element.tag == "rsc_location" and element.get("id", "").startswith(("cli-", DRBD_FENCE)))
     _remove(relaxed, _is_anti_colocation)
     tested = outages.tested_attributes(cib)
     scores = {f"master-{role.resource}": _PROMOTION_SCORE for role in pacemaker.roles(monitor) if role.promoted}

@@ -43,6 +43,7 @@ WITH_PRIMARY = '<rsc_colocation id="with" rsc="web" with-rsc="all" with-rsc-role
 WITH_WEB = '<rsc_colocation id="with" rsc="db" with-rsc="web" score="INFINITY"/>'
 NO_PING = rule('<expression id="e" attribute="pingd" operation="lt" value="1"/>')
 ONLY_ON_A = rule('<expression id="e" attribute="#uname" operation="ne" value="a"/>')
+DRBD_FENCE = ONLY_ON_A.replace('"rule" rsc="web"><rule', '"drbd-fence-by-handler-r0-all" rsc="all"><rule role="Master"')
 OPT_IN = {"symmetric-cluster": "false"}
 WATCHDOG = {"have-watchdog": "true", "stonith-watchdog-timeout": "30"}
 STANDBY = {"b": {"standby": "on"}}
@@ -164,6 +165,8 @@ def test_an_ordinary_cluster_is_ready(predict, options):
         case("unmanaged", "(Pacemaker does not manage web)", later=[("primitive[@id='web']", "is_managed", "false")]),
         case("replica-without-a-score", "db (promoted) would run nowhere", resources=REPLICAS, constraints="",
              attributes={"a": {"master-db": "9"}}),
+        case("outdated-drbd-peer", "(DRBD has fenced a replica of all", resources=REPLICAS, constraints=DRBD_FENCE,
+             attributes={"a": {"master-db": "9"}, "b": {"master-db": "5"}}),
         case("anti-colocation", "would run nowhere", resources=WEB + DB, constraints=HOME + WITH_WEB.replace('"INF', '"-INF')),
         case("resource-between-two-nodes", "web would run nowhere (b is in standby)", constraints=prefer("web", "b"),
              attributes=STANDBY, transitions=0),
