@@ -23,6 +23,8 @@ WATCHDOG: Final = "watchdog"
 """The fencer's id for a node's own watchdog."""
 _SBD_AGENTS: Final = ("stonith:fence_sbd", "stonith:external/sbd")
 """They can fence every node whose sbd watches the disk."""
+_KDUMP_AGENT: Final = "stonith:fence_kdump"
+"""It only waits for a message from a crashed kernel, so it cannot fence a host that has lost power."""
 
 
 class Device(NamedTuple):
@@ -44,11 +46,12 @@ class Device(NamedTuple):
 
 
 def read(cib: Element, monitor: Element) -> list[Device]:
-    """Return the enabled fence devices, without the watchdog."""
+    """Return the enabled fence devices, without the watchdog and kdump."""
     instances: dict[str, list[Element]] = {}
     for resource in monitor.iterfind("resources//resource"):
         is_enabled = resource.get("target_role", "").lower() != "stopped" and not pacemaker.is_removed(resource)
-        if resource.get("resource_agent", "").startswith("stonith:") and is_enabled:
+        agent = resource.get("resource_agent", "")
+        if agent.startswith("stonith:") and agent != _KDUMP_AGENT and is_enabled:
             instances.setdefault(pacemaker.name_of(resource), []).append(resource)
     return [_device(cib, monitor, name, resources) for name, resources in instances.items() if name != WATCHDOG]
 

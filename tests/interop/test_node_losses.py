@@ -201,6 +201,8 @@ def test_a_choice_is_an_obstacle_but_no_failure(predict, reason, options):
         case("failed-device", "no other node can fence a, so its resources would not move (power_start_0 on b",
              failed={"b": "power"}),
         case("failed-device-without-a-list", "(power_start_0 on b", devices=device(), failed={"b": "power"}, fencer={}),
+        case("failed-device-behind-kdump", "(power_start_0 on b", failed={"b": "power"}, topology=levels("dump", "power"),
+             devices=device("dump", list="a b").replace("fence_x", "fence_kdump") + POWER),
         case("red-spare", "(the health of b is red)", attributes={"b": {"#health-disk": "red"}}),
         case("spare-without-a-gateway", "(pingd is 0 on b)", constraints=NO_PING,
              attributes={"a": {"pingd": "1"}, "b": {"pingd": "0"}}),
