@@ -105,6 +105,7 @@ def collect(config: str) -> dict[str, str]:
         "workload": encode(observed.workload),
         "pacemakers": observed.pacemakers,
         "pacemaker_stopped": bool(observed.stopped_pacemakers),
+        "may_have_resources": observed.may_have_resources,
         "voting": {
             key: privacy.map_value(key, value) if isinstance(value, str) else value for key, value in observed.voting.items()
         },
@@ -204,6 +205,7 @@ def observations_of(files: dict[str, str], events: list[Event] | None = None, pa
         workload=decode(Workload, observed["workload"]) if observed.get("workload") else None,
         pacemakers=None if pacemakers is None else list(map(int, pacemakers)),
         stopped_pacemakers=[here] if observed.get("pacemaker_stopped") else [],
+        may_have_resources=bool(observed.get("may_have_resources")),
         voting=dict(observed.get("voting", {})),
         unconfigured={here: Unconfigured(printable(lack), bool(observed["snapshot"]))} if lack else {},
     )

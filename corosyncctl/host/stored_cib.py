@@ -72,6 +72,11 @@ def read() -> StoredCib:
     return StoredCib() if os.environ.get("COROSYNC_INSTANCE") else _read(FILE.parent)
 
 
+def may_have_resources() -> bool:
+    """Return whether Pacemaker is installed, and its CIB has resources or cannot be read by this user."""
+    return has_pacemaker_cluster() and (not os.access(FILE, os.R_OK) or read().has_resources)
+
+
 def is_unserved(seconds: float) -> bool:
     """Return whether this host has resources, and a Pacemaker that is neither running, starting nor masked.
 

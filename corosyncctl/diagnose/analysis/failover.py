@@ -48,6 +48,8 @@ def _pacemaker(observed: Observations) -> Failover:
         return Failover(unknown="the daemon did not say which members run Pacemaker")
     if observed.pacemakers:
         return Failover(unknown=f"Pacemaker runs only on {listed(map(observed.name, observed.pacemakers))}; ask there")
+    if observed.may_have_resources and not observed.stopped_pacemakers:
+        return Failover(unknown="no member runs Pacemaker, which may have resources")
     return Failover()
 
 

@@ -73,11 +73,13 @@ class PacemakerReading(NamedTuple):
     workload: Workload | None = None
     pacemakers: Collection[int] | None = ()
     is_stopped: bool = False
+    may_have_resources: bool = False
 
     def added_to(self, observed: Observations) -> Observations:
         """Return the observations with this reading."""
         stopped = [observed.here] if self.is_stopped else []
-        return replace(observed, workload=self.workload, pacemakers=self.pacemakers, stopped_pacemakers=stopped)
+        observed = replace(observed, workload=self.workload, may_have_resources=self.may_have_resources)
+        return replace(observed, pacemakers=self.pacemakers, stopped_pacemakers=stopped)
 
 
 def read_pacemaker(*, patient: bool) -> PacemakerReading:
@@ -88,12 +90,16 @@ def read_pacemaker(*, patient: bool) -> PacemakerReading:
         return PacemakerReading(workload.read(workload.PATIENT_SECONDS if patient else workload.ASK_SECONDS))
     if os.environ.get("COROSYNC_INSTANCE"):
         return PacemakerReading()
-    is_stopped = False
+    is_stopped = may_have_resources = False
     if os.path.exists(PACEMAKER_CIB):
         from corosyncctl.host import stored_cib
 
-        is_stopped = stored_cib.is_unserved(ASK_SECONDS)
-    return PacemakerReading(None, members_with_pacemaker(ASK_SECONDS), is_stopped)
+        is_stopped, may_have_resources = stored_cib.is_unserved(ASK_SECONDS), stored_cib.may_have_resources()
+    elif os.path.isdir(os.path.dirname(PACEMAKER_CIB)):
+        from corosyncctl.cluster.programs import may_have_pacemaker_cluster
+
+        may_have_resources = may_have_pacemaker_cluster()
+    return PacemakerReading(None, members_with_pacemaker(ASK_SECONDS), is_stopped, may_have_resources)
 
 
 def with_voting(observed: Observations) -> Observations:

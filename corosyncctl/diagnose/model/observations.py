@@ -160,6 +160,8 @@ class Observations:
     """The members that run Pacemaker; None if the daemon did not say. It is asked only if this node does not run it."""
     stopped_pacemakers: Collection[int] = ()
     """The members that have resources, and whose Pacemaker is neither running, starting nor masked."""
+    may_have_resources: bool = False
+    """Whether this node's CIB file has resources, or is hidden from this user. It is read only if Pacemaker does not run here."""
     voting: Mapping[str, int | str] = field(default_factory=dict)
     """votequorum's keys. They are read only with auto_tie_breaker, whose choice of node the snapshot does not show."""
     unconfigured: Mapping[int, Unconfigured] = field(default_factory=dict)

@@ -5,14 +5,17 @@ from dataclasses import replace
 import pytest
 
 from corosyncctl.agent.state import State
+from corosyncctl.cluster import programs
 from corosyncctl.cluster.snapshot import Votes
 from corosyncctl.cluster.workload import Failover, NodeLoss, Obstacle, Outage, Workload
 from corosyncctl.commands.workload import service_lines, services_as_json
 from corosyncctl.diagnose import bundle
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.analysis.failover import SHOWN_OBSTACLES, lines, losses
+from corosyncctl.diagnose.collect import observe
 from corosyncctl.diagnose.collect.remote import with_states
 from corosyncctl.diagnose.model.findings import exit_status
+from corosyncctl.host import stored_cib
 from corosyncctl.ssh import TargetHost
 from tests.unit.corosyncctl.diagnose.bundles import write_report
 from tests.unit.corosyncctl.observations import case, changed, ids, view
@@ -137,6 +140,28 @@ def test_no_node_is_ready_while_pacemaker_is_stopped_on_all():
     assert set(verdicts(case(view(), stopped_pacemakers=[1]))) == {"not ready"}
 
 
+@pytest.mark.parametrize(
+    ("cib", "may_look", "verdict"),
+    [("<primitive/>", True, "unknown"), (None, False, "unknown"), ("", True, "ready"), (None, True, "ready")],
+    ids=["starting or masked", "user who may not look", "blank CIB", "never started"],
+)
+def test_resources_that_no_pacemaker_runs_yet_are_not_ready(cib, may_look, verdict, tmp_path, monkeypatch):
+    file = tmp_path / "cib.xml"
+    if cib is not None:
+        file.write_text(f"<cib><configuration><resources>{cib}</resources></configuration></cib>")
+    monkeypatch.delenv("COROSYNC_INSTANCE", raising=False)
+    for module in (observe, programs):
+        monkeypatch.setattr(module, "PACEMAKER_CIB", str(file))
+    monkeypatch.setattr(stored_cib, "FILE", file)
+    monkeypatch.setattr(stored_cib, "is_unserved", lambda _: False)
+    monkeypatch.setattr(programs, "relying_on_fencing", lambda: ("Pacemaker",))
+    monkeypatch.setattr(programs.os, "access", lambda *_: may_look)
+    monkeypatch.setattr(observe, "runs_pacemaker", lambda: False)
+    monkeypatch.setattr(observe, "members_with_pacemaker", lambda _: [])
+    observed = observe.read_pacemaker(patient=False).added_to(case(view()))
+    assert (set(verdicts(observed)), ids(observed)) == ({verdict}, [])
+
+
 def test_only_a_member_is_reported_for_its_stopped_pacemaker():
     state = State("corosyncd", "running", None, None, {}, "", [], [], [], "", None, False, pacemaker_stopped=True)
     states = {TargetHost(f"n{node}", node): replace(state, snapshot=view(node=node), node=node) for node in (2, 3)}
@@ -149,6 +174,7 @@ def test_only_a_member_is_reported_for_its_stopped_pacemaker():
     [
         case(view(), workload=pacemaker(NodeLoss("n1", 1, [FAILED, STANDBY], ["web"], ["backup"]))),
         case(view(), stopped_pacemakers=[1], pacemakers=[2]),
+        case(view(), may_have_resources=True),
         case(TIE_BREAKER, voting={"quorum.auto_tie_breaker_node": "highest"}),
     ],
 )
