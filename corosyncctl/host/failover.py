@@ -129,7 +129,8 @@ class _Cluster:
 
     def _failure(self, name: str, roles: Sequence[Role]) -> Obstacle:
         devices = {device.name for device in self.devices}
-        failures = [failure for failure in self.view.failures if failure.node != name and failure.resource not in devices]
+        recorded = relaxed_cib.recorded_failures(self.cib, self.monitor)
+        failures = [failure for failure in recorded if failure.node != name and failure.resource not in devices]
         failures = [failure for failure in failures if any(role.resource == failure.resource for role in roles)] or failures
         facts = [*(failure.text for failure in failures), *outages.bad_attributes(self.cib), *outages.bad_health(self.monitor)]
         remedy = "Repair the cause: crm_mon -1 --failcounts --show-node-attributes"
@@ -151,6 +152,8 @@ class _Cluster:
             name = node.get("name", "")
             if name != lost_node and node.get("standby") == "true":
                 yield f"{name} is in standby", f"To end the standby, run: crm_standby --node {quote(name)} --delete"
+            if name != lost_node and node.get("shutdown") == "true":
+                yield f"Pacemaker is stopping on {name}", f"Once it has stopped, run: corosyncctl start {quote(name)}"
             if name != lost_node and node.get("maintenance") == "true":
                 command = f"crm_attribute --node {quote(name)} --name maintenance --delete"
                 yield f"{name} is in maintenance", f"To end the maintenance, run: {command}"
@@ -160,6 +163,10 @@ class _Cluster:
             resource = ban.get("resource", "")
             remedy = f"If the ban is no longer wanted, run: crm_resource --clear --resource {quote(resource)}"
             yield f"{resource} is banned from {ban.get('node')}", remedy
+        for location in self.cib.iterfind("configuration/constraints/rsc_location"):
+            if (constraint := location.get("id", "")).startswith(relaxed_cib.DRBD_FENCE):
+                remedy = f"If drbdadm status shows every replica UpToDate, delete the constraint {constraint}."
+                yield f"DRBD has fenced a replica of {location.get('rsc')}", remedy
         unmanaged = set(map(pacemaker.name_of, self.monitor.iterfind("resources//resource[@managed='false']")))
         if names := [role.resource for role in roles if role.resource in unmanaged]:
             yield f"Pacemaker does not manage {listed(names)}", "When the work is done, remove is-managed=false or maintenance."

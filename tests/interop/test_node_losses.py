@@ -43,6 +43,7 @@ WITH_PRIMARY = '<rsc_colocation id="with" rsc="web" with-rsc="all" with-rsc-role
 WITH_WEB = '<rsc_colocation id="with" rsc="db" with-rsc="web" score="INFINITY"/>'
 NO_PING = rule('<expression id="e" attribute="pingd" operation="lt" value="1"/>')
 ONLY_ON_A = rule('<expression id="e" attribute="#uname" operation="ne" value="a"/>')
+DRBD_FENCE = ONLY_ON_A.replace('"rule" rsc="web"><rule', '"drbd-fence-by-handler-r0-all" rsc="all"><rule role="Master"')
 OPT_IN = {"symmetric-cluster": "false"}
 WATCHDOG = {"have-watchdog": "true", "stonith-watchdog-timeout": "30"}
 STANDBY = {"b": {"standby": "on"}}
@@ -73,7 +74,7 @@ def predict(tmp_path, monkeypatch):
             topology=changes.get("topology", ""),
         )
         file.write_text(text)
-        run(*(f"--node-up={name}" for name in nodes))
+        run(*(f"--node-up={name}" for name in nodes), *(f"--op-inject={result}" for result in changes.get("probes", ())))
         for node, name in changes.get("failed", {}).items():
             run(f"--op-inject={name}_start_0@{node}=1")
         cib = ElementTree.parse(file)
@@ -159,10 +160,13 @@ def test_an_ordinary_cluster_is_ready(predict, options):
         case("banned-group", "db and web would run nowhere (g is banned from b)",
              resources=f'<group id="g">{DB}{WEB}</group>', constraints=ban("g", "b", "cli-ban")),
         case("spare-in-maintenance", "(b is in maintenance)", attributes={"b": {"maintenance": "true"}}),
+        case("spare-shutting-down", "(Pacemaker is stopping on b)", attributes={"b": {"shutdown": "1700000000"}}),
         case("spare-without-pacemaker", "web would run nowhere (Pacemaker is not running on b)", without_pacemaker="b"),
         case("unmanaged", "(Pacemaker does not manage web)", later=[("primitive[@id='web']", "is_managed", "false")]),
         case("replica-without-a-score", "db (promoted) would run nowhere", resources=REPLICAS, constraints="",
              attributes={"a": {"master-db": "9"}}),
+        case("outdated-drbd-peer", "(DRBD has fenced a replica of all", resources=REPLICAS, constraints=DRBD_FENCE,
+             attributes={"a": {"master-db": "9"}, "b": {"master-db": "5"}}),
         case("anti-colocation", "would run nowhere", resources=WEB + DB, constraints=HOME + WITH_WEB.replace('"INF', '"-INF')),
         case("resource-between-two-nodes", "web would run nowhere (b is in standby)", constraints=prefer("web", "b"),
              attributes=STANDBY, transitions=0),
@@ -192,9 +196,13 @@ def test_a_choice_is_an_obstacle_but_no_failure(predict, reason, options):
     [
         case("failed-start", "without a, web would run nowhere (web_start_0 on b", failed={"b": "web"}, quick=True),
         case("failed-start-beside-a-standby", "(web_start_0 on b", failed={"b": "web"}, attributes=STANDBY),
+        case("software-missing-on-the-spare", "(the probe of web on b failed: not installed)", probes=["web_monitor_0@b=5"]),
+        case("file-missing-on-the-spare", "(the probe of web on b failed: invalid parameter)", probes=["web_monitor_0@b=2"]),
         case("failed-device", "no other node can fence a, so its resources would not move (power_start_0 on b",
              failed={"b": "power"}),
         case("failed-device-without-a-list", "(power_start_0 on b", devices=device(), failed={"b": "power"}, fencer={}),
+        case("failed-device-behind-kdump", "(power_start_0 on b", failed={"b": "power"}, topology=levels("dump", "power"),
+             devices=device("dump", list="a b").replace("fence_x", "fence_kdump") + POWER),
         case("red-spare", "(the health of b is red)", attributes={"b": {"#health-disk": "red"}}),
         case("spare-without-a-gateway", "(pingd is 0 on b)", constraints=NO_PING,
              attributes={"a": {"pingd": "1"}, "b": {"pingd": "0"}}),
@@ -210,6 +218,7 @@ def test_a_recorded_failure_that_stands_in_the_way_is_marked(predict, reason, op
     [
         case("constraint", ["web"], constraints=ban("web", "b"), quick=True),
         case("rule", ["web"], constraints=ONLY_ON_A),
+        case("not-installed-where-banned", ["web"], constraints=ONLY_ON_A, probes=["web_monitor_0@b=5"]),
         case("opt-in", ["web"], properties=OPT_IN, constraints=HOME + prefer("power", "b")),
         case("follower", ["web", "db"], resources=WEB + DB, constraints=ONLY_ON_A + WITH_WEB),
         case("beside-a-standby", ["web"], constraints=ONLY_ON_A, attributes=STANDBY),
