@@ -130,9 +130,7 @@ def _all_left_by(observed: Observations, loss: QuorumLoss, *causes: Cause) -> bo
         return False
     departures = (departure for outage in outages(observed.incidents, {}) for departure in outage.departures)
     return loss.left <= {
-        departure.node
-        for departure in departures
-        if departure.cause in causes and abs(departure.time - loss.ring.time) <= JITTER
+        departure.node for departure in departures if departure.cause in causes and abs(departure.time - loss.ring.time) <= JITTER
     }
 
 
