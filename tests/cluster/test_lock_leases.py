@@ -134,8 +134,7 @@ def test_rolling_upgrade_and_rollback_under_a_held_lock_with_a_cut_at_each_step(
     for node, old, successor in [(1, False, 1), (2, False, 3), (1, False, 2), (3, False, 3), (1, True, 1)]:
         start(node, old=old)
         assert (ask(node, f"lock.try_acquire({DEADLINE})"), ask(holder, "lock.held")) == ("None", "True")
-        guard = f"lock if sys.argv[2:] else {tokens[-1]}"  # The earlier version takes the lock itself.
-        assert ask(holder, f"jobs.set('token', b'{tokens[-1]}', {DEADLINE}, lock={guard})") == "None"
+        assert ask(holder, f"jobs.set('token', b'{tokens[-1]}', {DEADLINE}, lock={tokens[-1]})") == "None"
         with lab.cut(holder):
             token, granted_at = ask(successor, f"lock.acquire({DEADLINE}), time.monotonic()").strip("()").split(",")
             assert float(ask(holder, "losses.pop()")) < float(granted_at)
