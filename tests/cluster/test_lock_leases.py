@@ -111,6 +111,7 @@ def test_crash_of_the_cmap_engine_costs_no_lock(local_cluster, monkeypatch):
         assert Lock(second, "job").holder(timeout=DEADLINE) == Holder(1, token)
 
 
+@pytest.mark.timeout(300)  # Each of the five cuts waits for a whole lease.
 def test_rolling_upgrade_and_rollback_under_a_held_lock_with_a_cut_at_each_step(local_cluster, tmp_path):
     lab, programs = local_cluster(3, totem={"token": 1000}), {}
     shutil.unpack_archive(ARCHIVE, tmp_path / "old/replication")
