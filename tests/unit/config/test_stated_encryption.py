@@ -44,6 +44,11 @@ REFUSED = {
 """When a file is refused, by the settings of its totem section."""
 
 
+@pytest.fixture(autouse=True)
+def state_directory(tmp_path, monkeypatch):
+    monkeypatch.setenv("STATE_DIRECTORY", str(tmp_path))  # Only root can use the default one.
+
+
 @pytest.fixture
 def key(tmp_path, monkeypatch):
     path = tmp_path / "authkey"
