@@ -21,7 +21,7 @@ from libcpg.replication import AsyncReplicatedDictionary, ReplicatedDictionary
 pytestmark = pytest.mark.extensive
 SERVER = Path(__file__).with_name("busy_server.py")
 IN_CI = {"slow_turns": 1, "computing_threads": 3, "no_free_descriptor": 1, "full_volume": 3, "read_only_volume": 1}
-"""The node on which CI runs each fault. Node 1 leads."""
+"""The node on which CI runs each fault. The server leads on node 1, and follows on node 3."""
 
 
 def open_replicas(stack, lab, nodes, group, **options):
@@ -45,6 +45,35 @@ def start_server(stack, node, directory):
         return json.load(connection.getresponse())
 
     return get
+
+
+def start_group(stack, lab, node, folder):
+    """Start the server in its role and two other replicas. Return one of those, and the server's function for requests.
+
+    Any replica can win a new group's elections, if its disk is the fastest. So the server replaces a replica of a running group,
+    which makes it a follower. On node 1, it then takes over from the leader, while it alone has the newest log.
+    """
+
+    def open_replica(number):
+        return open_replicas(stack, lab, [number], "busy", state_directory=folder / "others")[0]
+
+    others = {number: open_replica(number) for number in (1, 2, 3)}
+    for replica in others.values():
+        replica.set("created", b"", DEADLINE)
+    others.pop(node).close()
+    for replica in others.values():
+        replica.set("continued", b"", DEADLINE)
+    get = start_server(stack, lab[node], folder / "volume")
+    assert not get("/write/joined")["leads"]
+    if node == 1:
+        follower, leader = sorted(others, key=lambda number: others[number].status.is_leader)
+        others[follower].close()
+        get("/write/ahead")
+        others[leader].close()
+        for number in (follower, leader):
+            others[number] = open_replica(number)
+            others[number].set("returned", b"", DEADLINE)
+    return others[2], get
 
 
 @contextmanager
@@ -76,8 +105,7 @@ def writing(shared):
 )
 def test_server_keeps_its_lock_and_every_confirmed_write(cluster, tmp_path, fault, node):
     with ExitStack() as stack:
-        other, _ = open_replicas(stack, cluster, sorted({1, 2, 3} - {node}), "busy", state_directory=tmp_path / "others")
-        get = start_server(stack, cluster[node], tmp_path / "volume")
+        other, get = start_group(stack, cluster, node, tmp_path)
         assert get("/write/before")["leads"] == (node == 1)
         get(f"/begin/{fault}")
         with writing(other) as confirmed:

@@ -53,7 +53,7 @@ def loaded_by(code):
 
 @pytest.mark.extensive
 def test_daemon_loads_structlog_without_rich():
-    modules = loaded_by("from corosyncd.daemon.main import main; main(['-f', '-v'])")
+    modules = loaded_by("from corosyncd.daemon.main import main; main(['-fv'])")
     assert "structlog" in modules
     assert "rich" not in modules
 
