@@ -128,6 +128,7 @@ def test_tokens_that_an_earlier_total_loss_has_scaled_rise_through_the_next(tmp_
         tokens.append(token(world))
         world.run(1)
         world.erase(1), world.erase(3)  # Only the new directory of node 2 is left to tell.
+        world.sync_seconds = lambda node: 0.05 if node == 2 else 0.001  # The others elect a leader before it has voted.
     tokens += [lose(world, "*.db*"), lose(world, "*.db*")]
     assert sorted(set(tokens)) == tokens
     assert tokens[0] > 1 << 53
