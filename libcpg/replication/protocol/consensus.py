@@ -47,6 +47,8 @@ from libcpg.replication.protocol.wire import ENTRY, HEADER, NUMBER, Kind, Publis
 
 _TICKS_PER_TIMEOUT: Final = 6
 """The number of heartbeats and retransmissions per failure timeout."""
+_QUIET_SECONDS: Final = 0.01
+"""How long the log must not grow to count as *quiet*. Until then, the next entry is likely to carry what nobody waits for."""
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -89,6 +91,9 @@ class Consensus:
         self._announced: Report | None = None
         self._announced_body = b""
         """The body of the last REPORT; empty if the next is due."""
+        self._noted_last = 0
+        self._quiet_at = math.inf
+        """When the log will be quiet unless it grows beyond ``_noted_last``; infinite once it is quiet."""
         self._entered_at = 0
         """The commit index with which this replica entered its epoch."""
         self._replay_differs = False
@@ -132,6 +137,25 @@ class Consensus:
         """Make the next ``_flush`` send a REPORT, even if nothing has changed."""
         self._announced_body = b""
 
+    def _note_growth(self, now: float) -> None:
+        if self._log.last != self._noted_last:
+            self._noted_last, self._quiet_at = self._log.last, now + _QUIET_SECONDS
+        elif now >= self._quiet_at:
+            self._quiet_at = math.inf
+
+    @property
+    def _is_quiet(self) -> bool:
+        return self._quiet_at == math.inf
+
+    def _may_acknowledge_later(self) -> bool:
+        """Return whether only this replica's own entries are unconfirmed, and the other replicas can confirm them without it.
+
+        Once the log is quiet, they must have done so. Otherwise one of them is slow, and the rest need this acknowledgement.
+        """
+        required = self._log.last if self._is_quiet else 0
+        others = sum(report.last >= required for report in self._in_this_epoch(self._peers.reports))
+        return others >= self._quorums.majority and all(ENTRY.unpack_from(entry)[0] == self._node for entry in self._log.pending)
+
     # Sending and receiving messages
 
     def _report(self) -> Report:
@@ -145,7 +169,7 @@ class Consensus:
         self._peers.post(kind, self._announced, *body)
 
     def _flush(self, send: SendMany) -> None:
-        """Send the queued messages, and a report if anything changed besides the commit index, which peers can derive."""
+        """Send the queued messages, and a report if it has news. A commit index is none, since peers can derive it."""
         if self._journal.failed:
             self._peers.clear_outbox()  # Stay silent, or the other replicas would wait for this one to stand for election.
             return
@@ -153,7 +177,9 @@ class Consensus:
             return
         self._peers.flush(send)
         before, report, body = self._announced, self._report(), self._divergence.report_body()
-        has_news = before is None or before[:6] != report[:6] or before.flags != report.flags or body != self._announced_body
+        has_news = before is None or before[:5] != report[:5] or before.flags != report.flags or body != self._announced_body
+        if before is not None and before.last != report.last and not self._may_acknowledge_later():
+            has_news = True
         if has_news and not self._peers.outbox:
             self._announced_body = body
             self._post(Kind.REPORT, body, self._report_trailer())

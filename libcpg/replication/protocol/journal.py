@@ -122,8 +122,8 @@ class Journal:
     def voted(self, *, kept: int = sys.maxsize, new_state: bool = False) -> None:
         """Note a change of the vote. Only the entries up to ``kept`` are unchanged, and none if there is a ``new_state``."""
 
-    def flush(self, vote: Vote, now: float) -> None:
-        """Start the next write, if one is due."""
+    def flush(self, vote: Vote, now: float, *, is_quiet: bool = True) -> None:
+        """Start the next write, if one is due. The results of commands get a write of their own only if the log ``is_quiet``."""
 
 
 class DiskJournal(Journal):
@@ -169,9 +169,9 @@ class DiskJournal(Journal):
         self._written = min(self._written, kept)
         self._acknowledged = self._log.last
 
-    def flush(self, vote: Vote, now: float) -> None:
+    def flush(self, vote: Vote, now: float, *, is_quiet: bool = True) -> None:
         self._now = now
-        is_due = now >= self._retry_at if self.failed else self._needs_sync or self._commit < self._log.commit
+        is_due = now >= self._retry_at if self.failed else self._needs_sync or (is_quiet and self._commit < self._log.commit)
         if self._busy or not is_due:
             return
         self._retry_at = now + self._retry_seconds
